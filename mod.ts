@@ -82,12 +82,17 @@ export type {
   ClientChannel,
   ClientClose,
   ClientEvents,
+  ClientLog,
+  ClientLogEntry,
+  ClientReadOptions,
   ConnectOptions,
   FlotillaClient,
   IncomingProgress,
   IncomingStream,
   NewConnection,
+  OffsetStorage,
   RequestOptions,
+  SubscribeOptions,
   WebSocketConstructor,
 } from "./src/client/contract.ts";
 

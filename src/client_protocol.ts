@@ -51,6 +51,8 @@
  *                                                        streams that have begun still arrive on this one
  *   stay      37 | ticket                                client → old node: the new connection has failed
  *
+ * client_protocol/logs.ts has the kinds from 48 and the topics from 16.
+ *
  * The format is 0 for bytes, 1 for text, and 2 for an error: its code, a space, and its message. The topics are in
  * `TOPIC`.
  *
@@ -75,6 +77,7 @@ import {
   utf8,
   viewOf,
 } from "./lib/bytes.ts";
+import { decodeFeedFrame, type FeedFrame, HISTORY } from "./client_protocol/logs.ts";
 import { cutText } from "./lib/codec/cut_text.ts";
 import { FlotillaError, knownErrorCode, shown } from "./lib/errors.ts";
 import { CHANNEL_BYTES_MAX } from "./lib/limits.ts";
@@ -123,7 +126,7 @@ export const KIND = {
  * The additions to this protocol that this release knows. An unknown kind of message ends the connection, so each new
  * kind needs a name here, and may be sent only if the other side has named it. Never rename or remove one.
  */
-export const CAPABILITIES: readonly string[] = [MOVE];
+export const CAPABILITIES: readonly string[] = [MOVE, HISTORY];
 const CAPABILITIES_BYTES_MAX = 1_024;
 
 /** The topics of requests. A request with another topic is answered with the error `unsupported`. */
@@ -204,7 +207,25 @@ export interface MessageInfo {
   readonly userId: string | null;
   /** In milliseconds since the Unix epoch. */
   readonly time: number;
+  /** The position after this message in the channel's history. Undefined if the channel has no history. */
+  readonly offset?: string;
 }
+
+/** A message from the history of a channel or a user. */
+export interface HistoryMessage extends MessageInfo {
+  readonly data: string | Bytes;
+  readonly offset: string;
+}
+
+/** Selects a page of a history. */
+export interface HistoryOptions {
+  /** How many messages to get: 1 to 10,000. Default 50. A page that would be too large has fewer. */
+  readonly last?: number | undefined;
+  /** Gets the messages before the one with this offset. Default: the newest ones. */
+  readonly before?: string | undefined;
+}
+
+export const HISTORY_LAST_DEFAULT = 50;
 
 /** Identifies a publication in the whole cluster. */
 export interface PublicationId {
@@ -238,6 +259,11 @@ export interface Published {
    * Does not count nodes that were already cut off from the publishing node, although they may have subscribers.
    */
   readonly unknown: number;
+  /**
+   * The message's position in the history, if there is one. Subscribers then fetch the message from there, so
+   * `connections` does not count them.
+   */
+  readonly offset?: string;
 }
 
 /**
@@ -275,6 +301,7 @@ export type RequestFrame = Request & {
 export type ReplyFrame = { readonly kind: "reply"; readonly number: number; readonly data: ReplyData };
 
 export type ToClient =
+  | FeedFrame
   | RequestFrame
   | ReplyFrame
   | { readonly kind: "long"; readonly bytes: number }
@@ -411,10 +438,16 @@ function decodeExchange(frame: Bytes): RequestFrame | ReplyFrame | undefined {
 
 // --- To the client ---
 
-export function encodeHello(connectionId: string, nodeId: string, messageBytesMax?: number): Bytes {
+export function encodeHello(
+  connectionId: string,
+  nodeId: string,
+  messageBytesMax?: number,
+  hasHistory = false,
+): Bytes {
+  const capabilities = CAPABILITIES.filter((name) => hasHistory || name !== HISTORY);
   return withText(
     headed(KIND.hello),
-    JSON.stringify({ connectionId, nodeId, messageBytesMax, capabilities: CAPABILITIES }),
+    JSON.stringify({ connectionId, nodeId, messageBytesMax, capabilities }),
   );
 }
 
@@ -580,7 +613,7 @@ export function encodePresence(channel: string, event: "join" | "leave", member:
 
 /** Decodes a frame from a node. Payloads are views of `frame`. @throws FlotillaError `malformed` */
 export function decodeToClient(frame: Bytes): ToClient {
-  const exchange = decodeExchange(frame);
+  const exchange = decodeExchange(frame) ?? decodeFeedFrame(frame);
   if (exchange !== undefined) return exchange;
   const kind = frame[0];
   if (kind === KIND.message) return { kind: "message", payload: frame.subarray(1) };

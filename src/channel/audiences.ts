@@ -38,6 +38,12 @@ export interface AudiencesContext {
   };
 }
 
+/** Is told when a connection of this node joins or leaves an audience. */
+export interface AudienceWatcher {
+  joined(audience: string, connectionId: string, outbox: Outbox): void;
+  left(audience: string, outbox: Outbox): void;
+}
+
 /** The members of one channel that has `presence` enabled. */
 export interface ChannelPresence {
   members(): StoredMember[];
@@ -56,6 +62,7 @@ export interface ChannelPresence {
  * listeners in an audience. The member table lists the members of channels that have `presence` enabled.
  */
 export class Audiences {
+  watcher: AudienceWatcher | undefined;
   readonly #directory: Pick<Directory, "localConnection">;
   readonly #clock: Clock;
   readonly #options: AudiencesContext["options"];
@@ -277,6 +284,7 @@ export class Audiences {
       memberLength,
     };
     this.#subscriptions.add(audience, subscription);
+    if (earlier === undefined) this.watcher?.joined(audience, connectionId, outbox);
     if (isChannel(audience)) {
       this.#weight += subscriptionWeight(info) - subscriptionWeight(earlier?.info ?? "");
     }
@@ -290,6 +298,7 @@ export class Audiences {
   leave(audience: string, outbox: Outbox, isFinal: boolean): boolean {
     const subscription = this.#subscriptions.remove(audience, outbox);
     if (subscription === undefined) return false;
+    this.watcher?.left(audience, outbox);
     if (isChannel(audience)) this.#weight -= subscriptionWeight(subscription.info);
     // A newer connection with the same id may have joined already, and the two share one entry in the member table.
     if (this.#hasPresence(audience) && !this.includes(audience, subscription.connectionId)) {
@@ -345,9 +354,14 @@ export class Audiences {
    * about 500 bytes to each of them, so this method and its callers return promises instead of awaiting them.
    */
   confirmed(audience: string): Promise<void> {
-    const members = this.#hasPresence(audience) ? this.#memberReplication.confirmed() : undefined;
+    const members = this.membersConfirmed(audience);
     const isKnown = this.#replication.isConfirmed(this.#subscriptions.changeOf(audience));
     return isKnown ? Promise.resolve(members) : this.#replication.confirmed().then(() => members);
+  }
+
+  /** Like `confirmed()`, for a channel whose publications do not depend on what the peers know. */
+  membersConfirmed(audience: string): Promise<void> | undefined {
+    return this.#hasPresence(audience) ? this.#memberReplication.confirmed() : undefined;
   }
 
   /** Whether this node is still starting and has not yet received all channel members from `nodeId`. */

@@ -4,7 +4,7 @@
 import { encodeRemoved } from "../client_protocol.ts";
 import type { ClientMemory } from "../connection/client_memory.ts";
 import type { LocalConnection } from "../connection/local_connection.ts";
-import type { Outbox } from "../connection/outbox.ts";
+import { MESSAGE_MEMORY_BYTES, type Outbox } from "../connection/outbox.ts";
 import type { ConnectionSink, RemovedBy } from "../connection/sink.ts";
 import type { Directory } from "../directory/directory.ts";
 import type { ByteBudget } from "../lib/byte_budget.ts";
@@ -17,6 +17,7 @@ import { CHANNEL_LISTS_PORT } from "../link/ports.ts";
 import { type AccountName, defaultBytes, openAccount } from "../load/ledger.ts";
 import { type Job, Scheduler } from "../load/scheduler.ts";
 import type { TimeShare } from "../load/time_share.ts";
+import type { ProducerMark } from "../log/store.ts";
 import type { Joined, Published, PublishOptions, RouterOptions } from "../router/contract.ts";
 import { EVERYONE, Publisher, type Sender } from "../router/publisher.ts";
 import { Audiences, channelAudience, type ChannelPresence, isChannel, userAudience } from "./audiences.ts";
@@ -25,6 +26,7 @@ import { ChannelRequests } from "./channel_requests.ts";
 import { type ChannelPublishOptions, type ChannelsOptions, checkChannelName } from "./contract.ts";
 import { Feeds } from "./feeds.ts";
 import { Handles } from "./handles.ts";
+import { Histories, type HistoriesContext } from "./history/histories.ts";
 import { MemberLists } from "./member_lists.ts";
 import { MemberQueries, type PageQuery } from "./member_queries.ts";
 import { MessageListeners } from "./message_listeners.ts";
@@ -49,8 +51,9 @@ const SURPLUS_ADDS_MAX = 10_000;
 /** However low `clientBytesMax` is, a client can subscribe to 1,000 channels at once. */
 const REQUEST_BYTES_MIN = 32 * 1_048_576;
 
-export interface ChannelsContext extends Pick<OwnerRequestsContext, "missingHost"> {
-  readonly links: Pick<Links, "nodeId" | "incarnation" | "register" | "sessions">;
+export interface ChannelsContext
+  extends Pick<OwnerRequestsContext, "missingHost">, Pick<HistoriesContext, "logs"> {
+  readonly links: Pick<Links, "nodeId" | "greeting" | "incarnation" | "register" | "sessions">;
   readonly directory: Pick<
     Directory,
     "joining" | "localConnection" | "localConnections" | "lookup" | "search"
@@ -87,6 +90,7 @@ export class Channels {
   readonly rightsBudget: ByteBudget;
   readonly recentCloses: RecentCloses = new RecentCloses();
   readonly handles: Handles;
+  readonly histories: Histories;
   readonly transfers: Transfers;
   readonly barrier: PublicationBarrier;
   readonly #context: ChannelsContext;
@@ -122,7 +126,9 @@ export class Channels {
     this.rightsBudget = account("rights");
     this.#missedFrames = new MissedFrames(clock, () => this.#subscribedSdkClients());
     this.#audiences = new Audiences(context, () => this.#missedFrames.sendToAll(), account("departed"));
-    const messageListeners = new MessageListeners(this.#audiences, logger);
+    const histories = this.histories = new Histories(context);
+    if (histories.rules.hasAny) this.#audiences.watcher = histories;
+    const messageListeners = new MessageListeners(this.#audiences, logger, histories.listen.bind(histories));
     this.#feeds = new Feeds(this.#scheduler, memory, bytesOf("presence"));
     this.transfers = new Transfers(this.#audiences, this.#feeds);
     this.#publisher = new Publisher({
@@ -158,6 +164,7 @@ export class Channels {
       scheduler: this.#scheduler,
       audiences: this.#audiences,
       publisher: this.#publisher,
+      histories,
       ownerRequests: this.#ownerRequests,
       userCloser: this.#userCloser,
       memberLists: this.#memberLists,
@@ -230,8 +237,9 @@ export class Channels {
     data: string | Uint8Array,
     options?: ChannelPublishOptions,
     sender?: Sender,
+    mark?: ProducerMark,
   ): Promise<Published> {
-    return this.handles.publish(name, data, options, sender);
+    return this.handles.publish(name, data, options, sender, mark);
   }
 
   // --- For servers ---
@@ -322,7 +330,7 @@ export class Channels {
       throw new FlotillaError("closed", `cannot subscribe connection ${shown(connectionId)}: it has closed`);
     }
     this.#subscribe(connection, name, options.info, options.presence === true);
-    return options.confirm === false ? Promise.resolve() : this.#confirmed(name);
+    return options.confirm === false ? Promise.resolve() : this.#confirmed(name, connection.outbox);
   }
 
   /** What it costs to send a client the `join` and `leave` events of channel `name`. A first watcher reads all members. */
@@ -357,11 +365,30 @@ export class Channels {
 
   /**
    * Resolves once the peers have confirmed this node's subscription to the channel. A node that has just
-   * started first waits until it has joined the cluster.
+   * started first waits until it has joined the cluster. A history needs no confirmation, so a dead peer delays nothing.
    */
-  #confirmed(name: string): Promise<void> {
-    const confirmed = (): Promise<void> => this.#audiences.confirmed(channelAudience(name));
+  #confirmed(name: string, outbox: Outbox): Promise<void> {
+    const audience = channelAudience(name), subscriber = this.histories.subscriberOf(audience, outbox);
+    const confirmed = subscriber === undefined
+      ? (): Promise<void> => this.#audiences.confirmed(audience)
+      : async (): Promise<void> => {
+        await subscriber.started;
+        const { hasLackingPeer } = this.histories.rules;
+        await (hasLackingPeer
+          ? this.#audiences.confirmed(audience)
+          : this.#audiences.membersConfirmed(audience));
+      };
     return this.#context.directory.joining ? this.#context.joined().then(confirmed) : confirmed();
+  }
+
+  /** Returns the outbox of a connection of this node, unless it has closed or `sink` is no longer its socket. */
+  outboxOf(connectionId: string, sink: ConnectionSink): Outbox | undefined {
+    return this.#connectionOf(connectionId, sink)?.outbox;
+  }
+
+  /** Whether this node has the memory for a message of `bytes` that could also wait. May evict slow clients. */
+  makeRoom(bytes: number): boolean {
+    return this.#context.memory.makeRoom(bytes + MESSAGE_MEMORY_BYTES, false);
   }
 
   /** Whether a connection of this node is subscribed to channel `name`. */
@@ -443,7 +470,7 @@ export class Channels {
     }
     this.#subscribe(connection, name, info, false);
     this.#waitingAdds++;
-    return this.#confirmed(name).finally(this.#endAdd);
+    return this.#confirmed(name, connection.outbox).finally(this.#endAdd);
   }
 
   #removeHere({ connectionId, name }: { connectionId: string; name: string }): boolean {

@@ -1,5 +1,5 @@
 /** The types, limits and defaults of channels. */
-import type { Member, MessageInfo, Published } from "../client_protocol.ts";
+import type { HistoryMessage, HistoryOptions, Member, MessageInfo, Published } from "../client_protocol.ts";
 import type { Bytes } from "../lib/bytes.ts";
 import { FlotillaError, shown } from "../lib/errors.ts";
 import type { Unsubscribe } from "../lib/events.ts";
@@ -7,9 +7,10 @@ import { CHANNEL_BYTES_MAX, TIMER_MS_MAX } from "../lib/limits.ts";
 import { memoryBytes } from "../runtime/memory.ts";
 import { whole } from "../lib/option_rules.ts";
 import { utf8Length } from "../lib/codec/utf8_length.ts";
+import type { Retention } from "../log/store.ts";
 import type { PublishOptions } from "../router/contract.ts";
 
-export type { Member, MessageInfo };
+export type { HistoryMessage, HistoryOptions, Member, MessageInfo };
 
 /** Options for the channels whose name matches a pattern. Use the same options on all nodes. */
 export interface ChannelOptions {
@@ -23,6 +24,17 @@ export interface ChannelOptions {
    * this period triggers neither `leave` nor `join`. Default 5,000.
    */
   readonly leaveDelayMs?: number;
+  /**
+   * Keeps the channel's latest messages, for example `{ entries: 1_000, ageMs: 86_400_000 }`. All subscribers then see one
+   * order, and an SDK client that comes back gets what it has missed. Default: nothing is kept.
+   */
+  readonly history?: Retention;
+}
+
+/** The option `users` of `createCluster()`. */
+export interface UsersOptions {
+  /** Gives each user an inbox, which keeps what `user().publish()` sends, like the `history` of a channel. */
+  readonly history?: Retention | undefined;
 }
 
 export interface ChannelsOptions {
@@ -31,6 +43,7 @@ export interface ChannelsOptions {
    * match a name, the first one applies. Must be the same on all nodes.
    */
   readonly channels: Readonly<Record<string, ChannelOptions>>;
+  readonly users: UsersOptions;
   /** The maximum number of channel subscriptions per connection. */
   readonly connectionChannelsMax: number;
   /** While a node has this many subscriptions, its clients can subscribe to only a few channels each. */
@@ -39,6 +52,7 @@ export interface ChannelsOptions {
 
 export const CHANNELS_DEFAULTS: ChannelsOptions = {
   channels: {},
+  users: {},
   connectionChannelsMax: 1_000,
   // A subscription takes up to 6 KB, and 3 KB more while it waits for peers. In a container, Node's heap may
   // use only half of the memory.
@@ -75,8 +89,12 @@ export interface Channel {
    *
    * While this node works through a burst of publications, the call waits behind them, even after `timeoutMs` has
    * passed or `signal` has fired. A message that has missed its deadline may be dropped: see `Published.unknown`.
+   *
+   * With `history`, the message is kept when the call resolves. The call may then also reject like `Log.append()`.
    */
   publish(data: string | Uint8Array, options?: ChannelPublishOptions): Promise<Published>;
+  /** Resolves with earlier messages, oldest first. Rejects with `unsupported` unless the channel has `history`. */
+  history(options?: HistoryOptions): Promise<HistoryMessage[]>;
   /**
    * Subscribes a connection, which may be on any node, until the connection closes or is removed. Once the
    * call has resolved, the connection gets every later publication of the nodes that are connected to its node.
@@ -168,8 +186,10 @@ export interface Channel {
  */
 export interface User {
   readonly userId: string;
-  /** Sends a message to all connections of the user, like `Channel.publish`. */
+  /** Sends a message to all connections of the user, like `Channel.publish`. With an inbox, also when the user returns. */
   publish(data: string | Uint8Array, options?: ChannelPublishOptions): Promise<Published>;
+  /** Resolves with the messages in the user's inbox, like `Channel.history`. */
+  history(options?: HistoryOptions): Promise<HistoryMessage[]>;
   /**
    * Resolves with the connections of the user. Leaves out nodes that do not answer in time. Rejects with
    * `backpressure` if one of the user's nodes is too overloaded to answer. A connection that was just closed stays in
@@ -207,7 +227,8 @@ export function isChannelOptions(value: unknown): boolean {
   return typeof value === "object" && value !== null && !Array.isArray(value) &&
     Object.values(value).every((options) => {
       if (typeof options !== "object" || options === null) return false;
-      const { presence = false, leaveDelayMs = LEAVE_DELAY_MS_DEFAULT, ...unknown } = options;
+      const { presence = false, leaveDelayMs = LEAVE_DELAY_MS_DEFAULT, history: _history, ...unknown } =
+        options;
       return typeof presence === "boolean" && whole(0, TIMER_MS_MAX)(leaveDelayMs) &&
         Object.keys(unknown).length === 0;
     });

@@ -1,9 +1,12 @@
+import { HISTORY_LAST_DEFAULT } from "../client_protocol.ts";
 import { FlotillaError, hasCode, shown } from "../lib/errors.ts";
 import type { Unsubscribe } from "../lib/events.ts";
 import { isConnectionId } from "../lib/ids.ts";
 import { TIMER_MS_MAX } from "../lib/limits.ts";
-import { checkObject } from "../lib/option_rules.ts";
+import { checkObject, checkOptions } from "../lib/option_rules.ts";
 import type { Scheduler } from "../load/scheduler.ts";
+import { dataOf } from "../log/entry.ts";
+import type { ProducerMark } from "../log/store.ts";
 import type { Published } from "../router/contract.ts";
 import type { Address, Publisher, Sender } from "../router/publisher.ts";
 import { type Audiences, channelAudience, type ChannelPresence, userAudience } from "./audiences.ts";
@@ -11,10 +14,14 @@ import {
   type Channel,
   type ChannelPublishOptions,
   checkChannelName,
+  type HistoryMessage,
+  type HistoryOptions,
   type Member,
   type MemberOptions,
   type User,
 } from "./contract.ts";
+import type { Histories, SendCopies } from "./history/histories.ts";
+import { infoOf as messageInfoOf } from "./history/page.ts";
 import { infoOf } from "./member_info.ts";
 import type { MemberLists } from "./member_lists.ts";
 import type { MessageListener, MessageListeners } from "./message_listeners.ts";
@@ -27,6 +34,7 @@ interface Parts {
   readonly scheduler: Scheduler;
   readonly audiences: Audiences;
   readonly publisher: Publisher;
+  readonly histories: Histories;
   readonly ownerRequests: OwnerRequests;
   readonly userCloser: UserCloser;
   readonly memberLists: MemberLists;
@@ -49,6 +57,7 @@ export class Handles {
     return {
       name,
       publish: (data, options) => this.publish(name, data, options),
+      history: (options) => this.#history(channelAudience(name), options),
       add: (connectionId, options) => this.#parts.scheduler.after(this.#add(name, connectionId, options)),
       remove: (connectionId) => this.#parts.scheduler.after(this.#remove(name, connectionId)),
       members: () => this.#parts.memberLists.ofChannel(name),
@@ -64,27 +73,36 @@ export class Handles {
     return {
       userId,
       publish: (data, options = {}) => this.#publish({ audience }, data, options),
+      history: (options) => this.#history(audience, options),
       connections: () => this.#parts.memberLists.ofUser(userId),
       close: (code = 1000, reason = "") =>
         this.#parts.scheduler.after(this.#parts.userCloser.close({ userId, code, reason })),
     };
   }
 
-  /** See `Channel.publish`. `sender` is the publishing connection. It is omitted when a server publishes. */
+  /** See `Channel.publish`. `sender` is the publishing connection. It is omitted when a server publishes.
+   * With a `mark`, a history recognizes a repeated publication. */
   async publish(
     name: string,
     data: string | Uint8Array,
     options: ChannelPublishOptions = {},
     sender?: Sender,
+    mark?: ProducerMark,
   ): Promise<Published> {
     checkChannelName(name);
-    return await this.#publish({ audience: channelAudience(name), channel: name, sender }, data, options);
+    return await this.#publish(
+      { audience: channelAudience(name), channel: name, sender },
+      data,
+      options,
+      mark,
+    );
   }
 
   async #publish(
     address: Address,
     data: string | Uint8Array,
     options: ChannelPublishOptions,
+    mark?: ProducerMark,
   ): Promise<Published> {
     checkObject(options);
     const { except, ...rest } = options;
@@ -93,6 +111,11 @@ export class Handles {
         "invalid-option",
         `cannot publish: except must be a connectionId, not ${shown(except)}`,
       );
+    }
+    const settings = this.#parts.histories.rules.forPublishing(address.audience);
+    if (settings !== undefined) {
+      const to = { ...address, except };
+      return await this.#parts.histories.publish(to, settings, data, rest, this.#copier(to), mark);
     }
     // A peer that is behind may have new subscribers. It gets no copy, because its link is already congested.
     let behind = 0;
@@ -108,6 +131,22 @@ export class Handles {
       rest,
     );
     return { connections, unknown: unknown + behind };
+  }
+
+  #copier(address: Address): SendCopies {
+    const { audiences, publisher } = this.#parts;
+    return (data, isWanted) =>
+      publisher.publish(address, data, () => audiences.knownNodesOf(address.audience).filter(isWanted));
+  }
+
+  async #history(audience: string, options: HistoryOptions = {}): Promise<HistoryMessage[]> {
+    checkOptions<HistoryOptions>(options, { last: [() => true, ""], before: [() => true, ""] });
+    const page = await this.#parts.histories.page(
+      audience,
+      options.last ?? HISTORY_LAST_DEFAULT,
+      options.before,
+    );
+    return page.map((each) => ({ data: dataOf(each), ...messageInfoOf(each) }));
   }
 
   async #add(name: string, connectionId: string, options: MemberOptions = {}): Promise<void> {

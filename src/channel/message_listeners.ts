@@ -8,6 +8,9 @@ import type { MessageInfo } from "./contract.ts";
 
 export type MessageListener = (data: string | Bytes, info: MessageInfo) => void;
 
+/** Calls `listener` for each publication in the history of an audience, if it has one. */
+type Follow = (audience: string, listener: MessageListener) => Unsubscribe | undefined;
+
 interface Group {
   /** Calls the listeners and logs their errors. Uses the audience as the event name, so that the log shows it. */
   readonly emitter: Emitter<Record<string, Parameters<MessageListener>>>;
@@ -18,17 +21,18 @@ interface Group {
 export class MessageListeners {
   readonly #audiences: Pick<Audiences, "listen">;
   readonly #logger: Logger;
+  readonly #follow: Follow;
   /** By audience. */
   readonly #groups = new NameMap<Group>();
 
-  constructor(audiences: Pick<Audiences, "listen">, logger: Logger) {
+  constructor(audiences: Pick<Audiences, "listen">, logger: Logger, follow: Follow) {
+    this.#follow = follow;
     this.#audiences = audiences;
     this.#logger = logger;
   }
 
   on(audience: string, listener: MessageListener): Unsubscribe {
-    const group = this.#groups.get(audience) ??
-      { emitter: new Emitter(this.#logger), release: this.#audiences.listen(audience) };
+    const group = this.#groups.get(audience) ?? this.#newGroup(audience);
     this.#groups.set(audience, group);
     const off = group.emitter.on(audience, (message) => listener(...message));
     return () => {
@@ -37,6 +41,16 @@ export class MessageListeners {
       this.#groups.delete(audience);
       group.release();
     };
+  }
+
+  #newGroup(audience: string): Group {
+    const emitter: Group["emitter"] = new Emitter(this.#logger), unclaim = this.#audiences.listen(audience);
+    const unfollow = this.#follow(audience, (data, info) => void emitter.emit(audience, [data, info]));
+    const release = (): void => {
+      unfollow?.();
+      unclaim();
+    };
+    return { emitter, release };
   }
 
   /**

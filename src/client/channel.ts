@@ -1,22 +1,28 @@
 import {
-  encodePublish,
   encodeSubscribe,
+  HISTORY_LAST_DEFAULT,
+  type HistoryMessage,
+  type HistoryOptions,
   type Member,
   type MessageInfo,
   personOf,
   type Published,
   TOPIC,
 } from "../client_protocol.ts";
+import { HAS_HISTORY, LOG_TOPIC } from "../client_protocol/logs.ts";
 import { Backoff } from "../lib/backoff.ts";
 import type { Bytes } from "../lib/bytes.ts";
 import { sleep, type Timer } from "../lib/clock.ts";
 import { type ErrorCode, FlotillaError } from "../lib/errors.ts";
 import { Emitter, type Unsubscribe } from "../lib/events.ts";
 import { TIMER_MS_MAX } from "../lib/limits.ts";
-import { checkData } from "./checks.ts";
-import type { ClientChannel, ClientSettings, RequestOptions } from "./contract.ts";
+import { checkData, checkNumber, offsetIn } from "./checks.ts";
+import type { ClientChannel, ClientSettings, RequestOptions, SubscribeOptions } from "./contract.ts";
+import { Follower } from "./follower.ts";
+import { pageOf } from "./logs.ts";
+import { Publications } from "./publications.ts";
 import { Reloads } from "./reloads.ts";
-import type { Handling } from "./requests.ts";
+import type { Ask } from "./requests.ts";
 import type { ChannelFrame } from "./server_connection.ts";
 
 /** The average pause before the first retry of a subscription for which the server's handler failed, in ms. */
@@ -26,6 +32,9 @@ const PAUSE_MS = 3_000;
  * have timed out, so retries at a constant rate could keep it overloaded for ever.
  */
 const PAUSE_MS_MAX = 48_000;
+
+/** A node refuses a higher `last`. */
+const LAST_MAX = 10_000;
 
 /** Makes a request wait until the connection ends. The node always replies, but late if it throttles the client. */
 const NO_TIMEOUT: RequestOptions = { timeoutMs: TIMER_MS_MAX };
@@ -57,14 +66,6 @@ interface Events {
   readonly gap: null;
 }
 
-/** Sends a request to the node. With `isOnce`, the request fails if the client is not connected. */
-export type Ask = (
-  topic: number,
-  data: string | Bytes,
-  options?: RequestOptions,
-  handling?: Handling,
-) => Promise<string | Bytes>;
-
 const refuseName: Ask = () =>
   Promise.reject(new FlotillaError("invalid-option", "cannot use a channel: its name is not valid text"));
 
@@ -76,6 +77,10 @@ export class Channel implements ClientChannel {
   /** Keeps Vue's `ref()` from wrapping this object in a Proxy: see `Client`. */
   readonly [Symbol.toStringTag] = "ClientChannel";
   readonly name: string;
+  readonly follower: Follower;
+  readonly #publications: Publications;
+  /** The calls of `#enter()` that wait for earlier messages. They get false if the connection ends first. */
+  #catchingUp: ((hasCaughtUp: boolean) => void)[] = [];
   readonly #ask: Ask;
   readonly #settings: Pick<ClientSettings, "clock" | "logger" | "random">;
   readonly #events: Emitter<Events>;
@@ -105,7 +110,13 @@ export class Channel implements ClientChannel {
   #lastChange: Pick<Change, "next"> = {};
   readonly #reloads: Reloads;
 
-  constructor(name: string, ask: Ask, settings: Pick<ClientSettings, "clock" | "logger" | "random">) {
+  /** For `canRetry`, see `Publications`. */
+  constructor(
+    name: string,
+    ask: Ask,
+    settings: Pick<ClientSettings, "clock" | "logger" | "random">,
+    canRetry: () => boolean,
+  ) {
     this.name = name;
     // The node validates channel names, but the client must reject non-strings and lone surrogates. UTF-8
     // encoding would hide both from the node: null becomes the text "null", and a lone surrogate becomes
@@ -114,10 +125,23 @@ export class Channel implements ClientChannel {
     this.#settings = settings;
     this.#events = new Emitter(settings.logger);
     this.#reloads = new Reloads(settings, () => this.#mayHaveMissed());
+    this.#publications = new Publications(name, this.#ask, settings.clock, canRetry);
+    this.follower = new Follower(`c${String(name)}`, this.#ask, settings.clock, {
+      entry: ({ data, ...info }) => void this.#events.emit("message", { data, info }),
+      caughtUp: () => {
+        this.#endCatchingUp(true);
+        if (!this.follower.isRecovered) this.#mayHaveMissed(false);
+      },
+    });
   }
 
-  subscribe(): Promise<void> {
+  subscribe(options?: SubscribeOptions): Promise<void> {
     if (this.#wanted === undefined) {
+      try {
+        this.#seek(options ?? {});
+      } catch (thrown) {
+        return Promise.reject(thrown);
+      }
       let settle!: Pick<Wanted, "resolve" | "reject">;
       const promise = new Promise<void>((resolve, reject) => settle = { resolve, reject });
       // Prevents an unhandled rejection if the application ignores this promise and listens for `removed`
@@ -129,6 +153,19 @@ export class Channel implements ClientChannel {
     return this.#wanted.promise;
   }
 
+  /** Throws `invalid-option`. */
+  #seek({ after, last = 0 }: SubscribeOptions): void {
+    const offset = offsetIn(after, "after");
+    checkNumber("subscribe", "last", last, 0);
+    if (offset !== undefined || last > 0) {
+      this.follower.seek(offset, offset === undefined ? Math.min(last, LAST_MAX) : 0);
+    }
+  }
+
+  #endCatchingUp(hasCaughtUp: boolean): void {
+    for (const resolve of this.#catchingUp.splice(0)) resolve(hasCaughtUp);
+  }
+
   async unsubscribe(): Promise<void> {
     this.#end(new FlotillaError("aborted", "cannot subscribe: unsubscribe() was called"));
     // Sends the unsubscribe request even if `subscribe()` was never called, because a server may have
@@ -138,13 +175,21 @@ export class Channel implements ClientChannel {
   }
 
   #leave(): Promise<unknown> {
-    const onReply = (): void => this.gap();
+    const onReply = (): void => {
+      this.gap();
+      if (this.#wanted === undefined) this.follower.seek();
+    };
     return this.#ask(TOPIC.unsubscribe, this.name, NO_TIMEOUT, { isOnce: true, onReply }).catch(() => {});
   }
 
   async publish(data: string | Uint8Array, options?: RequestOptions): Promise<Published> {
     checkData("publish", data);
-    return JSON.parse(await this.#ask(TOPIC.publish, encodePublish(this.name, data), options) as string);
+    return await this.#publications.publish(data, options);
+  }
+
+  async history(options: HistoryOptions & RequestOptions = {}): Promise<HistoryMessage[]> {
+    const { last = HISTORY_LAST_DEFAULT, ...rest } = options;
+    return [...await pageOf(this.#ask, LOG_TOPIC.history, this.name, last, rest)];
   }
 
   async members(options?: RequestOptions): Promise<Member[]> {
@@ -192,11 +237,13 @@ export class Channel implements ClientChannel {
 
   /** Must be called for each new connection. */
   connected(): void {
+    this.follower.connected();
     void this.#enter();
   }
 
   /** Must be called instead of `connected()` if the new connection has taken the subscriptions of the old one over. */
   moved(): void {
+    this.follower.connected();
     // A request that was made during the move still waits in the queue.
     if (this.#inFlight === 0 || !this.#isSubscribing) void this.#enter(true, !this.#isSubscribing);
   }
@@ -205,6 +252,7 @@ export class Channel implements ClientChannel {
   disconnected(): void {
     this.gap();
     this.#reloads.cancel();
+    this.#endCatchingUp(false);
   }
 
   /**
@@ -222,20 +270,27 @@ export class Channel implements ClientChannel {
     const misses = this.#misses;
     this.#inFlight++;
     try {
-      await this.#ask(TOPIC.subscribe, request, NO_TIMEOUT, {
+      const reply = await this.#ask(TOPIC.subscribe, request, NO_TIMEOUT, {
         isOnce: true,
         // If the node refuses this request, it also ends the existing subscription and drops its pending events.
         onReply: (reply) => {
           if (reply instanceof FlotillaError) this.gap();
+          else if (this.#wanted !== wanted) return;
+          else if (reply === HAS_HISTORY) this.follower.subscribed();
+          else this.follower.seek();
         },
       });
+      const isBehind = this.#wanted === wanted && this.follower.isBehind;
+      if (isBehind && !await new Promise((resolve) => this.#catchingUp.push(resolve))) return;
       // Ignores this reply if a newer request has failed, because that failure has unsubscribed the client.
       if (this.#wanted !== wanted || number < this.#lastFailed) return;
       wanted.resolve();
       wanted.backoff = new Backoff(this.#settings.random, PAUSE_MS, PAUSE_MS_MAX);
       if (!isNew) return;
       this.#isSubscribing = false;
-      this.#subscribed(recovered && misses === this.#misses);
+      this.#subscribed(
+        reply === HAS_HISTORY ? this.follower.isRecovered : recovered && misses === this.#misses,
+      );
     } catch (thrown) {
       const error = thrown as FlotillaError;
       this.#lastFailed = Math.max(this.#lastFailed, number);
@@ -262,9 +317,10 @@ export class Channel implements ClientChannel {
     this.#mayHaveMissed();
   }
 
-  #mayHaveMissed(): void {
+  /** A history misses no publications, but the client must still load the members again. */
+  #mayHaveMissed(recovered: boolean = this.follower.hasCaughtUp): void {
     this.#misses++;
-    if (this.#wanted !== undefined && !this.#isSubscribing) this.#subscribed();
+    if (this.#wanted !== undefined && !this.#isSubscribing) this.#subscribed(recovered);
   }
 
   #subscribed(recovered = false): void {
@@ -306,6 +362,7 @@ export class Channel implements ClientChannel {
 
   #removed(error: FlotillaError): void {
     this.#end(error);
+    this.follower.seek();
     // Does not emit `removed` after the client has closed for good. Otherwise, a listener that resubscribes
     // would loop for ever, because each `subscribe()` would fail at once and emit `removed` again.
     if (!this.#hasClientEnded) this.#events.emit("removed", error);
@@ -314,6 +371,7 @@ export class Channel implements ClientChannel {
   #end(error: FlotillaError): void {
     this.#reloads.cancel();
     this.#pause?.cancel();
+    this.#endCatchingUp(false);
     this.#wanted?.reject(error);
     this.#wanted = undefined;
   }

@@ -2,6 +2,7 @@
 import { isBytes } from "../lib/bytes.ts";
 import { FlotillaError, shown } from "../lib/errors.ts";
 import { TIMER_MS_MAX } from "../lib/limits.ts";
+import { isOffset } from "../lib/offset.ts";
 import type { RequestOptions } from "./contract.ts";
 
 export function checkNumber(action: string, name: string, value: unknown, least: number): void {
@@ -28,5 +29,14 @@ export function checkData(action: string, data: unknown): asserts data is string
   throw new FlotillaError(
     "invalid-option",
     `cannot ${action}: the data must be text or a Uint8Array, not ${shown(data)}`,
+  );
+}
+
+/** Returns an offset, or undefined for none. Null counts as none, because `localStorage.getItem()` returns it. */
+export function offsetIn(value: unknown, name: string): string | undefined {
+  if (value === undefined || value === null || isOffset(value)) return value ?? undefined;
+  throw new FlotillaError(
+    "invalid-option",
+    `${name} must be the offset of a message or entry, not ${shown(value)}`,
   );
 }

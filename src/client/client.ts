@@ -1,4 +1,5 @@
 import { encodeMessage, replyOf, TOPIC } from "../client_protocol.ts";
+import type { FeedFrame } from "../client_protocol/logs.ts";
 import type { Bytes } from "../lib/bytes.ts";
 import { sleep, type Timer } from "../lib/clock.ts";
 import { CLOSE, EXPIRED } from "../net/close_codes.ts";
@@ -11,6 +12,7 @@ import { checkData } from "./checks.ts";
 import type {
   ClientClose,
   ClientEvents,
+  ClientLog,
   ClientSettings,
   FlotillaClient,
   NewConnection,
@@ -18,9 +20,11 @@ import type {
 } from "./contract.ts";
 import { closeOf, type Dialler } from "./dialler.ts";
 import { requireStreams } from "./globals.ts";
+import { Inbox } from "./inbox.ts";
+import { ClientLogs } from "./logs.ts";
 import { Move, presenceKeyOf, type SeenPresence } from "./move.ts";
 import { isReachable, onNetworkChange } from "./network.ts";
-import { type Handling, Requests } from "./requests.ts";
+import { type Ask, type Handling, Requests } from "./requests.ts";
 import { SeenPublications } from "./seen_publications.ts";
 import { type Send, SendQueue } from "./send_queue.ts";
 import type { ChannelFrame, MoveOffer, ServerConnection } from "./server_connection.ts";
@@ -52,6 +56,11 @@ export class Client implements FlotillaClient {
   readonly #unsent: SendQueue;
   readonly #requests: Requests;
   readonly #channels = new Map<string, Channel>();
+  readonly #asker: Ask = (...request) => this.#askAbout(...request);
+  readonly #logs: ClientLogs;
+  #inbox: Inbox | undefined;
+  /** Whether the latest node has channels with history. */
+  #hasHistory = false;
   readonly #seen = new SeenPublications();
   #unsubscribe: Unsubscribe = () => {};
   /** The current connection. Undefined while there is none. */
@@ -85,6 +94,7 @@ export class Client implements FlotillaClient {
     this.#events = new Emitter(settings.logger);
     this.#unsent = new SendQueue(settings.queueBytesMax);
     this.#requests = new Requests(settings, this.#unsent);
+    this.#logs = new ClientLogs(this.#asker, settings.clock);
     this.closed = new Promise((resolve) => void (this.#resolve = resolve));
   }
 
@@ -157,11 +167,15 @@ export class Client implements FlotillaClient {
   channel(name: string): Channel {
     let channel = this.#channels.get(name);
     if (channel === undefined) {
-      channel = new Channel(name, (...request) => this.#askAbout(...request), this.#settings);
+      channel = new Channel(name, this.#asker, this.#settings, () => this.#hasHistory && !this.#ended);
       this.#channels.set(name, channel);
       if (this.#ended) channel.ended();
     }
     return channel;
+  }
+
+  log(name: string): ClientLog {
+    return this.#logs.log(name);
   }
 
   on<Name extends keyof ClientEvents>(
@@ -334,11 +348,14 @@ export class Client implements FlotillaClient {
     connection.inUse = true;
     this.#connectionId = connection.connectionId;
     this.#nodeId = connection.nodeId;
+    this.#hasHistory = connection.hasHistory;
     this.#openedAt = this.#settings.clock.now();
+    this.#inbox?.connected();
     for (const channel of this.#channels.values()) {
       if (hasMoved) channel.moved();
       else channel.connected();
     }
+    this.#logs.connected();
     this.#requests.repeat(connection);
     this.#unsent.flush(connection);
   }
@@ -350,6 +367,7 @@ export class Client implements FlotillaClient {
       stream: (stream) => this.#events.emit("stream", stream),
       request: (topic, data) => this.#answer(topic, data),
       channel: (frame) => isCurrent() && this.#received(frame),
+      feed: (frame) => isCurrent() && this.#fed(frame),
       missed: () => {
         for (const channel of this.#channels.values()) channel.missed();
       },
@@ -370,6 +388,19 @@ export class Client implements FlotillaClient {
       if (frame.channel === "") return void this.#events.emit("message", frame.data);
     } else if (frame.kind === "presence" && this.#isRepeated(frame)) return;
     this.#channels.get(frame.channel)?.received(frame);
+  }
+
+  #fed(frame: FeedFrame): void {
+    const { feed } = frame;
+    if (feed.startsWith("c")) return this.#channels.get(feed.slice(1))?.follower.received(frame);
+    if (feed.startsWith("r")) return this.#logs.received(frame);
+    if (this.#inbox?.feed !== feed) {
+      this.#inbox = new Inbox(feed, this.#asker, this.#settings, {
+        message: (data) => void this.#events.emit("message", data),
+        caughtUp: (recovered) => void this.#events.emit("inbox", { recovered }),
+      });
+    }
+    this.#inbox.received(frame);
   }
 
   #lost(connection: ServerConnection, close: ClientClose): void {
@@ -551,6 +582,7 @@ export class Client implements FlotillaClient {
     this.#move?.abort();
     for (const former of this.#former) former.close(CLOSE.normal, "");
     this.#requests.end();
+    this.#logs.ended();
     for (const channel of this.#channels.values()) channel.ended();
   }
 

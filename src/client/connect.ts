@@ -67,6 +67,7 @@ function settingsOf(options: ConnectOptions): ClientSettings {
     onConnect: undefined,
     query: undefined,
     signal: undefined,
+    storage: undefined,
   };
   for (const name in options) {
     if (!(name in defaults)) {

@@ -9,7 +9,7 @@
  * `connect()` returns a `Client`, which outlives its connections. A `ServerConnection` is one WebSocket. It
  * passes the messages of the node to the `Client`, and makes an `Incoming` for each stream.
  */
-import type { Member, MessageInfo, Published } from "../client_protocol.ts";
+import type { HistoryMessage, HistoryOptions, Member, MessageInfo, Published } from "../client_protocol.ts";
 import type { Bytes } from "../lib/bytes.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { ErrorCode, FlotillaError } from "../lib/errors.ts";
@@ -43,6 +43,12 @@ export type WebSocketConstructor = new (
   url: string,
   protocols: string[],
 ) => StandardWebSocket & { readonly protocol: string };
+
+/** The part of the Web Storage API that the client uses. The methods may also return promises. */
+export interface OffsetStorage {
+  getItem(key: string): unknown;
+  setItem(key: string, value: string): unknown;
+}
 
 /** The options of `connect()`. */
 export interface ConnectOptions {
@@ -96,6 +102,11 @@ export interface ConnectOptions {
    * WebSocket of the npm package `ws` does not do this.
    */
   readonly WebSocket?: WebSocketConstructor | undefined;
+  /**
+   * Where the client keeps its position in its user's inbox, for example `localStorage`. Default: nowhere, so each new client
+   * gets all that the inbox keeps.
+   */
+  readonly storage?: OffsetStorage | undefined;
   /** Logs warnings and errors, for example errors that listeners throw. Default: the console. */
   readonly logger?: Logger | undefined;
   /** The clock and the timers that the client uses, for tests. Default: the runtime's clock. */
@@ -151,6 +162,11 @@ export interface ClientEvents {
    * same connectionId and has missed nothing, and there was no `disconnect`.
    */
   readonly reconnect: { readonly connectionId: string; readonly nodeId: string; readonly moved?: boolean };
+  /**
+   * The client has got all that was waiting in its user's inbox, as `message` events. `recovered` is false if messages that
+   * it has not seen are no longer kept. Only with the server's option `users: { history }`.
+   */
+  readonly inbox: { readonly recovered: boolean };
   /** The client has ended and will not reconnect. Always the last event. */
   readonly close: ClientClose;
 }
@@ -223,6 +239,15 @@ export interface FlotillaClient extends AsyncDisposable {
    */
   channel(name: string): ClientChannel;
   /**
+   * Returns the log with this name. The server must have the option `logs: { clients: true }`.
+   *
+   * @example
+   * ```ts
+   * for await (const { data } of client.log("answers/123").read()) show(data);
+   * ```
+   */
+  log(name: string): ClientLog;
+  /**
    * Replaces the connection at once, for example when the application knows that the network has changed. If
    * the client is waiting before its next attempt, it tries now. Does nothing if the client has ended.
    * Messages that the node has not read yet may be lost, unless they were sent with `acknowledge`.
@@ -248,6 +273,50 @@ export interface FlotillaClient extends AsyncDisposable {
   close(code?: number, reason?: string): void;
 }
 
+export interface ClientLogEntry {
+  /** The position after this entry. Store it, and pass it as `after` to go on after a reload. */
+  readonly offset: string;
+  readonly data: string | Bytes;
+  /** When the entry was appended, in milliseconds since the Unix epoch. */
+  readonly time: number;
+}
+
+export interface ClientReadOptions {
+  /** Continues after the entry with this offset. Default: from the oldest entry that is kept. */
+  readonly after?: string | null | undefined;
+  /** Whether to wait for further entries until the log is closed. Default true. */
+  readonly live?: boolean | undefined;
+}
+
+/** A log of the cluster. Calls reject like `FlotillaClient.request()`, and with `unauthorized` if `authorize` refuses. */
+export interface ClientLog {
+  readonly name: string;
+  /**
+   * Returns a stream of what is kept, and then of each new entry. It goes on after a reconnect, and closes with the log.
+   * It fails with `producer-failed` after the last entry of a failed log, with `compacted` if entries are gone, and
+   * with `not-found` if the log is not created within ten seconds. Cancelling it does not stop the producer. The action
+   * is `read`.
+   */
+  read(options?: ClientReadOptions): ReadableStream<ClientLogEntry> & AsyncIterable<ClientLogEntry>;
+  /** Resolves with the newest `count` entries before an offset, oldest first, and at most 1 MiB. The action is `read`. */
+  last(
+    count: number,
+    options?: RequestOptions & { readonly before?: string | undefined },
+  ): Promise<ClientLogEntry[]>;
+  /** Appends an entry, and creates the log if necessary. The action is `append`. */
+  append(data: string | Uint8Array, options?: RequestOptions): Promise<{ readonly offset: string }>;
+  /** Asks the log's producer to stop. The action is `stop`. */
+  stop(options?: RequestOptions): Promise<void>;
+}
+
+/** Where a subscription to a channel with `history` begins. Default: with the next message. */
+export interface SubscribeOptions {
+  /** After the message with this offset. */
+  readonly after?: string | null | undefined;
+  /** Without `after`: with this many earlier messages, up to 10,000. */
+  readonly last?: number | undefined;
+}
+
 /** A named channel. Clients and servers that subscribe to it get every message that is published in it. */
 export interface ClientChannel {
   readonly name: string;
@@ -263,8 +332,11 @@ export interface ClientChannel {
    * listener. If `authorize` then throws or times out, or if the node is overloaded, the client does not emit
    * `removed`. It retries, with pauses that grow from about 3 seconds to about a minute. It misses publications
    * until a retry succeeds, and then emits `subscribed`.
+   *
+   * In a channel with `history`, the call resolves after the `message` events for the earlier messages that `options`
+   * ask for. Only the call that begins the subscription uses them.
    */
-  subscribe(): Promise<void>;
+  subscribe(options?: SubscribeOptions): Promise<void>;
   /** Ends the subscription. */
   unsubscribe(): Promise<void>;
   /**
@@ -280,8 +352,16 @@ export interface ClientChannel {
    *
    * A publication that was rejected with `node-lost` or `timeout` may still arrive, even after newer ones.
    * The same is true if `unknown` was not 0 in its result, and the client has since moved to another node.
+   *
+   * In a channel with `history`, the client retries until `timeoutMs`, on any node. Each publication is kept once, in the
+   * order of the calls.
    */
   publish(data: string | Uint8Array, options?: RequestOptions): Promise<Published>;
+  /**
+   * Resolves with earlier messages, oldest first, and at most 1 MiB. Needs no subscription, but the action `history`.
+   * Rejects with `unsupported` unless the channel has `history`.
+   */
+  history(options?: HistoryOptions & RequestOptions): Promise<HistoryMessage[]>;
   /**
    * Resolves with all subscribed connections. Rejects with `unauthorized` if the client may not see them, and
    * with `backpressure` if a node is too overloaded to answer. Also rejects like `FlotillaClient.request()`,
@@ -316,7 +396,8 @@ export interface ClientChannel {
    * Also called if a connected client may have missed events. This happens when two nodes lose contact, or
    * when a node drops `join` or `leave` events because the client or the node cannot keep up.
    *
-   * `recovered` is true if the client has missed nothing, because a leaving node has handed it over.
+   * `recovered` is true if the client has missed nothing, because a leaving node has handed it over, or because the
+   * channel has `history` and the client has got all messages since its last one. It is false for a new subscription without `after`.
    */
   on(event: "subscribed", listener: (event: { readonly recovered: boolean }) => void): Unsubscribe;
   /**
@@ -389,6 +470,7 @@ export interface ClientSettings {
   /** Identifies this client in its requests. */
   readonly sender: Bytes;
   readonly query: ConnectOptions["query"];
+  readonly storage?: ConnectOptions["storage"];
   readonly reconnect: boolean;
   readonly reconnectDelayMs: number;
   readonly reconnectDelayMsMax: number;

@@ -17,15 +17,21 @@ export type {
   ClientChannel,
   ClientClose,
   ClientEvents,
+  ClientLog,
+  ClientLogEntry,
+  ClientReadOptions,
   ConnectOptions,
   FlotillaClient,
   IncomingProgress,
   IncomingStream,
   NewConnection,
+  OffsetStorage,
   RequestOptions,
+  SubscribeOptions,
   WebSocketConstructor,
 } from "./contract.ts";
-export type { Member, MessageInfo, Published } from "../client_protocol.ts";
+export type { HistoryMessage, HistoryOptions, Member, MessageInfo, Published } from "../client_protocol.ts";
+export { CompactedError } from "../lib/compacted.ts";
 export { type ErrorCode, FlotillaError } from "../lib/errors.ts";
 export type { Unsubscribe } from "../lib/events.ts";
 export type { LogFields, Logger } from "../lib/logger.ts";

@@ -6,7 +6,7 @@ import type { ClientSettings, RequestOptions } from "./contract.ts";
 import type { SendQueue } from "./send_queue.ts";
 import type { ServerConnection } from "./server_connection.ts";
 
-const TIMEOUT_MS_DEFAULT = 10_000;
+export const TIMEOUT_MS_DEFAULT = 10_000;
 /**
  * Ordinary requests are refused once this many requests are pending. `isOnce` requests are accepted until
  * twice as many are pending, so that the client can still resubscribe. Requests to unsubscribe are never
@@ -24,6 +24,14 @@ export interface Handling {
    */
   readonly onReply?: (reply: ReplyData) => void;
 }
+
+/** Sends a request to the node. With `isOnce`, the request fails if the client is not connected. */
+export type Ask = (
+  topic: number,
+  data: string | Bytes,
+  options?: RequestOptions,
+  handling?: Handling,
+) => Promise<string | Bytes>;
 
 interface Pending {
   readonly settle: (data: ReplyData) => void;

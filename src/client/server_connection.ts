@@ -15,6 +15,7 @@ import {
   type ReplyData,
   type ToClient,
 } from "../client_protocol.ts";
+import { type FeedFrame, HISTORY } from "../client_protocol/logs.ts";
 import { type Bytes, utf8 } from "../lib/bytes.ts";
 import { ABNORMAL, CLOSE } from "../net/close_codes.ts";
 import { type ErrorCode, FlotillaError, knownErrorCode, reasonOf } from "../lib/errors.ts";
@@ -44,6 +45,7 @@ export interface ConnectionEvents {
   /** Answers a request from the node. Never rejects. */
   request(topic: number, data: string | Bytes): Promise<string | Uint8Array | FlotillaError>;
   channel(frame: ChannelFrame): void;
+  feed(frame: FeedFrame): void;
   /** The client may have missed publications in its channels. */
   missed(): void;
   /** The node has said goodbye. It sends nothing but replies from now on. */
@@ -64,6 +66,7 @@ export class ServerConnection implements StreamFeedback {
   connectionId: string;
   /** Whether the node takes clients over without loss. */
   readonly canMove: boolean;
+  readonly hasHistory: boolean;
   readonly nodeId: string;
   readonly url: URL;
   /** Called for each reply from the node, even if `start()` has not been called. */
@@ -108,6 +111,7 @@ export class ServerConnection implements StreamFeedback {
     this.nodeId = hello.nodeId;
     this.#messageBytesMax = hello.messageBytesMax;
     this.#socket = socket;
+    this.hasHistory = hello.capabilities.includes(HISTORY);
     this.canMove = hello.capabilities.includes(MOVE);
     // A client that does not reconnect ends when its node leaves.
     const capabilities = hello.capabilities.filter((name) => name !== MOVE || settings.reconnect);
@@ -289,6 +293,10 @@ export class ServerConnection implements StreamFeedback {
       case "presence":
       case "skipped":
         return this.#events?.channel(frame);
+      case "entries":
+      case "position":
+      case "over":
+        return this.#events?.feed(frame);
       case "missed":
         return this.#events?.missed();
       case "pong":

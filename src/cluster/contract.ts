@@ -23,10 +23,13 @@ export type {
   ChannelOptions,
   ChannelPublishOptions,
   ChannelsOptions,
+  HistoryMessage,
+  HistoryOptions,
   Member,
   MemberOptions,
   MessageInfo,
   User,
+  UsersOptions,
 } from "../channel/contract.ts";
 export type { ConnectionInfo, ConnectionPage, ListOptions };
 export type {

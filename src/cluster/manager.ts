@@ -103,6 +103,7 @@ export class ClusterManager implements Cluster, AsyncDisposable {
     this.#channels = new Channels({
       links,
       directory,
+      logs: this.#logs,
       memory: outboxes.memory,
       clock,
       random: options.random,

@@ -1,4 +1,9 @@
-import { type ChannelOptions, CHANNELS_DEFAULTS, isChannelOptions } from "../channel/contract.ts";
+import {
+  type ChannelOptions,
+  CHANNELS_DEFAULTS,
+  isChannelOptions,
+  type UsersOptions,
+} from "../channel/contract.ts";
 import { CLIENT_MEMORY_DEFAULTS } from "../connection/client_memory.ts";
 import { OUTBOX_DEFAULTS, type OutboxOptions } from "../connection/outbox.ts";
 import { currentClusterOptions, type DeprecatedClusterOptions } from "../deprecated/options.ts";
@@ -29,7 +34,7 @@ import { TLS_FILES_RULE, type TlsFiles } from "../net/tls_files.ts";
 import { utf8Length } from "../lib/codec/utf8_length.ts";
 import { LINK_DEFAULTS, type LinkOptions } from "../link/options.ts";
 import type { LogsOptions } from "../log/contract.ts";
-import { isObject, resolveLogsOptions } from "../log/options.ts";
+import { isObject, resolveLogsOptions, retentionOf } from "../log/options.ts";
 import {
   LISTED_NODES_MAX,
   RAFT_NODE_DEFAULTS,
@@ -223,6 +228,11 @@ export interface ClusterOptions extends DeprecatedClusterOptions {
    * has options.
    */
   readonly channels?: Readonly<Record<string, ChannelOptions>> | undefined;
+  /**
+   * With `{ history: { ageMs: 86_400_000 } }`, each user has an inbox: `user().publish()` reaches the user's SDK clients now,
+   * or when they return. Must be the same on all nodes. Default: no inboxes.
+   */
+  readonly users?: UsersOptions | undefined;
   /**
    * The maximum number of channel subscriptions per connection. Default 1,000.
    *
@@ -438,7 +448,14 @@ const RULES: OptionRules<CurrentOptions> = {
   unknownConnection: [oneOf("ask", "fail"), "ask or fail"],
   clockSkewMaxMs: [whole(0, TIMER_MS_MAX), "milliseconds"],
   rebalance: [oneOf(true, false), "true or false"],
-  channels: [isChannelOptions, 'an object such as { "room:*": { presence: true, leaveDelayMs: 5_000 } }'],
+  channels: [
+    isChannelOptions,
+    'an object such as { "room:*": { presence: true, leaveDelayMs: 5_000, history: { entries: 100 } } }',
+  ],
+  users: [
+    (value) => isObject(value) && Object.keys(value).every((name) => name === "history"),
+    "an object such as { history: { ageMs: 86_400_000 } }",
+  ],
   connectionChannelsMax: [whole(1, BYTES_MAX), "a number above 0"],
   nodeSubscriptionsMax: [whole(1, BYTES_MAX), "a number above 0"],
   logs: [isObject, 'an object such as { store: "redis://host:6379" }'],
@@ -496,6 +513,9 @@ export function resolveOptions(written: ClusterOptions): ResolvedOptions {
   }
   ticksOf(resolved);
   resolveLogsOptions(resolved.logs, resolved.dataDir);
+  for (const { history } of [resolved.users, ...Object.values(resolved.channels)]) {
+    if (history !== undefined) retentionOf(history, "history");
+  }
   checkRedisOptions(resolved);
   // Trimming would cut this node off from the running ones, or from its files.
   for (const option of ["secret", "clusterName", "nodeId", "dataDir"] as const) {

@@ -29,6 +29,8 @@ export interface ConnectionSink extends Pick<Socket, "bufferedBytes" | "replyWai
   readonly envelope?: ((message: Bytes) => Bytes) | undefined;
   /** The additions to the protocol that an SDK client has named. Undefined if it has named none so far. */
   readonly capabilities?: readonly string[] | undefined;
+  /** Calls `listener` once `capabilities` is final. Without this method, it is final from the start. */
+  whenIntroduced?(listener: () => void): void;
   /**
    * A count that grows whenever a message, a request or a long reply arrives from the client. After redirecting an
    * SDK client, the node keeps the socket open while this count grows.

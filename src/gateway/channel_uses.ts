@@ -1,10 +1,13 @@
+import { channelAudience } from "../channel/audiences.ts";
 import { Slots } from "../channel/slots.ts";
 import { decodePublish } from "../client_protocol.ts";
+import type { LogRequest } from "../client_protocol/logs.ts";
 import type { ConnectionSink } from "../connection/sink.ts";
-import type { Bytes } from "../lib/bytes.ts";
+import { type Bytes, hex } from "../lib/bytes.ts";
 import { OrderedNameMap } from "../lib/collections/name_map.ts";
 import { FlotillaError, shown } from "../lib/errors.ts";
 import { Scheduler } from "../load/scheduler.ts";
+import type { ProducerMark } from "../log/store.ts";
 import { ANSWER_STEPS, type ClientRights, VERBS } from "./client_rights.ts";
 import type { Serving } from "./serving.ts";
 
@@ -35,6 +38,8 @@ interface ChannelUser {
 export class ChannelUses {
   readonly #client: ChannelUser;
   readonly #underWay = new Slots(COPIES_MAX);
+  /** A connection has only one, because a history remembers each. */
+  #producerId: string | undefined;
   #recentCopies = COPIES_RANGE.first;
   /**
    * The pending checks of the right to publish, by channel. Undefined until the client publishes, to save
@@ -53,9 +58,34 @@ export class ChannelUses {
       throw new FlotillaError("malformed", "cannot publish: the request must be binary, not text");
     }
     const { channel, data } = decodePublish(request);
+    return await this.#publish(channel, data);
+  }
+
+  /** See `LOG_TOPIC.publishOnce`. `client` identifies the client on all its connections. */
+  async publishOnce({ name, data, number, count, offset }: LogRequest, client: Bytes): Promise<string> {
+    if (
+      offset !== "" &&
+      this.#client.serving.channels.histories.rules.forPublishing(channelAudience(name)) === undefined
+    ) {
+      throw new FlotillaError(
+        "unsupported",
+        `cannot repeat a publication in ${shown(name)}: it has no history`,
+      );
+    }
+    const id = this.#producerId ??= hex(client);
+    return await this.#publish(name, data, {
+      id,
+      epoch: 0,
+      sequence: number,
+      previous: count - 1,
+      checksum: 0,
+    });
+  }
+
+  async #publish(channel: string, data: string | Uint8Array, mark?: ProducerMark): Promise<string> {
     await this.#checkPublishing(channel);
     const { serving, sender } = this.#client;
-    const publish = () => Promise.allSettled([serving.channels.publish(channel, data, {}, sender)]);
+    const publish = () => Promise.allSettled([serving.channels.publish(channel, data, {}, sender, mark)]);
     const [result] = await this.#underWay.run("", this.#recentCopies, publish);
     if (result.status === "rejected") throw result.reason;
     const copies = Math.max(result.value.connections, Math.floor(this.#recentCopies * 0.9), COPIES_RANGE.min);

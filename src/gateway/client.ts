@@ -6,13 +6,16 @@ import {
   decodeFromClient,
   encodeMessage,
   encodeReply,
+  encodeRequest,
   isLong,
   KIND,
   LONG_BYTES,
   replyOf,
   type RequestFrame,
+  SENDER_BYTES,
   TOPIC,
 } from "../client_protocol.ts";
+import { LOG_TOPIC } from "../client_protocol/logs.ts";
 import type { ConnectionSink, RemovedBy } from "../connection/sink.ts";
 import type { Bytes } from "../lib/bytes.ts";
 import { ABNORMAL, CLOSE } from "../net/close_codes.ts";
@@ -25,6 +28,17 @@ import type { Expiry } from "./expiry.ts";
 import type { RouteOptions, ServedCluster } from "./serving.ts";
 import { tooLongReason } from "../sockets/server_socket.ts";
 import { Turns } from "./turns.ts";
+
+/** The requests whose replies are kept, because the SDK may repeat them, and they must not be handled twice. */
+const REMEMBERED: readonly number[] = [
+  TOPIC.message,
+  TOPIC.application,
+  TOPIC.publish,
+  LOG_TOPIC.publishOnce,
+  LOG_TOPIC.append,
+];
+/** A request with a topic that no release has. Its reply matches no call. */
+const PROBE = { number: 0, ageMs: 0, sender: new Uint8Array(SENDER_BYTES), topic: 255, data: "" };
 
 /** The application's handlers for client messages and requests. */
 export type ClientHandlers = Pick<RouteOptions, "onMessage" | "onRequest" | "concurrency" | "authorize">;
@@ -75,6 +89,8 @@ export class Client implements ConnectionSink {
   #identity: IdentityCopy;
   /** Handles the client's channel operations. Created on first use, to save memory. */
   #ownChannels: ClientChannels | undefined;
+  /** What waits for the first message of an SDK client. Null once it has arrived. */
+  #awaitingIntroduction: (() => void)[] | null | undefined;
   /** Resolves when the socket has closed. Created on first use, to save memory. */
   #end: PromiseWithResolvers<void> | undefined;
 
@@ -138,9 +154,24 @@ export class Client implements ConnectionSink {
     this.#socket.terminate();
   }
 
+  /** An SDK names its capabilities in its first message. An older one would stay silent, so it is asked something. */
+  whenIntroduced(listener: () => void): void {
+    if (this.envelope === undefined || this.#awaitingIntroduction === null) return listener();
+    if (this.#awaitingIntroduction === undefined) this.#socket.send(encodeRequest(PROBE));
+    (this.#awaitingIntroduction ??= []).push(listener);
+  }
+
+  #introduced(): void {
+    const listeners = this.#awaitingIntroduction;
+    this.#awaitingIntroduction = null;
+    // The message that names the capabilities is handled first.
+    if (listeners) queueMicrotask(() => listeners.forEach((listener) => listener()));
+  }
+
   /** Handles one WebSocket message: an application message, or an SDK client's request or stream frame. */
   received(data: string | Bytes): unknown {
     if (this.envelope === undefined) return this.#message(data);
+    if (this.#awaitingIntroduction !== null) this.#introduced();
     // Counts the end of every upload, because `#accepts()` does not count a long reply.
     if (this.isUploading) this.messagesIn++;
     this.isUploading = typeof data !== "string" && isLong(data);
@@ -221,9 +252,8 @@ export class Client implements ConnectionSink {
 
   #request(request: RequestFrame): Promise<void> {
     const isMemberList = request.topic === TOPIC.members;
-    // Member lists are not cached: a client that repeats the request after a reconnect needs the current list.
-    // Neither are the replies to `subscribe` and `unsubscribe`, because the SDK never repeats these requests.
-    const frame = isMemberList || request.topic === TOPIC.subscribe || request.topic === TOPIC.unsubscribe
+    // A client that repeats a request for a list or a page after a reconnect needs the current one.
+    const frame = !REMEMBERED.includes(request.topic)
       ? replyFrame(request.number, this.#answer(request))
       : this.#cluster.serving.replies.to(request, this.#connectedAt, () => this.#answer(request));
     // A shutdown must wait for the handler even if the client disconnects before the reply.
@@ -236,7 +266,8 @@ export class Client implements ConnectionSink {
     const { topic, data } = request;
     const { onRequest } = this.#options;
     const id = this.#connectionId;
-    if (topic >= TOPIC.subscribe && topic <= TOPIC.members) {
+    const isAboutLogs = topic >= LOG_TOPIC.resume && topic <= LOG_TOPIC.stop;
+    if (isAboutLogs || (topic >= TOPIC.subscribe && topic <= TOPIC.members)) {
       return this.#channels.answer(request).catch(asChannelError);
     }
     if (topic === TOPIC.fence) return Promise.resolve(this.#inTurn(() => {})).then(() => "");

@@ -1,6 +1,8 @@
+import { channelAudience } from "../channel/audiences.ts";
 import { checkChannelName } from "../channel/contract.ts";
 import type { CarriedSubscription } from "../channel/transfers.ts";
 import { decodeSubscribe, type RequestFrame, TOPIC } from "../client_protocol.ts";
+import { decodeLogRequest, HAS_HISTORY, LOG_TOPIC } from "../client_protocol/logs.ts";
 import type { ConnectionSink, RemovedBy } from "../connection/sink.ts";
 import type { Bytes } from "../lib/bytes.ts";
 import { OrderedNameMap } from "../lib/collections/name_map.ts";
@@ -11,6 +13,7 @@ import type { TimeShare } from "../load/time_share.ts";
 import { CLOSE } from "../net/close_codes.ts";
 import type { Grant, IdentityCopy } from "./admission.ts";
 import { ChannelUses } from "./channel_uses.ts";
+import { ClientLogs } from "./client_logs.ts";
 import { ClientRights, type OnRefused, VERBS } from "./client_rights.ts";
 import { RequestWindow } from "./request_window.ts";
 import type { RouteOptions, Serving } from "./serving.ts";
@@ -79,6 +82,7 @@ export class ClientChannels {
   readonly #userId: string | null;
   /** Created on first use, to save memory. */
   #ownUses: ChannelUses | undefined;
+  #ownLogs: ClientLogs | undefined;
   #hasEnded = false;
   /**
    * The channels to which the client is subscribed, or will be as soon as `authorize` has answered. Excludes
@@ -154,13 +158,16 @@ export class ClientChannels {
   }
 
   /** Handles an SDK client's channel request. Rejects with the error to send to the client. */
-  async answer({ topic, data }: RequestFrame): Promise<string> {
+  async answer({ topic, data, sender }: RequestFrame): Promise<string | Bytes> {
     switch (topic) {
       case TOPIC.subscribe: {
         const { channel, presence } = decodeSubscribe(textOf(data));
         checkChannelName(channel);
+        const hasHistory = this.#serving.channels.histories.rules.own(channelAudience(channel)) !== undefined;
         // Avoids `await`: a suspended function takes memory, and an unresponsive peer can delay the reply for seconds.
-        return this.#subscribeCounted(channel, presence, SUBSCRIBE_STEPS).then(emptyReply);
+        return this.#subscribeCounted(channel, presence, SUBSCRIBE_STEPS).then(
+          hasHistory ? historyReply : emptyReply,
+        );
       }
       case TOPIC.unsubscribe:
         this.#unsubscribe(textOf(data));
@@ -170,8 +177,12 @@ export class ClientChannels {
         return await this.#counted(data.length, () => this.#uses.publish(data));
       case TOPIC.members:
         return await this.#counted(data.length, () => this.#uses.members(textOf(data)));
+      case LOG_TOPIC.publishOnce:
+        return await this.#counted(data.length, () => this.#uses.publishOnce(decodeLogRequest(data), sender));
+      case LOG_TOPIC.credit:
+        return await this.#logs.answer(topic, decodeLogRequest(data));
       default:
-        throw new FlotillaError("unsupported", `this node does not support the request topic ${topic}`);
+        return await this.#counted(data.length, () => this.#logs.answer(topic, decodeLogRequest(data)));
     }
   }
 
@@ -239,11 +250,23 @@ export class ClientChannels {
     });
   }
 
+  get #logs(): ClientLogs {
+    return this.#ownLogs ??= new ClientLogs({
+      serving: this.#serving,
+      rights: this.#rights,
+      window: this.#window,
+      connectionId: this.#connectionId,
+      outbox: () =>
+        this.#hasEnded ? undefined : this.#serving.channels.outboxOf(this.#connectionId, this.#sink),
+    });
+  }
+
   /** Must be called once the client's socket has closed. May also be called earlier, while it closes. Idempotent. */
   ended(): void {
     this.#hasEnded = true;
     // A slow handler may keep the closed connection in memory.
     this.#subscribed.clear();
+    this.#ownLogs?.ended();
     this.#window.abandon();
     this.#rights.ended();
   }
@@ -402,6 +425,7 @@ export class ClientChannels {
       // A full node never refuses the channels of an identity.
       this.#wishFor(channel).isExtra = false;
     }
+    this.#ownLogs?.renewed();
     // Rechecks the existing subscriptions before adding new ones, so that revoked subscriptions no longer
     // count towards the subscription limit.
     for (const wishes of [earlier, added]) {
@@ -460,6 +484,10 @@ function newInfoOf({ grant, applied }: Wish): string | undefined {
   if (grant === applied) return undefined;
   // If the previous grant had an `info` and the new grant has none, clears the `info`.
   return grant?.info === undefined && applied?.info !== undefined ? "null" : grant?.info;
+}
+
+function historyReply(): string {
+  return HAS_HISTORY;
 }
 
 function emptyReply(): string {

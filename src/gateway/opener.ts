@@ -127,7 +127,16 @@ function admit(
     return NO_EVENTS;
   }
   // The `hello` frame must reach the client first, so it is sent before the client is registered.
-  if (isSdk) socket.send(encodeHello(connectionId, cluster.nodeId, messageBytesMax));
+  if (isSdk) {
+    socket.send(
+      encodeHello(
+        connectionId,
+        cluster.nodeId,
+        messageBytesMax,
+        cluster.serving.channels.histories.rules.hasAny,
+      ),
+    );
+  }
   cluster.serving.replies.clientConnected();
   const clientAs = (id: string): Client =>
     new Client(cluster, options, id, socket, identity, { ...arrival, requestUrl });

@@ -110,6 +110,9 @@ export interface Serving {
     | "rightsBudget"
     | "isFull"
     | "isSubscribed"
+    | "histories"
+    | "outboxOf"
+    | "makeRoom"
   >;
   /** Takes over the SDK clients that move here from other nodes: see `Arrivals`. */
   readonly arrivals: {
@@ -126,7 +129,7 @@ export interface Serving {
     ): Promise<void>;
     closed(connectionId: string, sink: ConnectionSink): void;
   };
-  readonly logs: Pick<Logs, "store" | "clients" | "appendBytesMax" | "log" | "list">;
+  readonly logs: Pick<Logs, "store" | "clients" | "appendBytesMax" | "log" | "list" | "page">;
   /** Adds one rejection to `cluster.stats()`. */
   countRejection(kind: RejectionKind): void;
 }

@@ -33,6 +33,8 @@ export interface Session {
    * lane has arrived.
    */
   readonly capabilities: ReadonlySet<string>;
+  /** The settings in the peer's greeting. Undefined until it has arrived. */
+  readonly settings?: ReadonlyMap<string, string> | undefined;
   /** True until the session ends. Becomes false before any service's `down()` is called. */
   readonly live: boolean;
   /**

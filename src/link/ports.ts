@@ -20,3 +20,5 @@ export const CLOSE_REQUESTS_PORT = 14;
 export const MOVES_PORT = 15;
 export const BARRIER_PORT = 16;
 export const LOGS_PORT = 17;
+/** Has no frames. Its service only learns of the peers and their greetings. */
+export const HISTORY_PORT = 18;

@@ -80,6 +80,7 @@ export class LinkSession implements Session {
   readonly frameBytesMax: number;
   cutLanes: readonly Lane[] = [];
   capabilities: ReadonlySet<string> = NO_CAPABILITIES;
+  settings: ReadonlyMap<string, string> | undefined = undefined;
   readonly #node: SessionNode;
   readonly #link: SessionLink;
   readonly #senders: readonly LaneSender[];
@@ -365,6 +366,7 @@ export class LinkSession implements Session {
     else if (port === GREETING_PORT && this.capabilities === NO_CAPABILITIES) {
       const greeting = decodeGreeting(frame);
       this.capabilities = greeting.capabilities;
+      this.settings = greeting.settings;
       if (!this.#node.greeted(this, greeting) && this.#live) this.#link.end("fault");
     } else this.#node.services.at(port).frame?.(this, lane, frame);
   }

@@ -50,7 +50,7 @@ describe("every source file", () => {
 
 describe("the library", () => {
   test("the library throws only FlotillaError", () => {
-    expect(matchingLines(LIBRARY, /\bthrow new (?!FlotillaError\b)\w+/, codeOf)).toEqual([]);
+    expect(matchingLines(LIBRARY, /\bthrow new (?!FlotillaError\b|CompactedError\b)\w+/, codeOf)).toEqual([]);
   });
 });
 

@@ -1,3 +1,4 @@
+import { describe } from "bun:test";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -32,10 +33,12 @@ async function open(bytesMax, optionsOfA, optionsOfB) {
   };
 }
 
-storeSuite("the embedded store in memory", (bytesMax) => open(bytesMax, { nodes: ["b"] }, { nodes: ["a"] }));
+describe("the embedded store", () => {
+  storeSuite("in memory", (bytesMax) => open(bytesMax, { nodes: ["b"] }, { nodes: ["a"] }));
 
-storeSuite("the embedded store in dataDir, used through a node without Raft", async (bytesMax) => {
-  const dataDir = mkdtempSync(join(tmpdir(), "flotilla-logs-"));
-  const pair = await open(bytesMax, { raft: false }, { dataDir });
-  return { ...pair, close: () => pair.close().then(() => rmSync(dataDir, { recursive: true })) };
+  storeSuite("in dataDir, used through a node without Raft", async (bytesMax) => {
+    const dataDir = mkdtempSync(join(tmpdir(), "flotilla-logs-"));
+    const pair = await open(bytesMax, { raft: false }, { dataDir });
+    return { ...pair, close: () => pair.close().then(() => rmSync(dataDir, { recursive: true })) };
+  });
 });

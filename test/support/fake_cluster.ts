@@ -149,6 +149,7 @@ export class FakeCluster implements ServedCluster {
         rightsBudget: new ByteBudget(Infinity),
         isFull: false,
         isSubscribed: () => false,
+        histories: { rules: { hasAny: false, own: () => undefined } },
       },
       countRejection: (kind) => void this.rejected[kind]++,
       listening: (port) => void (this.port = port),

@@ -2,6 +2,7 @@ import { FlotillaError } from "../../lib/errors.ts";
 import { errorResponse } from "../../sockets/errors.ts";
 import type { ServedCluster } from "../../gateway/serving.ts";
 import type { HttpContext } from "../upgrade.ts";
+import { summaryOf } from "./history.ts";
 import { parseJson, readText, requireConnectionId, wholeNumber } from "./input.ts";
 import { messageOf } from "./messages.ts";
 
@@ -20,9 +21,14 @@ export async function publishInChannel(c: HttpContext, cluster: ServedCluster): 
   return data instanceof Response ? data : Response.json(await channel.publish(data));
 }
 
-/** `GET /api/channels/:name`: the members of a channel. */
+/** `GET /api/channels/:name`: the members of a channel, and what its history keeps. */
 export async function getChannel(c: HttpContext, cluster: ServedCluster): Promise<Response> {
-  const members = await cluster.serving.channels.membersForHttp(nameOf(c), '{"members":', ',"history":null}');
+  const history = JSON.stringify(await summaryOf(cluster, cluster.channel(nameOf(c)).name));
+  const members = await cluster.serving.channels.membersForHttp(
+    nameOf(c),
+    '{"members":',
+    `,"history":${history}}`,
+  );
   const headers = { "content-type": "application/json" };
   return new Response(members, { headers });
 }

@@ -17,6 +17,7 @@ import {
   putMember,
 } from "./channels.ts";
 import { deleteConnection, getConnection, listConnections } from "./connections.ts";
+import { getChannelHistory, getInbox } from "./history.ts";
 import { parseJson, readText } from "./input.ts";
 import { postBroadcast, postMessage, postMessages } from "./messages.ts";
 import { deleteState, getState, putState } from "./state.ts";
@@ -49,9 +50,11 @@ export function apiRoutes(cluster: ServedCluster, options: RouteOptions): HonoAp
   app.post("/broadcast", (c) => postBroadcast(c, cluster));
   app.get("/channels", (c) => listChannels(c, cluster));
   app.get("/channels/:flotillaName", (c) => getChannel(c, cluster));
+  app.get("/channels/:flotillaName/history", (c) => getChannelHistory(c, cluster));
   app.post("/channels/:flotillaName", (c) => publishInChannel(c, cluster));
   app.put("/channels/:flotillaName/members/:flotillaId", (c) => putMember(c, cluster));
   app.delete("/channels/:flotillaName/members/:flotillaId", (c) => deleteMember(c, cluster));
+  app.get("/users/:flotillaId/history", (c) => getInbox(c, cluster));
   app.post("/users/:flotillaId", (c) => postToUser(c, cluster));
   app.put("/streams", (c) => putStreams(c, cluster));
   app.put("/streams/:flotillaId", (c) => putStream(c, cluster));

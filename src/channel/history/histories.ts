@@ -1,0 +1,211 @@
+import type { Published } from "../../client_protocol.ts";
+import type { ClientMemory } from "../../connection/client_memory.ts";
+import type { Outbox } from "../../connection/outbox.ts";
+import { type Bytes, getUint48 } from "../../lib/bytes.ts";
+import type { Clock } from "../../lib/clock.ts";
+import { NameMap, OrderedNameMap } from "../../lib/collections/name_map.ts";
+import { FlotillaError, shown } from "../../lib/errors.ts";
+import type { Unsubscribe } from "../../lib/events.ts";
+import type { Logger } from "../../lib/logger.ts";
+import { onAbort } from "../../lib/on_abort.ts";
+import type { Random } from "../../lib/random.ts";
+import type { Links } from "../../link/contract.ts";
+import { dataOf, encodeEntry } from "../../log/entry.ts";
+import type { Logs } from "../../log/logs.ts";
+import { checkAppendBytes, offsetOfAppend } from "../../log/refusals.ts";
+import type { LogInfo, LogSettings, ProducerMark } from "../../log/store.ts";
+import { deliveryOf } from "../../router/checks.ts";
+import type { PublishOptions, RouterOptions } from "../../router/contract.ts";
+import type { Address } from "../../router/publisher.ts";
+import { isChannel } from "../audiences.ts";
+import type { ChannelsOptions } from "../contract.ts";
+import type { MessageListener } from "../message_listeners.ts";
+import { Feed, type Follower } from "./feed.ts";
+import { infoOf, type Publication, publicationOf } from "./page.ts";
+import { Positions, type Step } from "./positions.ts";
+import { HistoryRules, logNameOf } from "./rules.ts";
+import { Subscriber, type SubscriberContext } from "./subscriber.ts";
+
+export interface HistoriesContext {
+  readonly links: Pick<Links, "nodeId" | "greeting" | "register">;
+  readonly logs: Pick<Logs, "store" | "appendBytesMax" | "page">;
+  readonly memory: Pick<ClientMemory, "makeRoom">;
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly logger: Logger;
+  readonly options:
+    & Pick<ChannelsOptions, "channels" | "users">
+    & Pick<RouterOptions, "deliveryTimeoutMs" | "messageBytesMax">;
+}
+
+/** Sends a publication without history to those of its audience's nodes that `isWanted` accepts. */
+export type SendCopies = (data: string | Bytes, isWanted: (nodeId: string) => boolean) => Promise<Published>;
+
+/** The histories of channels and the inboxes of users: see ../README.md. */
+export class Histories {
+  readonly rules: HistoryRules;
+  readonly #context: HistoriesContext;
+  readonly #forSubscribers: SubscriberContext;
+  /** By audience. */
+  readonly #feeds = new NameMap<Feed>();
+  readonly #subscribers = new Map<Outbox, OrderedNameMap<Subscriber>>();
+
+  /** Must run before the links start. */
+  constructor(context: HistoriesContext) {
+    const { links, clock, memory, random, options } = this.#context = context;
+    const rules = this.rules = new HistoryRules(links, clock, options);
+    const numbering = { origin: rules.hasAny ? getUint48(random.bytes(6), 0) : 0, last: 0 };
+    this.#forSubscribers = { clock, memory, numbering, isComplete: () => rules.isComplete };
+  }
+
+  /** Appends a publication to its audience's history, whose `settings` come from `rules.forPublishing()`. */
+  async publish(
+    { audience, except = "", sender }: Address,
+    settings: LogSettings,
+    data: string | Uint8Array,
+    options: PublishOptions,
+    sendCopies: SendCopies,
+    producer?: ProducerMark,
+  ): Promise<Published> {
+    const { logs, clock, options: defaults } = this.#context;
+    const message = deliveryOf(data, options, clock, defaults), { text, payload } = message;
+    const action = (): string => `publish to ${describe(audience)}`;
+    if (options.signal?.aborted === true) throw gaveUp("aborted", action(), false);
+    if (payload.byteLength > logs.appendBytesMax) {
+      checkAppendBytes(payload.byteLength, logs.appendBytesMax, action());
+    }
+    if (payload.byteLength > defaults.messageBytesMax) {
+      const why = `it has ${payload.byteLength} bytes, and messageBytesMax is ${defaults.messageBytesMax}`;
+      throw new FlotillaError("too-large", `cannot ${action()}: ${why}`);
+    }
+    const addressing = except === "" && sender === undefined
+      ? undefined
+      : { connectionId: sender?.connectionId ?? "", userId: sender?.userId ?? "", except };
+    const copy = this.rules.isMixed ? message.data : undefined,
+      entries = [encodeEntry(payload, text, addressing)];
+    const writing = logs.store
+      .write(logNameOf(audience), { kind: "append", entries, settings, replacesSettings: true, producer });
+    const written = await this.#within(options, writing, action);
+    const offset = written.outcome === "done" ? written.offset : offsetOfAppend(written, action(), producer);
+    if (copy === undefined || written.outcome !== "done") return { connections: 0, unknown: 0, offset };
+    return { ...await sendCopies(copy, (nodeId) => !this.rules.follows(nodeId, audience)), offset };
+  }
+
+  /** Resolves with the last `count` publications before an offset. Rejects with `unsupported` if there is no history. */
+  async page(audience: string, count: unknown, before: unknown, bytesMax?: number): Promise<Publication[]> {
+    this.#demand(audience);
+    return (await this.#context.logs.page(logNameOf(audience), count, before, bytesMax)).map(publicationOf);
+  }
+
+  /** Resolves with up to `count` publications after an offset. Rejects like `page()`. */
+  async after(audience: string, offset: string, count: number): Promise<Step> {
+    const { logs, clock } = this.#context, { ttlMs } = this.#demand(audience);
+    const step = await new Positions(logs.store, clock, logNameOf(audience), ttlMs).after(offset, count);
+    return { ...step, isGap: step.isGap || !this.rules.isComplete };
+  }
+
+  /** Resolves with null if the audience has no history, or if nothing was published yet. */
+  async info(audience: string): Promise<LogInfo | null> {
+    if (this.rules.forPublishing(audience) === undefined) return null;
+    const query = { direction: "backward", limit: 0, bytesMax: 0, isFresh: false } as const;
+    return (await this.#context.logs.store.read(logNameOf(audience), query)).info ?? null;
+  }
+
+  /** Must be called when a connection of this node has joined an audience. */
+  joined(audience: string, connectionId: string, outbox: Outbox): void {
+    const feed = this.#use(audience);
+    if (feed === undefined) return;
+    const subscribers = this.#subscribers.get(outbox) ?? new OrderedNameMap();
+    this.#subscribers.set(outbox, subscribers);
+    subscribers.set(audience, new Subscriber(this.#forSubscribers, feed, connectionId, outbox));
+  }
+
+  /** Must be called when a connection of this node has left an audience. */
+  left(audience: string, outbox: Outbox): void {
+    const subscribers = this.#subscribers.get(outbox), subscriber = subscribers?.get(audience);
+    if (subscribers === undefined || subscriber === undefined) return;
+    subscribers.delete(audience);
+    if (subscribers.size === 0) this.#subscribers.delete(outbox);
+    subscriber.end();
+    this.#release(subscriber.feed);
+  }
+
+  subscriberOf(audience: string, outbox: Outbox): Subscriber | undefined {
+    return this.#subscribers.get(outbox)?.get(audience);
+  }
+
+  /** Calls `listener` for each later publication of a history. Returns undefined if the audience has none. */
+  listen(audience: string, listener: MessageListener): Unsubscribe | undefined {
+    const feed = this.#use(audience), since = this.#context.clock.now();
+    if (feed === undefined) return undefined;
+    let isWanted = true;
+    const follower: Follower = {
+      group: undefined,
+      take({ publications }) {
+        for (const each of publications) if (isWanted) listener(dataOf(each), infoOf(each));
+        return publications.length;
+      },
+      fellBehind() {},
+      skipped() {},
+    };
+    void feed.insist(() => feed.positions.end(since), () => isWanted)
+      .then((step) => step !== undefined && isWanted && feed.place(follower, step.start, step));
+    return () => {
+      if (!isWanted) return;
+      isWanted = false;
+      feed.remove(follower);
+      this.#release(feed);
+    };
+  }
+
+  #use(audience: string): Feed | undefined {
+    const settings = this.rules.own(audience), { logs: { store }, clock, logger } = this.#context;
+    if (settings === undefined) return undefined;
+    const feed = this.#feeds.get(audience) ?? new Feed({ store, clock, logger }, audience, settings);
+    if (feed.users++ === 0) this.#feeds.set(audience, feed);
+    return feed;
+  }
+
+  #release(feed: Feed): void {
+    if (--feed.users > 0) return;
+    this.#feeds.delete(feed.audience);
+    feed.end();
+  }
+
+  #demand(audience: string): LogSettings {
+    const settings = this.rules.forPublishing(audience);
+    if (settings !== undefined) return settings;
+    const option = isChannel(audience)
+      ? 'channels: { "…": { history: { entries: 1_000 } } }'
+      : "users: { history: { … } }";
+    const rule = `set the option ${option} of createCluster()`;
+    throw new FlotillaError("unsupported", `cannot read the history of ${describe(audience)}: ${rule}`);
+  }
+
+  /** Stops waiting for `writing` when the caller's own deadline passes or its signal fires. */
+  #within<Result>(
+    { timeoutMs, signal }: PublishOptions,
+    writing: Promise<Result>,
+    action: () => string,
+  ): Promise<Result> {
+    if (timeoutMs === undefined && signal === undefined) return writing;
+    return new Promise((resolve, reject) => {
+      const late = (): void => reject(gaveUp("timeout", action(), true));
+      const timer = timeoutMs === undefined ? undefined : this.#context.clock.timer(timeoutMs, late);
+      const stopListening = onAbort(signal, () => reject(gaveUp("aborted", action(), true)));
+      writing.then(resolve, reject).finally(() => {
+        timer?.cancel();
+        stopListening();
+      });
+    });
+  }
+}
+
+function describe(audience: string): string {
+  return `${isChannel(audience) ? "channel" : "user"} ${shown(audience.slice(1))}`;
+}
+
+function gaveUp(code: "timeout" | "aborted", action: string, isSent: boolean): FlotillaError {
+  const why = code === "timeout" ? "the deadline has passed" : "the caller's signal has fired";
+  return new FlotillaError(code, `cannot ${action}: ${why}${isSent ? "; it may still be published" : ""}`);
+}

@@ -1,0 +1,100 @@
+/**
+ * Finds positions in a history. A history that does not exist yet has a position, too, so that subscribing needs no
+ * write. That _empty_ position has the store's generation in place of an era, and the time in place of a count. It
+ * stands for the beginning, unless the store may have lost a whole history since.
+ */
+import type { Clock } from "../../lib/clock.ts";
+import { countOf, eraOf, offsetOf, ZERO_OFFSET } from "../../lib/offset.ts";
+import { PAGE_BYTES_MAX } from "../../log/options.ts";
+import { SLICE_BYTES, SLICE_ENTRIES } from "../../log/reading.ts";
+import type { LogStore, Query, Slice, StoredEntry } from "../../log/store.ts";
+
+/** A search for the end that takes longer than this many milliseconds may have been overtaken by publications. */
+const PROMPT_MS = 50;
+const END: Query = { direction: "backward", limit: 0, bytesMax: 0, isFresh: false };
+
+/** What follows a position. */
+export interface Step {
+  /** The position before `entries`. */
+  readonly start: string;
+  readonly entries: readonly StoredEntry[];
+  /** The position at the end of the history. */
+  readonly tail: string;
+  /** Whether something is missing between the given position and `start`. */
+  readonly isGap: boolean;
+  readonly generation: number;
+}
+
+export class Positions {
+  readonly #store: LogStore;
+  readonly #clock: Pick<Clock, "now" | "wallTime">;
+  readonly #name: string;
+  readonly #ttlMs: number;
+
+  constructor(
+    store: LogStore,
+    clock: Pick<Clock, "now" | "wallTime">,
+    name: string,
+    ttlMs: number = Infinity,
+  ) {
+    this.#store = store;
+    this.#clock = clock;
+    this.#name = name;
+    this.#ttlMs = ttlMs;
+  }
+
+  /** Finds the end that the history had at the time `since`, by `Clock.now()`. */
+  async end(since: number): Promise<Step> {
+    const slice = await this.#store.read(this.#name, END), lateMs = this.#clock.now() - since;
+    if (lateMs <= PROMPT_MS || slice.info === undefined) return this.#stepOf(slice);
+    const time = this.#clock.wallTime() - lateMs;
+    const recent = await this.#store.read(this.#name, {
+      ...END,
+      limit: SLICE_ENTRIES,
+      bytesMax: SLICE_BYTES,
+    });
+    const start = recent.entries.findLast((entry) => entry.time < time)?.offset ?? recent.start;
+    return this.#stepOf({ ...recent, start, entries: [] });
+  }
+
+  /** Finds the position before the last `count` entries. */
+  async last(count: number): Promise<Step> {
+    const slice = await this.#store.read(this.#name, END), { info } = slice;
+    if (info === undefined || info.entries <= count) {
+      return this.#stepOf({ ...slice, start: info?.firstOffset ?? "" });
+    }
+    const era = eraOf(info.lastOffset);
+    if (eraOf(info.firstOffset) === era) {
+      return this.#stepOf({ ...slice, start: offsetOf(era, countOf(info.lastOffset) - count) });
+    }
+    const page = await this.#store.read(this.#name, { ...END, limit: count, bytesMax: PAGE_BYTES_MAX });
+    return this.#stepOf({ ...page, entries: [] });
+  }
+
+  /**
+   * Reads up to `limit` entries after `offset`. `watched` is given if the history has been watched since the offset was
+   * found: it is the step that has found it.
+   */
+  async after(offset: string, limit: number, watched?: Pick<Step, "tail" | "generation">): Promise<Step> {
+    const isEmpty = offset.startsWith("0");
+    const query: Query = { ...END, direction: "forward", offset: isEmpty ? ZERO_OFFSET : offset, limit };
+    const slice = await this.#store.read(this.#name, { ...query, bytesMax: SLICE_BYTES }), { info } = slice;
+    if (offset === ZERO_OFFSET) return this.#stepOf(slice);
+    if (!isEmpty) {
+      const hasExpired = info === undefined && watched?.tail === offset &&
+        watched.generation === slice.generation;
+      return this.#stepOf(slice, slice.isCompacted && !hasExpired);
+    }
+    // An earlier history may have been written and deleted since.
+    const ageMs = watched === undefined ? (info?.createdAt ?? this.#clock.wallTime()) - countOf(offset) : 0;
+    const isGap = slice.isCompacted || eraOf(offset) !== slice.generation || ageMs >= this.#ttlMs;
+    const isSame = info === undefined && !isGap && watched !== undefined;
+    return isSame ? { ...this.#stepOf(slice), start: offset, tail: offset } : this.#stepOf(slice, isGap);
+  }
+
+  #stepOf({ info, start, entries, generation }: Slice, isGap = false): Step {
+    if (info !== undefined) return { start, entries, tail: info.lastOffset, isGap, generation };
+    const empty = offsetOf(generation, Math.floor(this.#clock.wallTime()));
+    return { start: empty, entries, tail: empty, isGap, generation };
+  }
+}

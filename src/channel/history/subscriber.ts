@@ -1,0 +1,136 @@
+import { encodePosition, HISTORY, type Position } from "../../client_protocol/logs.ts";
+import type { ClientMemory } from "../../connection/client_memory.ts";
+import { MESSAGE_MEMORY_BYTES, type Outbox } from "../../connection/outbox.ts";
+import type { Bytes } from "../../lib/bytes.ts";
+import type { Clock } from "../../lib/clock.ts";
+import type { Feed, Follower, Group } from "./feed.ts";
+import type { Numbering, Page } from "./page.ts";
+import type { Step } from "./positions.ts";
+
+/** A subscriber gets nothing more while so many bytes wait for its client, or so many of its messages. */
+const QUEUED_BYTES_MAX = 262_144;
+const IN_FLIGHT_MAX = 1_000;
+/** How often a subscriber looks for room that others have taken, in ms. */
+const ROOM_MS = 50;
+
+export interface SubscriberContext {
+  readonly clock: Clock;
+  readonly memory: Pick<ClientMemory, "makeRoom">;
+  readonly numbering: Numbering;
+  /** See `HistoryRules.isComplete`. */
+  isComplete(): boolean;
+}
+
+/** One connection's place in one history. A slow client falls behind and catches up, so it is never closed for it. */
+export class Subscriber implements Follower {
+  group: Group | undefined = undefined;
+  readonly feed: Feed;
+  /** Resolves when the subscriber has a position, or when the first attempt to find one has failed. */
+  started: Promise<void> | undefined;
+  readonly #context: SubscriberContext;
+  readonly #connectionId: string;
+  readonly #outbox: Outbox;
+  /** Changes whenever a pending search for a position is outdated. */
+  #search = 0;
+  #inFlight = 0;
+  /** The position at which the subscriber waits for room. */
+  #behindAt: string | undefined;
+
+  constructor(context: SubscriberContext, feed: Feed, connectionId: string, outbox: Outbox) {
+    this.#context = context;
+    this.feed = feed;
+    this.#connectionId = connectionId;
+    this.#outbox = outbox;
+    const since = context.clock.now();
+    this.started = new Promise<void>((resolve) =>
+      void this.#seek(() => feed.positions.end(since), 0, resolve)
+    )
+      .then(() => this.started = undefined);
+  }
+
+  /** Goes on after `offset`, or else with the last `count` entries. */
+  resume(offset: string, count: number, token: number): void {
+    const { positions } = this.feed;
+    void this.#seek(() => offset === "" ? positions.last(count) : positions.after(offset, 0), token);
+  }
+
+  end(): void {
+    this.#search++;
+    this.#behindAt = undefined;
+    this.feed.remove(this);
+  }
+
+  take(page: Page): number {
+    const { publications } = page, { envelope, capabilities } = this.#outbox.sink;
+    if (capabilities?.includes(HISTORY) === true) {
+      if (!this.#hasRoom) return 0;
+      const frame = page.frameFor(this.#connectionId);
+      return this.#offer(frame, frame.byteLength) ? publications.length : 0;
+    }
+    const messages = envelope === undefined ? page.plain : page.numbered(this.#context.numbering);
+    const refused = publications.findIndex(({ except, payload }, at) => {
+      const message = messages[at] as string | Bytes;
+      const bytes = typeof message === "string" ? payload.byteLength : message.byteLength;
+      return except !== this.#connectionId && !(this.#hasRoom && this.#offer(message, bytes));
+    });
+    return refused < 0 ? publications.length : refused;
+  }
+
+  fellBehind(offset: string): void {
+    this.#behindAt = offset;
+    if (this.#inFlight === 0) this.#context.clock.timer(ROOM_MS, () => this.#goOn());
+  }
+
+  skipped(from: string, { start, tail, isGap }: Step): void {
+    this.#tell({ from, to: start, tail, token: 0, isGap });
+  }
+
+  async #seek(find: () => Promise<Step>, token: number, settled?: () => void): Promise<void> {
+    this.end();
+    const search = this.#search, isWanted = (): boolean => this.#search === search;
+    const step = await this.feed.insist(find, isWanted, settled), { sink } = this.#outbox;
+    const begin = (): void => {
+      if (step === undefined || !isWanted()) return;
+      const isGap = step.isGap || !this.#context.isComplete();
+      this.#tell({ from: "", to: step.start, tail: step.tail, token, isGap });
+      this.feed.place(this, step.start, step);
+    };
+    if (sink.whenIntroduced === undefined) begin();
+    else sink.whenIntroduced(begin);
+    settled?.();
+  }
+
+  #tell(position: Omit<Position, "feed">): void {
+    if (this.#outbox.sink.capabilities?.includes(HISTORY) !== true) return;
+    const frame = encodePosition({ ...position, feed: this.feed.audience });
+    this.#send(frame, frame.byteLength);
+  }
+
+  get #hasRoom(): boolean {
+    const outbox = this.#outbox;
+    return outbox.open && outbox.queuedBytes < QUEUED_BYTES_MAX && this.#inFlight < IN_FLIGHT_MAX;
+  }
+
+  #offer(message: string | Bytes, bytes: number): boolean {
+    const fits = this.#context.memory.makeRoom(bytes + MESSAGE_MEMORY_BYTES, false);
+    if (fits) this.#send(message, bytes);
+    return fits;
+  }
+
+  #send(message: string | Bytes, bytes: number): void {
+    this.#inFlight++;
+    this.#outbox.send(message, bytes, this.#sent, Infinity, false);
+  }
+
+  readonly #sent = (): void => {
+    if (--this.#inFlight === 0) this.#goOn();
+  };
+
+  #goOn(): void {
+    const offset = this.#behindAt;
+    if (offset === undefined || !this.#outbox.open) return;
+    if (!this.#hasRoom) return this.fellBehind(offset);
+    this.#behindAt = undefined;
+    this.feed.place(this, offset);
+  }
+}

@@ -1,0 +1,234 @@
+import {
+  decodeFeedFrame,
+  encodeLogRequest,
+  type FeedFrame,
+  LOG_TOPIC,
+  type LogRequest,
+  READER_WINDOW_BYTES,
+  type ReceivedEntry,
+} from "../client_protocol/logs.ts";
+import type { Bytes } from "../lib/bytes.ts";
+import type { Clock } from "../lib/clock.ts";
+import { Deque } from "../lib/collections/deque.ts";
+import { CompactedError } from "../lib/compacted.ts";
+import { FlotillaError, knownErrorCode, shown } from "../lib/errors.ts";
+import { TIMER_MS_MAX } from "../lib/limits.ts";
+import { checkData, checkNumber, offsetIn } from "./checks.ts";
+import type { ClientLog, ClientLogEntry, ClientReadOptions, RequestOptions } from "./contract.ts";
+import { requireStreams } from "./globals.ts";
+import type { Ask } from "./requests.ts";
+
+/** The pause before a reader asks again after `authorize` has failed or its node has stopped, in ms. */
+const RETRY_MS = 2_000;
+
+/** Asks for the last `count` entries before an offset, in a log or a history. */
+export async function pageOf(
+  ask: Ask,
+  topic: number,
+  name: string,
+  count: number,
+  { before, ...options }: RequestOptions & { readonly before?: string | undefined },
+): Promise<readonly ReceivedEntry[]> {
+  checkNumber("read earlier entries", "their number", count, 1);
+  const reply = await ask(
+    topic,
+    encodeLogRequest({ name, count, offset: offsetIn(before, "before") ?? "" }),
+    options,
+  );
+  const frame = decodeFeedFrame(reply as Bytes);
+  return frame?.kind === "entries" ? frame.entries : [];
+}
+
+/** A client's logs. Their readers outlive its connections. */
+export class ClientLogs {
+  readonly #ask: Ask;
+  readonly #clock: Pick<Clock, "timer">;
+  readonly #readers = new Set<Reader>();
+  #lastNumber = 0;
+  #hasEnded = false;
+
+  constructor(ask: Ask, clock: Pick<Clock, "timer">) {
+    this.#ask = ask;
+    this.#clock = clock;
+  }
+
+  log(name: string): ClientLog {
+    if (typeof name !== "string" || /\p{Cs}/u.test(name)) {
+      throw new FlotillaError(
+        "invalid-option",
+        `cannot use the log ${shown(name)}: its name is not valid text`,
+      );
+    }
+    const ask = (
+      topic: number,
+      request: Partial<LogRequest>,
+      options?: RequestOptions,
+    ): Promise<string | Bytes> => this.#ask(topic, encodeLogRequest({ ...request, name }), options);
+    return {
+      name,
+      read: (options = {}) => this.#read(name, options),
+      last: async (count, options = {}) =>
+        (await pageOf(this.#ask, LOG_TOPIC.last, name, count, options)).map(entryOf),
+      append: async (data, options) => {
+        checkData("append to a log", data);
+        return { offset: await ask(LOG_TOPIC.append, { data }, options) as string };
+      },
+      stop: async (options) => void await ask(LOG_TOPIC.stop, {}, options),
+    };
+  }
+
+  /** Must be called for each new connection. */
+  connected(): void {
+    for (const reader of this.#readers) reader.open();
+  }
+
+  received(frame: FeedFrame): void {
+    for (const reader of this.#readers) if (reader.feed === frame.feed) return reader.received(frame);
+  }
+
+  ended(): void {
+    this.#hasEnded = true;
+    for (const reader of this.#readers) {
+      reader.end(new FlotillaError("node-lost", "cannot read a log: the client has ended"));
+    }
+  }
+
+  #read(name: string, { after, live = true }: ClientReadOptions): ReturnType<ClientLog["read"]> {
+    requireStreams();
+    const reader = new Reader(name, offsetIn(after, "after") ?? "", live, {
+      ask: this.#ask,
+      clock: this.#clock,
+      readers: this.#readers,
+      newNumber: () => ++this.#lastNumber,
+    });
+    if (this.#hasEnded) this.ended();
+    else reader.open();
+    const stream = new ReadableStream<ClientLogEntry>(reader, { highWaterMark: 0 });
+    // Safari's streams cannot be iterated.
+    return Object.assign(stream, { [Symbol.asyncIterator]: () => entriesOf(stream) });
+  }
+}
+
+interface ReaderContext {
+  readonly ask: Ask;
+  readonly clock: Pick<Clock, "timer">;
+  readonly readers: Set<Reader>;
+  newNumber(): number;
+}
+
+/** The source of one `read()`. */
+class Reader {
+  /** Changes with each `open()`, so that frames for an earlier one are ignored. */
+  feed = "";
+  readonly #name: string;
+  readonly #isLive: boolean;
+  readonly #context: ReaderContext;
+  /** What the application has not read yet. A number stands for the end of a frame with so many bytes. */
+  readonly #queue = new Deque<ClientLogEntry | number>();
+  #offset: string;
+  #queuedBytes = 0;
+  /** The bytes that the application has read and the node does not know of. */
+  #credit = 0;
+  #isOpenDue = false;
+  #end: FlotillaError | null | undefined;
+  #wake: (() => void) | undefined;
+
+  constructor(name: string, offset: string, isLive: boolean, context: ReaderContext) {
+    this.#name = name;
+    this.#offset = offset;
+    this.#isLive = isLive;
+    this.#context = context;
+    context.readers.add(this);
+  }
+
+  open(): void {
+    this.feed = "";
+    this.#credit = -this.#queuedBytes;
+    // Each request brings a whole window, so it must wait while the application does not read.
+    this.#isOpenDue = this.#queuedBytes >= READER_WINDOW_BYTES;
+    if (this.#isOpenDue) return;
+    const number = this.#context.newNumber(), feed = this.feed = `r${number}`;
+    this.#tell(LOG_TOPIC.read, { name: this.#name, offset: this.#offset, count: this.#isLive ? 0 : 1 })
+      .catch((error: FlotillaError) =>
+        this.feed === feed && error.code !== "node-lost" && this.#failed(error)
+      );
+  }
+
+  received(frame: FeedFrame): void {
+    if (frame.kind === "over") {
+      if (frame.code === "compacted") this.end(new CompactedError(this.#name, this.#offset, frame.offset));
+      else if (frame.code === "") this.end(null);
+      else this.#failed(new FlotillaError(knownErrorCode(frame.code), frame.message));
+    } else if (frame.kind === "entries") {
+      for (const entry of frame.entries) this.#queue.pushBack(entryOf(entry));
+      this.#queue.pushBack(frame.bytes);
+      this.#queuedBytes += frame.bytes;
+      this.#offset = frame.to;
+      this.#wake?.();
+    }
+  }
+
+  /** The application first gets what has arrived, and then the error or the end. */
+  end(error: FlotillaError | null): void {
+    if (this.#context.readers.delete(this)) this.#end = error;
+    this.#wake?.();
+  }
+
+  async pull(controller: ReadableStreamDefaultController<ClientLogEntry>): Promise<void> {
+    for (;;) {
+      const next = this.#queue.popFront();
+      if (typeof next === "object") return controller.enqueue(next);
+      if (next !== undefined) this.#consumed(next);
+      else if (this.#end === undefined) await new Promise<void>((resolve) => this.#wake = resolve);
+      else return this.#end === null ? controller.close() : controller.error(this.#end);
+    }
+  }
+
+  cancel(): void {
+    if (this.#end === undefined) this.#tell(LOG_TOPIC.credit, {}).catch(() => {});
+    this.#queue.clear();
+    this.#context.readers.delete(this);
+    this.feed = "";
+  }
+
+  #consumed(bytes: number): void {
+    this.#queuedBytes -= bytes;
+    this.#credit += bytes;
+    if (this.#end !== undefined) return;
+    if (this.#isOpenDue) return this.open();
+    if (this.#credit < READER_WINDOW_BYTES / 2) return;
+    const { feed } = this;
+    // If the credit is lost, the node would wait for ever.
+    this.#tell(LOG_TOPIC.credit, { count: this.#credit })
+      .catch((error: FlotillaError) =>
+        this.feed === feed && error.code !== "node-lost" && this.#failed(error)
+      );
+    this.#credit = 0;
+  }
+
+  #failed(error: FlotillaError): void {
+    const { feed } = this;
+    if (error.code !== "not-running" && (error.code !== "handler-failed" || this.#offset === "")) {
+      return this.end(error);
+    }
+    this.#context.clock.timer(RETRY_MS, () => this.feed === feed && this.#end === undefined && this.open());
+  }
+
+  #tell(topic: number, request: Partial<LogRequest>): Promise<unknown> {
+    const payload = encodeLogRequest({ ...request, number: Number(this.feed.slice(1)) });
+    return this.#context.ask(topic, payload, { timeoutMs: TIMER_MS_MAX }, { isOnce: true });
+  }
+}
+
+function entryOf({ offset, data, time }: ReceivedEntry): ClientLogEntry {
+  return { offset, data, time };
+}
+
+async function* entriesOf(stream: ReadableStream<ClientLogEntry>): AsyncGenerator<ClientLogEntry, undefined> {
+  const reader = stream.getReader();
+  try {
+    for (let next = await reader.read(); !next.done; next = await reader.read()) yield next.value;
+  } finally {
+    reader.cancel().catch(() => {});
+  }
+}

@@ -1,0 +1,70 @@
+import { channelAudience, userAudience } from "../../channel/audiences.ts";
+import { infoOf, type Publication, publicationOf } from "../../channel/history/page.ts";
+import { HISTORY_LAST_DEFAULT } from "../../client_protocol.ts";
+import type { ServedCluster } from "../../gateway/serving.ts";
+import { toBase64 } from "../../lib/codec/base64.ts";
+import { FlotillaError } from "../../lib/errors.ts";
+import { ZERO_OFFSET } from "../../lib/offset.ts";
+import { dataOf } from "../../log/entry.ts";
+import { offsetIn, PAGE_ENTRIES_MAX } from "../../log/options.ts";
+import { endOf } from "../../log/reading.ts";
+import { isPassing } from "../../log/refusals.ts";
+import type { HttpContext } from "../upgrade.ts";
+import { wholeNumber } from "./input.ts";
+
+/** `GET /api/channels/:name/history`: see `getHistory()`. */
+export function getChannelHistory(c: HttpContext, cluster: ServedCluster): Promise<Response> {
+  return getHistory(c, cluster, channelAudience(cluster.channel(c.req.param("flotillaName") ?? "").name));
+}
+
+/** `GET /api/users/:id/history`: see `getHistory()`. */
+export function getInbox(c: HttpContext, cluster: ServedCluster): Promise<Response> {
+  return getHistory(c, cluster, userAudience(cluster.user(c.req.param("flotillaId") ?? "").userId));
+}
+
+/** What a channel's history keeps. Null if it keeps nothing, or if its store is out of service. */
+export async function summaryOf(cluster: ServedCluster, name: string): Promise<object | null> {
+  const info = await cluster.serving.channels.histories.info(channelAudience(name)).catch(
+    (thrown: unknown) => {
+      if (!isPassing(thrown)) throw thrown;
+      return null;
+    },
+  );
+  return info && { entries: info.entries, firstOffset: info.firstOffset, lastOffset: info.lastOffset };
+}
+
+/**
+ * With `?last=&before=`, answers with earlier messages. With `?after=&limit=`, answers with later ones, and says whether
+ * none is missing, where to go on, and whether there are more.
+ */
+async function getHistory(c: HttpContext, cluster: ServedCluster, audience: string): Promise<Response> {
+  const { histories } = cluster.serving.channels, { last, before, after, limit } = c.req.query();
+  const count = (name: string, text = String(HISTORY_LAST_DEFAULT)): number =>
+    wholeNumber(name, text, 1, PAGE_ENTRIES_MAX);
+  if ((after ?? limit) === undefined) {
+    return Response.json({
+      messages: (await histories.page(audience, count("last", last), before || undefined)).map(jsonOf),
+    });
+  }
+  if ((last ?? before) !== undefined) {
+    throw new FlotillaError(
+      "invalid-option",
+      "cannot read a history: use either last and before, or after and limit",
+    );
+  }
+  const step = await histories.after(
+    audience,
+    offsetIn(after || undefined, "after") ?? ZERO_OFFSET,
+    count("limit", limit),
+  );
+  const offset = endOf(step), messages = step.entries.map(publicationOf).map(jsonOf);
+  return Response.json({ messages, recovered: !step.isGap, offset, more: offset !== step.tail });
+}
+
+function jsonOf(publication: Publication): object {
+  const data = dataOf(publication);
+  return {
+    ...typeof data === "string" ? { text: data } : { base64: toBase64(data) },
+    ...infoOf(publication),
+  };
+}
