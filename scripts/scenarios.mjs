@@ -156,6 +156,11 @@ export const scenarios = {
     files: ["test/socket_io/upstream.verify.ts"],
     needs: "SOCKET_IO_TESTS",
   },
+  "durable-streams": {
+    claim:
+      "Logs over HTTP pass the conformance tests of Durable Streams, without forks, on each runtime and store.",
+    files: ["test/server/logs/conformance.verify.ts"],
+  },
   leaving: {
     claim: "No client and no message is lost when nodes shut down alone, together or one after another.",
     files: [

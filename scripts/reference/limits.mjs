@@ -117,6 +117,14 @@ export const LIMITS = {
     ["a client's channel requests", `${percent(constant("SHARE", "time_share.ts"))} of a core, after ${time(constant("BURST_MS", "time_share.ts"))} at once`, "they wait"],
     ["log lines with the same message", `${count(constant("LINES_MAX"))} in ${time(constant("PERIOD_MS"))}`, "they are only counted"],
   ],
+  "Logs over HTTP": [
+    ["a long-poll", time(constant("LONG_POLL_MS")), "status 204"],
+    ["a stream of events", time(constant("EVENT_STREAM_MS")), "the response ends; the reader asks again"],
+    ["long-polls and streams of events on a node", count(constant("LIVE_READS_MAX")), "status 503"],
+    ["messages in one JSON array", count(constant("JSON_MESSAGES_MAX")), "status 413"],
+    ["`Stream-Seq`", `${count(constant("STREAM_SEQ_CHARS_MAX"))} characters`, "status 400"],
+    ["bodies that clients are appending on a node", bytes(constant("CLIENT_BODIES_BYTES_MAX")), "status 503"],
+  ],
   "Logs in Redis": [
     ["waiting for Redis or a new master", time(constant("REDIS_WAIT_MS_MAX")), "`unavailable`"],
     ["waiting for an answer of Redis", time(constant("REDIS_SILENCE_MS")), "a write gets `timeout`; a read is repeated"],

@@ -1,8 +1,8 @@
-import { FlotillaError } from "../lib/errors.ts";
 import type { Links } from "../link/contract.ts";
 import { EmbeddedLogStore } from "../log/embedded/store.ts";
 import { Logs } from "../log/logs.ts";
 import { logMemoryBytes, type ResolvedLogsOptions, resolveLogsOptions } from "../log/options.ts";
+import { RedisLogStore } from "../log/redis/store.ts";
 import type { LogStore } from "../log/store.ts";
 import type { RaftPart } from "../raft/contract.ts";
 import type { ResolvedOptions } from "./options.ts";
@@ -46,10 +46,11 @@ export class NodeLogs extends Logs {
 }
 
 /** Returns the store that `logs.store` names, or undefined for the embedded one. */
-function logStoreOf(logs: ResolvedLogsOptions, _options: ResolvedOptions): LogStore | undefined {
-  if (logs.store === "embedded") return undefined;
-  throw new FlotillaError(
-    "unsupported",
-    "cannot keep logs in Redis: this release has only the embedded store",
-  );
+function logStoreOf(
+  { store, bytesMax }: ResolvedLogsOptions,
+  options: ResolvedOptions,
+): LogStore | undefined {
+  if (store === "embedded") return undefined;
+  const { redisTls, clusterName, clock, random, logger } = options;
+  return new RedisLogStore({ url: store, redisTls, clusterName, bytesMax, clock, random, logger });
 }

@@ -214,6 +214,11 @@ export interface RouteOptions {
   /** The path at which clients connect. It must be the same on all nodes. Default `/ws`. */
   readonly path?: string | undefined;
   /**
+   * The path below which logs are served by the Durable Streams protocol, or false for none. Default: `/logs` for
+   * `serve()` and below the `apiPath` of `attach()`, and none for `flotillaRoutes()`.
+   */
+  readonly logsPath?: string | false | undefined;
+  /**
    * Returns the identity of the client that sent a handshake, or null to refuse the client. The client is
    * also refused if this function throws or takes more than 10 s, or if the URL has an `?id=` that differs
    * from the returned connectionId. `remote` is the client's address. Behind a proxy, `remote` is the proxy's

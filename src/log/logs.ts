@@ -28,7 +28,7 @@ import { withSharedReads } from "./shared_reads.ts";
 import { EARLY_STOP_MS, type LogStore, type Query, type StoredEntry } from "./store.ts";
 import { LogWriter } from "./writer.ts";
 
-const FAILURE_BYTES_MAX = 1_024;
+export const FAILURE_BYTES_MAX = 1_024;
 const LIST_LIMIT_DEFAULT = 1_000;
 /** What the scheduler counts for an entry that the application reads. */
 const ENTRY_STEPS = 4;

@@ -29,17 +29,8 @@ export function clientRoute(
   const { serving } = cluster;
   return async (c) => {
     const context = requestContext(c);
-    const loopbackOnly = context?.loopbackOnly ?? false;
     const { headers } = c.req.raw;
-    const own = {
-      // Computed lazily: collecting the URLs of all nodes takes time, and few requests need them.
-      get urls() {
-        return pagesOfNodes(cluster);
-      },
-      loopbackAllowed: serving.dev,
-      anyHostAllowed: options.authenticate !== undefined || !loopbackOnly,
-    };
-    if (!originAllowed(headers, options.origins ?? [], own)) {
+    if (!isPageAllowed(c, cluster, options)) {
       cluster.serving.countRejection("origin");
       const origin = headers.get("origin") ?? "", remedy = remedyForOrigin(origin);
       serving.logger.warn(`refused a web page: to admit it, ${remedy}`, { origin: shown(origin) });
@@ -76,6 +67,20 @@ export function clientRoute(
       protocol,
     });
   };
+}
+
+/** Whether the request comes from no web page, or from one that may be a client. */
+export function isPageAllowed(c: HttpContext, cluster: ServedCluster, options: RouteOptions): boolean {
+  const loopbackOnly = requestContext(c)?.loopbackOnly ?? false;
+  const own = {
+    // Computed lazily: collecting the URLs of all nodes takes time, and few requests need them.
+    get urls() {
+      return pagesOfNodes(cluster);
+    },
+    loopbackAllowed: cluster.serving.dev,
+    anyHostAllowed: options.authenticate !== undefined || !loopbackOnly,
+  };
+  return originAllowed(c.req.raw.headers, options.origins ?? [], own);
 }
 
 function outOfMemory(): Response {

@@ -9,7 +9,14 @@ import { clientSettings } from "../sockets/listen.ts";
 import type { ServedCluster } from "../gateway/serving.ts";
 import { type BunUpgrader, upgradeRequest } from "../sockets/bun_sockets.ts";
 import { ConnectionLimiter } from "../sockets/connection_limiter.ts";
-import { exchange, invalidUrl, notAHandshake, type TcpEnd, type WantedUpgrade } from "../sockets/exchange.ts";
+import {
+  exchange,
+  invalidUrl,
+  KEEP_ALIVE_MS,
+  notAHandshake,
+  type TcpEnd,
+  type WantedUpgrade,
+} from "../sockets/exchange.ts";
 import { OpenSockets } from "../sockets/open_sockets.ts";
 import { hasLongHost, pathOf } from "../sockets/plain_path.ts";
 import { openStandard } from "../sockets/standard_sockets.ts";
@@ -36,6 +43,7 @@ interface DenoGlobals {
 interface BunServer extends BunUpgrader {
   readonly hostname: string;
   readonly port: number;
+  timeout(request: Request, seconds: number): void;
 }
 
 /** A runtime-independent view of the application's HTTP server, for one request. */
@@ -136,6 +144,11 @@ export function hostingProblem(c: HttpContext, cluster: ServedCluster): string |
   }
   if (requestContext(c) !== undefined || (attachments.get(cluster) ?? 0) > 0) return undefined;
   return "call attach(cluster, server) with the node:http server of this app, or serve the app with listen()";
+}
+
+/** Lets a response wait. By default, the application's `Bun.serve` ends a request after 10 s of silence. */
+export function allowSilence(c: HttpContext): void {
+  bunServerOf(c.env)?.timeout(c.req.raw, KEEP_ALIVE_MS / 1_000);
 }
 
 function hostOf(c: HttpContext, clock: Clock): Host | undefined {

@@ -9,9 +9,10 @@ import { refuseOtherMachines } from "./dev.ts";
 import { errorResponse, thrownResponse } from "../sockets/errors.ts";
 import { hosting, hostingProblem } from "./hosting.ts";
 import { CLIENT_RULES } from "../sockets/listen.ts";
+import { LogRoute } from "./logs/route.ts";
 import { nodeRoute } from "./nodes.ts";
 import type { RouteOptions, ServedCluster } from "../gateway/serving.ts";
-import type { HttpContext } from "./upgrade.ts";
+import { type HttpContext, wantsWebSocket } from "./upgrade.ts";
 
 /**
  * Matches paths that consist of characters which never need percent-encoding (RFC 3986, 2.3). All clients and
@@ -26,6 +27,7 @@ function isToken(value: unknown): boolean {
 
 /** The path at which clients connect by default. */
 export const CLIENT_PATH = "/ws";
+export const LOGS_PATH = "/logs";
 const HTTP_PATHS = ["/healthz", "/readyz", "/api/*"] as const;
 
 /**
@@ -38,6 +40,10 @@ export const ROUTE_RULES: OptionRules<RouteOptions> = {
   path: [
     (value) => text(value) && PLAIN_PATH.test(value as string),
     'a path like "/ws", without a slash at the end',
+  ],
+  logsPath: [
+    (value) => value === false || (text(value) && PLAIN_PATH.test(value as string)),
+    'false, or a path like "/logs", without a slash at the end',
   ],
   authenticate: [callable, "a function"],
   authorize: [callable, "a function"],
@@ -75,6 +81,7 @@ export const HOSTED_RULES: OptionRules<HostedOptions> = { ...ROUTE_RULES, ...CLI
  * - The answers of `/healthz` and `/readyz` also list problems that do not affect clients, such as a full
  *   disk, under `warnings`.
  * - `/api/*`: the HTTP API
+ * - `<logsPath>/*`: logs, if you set that option
  *
  * Close codes that clients may see: 1001 the node shuts down (the reason may be `{"redirect":"ws://…"}`),
  * 1008 a message was not finished, 1009 a message was too long, 1011 a handler failed, 4001 unauthorized,
@@ -124,6 +131,16 @@ export function httpRoutes(cluster: ServedCluster, options: HostedOptions): Hono
   app.get("/readyz", (c) => readiness(c, cluster));
   if (dev) app.use("/api/*", refuseOtherMachines(cluster.serving));
   app.route("/api", apiRoutes(cluster, options));
+  if (typeof options.logsPath === "string") {
+    const logs = new LogRoute(cluster, options), pattern = `${options.logsPath}/:flotillaLog{.+}`;
+    app.use(pattern, host);
+    if (dev) app.use(pattern, refuseOtherMachines(cluster.serving));
+    // Clients or nodes may connect at a path below this one.
+    app.all(
+      pattern,
+      (c, next) => wantsWebSocket(c) ? next() : logs.answer(c, c.req.param("flotillaLog") ?? ""),
+    );
+  }
   return app;
 }
 

@@ -47,7 +47,7 @@ export class Masters {
     const { clock, complain } = this.#surroundings, { isCluster } = this.#topology;
     const known = { master: undefined as Master | undefined, retryAt: Infinity };
     this.#known.set(server.address, known);
-    const link = new ServerLink(server, this.#surroundings, async (client) => {
+    const link: ServerLink = new ServerLink(server, this.#surroundings, async (client) => {
       const facts = await factsOf(client);
       if (link.signal.aborted) return;
       if (facts === undefined) return link.end("this server is a replica");

@@ -106,7 +106,7 @@ export class Subscriptions {
 
   #open(server: RedisServer): Subscriber {
     const { address } = server, prefixes = new Set<string>();
-    const link = new ServerLink(server, this.#surroundings, async (client) => {
+    const link: ServerLink = new ServerLink(server, this.#surroundings, async (client) => {
       // node-redis does not always notice that Redis has ended a subscription because its slot has moved.
       if ([...prefixes].some((prefix) => this.#topology.masterOf(prefix)?.address !== address)) link.end();
       else await client.ping();

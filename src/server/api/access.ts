@@ -15,18 +15,20 @@ export type AccessCheck = (c: HttpContext) => Promise<Response | undefined>;
 export function accessCheck(
   serving: Pick<Serving, "countRejection" | "dev" | "logger">,
   { apiToken, apiTokens = {} }: Pick<RouteOptions, "apiToken" | "apiTokens">,
+  covers: typeof coversApi = coversApi,
 ): AccessCheck {
   const rights = new Map(Object.entries(apiTokens));
   if (apiToken !== undefined) rights.set(apiToken, "all");
   // That is what `{ [process.env.TOKEN]: "all" }` becomes if the variable is not set. Anybody could guess it.
   if (rights.delete("undefined")) serving.logger.warn('ignored the API token "undefined": set its variable');
-  if (rights.size > 0) return withTokens(serving, rights);
+  if (rights.size > 0) return withTokens(serving, rights, covers);
   return serving.dev ? notFromPages(serving) : closed(serving);
 }
 
 function withTokens(
   serving: Pick<Serving, "countRejection">,
   rights: ReadonlyMap<string, ApiRight>,
+  covers: typeof coversApi,
 ): AccessCheck {
   // Looks up digests instead of tokens, because the time of a lookup then reveals nothing about the tokens.
   const rightOf = Promise.all(
@@ -47,7 +49,7 @@ function withTokens(
   };
 }
 
-function covers(right: ApiRight, { method, path }: HttpContext["req"]): boolean {
+function coversApi(right: ApiRight, { method, path }: HttpContext["req"]): boolean {
   if (right === "all") return true;
   if (right === "read") return method === "GET" || method === "HEAD";
   return (method === "POST" || method === "PUT") &&

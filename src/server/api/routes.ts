@@ -19,6 +19,7 @@ import {
 import { deleteConnection, getConnection, listConnections } from "./connections.ts";
 import { getChannelHistory, getInbox } from "./history.ts";
 import { parseJson, readText } from "./input.ts";
+import { listLogs } from "./logs.ts";
 import { postBroadcast, postMessage, postMessages } from "./messages.ts";
 import { deleteState, getState, putState } from "./state.ts";
 import { putStream, putStreams } from "./streams.ts";
@@ -56,6 +57,7 @@ export function apiRoutes(cluster: ServedCluster, options: RouteOptions): HonoAp
   app.delete("/channels/:flotillaName/members/:flotillaId", (c) => deleteMember(c, cluster));
   app.get("/users/:flotillaId/history", (c) => getInbox(c, cluster));
   app.post("/users/:flotillaId", (c) => postToUser(c, cluster));
+  app.get("/logs", (c) => listLogs(c, cluster));
   app.put("/streams", (c) => putStreams(c, cluster));
   app.put("/streams/:flotillaId", (c) => putStream(c, cluster));
   app.get("/state/:flotillaKey", (c) => getState(c, cluster));

@@ -1,0 +1,87 @@
+/** Decides who may use a log over HTTP: the holder of an API token, or a client that `authorize` allows. */
+import { identify, isLoopbackHost, remedyForOrigin } from "../../gateway/admission.ts";
+import { ClientRights } from "../../gateway/client_rights.ts";
+import type { ApiRight, RouteOptions, ServedCluster } from "../../gateway/serving.ts";
+import { type FlotillaError, hasCode, shown } from "../../lib/errors.ts";
+import { silentLogger } from "../../lib/logger.ts";
+import { errorResponse } from "../../sockets/errors.ts";
+import { remoteAddress } from "../../sockets/exchange.ts";
+import { type AccessCheck, accessCheck } from "../api/access.ts";
+import { isPageAllowed } from "../client_route.ts";
+import { type HttpContext, requestContext } from "../upgrade.ts";
+
+export type LogAction = "read" | "append" | "stop" | "delete";
+
+export interface Caller {
+  readonly isClient: boolean;
+  /** When the caller's credentials expire, in milliseconds since the Unix epoch. */
+  readonly expiresAt: number;
+}
+
+const BACKEND: Caller = { isClient: false, expiresAt: Infinity };
+
+export class LogAccess {
+  readonly #cluster: ServedCluster;
+  readonly #options: RouteOptions;
+  readonly #refusalOfApi: AccessCheck;
+
+  constructor(cluster: ServedCluster, options: RouteOptions) {
+    this.#cluster = cluster;
+    this.#options = options;
+    // A request that the API refuses may still be a client's, so it is counted later.
+    const quiet = { dev: cluster.serving.dev, logger: silentLogger, countRejection: () => {} };
+    this.#refusalOfApi = accessCheck(quiet, options, covers);
+  }
+
+  /** Whether the request may come from a client, as far as its web page is concerned. */
+  admitsPage(c: HttpContext): boolean {
+    const { logs, dev } = this.#cluster.serving;
+    // A page sends no `Origin` to its own host, even if its name was made to point at this machine (DNS rebinding).
+    if (dev && !isLoopbackHost(c.req.header("host") ?? null)) return false;
+    return logs.clients && isPageAllowed(c, this.#cluster, this.#options);
+  }
+
+  /** Resolves with the caller, or with the response that refuses it. */
+  async callerOf(c: HttpContext, action: LogAction, name: string): Promise<Caller | Response> {
+    const { serving } = this.#cluster, refusal = await this.#refusalOfApi(c);
+    if (refusal === undefined) return BACKEND;
+    if (!serving.logs.clients || action === "delete") {
+      serving.countRejection("unauthorized");
+      return refusal;
+    }
+    if (!this.admitsPage(c)) {
+      serving.countRejection("origin");
+      const origin = c.req.header("origin") ?? `http://${c.req.header("host")}`;
+      const message = `a page from ${shown(origin)} may not use logs: ${remedyForOrigin(origin)}`;
+      return errorResponse(403, "unauthorized", message);
+    }
+    const { authenticate, authorize } = this.#options;
+    const admission = await identify(
+      c.req.raw,
+      requestContext(c)?.remote ?? remoteAddress(null),
+      serving,
+      authenticate,
+    );
+    if (!admission.admitted) {
+      serving.countRejection(admission.kind);
+      const message = `cannot use the log ${shown(name)}: ${admission.reason}`;
+      return admission.kind === "handler-failed"
+        ? errorResponse(502, "handler-failed", message)
+        : errorResponse(401, "unauthorized", message, { "www-authenticate": "Bearer" });
+    }
+    const rights = new ClientRights(serving, authorize, admission.connectionId, admission.identity);
+    try {
+      await rights.check(action, name);
+      return { isClient: true, expiresAt: admission.identity.expiresAt ?? Infinity };
+    } catch (thrown) {
+      if (!hasCode(thrown, "unauthorized")) throw thrown;
+      return errorResponse(403, "unauthorized", (thrown as FlotillaError).message);
+    } finally {
+      rights.ended();
+    }
+  }
+}
+
+function covers(right: ApiRight, { method }: HttpContext["req"]): boolean {
+  return right === "all" || (right === "read" ? ["GET", "HEAD"] : ["PUT", "POST"]).includes(method);
+}

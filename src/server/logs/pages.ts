@@ -1,0 +1,87 @@
+/** Reads a log in pages for the callers of the HTTP routes, and keeps it alive while they read. */
+import type { Serving } from "../../gateway/serving.ts";
+import { OrderedNameMap } from "../../lib/collections/name_map.ts";
+import { FlotillaError, shown } from "../../lib/errors.ts";
+import { Scheduler } from "../../load/scheduler.ts";
+import { endOf, SLICE_BYTES, SLICE_ENTRIES } from "../../log/reading.ts";
+import type { LogInfo, Query, Slice } from "../../log/store.ts";
+
+/** Reads no entries, at the end of a log. */
+export const TAIL: Query = { direction: "backward", limit: 0, bytesMax: 0, isFresh: true };
+/** A read gives a log its full `ttlMs` again, unless this node has done that within this share of it. */
+const TOUCH_SHARE = 0.1;
+/** How many logs' latest touches are remembered. */
+const TOUCHES_MAX = 10_000;
+/** What the scheduler counts for sending an entry. */
+const ENTRY_STEPS = 4;
+
+export interface Page extends Pick<Slice, "entries" | "start" | "isStopRequested"> {
+  readonly info: LogInfo;
+  /** The position after `entries`. */
+  readonly end: string;
+  readonly isUpToDate: boolean;
+  /** Whether the log is closed or has failed, and has no entries after these. */
+  readonly isLast: boolean;
+}
+
+export class Pages {
+  readonly #serving: Serving;
+  readonly #touchedAt = new OrderedNameMap<number>();
+
+  constructor(serving: Serving) {
+    this.#serving = serving;
+  }
+
+  /** Reads the entries after `offset`, which may be `now`. Rejects with `not-found`, `compacted`, or as the store does. */
+  async read(name: string, offset: string | undefined, isFresh: boolean): Promise<Page> {
+    const query: Query = {
+      direction: "forward",
+      offset,
+      limit: SLICE_ENTRIES,
+      bytesMax: SLICE_BYTES,
+      isFresh,
+    };
+    const page = pageOf(name, await this.#serving.logs.store.read(name, offset === "now" ? TAIL : query));
+    this.#touch(name, page.info);
+    // A node's own copy answers without any I/O, so many readers would block the node.
+    const scheduler = Scheduler.of(this.#serving.clock);
+    scheduler.spend((page.entries.length + 1) * ENTRY_STEPS);
+    await scheduler.pause();
+    return page;
+  }
+
+  /** Like `read()` at `now`, but does not keep the log alive. */
+  async peek(name: string): Promise<Page> {
+    return pageOf(name, await this.#serving.logs.store.read(name, TAIL));
+  }
+
+  #touch(name: string, { ttlMs }: LogInfo): void {
+    const { clock, logs } = this.#serving, now = clock.now();
+    if (ttlMs === undefined || now - (this.#touchedAt.get(name) ?? -Infinity) < ttlMs * TOUCH_SHARE) return;
+    if (this.#touchedAt.size >= TOUCHES_MAX) this.#touchedAt.clear();
+    this.#touchedAt.set(name, now);
+    logs.store.write(name, { kind: "touch" }).catch(() => this.#touchedAt.delete(name));
+  }
+}
+
+function pageOf(name: string, slice: Slice): Page {
+  const { info, entries, start, isStopRequested } = slice, end = endOf(slice);
+  if (info === undefined) {
+    throw new FlotillaError("not-found", `cannot read the log ${shown(name)}: it does not exist`);
+  }
+  if (slice.isCompacted) {
+    const why =
+      `it cannot continue at this offset; what it has begins after ${info.firstOffset}, or read from -1`;
+    throw new FlotillaError("compacted", `cannot read the log ${shown(name)}: ${why}`);
+  }
+  const isUpToDate = end === info.lastOffset;
+  return {
+    info,
+    entries,
+    start,
+    end,
+    isStopRequested,
+    isUpToDate,
+    isLast: isUpToDate && info.state !== "open",
+  };
+}
