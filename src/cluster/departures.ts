@@ -14,7 +14,7 @@ import { MOVE_CAPABILITY } from "../link/capabilities.ts";
 import type { Links } from "../link/contract.ts";
 import { CLOSE, NOWHERE } from "../net/close_codes.ts";
 import type { ClusterStreams } from "../stream/streams.ts";
-import type { NodeStatuses } from "./node_status.ts";
+import type { NodeStatus, NodeStatuses } from "./node_status.ts";
 import type { Redirects } from "./redirects.ts";
 import { HANDOVER_MS_MAX, isSameUser, newTicket, type Redemption, TICKET_MS } from "./tickets.ts";
 
@@ -80,13 +80,16 @@ export class Departures {
     return this.#handedOver.size + this.#unsettled > 0;
   }
 
-  /** Whether the client's SDK can move, and so can every node that the URL of node `nodeId` may lead to. */
-  canMove({ outbox }: LocalConnection, nodeId: string): boolean {
+  /**
+   * Whether the client's SDK can move, and so can every node that the URL of node `nodeId` may lead to. Without `nodeId`, all nodes that have a URL must be able to.
+   */
+  canMove({ outbox }: LocalConnection, nodeId?: string): boolean {
     const { links, statuses } = this.#parts;
-    const { publicUrl } = statuses.of(nodeId);
+    const isTarget = ({ publicUrl }: NodeStatus): boolean =>
+      nodeId === undefined ? publicUrl !== null : publicUrl === statuses.of(nodeId).publicUrl;
     return outbox.sink.capabilities?.includes(MOVE) === true &&
       [...links.sessions()].every((peer) =>
-        peer.capabilities.has(MOVE_CAPABILITY) || statuses.of(peer.nodeId).publicUrl !== publicUrl
+        peer.capabilities.has(MOVE_CAPABILITY) || !isTarget(statuses.of(peer.nodeId))
       );
   }
 

@@ -238,6 +238,9 @@ export class Drain {
    * Returns the next clients to move. Skips clients with an open stream. Also skips clients with an open
    * request, but only until `LAST_CALL_MS` before the deadline, because a busy client may always have a
    * request open. The node uses the remaining time to send the outstanding replies.
+   *
+   * A client that can move without loss need not wait for its own requests. Its streams can finish on the old
+   * socket, so they hold it back only until the last call.
    */
   #nextBatch(): Batch {
     const untilLastCallMs = this.#deadline - LAST_CALL_MS - this.#parts.clock.now();
@@ -247,8 +250,10 @@ export class Drain {
     let sizeMin: number | undefined;
     for (const connection of this.#parts.directory.localConnections()) {
       const { outbox } = connection;
-      if (!outbox.open || this.#parts.streams.isBusy(outbox)) continue;
-      if ((outbox.openRequests > 0 && !isLastCall) || this.#parts.departures.isMoving(connection)) continue;
+      if (!outbox.open || this.#parts.departures.isMoving(connection)) continue;
+      if (this.#parts.streams.isBusy(outbox) && !(isLastCall && this.#canMove(connection))) continue;
+      const mustWait = outbox.openQuestions > 0 || (outbox.openRequests > 0 && !this.#canMove(connection));
+      if (mustWait && !isLastCall) continue;
       if (clients.push(connection) === this.#batchSize) break;
       // Without a target, there is no node to overload, so the batch is not cut short.
       if (this.#spread.isEmpty) continue;
@@ -260,9 +265,14 @@ export class Drain {
     return { clients, isCostly: false };
   }
 
+  #canMove(connection: LocalConnection): boolean {
+    return !this.#spread.isEmpty && this.#mayMove && this.#parts.departures.canMove(connection);
+  }
+
   async #move({ clients, isCostly }: Batch): Promise<void> {
     const { clock } = this.#parts;
     const [startedAt, movedBefore] = [clock.now(), this.#moved];
+    const busy = clients.filter(({ outbox }) => outbox.openRequests > 0).length;
     const sent = clients.filter((connection) => this.#send(connection)).length;
     const wanted = Math.ceil(sent * ARRIVED_SHARE);
     const arrived = (): number => this.#moved - movedBefore;
@@ -275,7 +285,9 @@ export class Drain {
     const ms = Math.round(clock.now() - startedAt);
     const size = clients.length;
     this.#batches.push({ size, arrived: arrived(), ms });
-    const next = nextBatchSize(this.#batchSize, ms);
+    // Clients that wait for slow replies arrive late even if the other nodes are idle.
+    const sizeMin = busy > sent - wanted ? this.#batchSize : 0;
+    const next = Math.max(nextBatchSize(this.#batchSize, ms), sizeMin);
     // Only a full batch can raise the size. A batch that was cut short never lowers it, because later batches may
     // have to grow to meet the deadline.
     if (size === this.#batchSize || (next < this.#batchSize && !isCostly)) this.#batchSize = next;

@@ -94,7 +94,9 @@ export class Rebalance {
       this.#consideredHandle = connection.handle;
       const { connectionId, details: { endpoint, ownId }, outbox } = connection;
       const canMove = target !== undefined && departures.canMove(connection, target);
-      if (!outbox.open || (outbox.openRequests > 0 && !canMove) || streams.isBusy(outbox)) continue;
+      if (
+        !outbox.open || (canMove ? outbox.openQuestions : outbox.openRequests) > 0 || streams.isBusy(outbox)
+      ) continue;
       // A slow upload could outlast the time that a redirected client gets for its last messages.
       if (outbox.sink.isUploading === true || departures.isMoving(connection)) continue;
       const url = redirects.urlAt(target, endpoint, ownId ? connectionId : null);

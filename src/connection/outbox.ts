@@ -103,6 +103,8 @@ export class Outbox implements Consumer {
   readonly sink: ConnectionSink;
   /** The number of unanswered requests to or from the client. A draining node waits for their replies. */
   openRequests = 0;
+  /** How many of these are calls of `cluster.request()`. After a move, later messages of their callers wait for them. */
+  openQuestions = 0;
   readonly #clock: Pick<Clock, "now" | "timer">;
   readonly #counters: OutboxCounters;
   readonly #memory: ClientMemory;

@@ -36,6 +36,7 @@ export class ClientCalls {
     const end: Done = (answer, reply) => {
       if (!this.#calls.delete(number)) return;
       outbox.openRequests--;
+      if (wants === "reply") outbox.openQuestions--;
       this.#deadlines.cancel(deadline);
       unsubscribe();
       done(answer, reply);
@@ -43,6 +44,7 @@ export class ClientCalls {
     const call = { outbox, end };
     this.#calls.set(number, call);
     outbox.openRequests++;
+    if (wants === "reply") outbox.openQuestions++;
     // If the message has a `messageId`, keeps waiting for the client's acknowledgement after the deadline.
     // The sender may retry with the same id, and a late acknowledgement then settles the retry.
     const waitMs = messageId === undefined ? remainingMs : Math.max(remainingMs, this.#rememberMs);

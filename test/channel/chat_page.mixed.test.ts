@@ -379,18 +379,27 @@ describe.skipIf(withoutBrowser)("the chat in examples/chat.ts", () => {
     await eve.page.context().close();
   }, PATIENCE_MS);
 
-  test("a page says that it may have missed messages after it has moved to another server", async () => {
-    const port = await freePort();
-    const env = { PORTS: `${port} ${await freePort()}` };
-    const [first, second] = env.PORTS.split(" ").map((each) =>
-      startChild(...commandFor("bun", `${ROOT}/examples/chat.ts`, [each]), { env })
-    ) as [Child, Child];
-    servers.push(first, second);
-    await Promise.all([first.waitFor(/Open/), second.waitFor(/Open/)]);
-    await using lea = await signIn("lea", `http://127.0.0.1:${port}`);
-    first.signal("SIGTERM");
-    await shows(lea, "Reconnected. Some messages may be missing here, even your own.");
-  }, PATIENCE_MS);
+  test(
+    "a page says that it may have missed messages after its server has crashed, but not after a shutdown",
+    async () => {
+      const port = await freePort();
+      const env = { PORTS: `${port} ${await freePort()}` };
+      const [first, second] = env.PORTS.split(" ").map((each) =>
+        startChild(...commandFor("bun", `${ROOT}/examples/chat.ts`, [each]), { env })
+      ) as [Child, Child];
+      servers.push(first, second);
+      await Promise.all([first.waitFor(/Open/), second.waitFor(/Open/)]);
+      await using lea = await signIn("lea", `http://127.0.0.1:${port}`);
+      first.signal("SIGTERM");
+      await first.ended();
+      const notice = "Reconnected. Some messages may be missing here, even your own.";
+      expect(await lea.page.getByText(notice).count()).toBe(0);
+      servers.push(startChild(...commandFor("bun", `${ROOT}/examples/chat.ts`, [`${port}`]), { env }));
+      second.signal("SIGKILL");
+      await shows(lea, notice);
+    },
+    PATIENCE_MS,
+  );
 
   test("the sign-in form shows an error if its server has crashed", async () => {
     const env = { PORTS: `${await freePort()}` };

@@ -1,8 +1,9 @@
 /** SDK clients lose nothing when their node moves them to another one. Uses real sockets. */
 import { expect, test } from "bun:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import type { ServableCluster } from "../../mod.ts";
+import { acceptor, bunSockets, type ServableCluster } from "../../mod.ts";
 import { CAPABILITIES, MOVE_CAPABILITY } from "../../src/link/capabilities.ts";
+import { serveSockets } from "../server/own_server.ts";
 import { MoveCluster, type Recorded } from "../support/move_cluster.ts";
 import { until } from "../support/until.ts";
 
@@ -31,8 +32,11 @@ async function expectNoLoss(
   }
   const attendance: string[] = [], results: Promise<unknown>[] = [];
   for (const event of ["join", "leave"]) sender.channel("room").on(event, () => attendance.push(event));
-  let count = 0;
+  let count = 0, finished = 0;
   const traffic = setInterval(() => {
+    // A busy machine gets less traffic.
+    if (count - finished >= 20) return;
+    const first = results.length;
     const whole = ({ unknown }) => unknown === 0;
     results.push(
       sender.channel("room").publish(`room ${count}`).then(whole),
@@ -46,6 +50,7 @@ async function expectNoLoss(
       client.send(`up ${count}`);
     }
     count++;
+    void Promise.allSettled(results.slice(first)).then(() => finished++);
   }, 4);
   try {
     await until("the traffic has begun", () => count > 5);
@@ -248,6 +253,26 @@ test("a moved client renews its credentials at its new node", async () => {
   expect(events).toEqual(["moved to b"]);
 }, PATIENCE_MS);
 
+test("a client moves between servers that accept their WebSockets themselves", async () => {
+  await using world = new MoveCluster();
+  await using servers = new AsyncDisposableStack();
+  const [a, b] = [await world.start("a"), await world.start("b")];
+  for (const { cluster } of [a, b]) {
+    const server = await serveSockets(cluster, { acceptor, bunSockets });
+    servers.defer(() => void server.close());
+    cluster.publicUrl = `ws://127.0.0.1:${server.port}`;
+  }
+  await until(
+    "a knows the URL of b",
+    () => a.cluster.view().nodes.some((node) => node.publicUrl === b.cluster.publicUrl),
+  );
+  const { client, events, got } = await world.connect(`${a.cluster.publicUrl}/ws`);
+  await a.cluster.shutdown();
+  client.send("hello");
+  await until("the echo has arrived", () => got.length > 0);
+  expect([events, got]).toEqual([["moved to b"], ["echo hello"]]);
+}, PATIENCE_MS);
+
 test("after undrain(), a client that has failed to move stays connected", async () => {
   await using world = new MoveCluster();
   const a = await world.start("a");
@@ -356,6 +381,32 @@ test("a stream and a request that begin during a move finish on the old connecti
   await a.cluster.shutdown();
   expect([await results, await text, events]).toEqual([[true, "!"], "before after", ["moved to b"]]);
 }, PATIENCE_MS);
+
+test(
+  "clients that owe a reply or read an endless stream stay until shortly before the deadline, and then move",
+  async () => {
+    await using world = new MoveCluster();
+    const [a, b] = [await world.start("a"), await world.start("b")];
+    const [asked, streamed] = await connectAll(world, a.url, 2), answer = Promise.withResolvers<string>();
+    let begun = 0;
+    asked.client.onRequest(() => (begun++, answer.promise));
+    streamed.client.on("stream", () => begun++);
+    const reply = b.cluster.request(asked.client.connectionId, "?");
+    const stream = b.cluster.routeStream(streamed.client.connectionId, new ReadableStream());
+    await until("both have begun", () => begun === 2);
+    const leaving = a.cluster.shutdown({ deadlineMs: 3_500 });
+    await until("the drain has begun", () => b.cluster.view().nodes.some(({ draining }) => draining));
+    await sleep(200);
+    // If the client had moved already, this message would wait for the reply.
+    expect(await b.cluster.routeText(asked.client.connectionId, "meanwhile", { timeoutMs: 500 })).toBe(true);
+    await until("the first client has moved", () => asked.events.length > 0);
+    answer.resolve("!");
+    await leaving;
+    expect([await reply, await stream]).toEqual(["!", false]);
+    expect([asked.events, streamed.events]).toEqual([["moved to b"], ["moved to b"]]);
+  },
+  PATIENCE_MS,
+);
 
 test("a client that the new node closes at once gets the close code", async () => {
   await using world = new MoveCluster();

@@ -59,8 +59,8 @@ export async function serveSockets(
   if ("Deno" in globalThis) {
     const server = Deno.serve({ ...options, onListen() {} }, (request) => {
       const handshake = { url: request.url, headers: new Headers(request.headers) };
-      const protocol = request.headers.get("sec-websocket-protocol");
-      const { socket, response } = Deno.upgradeWebSocket(request, protocol === null ? {} : { protocol });
+      const protocol = request.headers.get("sec-websocket-protocol")?.split(",")[0];
+      const { socket, response } = Deno.upgradeWebSocket(request, protocol === undefined ? {} : { protocol });
       accept(socket, handshake, identity);
       return response;
     });
