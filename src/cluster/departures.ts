@@ -31,6 +31,7 @@ export type NextUrl = () => string | undefined;
 interface Departure {
   readonly connection: LocalConnection;
   readonly nextUrl: NextUrl;
+  readonly onGiveUp: (() => void) | undefined;
   readonly backoff: Backoff;
   readonly stopWatching: () => void;
   /** Undefined between two attempts. */
@@ -97,12 +98,16 @@ export class Departures {
     return this.#bySink.has(outbox.sink);
   }
 
-  /** Tells a client to move to `url`, and serves it until it has. After each failure, `nextUrl` is asked. */
-  start(connection: LocalConnection, url: string, nextUrl: NextUrl): void {
+  /**
+   * Tells a client to move to `url`, and serves it until it has. After each failure, `nextUrl` is asked. If it has no
+   * URL, `onGiveUp` is called.
+   */
+  start(connection: LocalConnection, url: string, nextUrl: NextUrl, onGiveUp?: () => void): void {
     const { outbox } = connection;
     const departure: Departure = {
       connection,
       nextUrl,
+      onGiveUp,
       backoff: new Backoff(this.#parts.random, RETRY_MS, RETRY_MS_MAX),
       stopWatching: outbox.whenClosed(() => this.#end(departure)),
     };
@@ -127,7 +132,10 @@ export class Departures {
   // --- Attempts ---
 
   #offer(departure: Departure, url: string | undefined): void {
-    if (url === undefined) return this.#end(departure);
+    if (url === undefined) {
+      this.#end(departure);
+      return departure.onGiveUp?.();
+    }
     const ticket = newTicket(this.#parts.random, this.#parts.links.nodeId);
     departure.attempt = { ticket };
     this.#byTicket.set(ticket, departure);

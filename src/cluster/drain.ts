@@ -320,7 +320,9 @@ export class Drain {
     const target = this.#spread.next();
     const url = this.#parts.redirects.urlAt(target, details.endpoint, ownId);
     if (this.#countMove(connection, target) && url !== undefined) {
-      this.#parts.departures.start(connection, url, () => this.#nextUrl(connection));
+      this.#parts.departures.start(connection, url, () => this.#nextUrl(connection), () => {
+        if (!this.#cancelled) this.#send(connection);
+      });
       return true;
     }
     this.#parts.redirects.send(connection, url, this.#deadline);
@@ -335,7 +337,7 @@ export class Drain {
     return true;
   }
 
-  /** Chooses the target for a client's next attempt to move. Without one, a later batch redirects the client. */
+  /** Chooses the target for a client's next attempt to move. */
   #nextUrl(connection: LocalConnection): string | undefined {
     const { connectionId, details: { endpoint, ownId } } = connection;
     this.#updateTargets();
