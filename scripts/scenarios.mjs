@@ -120,6 +120,12 @@ export const scenarios = {
       "test/raft/node/linearizable.test.ts",
     ],
   },
+  logs: {
+    claim:
+      "In simulation, the embedded store keeps the promises of logs through crashes, lost disks, partitions and changes of members, and three planted bugs are found.",
+    files: ["test/log/simulation.test.ts"],
+    onOneRuntime: true,
+  },
   "raft-processes": {
     claim:
       "Real nodes lose no acknowledged write when nodes are killed, wiped or restarted, and nodes with different node lists form no cluster.",

@@ -1,6 +1,7 @@
 import type { Clock } from "../../lib/clock.ts";
 import { decode, encode } from "../../lib/codec/codec.ts";
 import { FlotillaError } from "../../lib/errors.ts";
+import { ERAS_PER_MS } from "../../lib/offset.ts";
 import { type Random, randomBelow } from "../../lib/random.ts";
 import type { Session } from "../../link/contract.ts";
 import type { Annex, AnnexCommand, AnnexDraft, AnnexHost, Shelf } from "../../raft/annex.ts";
@@ -15,7 +16,7 @@ import { Sweep } from "./sweep.ts";
 import { LogTable } from "./table.ts";
 import { WriteQueue } from "./write_queue.ts";
 
-const BATCH_IDS = 2 ** 48;
+const BATCH_IDS = 2 ** 32;
 /** So many hexadecimal digits of the cluster's id are the generation. The id changes whenever writes may be lost. */
 const GENERATION_DIGITS = 12;
 
@@ -135,9 +136,12 @@ export class LogCopy implements Annex {
   reform(rest: readonly AnnexCommand[]): void {
     this.#fetch?.discard();
     this.#replace(() => {
-      for (const command of rest) this.apply(command);
-      const { counters } = this.#table;
+      // The new era begins before `rest`. Other nodes may have committed other entries in its place.
+      const { counters } = this.#table, { clock, random } = this.#context;
+      const now = Math.floor(clock.wallTime()) * ERAS_PER_MS + randomBelow(random, ERAS_PER_MS);
+      counters.lastEra = Math.max(counters.lastEra, now);
       counters.eraFloor = counters.lastEra + 1;
+      for (const command of rest) this.apply(command);
       if (counters.applied > 0) this.#table.stage();
     });
   }
