@@ -126,6 +126,11 @@ export const scenarios = {
     files: ["test/log/simulation.test.ts"],
     onOneRuntime: true,
   },
+  history: {
+    claim:
+      "While nodes are killed, paused and restarted for ten minutes, every acknowledged publication reaches every client once and in one order, with each store. After Redis has lost a master, a client may be told instead.",
+    files: ["test/processes/history/history.verify.ts"],
+  },
   "raft-processes": {
     claim:
       "Real nodes lose no acknowledged write when nodes are killed, wiped or restarted, and nodes with different node lists form no cluster.",

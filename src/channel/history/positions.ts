@@ -81,9 +81,11 @@ export class Positions {
     const slice = await this.#store.read(this.#name, { ...query, bytesMax: SLICE_BYTES }), { info } = slice;
     if (offset === ZERO_OFFSET) return this.#stepOf(slice);
     if (!isEmpty) {
-      const hasExpired = info === undefined && watched?.tail === offset &&
-        watched.generation === slice.generation;
-      return this.#stepOf(slice, slice.isCompacted && !hasExpired);
+      // An acknowledged publication may have been lost after the offset, although nobody here has seen it.
+      const reached = (limit === 0 ? info?.lastOffset : slice.entries.at(-1)?.offset) ?? offset;
+      const mayHaveLost = eraOf(reached) !== eraOf(offset) || (watched ?? slice).generation !== slice.generation;
+      const hasExpired = info === undefined && watched?.tail === offset;
+      return this.#stepOf(slice, mayHaveLost || (slice.isCompacted && !hasExpired));
     }
     // An earlier history may have been written and deleted since.
     const ageMs = watched === undefined ? (info?.createdAt ?? this.#clock.wallTime()) - countOf(offset) : 0;

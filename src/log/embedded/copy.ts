@@ -85,14 +85,14 @@ export class LogCopy implements Annex {
   }
 
   async #catchUp(): Promise<void> {
-    await this.host.barrier();
+    await this.host.barrier().catch(explained("read a log"));
     this.#hasCaughtUp = true;
   }
 
   async #propose(changes: readonly NamedChange[]): Promise<readonly Written[]> {
     const { clock, random, capacity } = this.#context, id = randomBelow(random, BATCH_IDS);
     const proposed: { id: number; results?: readonly Written[] } = this.#proposed = { id };
-    await this.host.propose(encode(BATCH, { id, time: Math.floor(clock.wallTime()), ...capacity, changes }));
+    await this.host.propose(encode(BATCH, { id, time: Math.floor(clock.wallTime()), ...capacity, changes })).catch(explained("write to a log"));
     if (proposed.results !== undefined) return proposed.results;
     const why = "this node has fallen behind and missed the result; the write may have taken effect";
     throw new FlotillaError("timeout", `cannot write to a log: ${why}`);
@@ -193,4 +193,12 @@ export class LogCopy implements Annex {
     change();
     this.#context.changed(undefined);
   }
+}
+
+/** Returns a function that throws an error of Raft again, as one of the logs. */
+function explained(action: string): (cause: FlotillaError) => never {
+  return (cause) => {
+    if (cause.code === "unsupported") throw cause;
+    throw new FlotillaError(cause.code, `cannot ${action}, because this node ${cause.message}`, { cause });
+  };
 }
