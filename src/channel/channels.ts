@@ -8,7 +8,7 @@ import { MESSAGE_MEMORY_BYTES, type Outbox } from "../connection/outbox.ts";
 import type { ConnectionSink, RemovedBy } from "../connection/sink.ts";
 import type { Directory } from "../directory/directory.ts";
 import type { ByteBudget } from "../lib/byte_budget.ts";
-import type { Clock } from "../lib/clock.ts";
+import { type Clock, sleep } from "../lib/clock.ts";
 import { FlotillaError, shown } from "../lib/errors.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { Random } from "../lib/random.ts";
@@ -48,6 +48,11 @@ const PRESENCE_STEPS = 15;
  * waiting after its connection has closed, so reconnecting clients could otherwise fill the memory.
  */
 const SURPLUS_ADDS_MAX = 10_000;
+/**
+ * How long a subscription with history waits until the peers know the new member, in ms. Clients return when a node has
+ * died, which takes seconds to notice.
+ */
+const MEMBERS_MS_MAX = 250;
 /** However low `clientBytesMax` is, a client can subscribe to 1,000 channels at once. */
 const REQUEST_BYTES_MIN = 32 * 1_048_576;
 
@@ -373,10 +378,9 @@ export class Channels {
       ? (): Promise<void> => this.#audiences.confirmed(audience)
       : async (): Promise<void> => {
         await subscriber.started;
-        const { hasLackingPeer } = this.histories.rules;
-        await (hasLackingPeer
-          ? this.#audiences.confirmed(audience)
-          : this.#audiences.membersConfirmed(audience));
+        if (this.histories.rules.hasLackingPeer) return await this.#audiences.confirmed(audience);
+        const members = this.#audiences.membersConfirmed(audience);
+        if (members !== undefined) await Promise.race([members, sleep(this.#context.clock, MEMBERS_MS_MAX)]);
       };
     return this.#context.directory.joining ? this.#context.joined().then(confirmed) : confirmed();
   }

@@ -15,7 +15,9 @@ const CHANNELS = { "room:*": { history: { entries: 100 } } };
 /** Its story is in the README of the fixtures. */
 function copyOfFixture(sql = "") {
   const dataDir = emptyFolder();
-  cpSync(fileURLToPath(new URL("../raft/storage/fixtures/format-3", import.meta.url)), dataDir, { recursive: true });
+  cpSync(fileURLToPath(new URL("../raft/storage/fixtures/format-3", import.meta.url)), dataDir, {
+    recursive: true,
+  });
   const db = new DatabaseSync(join(dataDir, "raft-a.db"));
   db.exec(sql);
   db.close();
@@ -30,18 +32,29 @@ test("a dataDir of format 3 opens with all logs, producers and histories, and ag
     for (const part of ["shelf", "raft"]) {
       const log = (name) => cluster.log(`${part}/${name}`), producer = { id: "p", epoch: 2, sequence: 0 };
       await log("open").append(Uint8Array.of(0, 255), { producer });
-      expect(await collect(log("open").read({ live: false }))).toEqual(["grüß dich 🌊", Uint8Array.of(0, 255)]);
+      expect(await collect(log("open").read({ live: false }))).toEqual([
+        "grüß dich 🌊",
+        Uint8Array.of(0, 255),
+      ]);
       expect(await collect(log("closed").read())).toEqual(["1", "2"]);
-      expect(await log("closed").info()).toMatchObject({ contentType: "application/json", retain: { entries: 2 } });
+      expect(await log("closed").info()).toMatchObject({
+        contentType: "application/json",
+        retain: { entries: 2 },
+      });
       expect(await log("failed").info()).toMatchObject({ state: "failed", failure: "it broke" });
-      expect(await cluster.channel(`room:${part}`).history()).toMatchObject([{ data: "hello", userId: "ann" }]);
+      expect(await cluster.channel(`room:${part}`).history()).toMatchObject([{
+        data: "hello",
+        userId: "ann",
+      }]);
     }
     expect((await cluster.logs()).length).toBe(6);
   }
 });
 
 test("a damaged entry is reported to its reader, while other logs and plain channels go on", async () => {
-  const dataDir = copyOfFixture("UPDATE shelf_block SET bytes = CAST(replace(bytes, 'dich', 'mich') AS BLOB) WHERE instr(bytes, CAST('dich' AS BLOB))");
+  const dataDir = copyOfFixture(
+    "UPDATE shelf_block SET bytes = CAST(replace(bytes, 'dich', 'mich') AS BLOB) WHERE instr(bytes, CAST('dich' AS BLOB))",
+  );
   await using all = await LogNodes.start(1, { dataDir });
   const [cluster] = all.clusters, error = await failureOf(collect(cluster.log("shelf/open").read()));
   expect([error.code, error.message]).toEqual(["storage-failed", expect.stringContaining("damaged")]);
@@ -54,31 +67,39 @@ test.each([
   ["its entries are missing", "DELETE FROM shelf_block"],
 ])("a node does not start if %s, and says what to do", async (_, sql) => {
   const error = await failureOf(LogNodes.start(1, { dataDir: copyOfFixture(sql) }));
-  expect([error.code, error.message]).toEqual(["malformed", expect.stringContaining("copies them from a peer")]);
+  expect([error.code, error.message]).toEqual([
+    "malformed",
+    expect.stringContaining("copies them from a peer"),
+  ]);
 });
 
-test("without a majority, appends are refused, and returning clients and plain channels are still served", async () => {
-  await using all = await LogNodes.start(3, { channels: CHANNELS, proposalTimeoutMs: 2_500 });
-  const [a, ...others] = all.clusters, { client, leave, comeBack } = await all.traveller(all.nodes[0]);
-  const room = record(client.channel("room:1")), plain = record(client.channel("plain"));
-  await room.channel.subscribe();
-  await leave();
-  await a.channel("room:1").publish("kept");
-  await Promise.all(others.map((cluster) => cluster.shutdown({ force: true })));
-  await until("the leader to be gone", () => a.leaderId === null);
-  expect((await failureOf(a.channel("room:1").publish("refused"))).code).toBe("no-leader");
-  comeBack();
-  await plain.channel.subscribe();
-  await a.channel("plain").publish("live");
-  await until("both messages", () => room.recovered.length === 2 && plain.data.length === 1);
-  expect([room.data, room.recovered]).toEqual([["kept"], [false, true]]);
-}, 20_000);
+test(
+  "without a majority, appends are refused, and returning clients and plain channels are still served",
+  async () => {
+    await using all = await LogNodes.start(3, { channels: CHANNELS, proposalTimeoutMs: 2_500 });
+    const [a, ...others] = all.clusters, { client, leave, comeBack } = await all.traveller(all.nodes[0]);
+    const room = record(client.channel("room:1")), plain = record(client.channel("plain"));
+    await room.channel.subscribe();
+    await leave();
+    await a.channel("room:1").publish("kept");
+    await Promise.all(others.map((cluster) => cluster.shutdown({ force: true })));
+    await until("the leader to be gone", () => a.leaderId === null);
+    expect((await failureOf(a.channel("room:1").publish("refused"))).code).toBe("no-leader");
+    comeBack();
+    await plain.channel.subscribe();
+    await a.channel("plain").publish("live");
+    await until("both messages", () => room.recovered.length === 2 && plain.data.length === 1);
+    expect([room.data, room.recovered]).toEqual([["kept"], [false, true]]);
+  },
+  20_000,
+);
 
 test.each([["had messages", 1], ["was still empty", 0]])(
   "a client that left when the channel %s is told if all nodes have lost their memory since",
   async (_, before) => {
     await using all = await LogNodes.start(1, { channels: CHANNELS });
-    const { client, leave, comeBack } = await all.traveller(all.nodes[0]), seen = record(client.channel("room:1"));
+    const { client, leave, comeBack } = await all.traveller(all.nodes[0]),
+      seen = record(client.channel("room:1"));
     await seen.channel.subscribe();
     if (before > 0) await seen.channel.publish("0");
     await until("the first messages", () => seen.data.length === before);
@@ -106,14 +127,21 @@ test("after a recovery, subscribers are told that publications may be lost", asy
   expect([seen.data, seen.recovered[1]]).toEqual([["0", "1"], false]);
 }, 20_000);
 
-test("a node that joins late gets logs of many pieces, and keeps them when the first one has left", async () => {
-  await using all = await LogNodes.start(1);
-  const [a] = all.clusters, texts = numbers(0, 40).map((text) => text.padEnd(200_000));
-  await Promise.all(texts.map((text) => a.log("long").append(text)));
-  await Promise.all(numbers(0, 5_000).map((name) => a.log(`small/${name}`).append(name)));
-  const { cluster: b } = await all.add("b", { dataDir: emptyFolder(), bootstrapExpect: undefined });
-  await until("the new node to be ready", () => b.ready);
-  await a.shutdown();
-  expect(await collect(b.log("long").read({ live: false }))).toEqual(texts);
-  expect([(await b.logs({ prefix: "small/", limit: 10_000 })).length, (await b.log("small/4999").last(1))[0].data]).toEqual([5_000, "4999"]);
-}, 20_000);
+test(
+  "a node that joins late gets logs of many pieces, and keeps them when the first one has left",
+  async () => {
+    await using all = await LogNodes.start(1);
+    const [a] = all.clusters, texts = numbers(0, 40).map((text) => text.padEnd(200_000));
+    await Promise.all(texts.map((text) => a.log("long").append(text)));
+    await Promise.all(numbers(0, 5_000).map((name) => a.log(`small/${name}`).append(name)));
+    const { cluster: b } = await all.add("b", { dataDir: emptyFolder(), bootstrapExpect: undefined });
+    await until("the new node to be ready", () => b.ready);
+    await a.shutdown();
+    expect(await collect(b.log("long").read({ live: false }))).toEqual(texts);
+    expect([
+      (await b.logs({ prefix: "small/", limit: 10_000 })).length,
+      (await b.log("small/4999").last(1))[0].data,
+    ]).toEqual([5_000, "4999"]);
+  },
+  20_000,
+);

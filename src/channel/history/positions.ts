@@ -83,7 +83,8 @@ export class Positions {
     if (!isEmpty) {
       // An acknowledged publication may have been lost after the offset, although nobody here has seen it.
       const reached = (limit === 0 ? info?.lastOffset : slice.entries.at(-1)?.offset) ?? offset;
-      const mayHaveLost = eraOf(reached) !== eraOf(offset) || (watched ?? slice).generation !== slice.generation;
+      const mayHaveLost = eraOf(reached) !== eraOf(offset) ||
+        (watched ?? slice).generation !== slice.generation;
       const hasExpired = info === undefined && watched?.tail === offset;
       return this.#stepOf(slice, mayHaveLost || (slice.isCompacted && !hasExpired));
     }

@@ -3,10 +3,9 @@
  * length-prefixed UTF-8. The reader can be given untrusted bytes. It throws a FlotillaError `malformed` if
  * they are invalid.
  */
-import { type Bytes, fromUtf8 } from "../bytes.ts";
+import { type Bytes, fromUtf8, utf8 } from "../bytes.ts";
 import { FlotillaError } from "../errors.ts";
 
-const encoder = new TextEncoder();
 /**
  * Strings with more bytes than this are decoded by a TextDecoder, since engines limit how many arguments
  * `String.fromCharCode` takes.
@@ -49,7 +48,7 @@ export class ByteWriter {
       const code = value.charCodeAt(at);
       if (code > 0x7f) {
         this.#length = start;
-        return this.bytes(encoder.encode(value));
+        return this.bytes(utf8(value));
       }
       this.#bytes[this.#length++] = code;
     }

@@ -92,7 +92,8 @@ export class LogCopy implements Annex {
   async #propose(changes: readonly NamedChange[]): Promise<readonly Written[]> {
     const { clock, random, capacity } = this.#context, id = randomBelow(random, BATCH_IDS);
     const proposed: { id: number; results?: readonly Written[] } = this.#proposed = { id };
-    await this.host.propose(encode(BATCH, { id, time: Math.floor(clock.wallTime()), ...capacity, changes })).catch(explained("write to a log"));
+    await this.host.propose(encode(BATCH, { id, time: Math.floor(clock.wallTime()), ...capacity, changes }))
+      .catch(explained("write to a log"));
     if (proposed.results !== undefined) return proposed.results;
     const why = "this node has fallen behind and missed the result; the write may have taken effect";
     throw new FlotillaError("timeout", `cannot write to a log: ${why}`);

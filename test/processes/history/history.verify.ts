@@ -31,20 +31,28 @@ class Node {
 
   async start() {
     const argument = JSON.stringify({ port: this.port, ...this.options });
-    this.child = startChild(...commandFor(this.runtime, join(ROOT, "test/processes/history/node.ts"), [argument]));
+    this.child = startChild(
+      ...commandFor(this.runtime, join(ROOT, "test/processes/history/node.ts"), [argument]),
+    );
     await this.child.waitFor(/^started$/m, 30_000);
   }
 
   async isWell() {
-    const asked = fetch(`http://127.0.0.1:${this.port}/api/cluster`, { headers: { authorization: "Bearer token" } });
+    const asked = fetch(`http://127.0.0.1:${this.port}/api/cluster`, {
+      headers: { authorization: "Bearer token" },
+    });
     const { nodes, raft } = await asked.then((response) => response.json(), () => ({}));
-    const votes = this.options.raft === false || (raft?.status === "on" && raft.members.filter((each) => each.votes).length === 3);
+    const votes = this.options.raft === false ||
+      (raft?.status === "on" && raft.members.filter((each) => each.votes).length === 3);
     return votes && nodes?.filter(({ status }) => status === "up").length === 3;
   }
 }
 
 async function listener(urls, number) {
-  const client = await connect([...urls.slice(number % 3), ...urls], { heartbeatTimeoutMs: 4_000, logger: silentLogger });
+  const client = await connect([...urls.slice(number % 3), ...urls], {
+    heartbeatTimeoutMs: 4_000,
+    logger: silentLogger,
+  });
   const self = { client, rooms: {}, reconnectedAt: 0, recoveries: [] };
   client.on("reconnect", ({ moved }) => self.reconnectedAt = moved ? 0 : performance.now());
   for (const name of ROOMS) {
@@ -53,7 +61,9 @@ async function listener(urls, number) {
     await room.channel.subscribe();
     room.channel.on("subscribed", ({ recovered }) => {
       if (!recovered) room.toldAt.push(performance.now());
-      if (self.reconnectedAt > 0) self.recoveries.push([self.reconnectedAt, performance.now() - self.reconnectedAt]);
+      if (self.reconnectedAt > 0) {
+        self.recoveries.push([self.reconnectedAt, performance.now() - self.reconnectedAt]);
+      }
     });
     room.channel.on("subscribed", () => name === ROOMS.at(-1) && setTimeout(() => self.reconnectedAt = 0));
   }
@@ -62,7 +72,8 @@ async function listener(urls, number) {
 
 async function run(store, redis) {
   const folder = mkdtempSync(join(tmpdir(), "flotilla-history-")), random = seededRandom(firstSeed(1));
-  const ports = await Promise.all(RUNTIMES.map(freePort)), urls = ports.map((port) => `ws://127.0.0.1:${port}`);
+  const ports = await Promise.all(RUNTIMES.map(freePort)),
+    urls = ports.map((port) => `ws://127.0.0.1:${port}`);
   const nodes = RUNTIMES.map((runtime, at) =>
     new Node(runtime, ports[at], {
       nodeId: runtime,
@@ -71,13 +82,20 @@ async function run(store, redis) {
       ...redis === undefined ? { dataDir: join(folder, runtime) } : { raft: false },
     })
   );
-  const heal = () => until("the cluster to be whole", async () => !(await Promise.all(nodes.map((node) => node.isWell()))).includes(false), 60_000);
+  const heal = () =>
+    until(
+      "the cluster to be whole",
+      async () => !(await Promise.all(nodes.map((node) => node.isWell()))).includes(false),
+      60_000,
+    );
   const clients = [], acknowledged = [], refusals = {}, faults = {}, kills = [];
   let isOver = false, masterKilledAt = Infinity;
   try {
     await Promise.all(nodes.map((node) => node.start()));
     await heal();
-    for (let number = 0; number < CLIENTS; number++) clients.push(await listener(urls.map((url) => `${url}/ws`), number));
+    for (let number = 0; number < CLIENTS; number++) {
+      clients.push(await listener(urls.map((url) => `${url}/ws`), number));
+    }
     const publishing = clients.map(async ({ rooms }, number) => {
       const pending = new Set();
       for (let sequence = 0; !isOver; sequence++, await sleep(100)) {
@@ -148,9 +166,13 @@ async function run(store, redis) {
       if (toldAt.length === 0 && ids.size < got.length) wrong.push(`${who} got a message twice`);
       for (const [at, { id, offset }] of got.entries()) {
         const [publisher, sequence] = id.split(".");
-        if (at > 0 && offset <= got[at - 1].offset) wrong.push(`${who} got ${offset} after ${got[at - 1].offset}`);
+        if (at > 0 && offset <= got[at - 1].offset) {
+          wrong.push(`${who} got ${offset} after ${got[at - 1].offset}`);
+        }
         if ((idAt.get(room + offset) ?? id) !== id) wrong.push(`${who} got another message at ${offset}`);
-        if (toldAt.length === 0 && Number(sequence) <= latest.get(publisher)) wrong.push(`${who} got ${id} too late`);
+        if (toldAt.length === 0 && Number(sequence) <= latest.get(publisher)) {
+          wrong.push(`${who} got ${id} too late`);
+        }
         idAt.set(room + offset, id);
         latest.set(publisher, Number(sequence));
       }
@@ -159,17 +181,33 @@ async function run(store, redis) {
   const afterKills = clients.flatMap(({ recoveries }) => recoveries)
     .filter(([at]) => kills.some((killedAt) => at > killedAt && at < killedAt + 3_000))
     .map(([, ms]) => Math.round(ms)).sort((a, b) => a - b);
-  const recoveryMs = { count: afterKills.length, median: afterKills[afterKills.length >> 1], longest: afterKills.at(-1) };
+  const recoveryMs = {
+    count: afterKills.length,
+    median: afterKills[afterKills.length >> 1],
+    longest: afterKills.at(-1),
+  };
   const told = clients.filter(({ rooms }) => ROOMS.some((room) => rooms[room].toldAt.length > 0)).length;
   const name = redis === undefined ? "embedded" : "Redis Cluster";
-  report(name, { seconds: RUN_MS / 1_000, faults, acknowledged: acknowledged.length, refusals, lost, told, recoveryMs });
+  report(name, {
+    seconds: RUN_MS / 1_000,
+    faults,
+    acknowledged: acknowledged.length,
+    refusals,
+    lost,
+    told,
+    recoveryMs,
+  });
   expect(wrong.slice(0, 10)).toEqual([]);
   expect(acknowledged.length).toBeGreaterThan(RUN_MS / 100 * CLIENTS / 2);
 }
 
-test("with the embedded store, every acknowledged publication reaches every client once and in one order", async () => {
-  await run("embedded");
-}, RUN_MS + 180_000);
+test(
+  "with the embedded store, every acknowledged publication reaches every client once and in one order",
+  async () => {
+    await run("embedded");
+  },
+  RUN_MS + 180_000,
+);
 
 test("with a Redis Cluster that loses a master, it does so too, or the client is told", async () => {
   await using redis = await startRedisCluster();

@@ -8,7 +8,12 @@ const cluster = createCluster({
   channels: { "room:*": { presence: true, history: { entries: 10_000_000 } } },
   ...options,
 });
-await serve(cluster, { port, authorize: () => true, apiToken: "token", limits: { newConnectionsPerSecond: 1_000 } });
+await serve(cluster, {
+  port,
+  authorize: () => true,
+  apiToken: "token",
+  limits: { newConnectionsPerSecond: 1_000 },
+});
 await cluster.start();
 process.once("SIGTERM", () => cluster.shutdown().then(() => process.exit()));
 console.log("started");
