@@ -2,6 +2,13 @@
 import { resolveOptions } from "../../src/cluster/options.ts";
 import { CONNECT_DEFAULTS } from "../../src/client/contract.ts";
 import { ACCOUNTS } from "../../src/load/ledger.ts";
+import {
+  APPEND_BYTES_DEFAULT,
+  LOG_MEMORY_BYTES_MAX,
+  PAGE_BYTES_MAX,
+  PAGE_ENTRIES_MAX,
+  STORE_BYTES_DEFAULT,
+} from "../../src/log/options.ts";
 import { ROUTER_DEFAULTS } from "../../src/router/contract.ts";
 import { resolveLimits } from "../../src/sockets/limits.ts";
 import { bytes, constant, count, numberAt, percent, table, time } from "./code.mjs";
@@ -116,6 +123,20 @@ export const LIMITS = {
     ["long work in one turn", time(constant("TURN_MS")), "the rest waits for later turns"],
     ["a client's channel requests", `${percent(constant("SHARE", "time_share.ts"))} of a core, after ${time(constant("BURST_MS", "time_share.ts"))} at once`, "they wait"],
     ["log lines with the same message", `${count(constant("LINES_MAX"))} in ${time(constant("PERIOD_MS"))}`, "they are only counted"],
+  ],
+  "Logs and history": [
+    ["the name of a log", bytes(constant("LOG_NAME_BYTES_MAX")), "`invalid-option`"],
+    ["`logs.appendBytesMax`", bytes(APPEND_BYTES_DEFAULT), "`too-large`, also for a publication with history"],
+    ["`logs.bytesMax`", `${bytes(STORE_BYTES_DEFAULT)}; without \`dataDir\`, an eighth of the memory, at most ${bytes(LOG_MEMORY_BYTES_MAX)}`, "a log with `retain` drops its own oldest entries; else `store-full`"],
+    ["embedded logs and their producers in memory", `${bytes(constant("HEAD_BYTES", "embedded/head.ts"))} and ${bytes(constant("PRODUCER_BYTES"))} each, in an eighth of the memory, at most ${bytes(LOG_MEMORY_BYTES_MAX)}`, "`store-full`"],
+    ["producers that a log remembers", count(constant("PRODUCERS_MAX")), "the one that was silent longest is forgotten, and must begin at sequence 0"],
+    ["appends that wait on a node", bytes(constant("WAITING_BYTES_MAX", "write_queue.ts")), "`backpressure`"],
+    ["a page of `last()` or `history()`", `${count(PAGE_ENTRIES_MAX)} entries; ${bytes(PAGE_BYTES_MAX)}, for a client ${bytes(constant("CLIENT_PAGE_BYTES_MAX"))}`, "it has fewer entries"],
+    ["logs that one client reads at once", count(constant("READERS_MAX")), "`backpressure`"],
+    ["a reader's wait for its log to be created", time(constant("CREATION_MS")), "`not-found`"],
+    ["a reader's or `writable()`'s wait for the store", time(constant("OUTAGE_MS")), "it fails with the store's error"],
+    ["silence of the node of a `writable()`", time(constant("HOLD_MS", "log/writer.ts")), "the log fails"],
+    ["a `stop()` before the log exists", time(constant("EARLY_STOP_MS")), "it is forgotten"],
   ],
   "Logs over HTTP": [
     ["a long-poll", time(constant("LONG_POLL_MS")), "status 204"],

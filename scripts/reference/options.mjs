@@ -30,6 +30,9 @@ const FORMULAS = {
 const SECTIONS = [
   ["`createCluster`", ["ClusterOptions"], cluster],
   ["A pattern in `channels`", ["ChannelOptions"], { leaveDelayMs: constant("LEAVE_DELAY_MS_DEFAULT") }],
+  ["`logs`", ["LogsOptions"], {}],
+  ["A new log", ["LogOptions"], {}],
+  ["`retain` and `history`", ["Retention"], {}],
   ["`serve` and `attach`", ["ServeOptions", "AttachOptions"], {
     heartbeatTimeoutMs: constant("HEARTBEAT_TIMEOUT_MS_DEFAULT"),
   }],

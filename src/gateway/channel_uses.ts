@@ -7,6 +7,7 @@ import { type Bytes, hex } from "../lib/bytes.ts";
 import { OrderedNameMap } from "../lib/collections/name_map.ts";
 import { FlotillaError, shown } from "../lib/errors.ts";
 import { Scheduler } from "../load/scheduler.ts";
+import { withoutDetails } from "../log/refusals.ts";
 import type { ProducerMark } from "../log/store.ts";
 import { ANSWER_STEPS, type ClientRights, VERBS } from "./client_rights.ts";
 import type { Serving } from "./serving.ts";
@@ -87,7 +88,7 @@ export class ChannelUses {
     const { serving, sender } = this.#client;
     const publish = () => Promise.allSettled([serving.channels.publish(channel, data, {}, sender, mark)]);
     const [result] = await this.#underWay.run("", this.#recentCopies, publish);
-    if (result.status === "rejected") throw result.reason;
+    if (result.status === "rejected") throw withoutDetails(result.reason);
     const copies = Math.max(result.value.connections, Math.floor(this.#recentCopies * 0.9), COPIES_RANGE.min);
     this.#recentCopies = Math.min(copies, COPIES_RANGE.max);
     return JSON.stringify(result.value);

@@ -6,6 +6,7 @@ import type { Bytes } from "../lib/bytes.ts";
 import { FlotillaError, shown } from "../lib/errors.ts";
 import { Scheduler } from "../load/scheduler.ts";
 import { checkPageSize, offsetIn } from "../log/options.ts";
+import { withoutDetails } from "../log/refusals.ts";
 import type { ClientRights } from "./client_rights.ts";
 import { LogReader } from "./log_reader.ts";
 import type { RequestWindow } from "./request_window.ts";
@@ -48,6 +49,7 @@ export class ClientLogs {
     if (topic === LOG_TOPIC.resume) return await this.#resume(request);
     if (topic === LOG_TOPIC.history) {
       await rights.check("history", name);
+      channels.histories.demand(channelAudience(name));
       return await this.#page(async () =>
         (await channels.histories.page(channelAudience(name), count, offset, CLIENT_PAGE_BYTES_MAX))
           .filter(({ except }) => except !== connectionId)
@@ -73,7 +75,7 @@ export class ClientLogs {
         return await this.#append(request);
       default:
         await rights.check("stop", name);
-        await logs.log(name).stop();
+        await logs.log(name).stop().catch(hide);
         return "";
     }
   }
@@ -115,7 +117,7 @@ export class ClientLogs {
     const page = this.#paging.then(async () => {
       await this.#admit();
       if (this.#client.outbox() === undefined) throw connectionLost();
-      const entries = await read(), frame = encodeEntries("", "", "", entries);
+      const entries = await read().catch(hide), frame = encodeEntries("", "", "", entries);
       this.#client.rights.requests.charge((entries.length + (frame.byteLength >> 10)) * PAGE_STEPS);
       return frame;
     });
@@ -154,10 +156,14 @@ export class ClientLogs {
   async #append({ name, data }: LogRequest): Promise<string> {
     const { rights, serving } = this.#client;
     const begun = this.#appending.then(() => rights.check("append", name))
-      .then(() => ({ appended: serving.logs.log(name).append(data) }));
+      .then(() => ({ appended: serving.logs.log(name).append(data).catch(hide) }));
     this.#appending = begun.then(() => {}, () => {});
     return (await (await begun).appended).offset;
   }
+}
+
+function hide(thrown: unknown): never {
+  throw withoutDetails(thrown);
 }
 
 function connectionLost(): FlotillaError {

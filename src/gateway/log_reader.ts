@@ -7,6 +7,7 @@ import { CompactedError } from "../lib/compacted.ts";
 import { FlotillaError, reasonOf } from "../lib/errors.ts";
 import { Scheduler } from "../load/scheduler.ts";
 import { endOf, slicesOf } from "../log/reading.ts";
+import { withoutDetails } from "../log/refusals.ts";
 import type { Serving } from "./serving.ts";
 
 /** A reader gets nothing more while so many bytes wait for its client. */
@@ -55,7 +56,11 @@ export class LogReader {
       }
       this.end(null);
     } catch (thrown) {
-      this.end(thrown instanceof FlotillaError ? thrown : new FlotillaError("node-lost", reasonOf(thrown)));
+      this.end(
+        thrown instanceof FlotillaError
+          ? withoutDetails(thrown)
+          : new FlotillaError("node-lost", reasonOf(thrown)),
+      );
     }
   }
 

@@ -232,7 +232,8 @@ export interface RouteOptions {
     remote: RemoteAddress,
   ) => Identity | null | Promise<Identity | null>;
   /**
-   * Decides whether a client may subscribe to a channel, publish in it, or list its members. Returns true or
+   * Decides whether a client may subscribe to a channel, publish in it, list its members, page through its
+   * history, or use a log. Returns true or
    * false. `{ info }` allows any action, like true. For `subscribe`, other clients see it as the member's info.
    * The client is refused if the function returns anything else, throws, or takes more than 10 s.
    *

@@ -11,6 +11,7 @@ const MIB = 1_048_576;
 export const APPEND_BYTES_DEFAULT: number = MIB;
 const APPEND_BYTES_LIMIT = 8 * MIB;
 export const STORE_BYTES_DEFAULT: number = 4_096 * MIB;
+export const LOG_MEMORY_BYTES_MAX: number = 512 * MIB;
 /** How many entries and bytes `last()` and `history()` return at most. */
 export const PAGE_ENTRIES_MAX = 10_000;
 export const PAGE_BYTES_MAX: number = 8 * MIB;
@@ -51,7 +52,7 @@ const LOG_RULES: OptionRules<LogOptions> = {
 
 /** How much memory the embedded store may use by default: once for the heads of logs, and once for their entries. */
 export function logMemoryBytes(): number {
-  return Math.min(Math.floor(memoryBytes() / 8), 512 * MIB);
+  return Math.min(Math.floor(memoryBytes() / 8), LOG_MEMORY_BYTES_MAX);
 }
 
 /** Throws `invalid-option`. */

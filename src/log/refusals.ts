@@ -59,3 +59,10 @@ export function checkAppendBytes(bytes: number, appendBytesMax: number, action: 
     `it has ${bytes} bytes, and logs.appendBytesMax is ${appendBytesMax}; split it, or raise the limit`;
   throw new FlotillaError("too-large", `cannot ${action}: ${why}`);
 }
+
+/** Returns the error that a client may see. Those of a store may name its servers, nodes and files. */
+export function withoutDetails<Thrown>(thrown: Thrown): Thrown | FlotillaError {
+  const codes = ["unavailable", "timeout", "unsupported", "no-leader", "storage-failed"];
+  if (!(thrown instanceof FlotillaError) || !codes.includes(thrown.code)) return thrown;
+  return new FlotillaError(thrown.code, "cannot use a log or a history: its store is out of service");
+}

@@ -1,12 +1,14 @@
 import type { AnnexHost } from "./annex.ts";
 import type { Proposer } from "./map/proposer.ts";
 import type { Reads } from "./map/reads.ts";
+import { mayEnable } from "./membership/capabilities.ts";
 import type { Membership } from "./membership/membership.ts";
 import type { PeerTable } from "./peers/peer_table.ts";
 import { encodeSnapshot } from "./storage/log_codec.ts";
 
 interface Parts {
   readonly capability: string;
+  readonly voterReplaceAfterMs: number;
   readonly membership: Membership;
   readonly peers: PeerTable;
   readonly proposer: Proposer;
@@ -29,6 +31,11 @@ export function annexHost(parts: Parts): AnnexHost {
       if (membership.member?.state.capabilities.has(capability) !== true) {
         // The command that has enabled it may not have arrived yet.
         await reads.barrier();
+        // An upgraded cluster enables it only now, so that it can go back to its earlier release until then.
+        const { member } = membership;
+        if (member !== undefined && mayEnable(capability, member, peers, parts.voterReplaceAfterMs)) {
+          await proposer.run({ kind: "enable", capability });
+        }
         parts.demandCapability(capability, "write to a log");
       }
       await proposer.run({ kind: "annex", data });

@@ -8,7 +8,7 @@ import { NO_ID } from "./core/types.ts";
 import { LeaseKeeper } from "./lease_keeper.ts";
 import type { RaftMember } from "./member/member.ts";
 import { Handover } from "./member/score.ts";
-import { membersWithout } from "./membership/capabilities.ts";
+import { mayEnable } from "./membership/capabilities.ts";
 import type { Membership } from "./membership/membership.ts";
 import type { Roster } from "./membership/roster.ts";
 import { type Errands, errandsOf } from "./membership/steward.ts";
@@ -19,7 +19,7 @@ export interface LeaderDutiesContext {
   readonly clock: Clock;
   readonly peers: PeerTable;
   readonly voterReplaceAfterMs: number;
-  /** This node's capabilities of the replicated state. */
+  /** The capabilities of the replicated state that this node enables as soon as it can. */
   readonly capabilities: () => readonly string[];
   readonly roster: Pick<Roster, "present" | "hasWitness" | "witness" | "score">;
   readonly membership: Pick<Membership, "welcome" | "retire">;
@@ -74,16 +74,11 @@ export class LeaderDuties {
     else this.#considerHandover(member);
   }
 
-  /**
-   * Enables each capability that all connected members have. An absent member may run an older release, so the leader
-   * waits `voterReplaceAfterMs` for it. If it returns later without the capability, it is kept out until its upgrade.
-   */
   #enablings(member: RaftMember): Command[] {
     const { capabilities, peers, voterReplaceAfterMs } = this.#context;
     return capabilities()
-      .filter((name) => !member.state.capabilities.has(name))
       .filter((name) =>
-        membersWithout(name, member, peers).every((id) => peers.awayMs(id) > voterReplaceAfterMs)
+        !member.state.capabilities.has(name) && mayEnable(name, member, peers, voterReplaceAfterMs)
       )
       .map((capability) => ({ kind: "enable", capability }));
   }

@@ -147,7 +147,14 @@ export class RaftNode implements LinkService, RaftPart {
       witness: () => this.#witness,
     });
     const { voterReplaceAfterMs, proposalTimeoutMs, recoverAfterMs } = this.#options;
-    this.#duties = new LeaderDuties({ clock, peers, voterReplaceAfterMs, capabilities, roster, membership });
+    this.#duties = new LeaderDuties({
+      clock,
+      peers,
+      voterReplaceAfterMs,
+      capabilities: () => capabilities().filter((name) => name !== this.#annex?.capability),
+      roster,
+      membership,
+    });
     const calls: CallContext = {
       clock,
       random,
@@ -234,6 +241,7 @@ export class RaftNode implements LinkService, RaftPart {
     this.#context.links.greeting.capabilities.add(annex.capability);
     return annexHost({
       capability: annex.capability,
+      voterReplaceAfterMs: this.#options.voterReplaceAfterMs,
       membership: this.#membership,
       peers: this.#peers,
       proposer: this.#proposer,

@@ -86,6 +86,8 @@ test(
     await until("the leader to be gone", () => a.leaderId === null);
     expect((await failureOf(a.channel("room:1").publish("refused"))).code).toBe("no-leader");
     comeBack();
+    const { code, message } = await failureOf(room.channel.history());
+    expect([code, message.includes("voters")]).toEqual(["no-leader", false]);
     await plain.channel.subscribe();
     await a.channel("plain").publish("live");
     await until("both messages", () => room.recovered.length === 2 && plain.data.length === 1);

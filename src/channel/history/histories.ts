@@ -93,13 +93,13 @@ export class Histories {
 
   /** Resolves with the last `count` publications before an offset. Rejects with `unsupported` if there is no history. */
   async page(audience: string, count: unknown, before: unknown, bytesMax?: number): Promise<Publication[]> {
-    this.#demand(audience);
+    this.demand(audience);
     return (await this.#context.logs.page(logNameOf(audience), count, before, bytesMax)).map(publicationOf);
   }
 
   /** Resolves with up to `count` publications after an offset. Rejects like `page()`. */
   async after(audience: string, offset: string, count: number): Promise<Step> {
-    const { logs, clock } = this.#context, { ttlMs } = this.#demand(audience);
+    const { logs, clock } = this.#context, { ttlMs } = this.demand(audience);
     const step = await new Positions(logs.store, clock, logNameOf(audience), ttlMs).after(offset, count);
     return { ...step, isGap: step.isGap || !this.rules.isComplete };
   }
@@ -172,7 +172,8 @@ export class Histories {
     feed.end();
   }
 
-  #demand(audience: string): LogSettings {
+  /** Throws `unsupported` unless the audience has a history. */
+  demand(audience: string): LogSettings {
     const settings = this.rules.forPublishing(audience);
     if (settings !== undefined) return settings;
     const option = isChannel(audience)

@@ -25,6 +25,19 @@ export function membersWithout(capability: string, member: RaftMember, peers: Pe
     .map(({ nodeId }) => nodeId);
 }
 
+/**
+ * Whether all connected members have `capability`. An absent member may run an older release, so it counts for
+ * `patienceMs`. If it returns later without the capability, it is kept out until its upgrade.
+ */
+export function mayEnable(
+  capability: string,
+  member: RaftMember,
+  peers: PeerTable,
+  patienceMs: number,
+): boolean {
+  return membersWithout(capability, member, peers).every((nodeId) => peers.awayMs(nodeId) > patienceMs);
+}
+
 /** Returns the error for a call that needs newer nodes. `action` completes "cannot …". */
 export function needsUpgrade(action: string, nodeIds: readonly string[]): FlotillaError {
   const why = nodeIds.length === 0

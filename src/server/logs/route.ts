@@ -4,6 +4,7 @@ import type { RouteOptions, ServedCluster } from "../../gateway/serving.ts";
 import { ByteBudget } from "../../lib/byte_budget.ts";
 import { FlotillaError, shown } from "../../lib/errors.ts";
 import { checkLogName } from "../../log/names.ts";
+import { withoutDetails } from "../../log/refusals.ts";
 import { errorResponse, thrownResponse } from "../../sockets/errors.ts";
 import { readBody } from "../api/input.ts";
 import { allowSilence } from "../hosting.ts";
@@ -73,7 +74,7 @@ export class LogRoute {
     try {
       return await this.#act(c.req.raw, action, name, query, caller);
     } catch (thrown) {
-      throw caller.isClient ? withoutDetails(thrown, name) : thrown;
+      throw caller.isClient ? withoutDetails(thrown) : thrown;
     }
   }
 
@@ -132,11 +133,4 @@ function preflight(c: HttpContext): Response {
     "access-control-max-age": "600",
   };
   return new Response(null, { status: 204, headers });
-}
-
-/** The errors of a store may name its servers, nodes and files. */
-function withoutDetails(thrown: unknown, name: string): unknown {
-  const codes = ["unavailable", "timeout", "unsupported", "no-leader", "storage-failed"];
-  if (!(thrown instanceof FlotillaError) || !codes.includes(thrown.code)) return thrown;
-  return new FlotillaError(thrown.code, `cannot use the log ${shown(name)}: its store is out of service`);
 }

@@ -150,3 +150,59 @@ test.each([["WebSockets", "disk"], ["WebSockets", "memory"], ["Redis", "disk"]])
   },
   170_000,
 );
+
+test.each([["the nodes"], ["Redis"]])(
+  "logs and history in %s begin to work in the course of an upgrade",
+  async (store) => {
+    await using stack = new AsyncDisposableStack();
+    const dataDir = stack.use(emptyFolder()).path,
+      ports = [await freePort(), await freePort(), await freePort()];
+    const urls = ports.map((port) => `ws://127.0.0.1:${port}`), nodes = [];
+    const logs = store === "Redis" ? { store: stack.use(await startRedis()).url } : {};
+    const replace = async (release, at) => {
+      nodes[at]?.signal("SIGTERM");
+      await nodes[at]?.ended();
+      const more = release === ROOT
+        ? { logs, channels: { room: { presence: true }, kept: { history: { entries: 9 } } } }
+        : {};
+      const OPTIONS = JSON.stringify({
+        nodeId: RUNTIMES[at],
+        port: ports[at],
+        dataDir,
+        nodes: urls,
+        ...more,
+      });
+      const command = commandFor(RUNTIMES[at], `${ROOT}/test/processes/upgrade/node.ts`);
+      nodes[at] = stack.use(startChild(...command, { env: { RELEASE: release, OPTIONS } }));
+      await nodes[at].waitFor(/^ready$/m, 60_000);
+    };
+    let visitors = 0;
+    const visit = async (release, at) => {
+      const { connect } = await import(`${release}/src/client/mod.ts`);
+      const client = stack.use(await connect(`${urls[at]}/ws?id=${++visitors}&channel=kept`)), got = [];
+      client.channel("kept").on("message", (text) => got.push(text));
+      await client.channel("kept").subscribe();
+      return { client, got };
+    };
+    const expectChat = async () => {
+      const all = await Promise.all([0, 1, 2].flatMap((at) => [visit(released.path, at), visit(ROOT, at)]));
+      for (const [at, { client }] of all.entries()) await client.channel("kept").publish(`${at}`);
+      await until("all messages", () => all.every(({ got }) => got.length >= all.length));
+      expect(all.map(({ got }) => got.toSorted().join(""))).toEqual(Array(6).fill("012345"));
+      for (const { client } of all) client.close();
+    };
+    await Promise.all([0, 1, 2].map((at) => replace(released.path, at)));
+    for (const at of [0, 1]) await replace(ROOT, at);
+    const { client } = await visit(ROOT, 0);
+    expect(await client.request("append x")).toMatch(
+      store === "Redis" ? /^done$/ : /^unsupported: .*: node\. Upgrade/,
+    );
+    await client.channel("room").publish("channels without history work");
+    if (store === "Redis") await expectChat();
+    // Until the first write, a node can go back.
+    for (const release of [ROOT, released.path, ROOT]) await replace(release, 2);
+    expect(await client.request("append x")).toBe("done");
+    await expectChat();
+  },
+  170_000,
+);
