@@ -308,4 +308,30 @@ export const GUARDS: readonly Guard[] = [
     testFile: "test/raft/storage/sqlite.test.ts",
     testName: "without `mustSync`, write() defers a new commit index but not a new vote",
   },
+  // --- Logs ---
+  {
+    harm: "a repeated append is stored twice",
+    file: "src/log/embedded/execute.ts",
+    guard: 'if (producer !== undefined && producer.sequence <= latest) return "duplicate";',
+    instead: "",
+    testFile: "test/log/logs.test.ts",
+    testName: "a producer that retries appends once, and a second one with its id is refused",
+  },
+  {
+    harm: "an authorize that knows only channels opens all logs",
+    file: "src/gateway/client_logs.ts",
+    guard: "if (!logs.clients) {",
+    instead: "if (false) {",
+    testFile: "test/log/logs.test.ts",
+    testName: "without logs.clients, an authorize that allows everything opens no log",
+  },
+  {
+    harm: "a client reads a history without the right",
+    file: "src/gateway/client_logs.ts",
+    guard: 'await rights.check("history", name);',
+    instead: "",
+    testFile: "test/channel/history.test.ts",
+    testName:
+      "history() needs its own right and the option, and earlier messages need the right to subscribe",
+  },
 ];

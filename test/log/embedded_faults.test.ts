@@ -147,3 +147,23 @@ test(
   },
   20_000,
 );
+
+test(
+  "a shutdown keeps the appends before it, and does not wait for an application that goes on appending",
+  async () => {
+    await using all = await LogNodes.start(3);
+    const [a, b] = all.clusters,
+      before = Promise.all(numbers(0, 20).map(() => a.log("before").append("x".repeat(200_000))));
+    const writers = numbers(0, 8).map(async () => {
+      for (;;) {
+        await Promise.all(numbers(0, 3).map(() => a.log("busy").append("x".repeat(100_000)))).then(() =>
+          a.log("busy").delete()
+        );
+      }
+    }).map(failureOf);
+    await a.shutdown({ deadlineMs: 600_000 });
+    await Promise.all([before, ...writers]);
+    expect((await b.log("before").info()).entries).toBe(20);
+  },
+  15_000,
+);

@@ -41,6 +41,8 @@ export class EmbeddedLogStore implements LogStore {
   #shunned: Session | undefined;
   /** The copy that has answered a fresh read. Any other one may lack what this store has written or reported. */
   #trusted: LogCopy | Session | undefined;
+  /** Set by the first call of `leave()`. */
+  #earlierWrites: (() => boolean)[] | undefined;
   #check: Timer | undefined;
   #state: "new" | "running" | "leaving" | "stopped" = "new";
 
@@ -64,12 +66,12 @@ export class EmbeddedLogStore implements LogStore {
     return Promise.resolve();
   }
 
-  /** Sends the peers to other hosts. Returns whether this node can stop without losing a write or the last copy. */
+  /** Sends the peers to other hosts. Returns whether this node can stop without losing an earlier write or the last copy. */
   leave(): boolean {
     if (this.#state === "running") this.#state = "leaving";
     this.#hosting.dismissAll();
-    const copy = this.#copy;
-    return this.#writes.isIdle && (copy === undefined || (copy.writes.isIdle && !copy.host.isNeeded()));
+    this.#earlierWrites ??= [this.#writes.mark(), this.#copy?.writes.mark() ?? (() => true)];
+    return this.#earlierWrites.every((areDone) => areDone()) && this.#copy?.host.isNeeded() !== true;
   }
 
   stop(): Promise<void> {

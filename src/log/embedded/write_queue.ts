@@ -30,6 +30,9 @@ export class WriteQueue {
   readonly #submit: Submit;
   readonly #waiting = new Deque<Waiting>();
   #bytes = 0;
+  /** How many changes have left the queue, and how many of them have their result. */
+  #taken = 0;
+  #settled = 0;
   #isBusy = false;
   #timer: Timer | undefined;
   #stopped: FlotillaError | undefined;
@@ -42,6 +45,12 @@ export class WriteQueue {
 
   get isIdle(): boolean {
     return !this.#isBusy;
+  }
+
+  /** Returns a function that says whether all changes that were added until now have their result. */
+  mark(): () => boolean {
+    const added = this.#taken + this.#waiting.size;
+    return () => this.isIdle || this.#settled >= added;
   }
 
   add({ name, change }: NamedChange): Promise<Written> {
@@ -75,6 +84,7 @@ export class WriteQueue {
   #take(): Waiting {
     const waiting = this.#waiting.popFront() as Waiting;
     this.#bytes -= waiting.bytes;
+    this.#taken++;
     return waiting;
   }
 
@@ -96,6 +106,7 @@ export class WriteQueue {
       for (const { reject } of batch) reject(thrown);
       this.#giveUpLate(thrown);
     }
+    this.#settled = this.#taken;
     if (this.#waiting.size > 0) this.#plan();
     else this.#isBusy = false;
   }
