@@ -9,6 +9,10 @@
  * `--dev` is for development on one machine. Without it, nodes need a shared `--secret`, and the API needs a
  * token.
  *
+ * With `--history 'room:*=1000'` on all nodes, each of these channels keeps its last 1,000 messages, and an SDK
+ * client that returns gets those that it has missed. The nodes keep the messages themselves, which needs a
+ * majority of them. With `--logs redis://host:6379`, Redis keeps the messages.
+ *
  * On SIGTERM or SIGINT the node moves its clients to other nodes and exits. A second signal ends it at once.
  */
 import { runNode } from "./node_run.ts";

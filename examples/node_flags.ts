@@ -5,6 +5,12 @@
 import type { TransportName } from "../mod.ts";
 import { shown } from "../src/lib/errors.ts";
 
+/** How many messages each channel keeps whose name matches `pattern`. */
+export interface HistorySetting {
+  readonly pattern: string;
+  readonly entries: number;
+}
+
 /** The settings of a node. Those that were not given are undefined. */
 export interface NodeSettings {
   readonly id?: string;
@@ -19,6 +25,8 @@ export interface NodeSettings {
   readonly redis?: string;
   readonly rabbitmq?: string;
   readonly dataDir?: string;
+  readonly history?: readonly HistorySetting[];
+  readonly logs?: string;
   readonly nodeUrl?: string;
   readonly publicUrl?: string;
   readonly trustProxy?: readonly string[] | number;
@@ -84,6 +92,14 @@ const proxies: Kind<readonly string[] | number> = {
   ...list,
   read: (value) => count.read(value) ?? list.read(value),
 };
+const histories: Kind<readonly HistorySetting[]> = {
+  placeholder: "PATTERN=ENTRIES",
+  must: "a pattern and a number of messages above 0, such as room:*=1000",
+  read(value) {
+    const settings = (list.read(value) ?? []).map(readHistory);
+    return settings.length > 0 && settings.every((each) => each !== undefined) ? settings : undefined;
+  },
+};
 const TRANSPORTS: readonly TransportName[] = ["ws", "redis", "rabbitmq", "hybrid"];
 const transport: Kind<TransportName> = {
   placeholder: "NAME",
@@ -144,7 +160,17 @@ const FLAGS: readonly { readonly [Name in keyof Required<NodeSettings>]: Flag<Na
       kind: url,
       help: "RabbitMQ server: amqp:// or amqps://; or a relay to it: ws:// or wss://",
     },
-    { name: "dataDir", kind: text, help: "folder for the replicated state (default: in memory)" },
+    {
+      name: "dataDir",
+      kind: text,
+      help: "folder for the replicated state and the logs (default: in memory)",
+    },
+    {
+      name: "history",
+      kind: histories,
+      help: "messages that channels keep, such as 'room:*=1000'; repeatable",
+    },
+    { name: "logs", kind: url, help: "Redis server for logs and history: redis:// (default: the nodes)" },
     {
       name: "nodeUrl",
       kind: url,
@@ -283,6 +309,12 @@ function helpText(): string {
     "",
     ...table,
   ].join("\n");
+}
+
+function readHistory(text: string): HistorySetting | undefined {
+  const [, pattern, number = ""] = /^(.*\S)\s*=(.*)$/.exec(text) ?? [];
+  const entries = whole(1, Infinity)(number);
+  return pattern === undefined || entries === undefined ? undefined : { pattern, entries };
 }
 
 function whole(min: number, max: number): (text: string) => number | undefined {

@@ -110,6 +110,9 @@ function optionsOf(
     dev: settings.dev,
     allowInsecure: settings.allowInsecure,
     dataDir: settings.dataDir,
+    channels: settings.history &&
+      Object.fromEntries(settings.history.map(({ pattern, entries }) => [pattern, { history: { entries } }])),
+    logs: { store: settings.logs },
     bootstrapExpect: settings.bootstrapExpect,
     witness: settings.witness,
     electionTimeoutMs: settings.electionTimeoutMs,

@@ -17,6 +17,7 @@ export type OptionRules<Options> = {
 /**
  * Checks every option against its rule. An option whose value is undefined counts as not given. Error
  * messages do not show the values of `secretOptions`, for example URLs that may contain a password.
+ * `prefix` comes before the name of a wrong option, for example "logs." for the options in `logs`.
  *
  * @throws FlotillaError `invalid-option`, which names the option, its value and the valid values.
  */
@@ -24,6 +25,7 @@ export function checkOptions<Options>(
   options: unknown,
   rules: OptionRules<Options>,
   secretOptions: readonly string[] = [],
+  prefix: string = "",
 ): asserts options is Options {
   checkObject(options);
   const table: Readonly<Record<string, readonly [Check, string]>> = rules;
@@ -36,7 +38,7 @@ export function checkOptions<Options>(
     }
     if (value === undefined || rule[0](value)) continue;
     const found = secretOptions.includes(name) ? "the given value (hidden)" : shownFault(value, rule[0]);
-    throw new FlotillaError("invalid-option", `${name} must be ${rule[1]}, not ${found}`);
+    throw new FlotillaError("invalid-option", `${prefix}${name} must be ${rule[1]}, not ${found}`);
   }
 }
 

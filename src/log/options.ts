@@ -57,7 +57,7 @@ export function logMemoryBytes(): number {
 
 /** Throws `invalid-option`. */
 export function resolveLogsOptions(logs: LogsOptions, dataDir: string | undefined): ResolvedLogsOptions {
-  checkOptions<LogsOptions>(logs, LOGS_RULES, ["store"]);
+  checkOptions<LogsOptions>(logs, LOGS_RULES, ["store"], "logs.");
   const { store = "embedded", clients = false, appendBytesMax = APPEND_BYTES_DEFAULT } = logs;
   const {
     bytesMax = store === "embedded" && dataDir === undefined ? logMemoryBytes() : STORE_BYTES_DEFAULT,

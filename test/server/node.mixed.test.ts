@@ -3,11 +3,13 @@ import { createServer, type Server } from "node:http";
 import net from "node:net";
 import { PassThrough } from "node:stream";
 import { afterEach, describe, expect, test } from "bun:test";
+import { connect } from "../../mod.ts";
 import { attach, type HttpServer } from "../../src/server/attach.ts";
 import { type Child, runChild, startChild } from "../support/child.ts";
 import { FakeCluster } from "../support/fake_cluster.ts";
 import { CLEAN_ENV, portOf } from "../support/node_process.ts";
 import { commandFor, nodeCommand, programOf, ROOT, type Runtime, RUNTIMES } from "../support/runtimes.ts";
+import { someRedis, withoutBrokers } from "../support/redis.ts";
 import { RawClient } from "./raw_client.ts";
 import { share } from "../support/scale.ts";
 import { TcpProxy } from "../support/tcp_proxy.ts";
@@ -250,6 +252,58 @@ test("a listener on Deno needs no permission to connect to its own port", async 
   const { code, output } = await runChild(programOf("deno"), args, { cwd: ROOT, timeoutMs: PATIENCE_MS });
   expect([code, output.trim()]).toEqual([0, "0 logged"]);
 }, PATIENCE_MS);
+
+describe("the history of a node", () => {
+  async function publish(port: number, channel: string, texts: readonly string[]): Promise<void> {
+    for (const body of texts) {
+      await json(`http://127.0.0.1:${port}/api/channels/${channel}`, { method: "POST", body });
+    }
+  }
+
+  async function historyOf(port: number, channel: string): Promise<unknown[]> {
+    await using client = await connect(`ws://127.0.0.1:${port}/ws`);
+    return (await client.channel(channel).history()).map(({ data }) => data);
+  }
+
+  test("with --history, the channels of each pattern keep their last messages", async () => {
+    const { port } = await startNode("bun", [
+      "--dev",
+      "--port=0",
+      "--history",
+      "room:*=2",
+      "--history",
+      "news=1",
+    ]);
+    for (const channel of ["room:1", "news"]) await publish(port, channel, ["a", "b", "c"]);
+    expect(await historyOf(port, "room:1")).toEqual(["b", "c"]);
+    expect(await historyOf(port, "news")).toEqual(["c"]);
+    await expect(historyOf(port, "other")).rejects.toMatchObject({ code: "unsupported" });
+  }, PATIENCE_MS);
+
+  test.each(["redis://:hunter2@127.0.0.1:port", "redsi://:hunter2@127.0.0.1"])(
+    "a node refuses --logs %s in one line, without showing the password",
+    async (url) => {
+      const command = nodeCommand("bun", ["--dev", "--port=0", "--logs", url]);
+      const { code, output } = await runChild(...command, { cwd: ROOT, env: CLEAN_ENV });
+      expect(output).toMatch(/^logs.*redis:\/\/host:port.*\n$/);
+      expect(output).not.toContain("hunter2");
+      expect(code).toBe(2);
+    },
+    PATIENCE_MS,
+  );
+
+  describe.skipIf(withoutBrokers)("in Redis", () => {
+    test("with --logs, the history survives the death of the only node", async () => {
+      await using redis = await someRedis();
+      const name = `--cluster-name=${crypto.randomUUID()}`;
+      const flags = ["--dev", "--port=0", name, "--history=news=10", "--logs", redis.url];
+      const first = await startNode("bun", flags);
+      await publish(first.port, "news", ["a", "b"]);
+      await first.node.kill();
+      expect(await historyOf((await startNode("node", flags)).port, "news")).toEqual(["a", "b"]);
+    }, PATIENCE_MS);
+  });
+});
 
 describe("nodes on different runtimes", () => {
   test("nodes on different runtimes deliver messages to each other's clients", async () => {

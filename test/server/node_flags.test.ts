@@ -58,6 +58,21 @@ describe("the flags of a node", () => {
     expect(settings([], { PORT: "1", FLOTILLA_PORT: "2" })).toEqual({ port: 2 });
   });
 
+  test("a node takes several patterns from repeated --history flags, or from FLOTILLA_HISTORY", () => {
+    const history = [{ pattern: "room:*", entries: 1_000 }, { pattern: "a=b", entries: 5 }];
+    expect(settings(["--history", "room:*=1000", "--history=a=b=5"])).toEqual({ history });
+    expect(settings([], { FLOTILLA_HISTORY: "room:*=1000, a=b=5" })).toEqual({ history });
+  });
+
+  test.each(["room:*", "room:*=0", "room:*=many", "=10", "a=1,b", ""])(
+    "a node refuses --history '%s'",
+    (value) => {
+      expect(complaint(["--history", value])).toBe(
+        `--history must be a pattern and a number of messages above 0, such as room:*=1000, not "${value}"`,
+      );
+    },
+  );
+
   test.each([
     ["an unknown flag", ["--porte", "1"], 'there is no flag "--porte" (see --help)'],
     ["a word without dashes", ["start"], 'there is no flag "start" (see --help)'],
@@ -89,7 +104,7 @@ describe("the flags of a node", () => {
     const help = parsed.kind === "help" ? parsed.text : "";
     const flags =
       "id host port cluster-port nodes transport channel cluster-name secret redis rabbitmq data-dir node-url " +
-      "public-url trust-proxy api-token bootstrap-expect witness dev";
+      "public-url trust-proxy api-token bootstrap-expect witness history logs dev";
     for (const flag of flags.split(" ")) {
       expect(help).toContain(`--${flag}`);
       expect(help).toContain(`[FLOTILLA_${flag.toUpperCase().replaceAll("-", "_")}`);
