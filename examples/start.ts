@@ -4,11 +4,13 @@
  * 1. Every node sends a message to every client, then a batch, then one to a room, then a long stream.
  * 2. The nodes elect a leader and write to the replicated state.
  * 3. The leader is killed while clients write. Another node takes over, and no write is lost.
- * 4. A node shuts down, and its clients move to the other nodes.
+ * 4. A client of the killed node returns, and gets the messages that it has missed.
+ * 5. A node shuts down, and its clients move to the other nodes.
  */
 import process from "node:process";
 import { parseArgs } from "node:util";
 import { Demo, type DemoNode, RUNTIMES } from "./start_nodes.ts";
+import { Reader } from "./start_away.ts";
 import { Visitors } from "./start_leaving.ts";
 import { mebibytes, streamAcross } from "./start_stream.ts";
 import { Writes } from "./start_writes.ts";
@@ -137,6 +139,9 @@ async function show(): Promise<void> {
 
   heading(`The leader, the node on ${victim.name}, is killed while clients write`);
   const others = demo.nodes.filter((node) => node !== victim);
+  const reader = new Reader();
+  await reader.come(victim, others);
+  await reader.publish(demo.nodes, 10);
   const going = writes.goOn(others);
   await demo.pause(200);
   victim.kill();
@@ -154,6 +159,12 @@ async function show(): Promise<void> {
   );
   await writes.check(others);
   console.log(`  ${writes.acknowledged} writes were acknowledged so far, and none was lost`);
+
+  heading(
+    "An SDK client of the killed node stays away while a channel with history goes on, and then returns",
+  );
+  await reader.publish(others, 90);
+  for (const line of await reader.comeBack(demo)) console.log(line);
 
   heading(`The other nodes forget the clients of the node on ${victim.name}`);
   const noticeMs = await demo.until(

@@ -15,6 +15,8 @@ export const RUNTIMES: readonly Runtime[] = ["bun", "deno", "node"];
 
 /** The channel to which the clients of all nodes are subscribed. */
 export const ROOM = "room";
+/** A channel with history. */
+export const NEWS = "news";
 
 const START_MS = 15_000;
 const REQUEST_MS = 6_000;
@@ -67,6 +69,7 @@ export class DemoNode {
       name,
       "--port",
       String(port),
+      `--history=${NEWS}=1000`,
       ...(nodes === "" ? [] : ["--nodes", nodes]),
     ];
     // With the user's settings, the node could demand an API token, or join the user's real cluster.
@@ -214,10 +217,10 @@ export class DemoNode {
     return members.map(({ connectionId }) => connectionId).sort();
   }
 
-  /** Asks this node to send a message to all clients in the room. Returns the number of receivers. */
-  async publish(text: string): Promise<number> {
+  /** Asks this node to send a message to all clients in a channel. Returns `Published.connections`. */
+  async publish(text: string, channel: string = ROOM): Promise<number> {
     const init = { method: "POST", headers: { "content-type": "text/plain" }, body: text };
-    return (await this.#request(`/api/channels/${ROOM}`, init) as Published).connections;
+    return (await this.#request(`/api/channels/${channel}`, init) as Published).connections;
   }
 
   /**

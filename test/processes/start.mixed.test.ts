@@ -21,6 +21,7 @@ describe("npm start", () => {
   test("npm start exits with code 0 when all checks of the cluster succeed", async () => {
     // 8.1 MiB is not a whole number of bytes.
     const { code, output } = await start("--stream-mib", String(scale(8.1, 64)));
+    expect(output).toContain("it got all 100, each once and in order");
     expect(output).toContain("All of it held.");
     expect(code).toBe(0);
   }, LIMIT_MS);
