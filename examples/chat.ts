@@ -1,12 +1,17 @@
 /**
- * A chat with rooms, private messages, and a list of who is there. It runs on one server or on several:
+ * A chat with rooms, earlier messages, private messages, and a list of who is there. It runs on one server or on several:
  *
  *     node examples/chat.ts            (or deno run -A, or bun)    then open http://127.0.0.1:8080
  *     node examples/chat.ts 8081       a second server, at http://127.0.0.1:8081
+ *     node examples/chat.ts 8082       a third one
  *
- * All servers share the same rooms. When a server stops, its users reconnect to another one. To chat as a
- * second user, open the page in a private window. The page is `chat.html`. A server warns about each port in
+ * To chat as a second user, open the page (`chat.html`) in a private window. A server warns about each port in
  * `PORTS` on which no server runs, and works without it.
+ *
+ * Each server keeps all messages in memory, so they last until the last server stops. When a server stops, its
+ * users reconnect to another one. Ctrl-C loses nothing, and neither does `kill -9` of one of three servers.
+ * One of two servers is no majority: if the other is killed, the chat stands still for several seconds. Then
+ * the survivor goes on with its own copy, which may lack the last messages, and the pages say so.
  */
 import { Buffer } from "node:buffer";
 import { readFileSync } from "node:fs";
@@ -25,9 +30,14 @@ const SECRET = process.env["SECRET"] ?? "replace this text before others can rea
 const cluster = createCluster({
   nodeId: `server-${port}`,
   nodes: PORTS.map((each) => `ws://127.0.0.1:${each}`), // here the servers find each other
-  raft: false, // a chat needs no leader and no shared state
+  bootstrapExpect: 1, // the first server does not wait for the others; they join it later
+  // Without a majority, a server goes on alone. Omit this if a network can separate your servers: both sides
+  // would go on, and the messages of one side would be lost.
+  recoverAfterMs: 6_000,
   secret: SECRET,
-  channels: { "room:*": { presence: true } }, // the pages learn who joins and leaves a room
+  // The pages learn who joins and leaves a room, and get the messages that they have missed.
+  channels: { "room:*": { presence: true, history: { entries: 1_000 } } },
+  users: { history: { entries: 100, ageMs: 600_000 } }, // private messages wait ten minutes for their user
 });
 
 // --- Signing in: a cookie contains the name of the user and a signature, which only the servers can create ---
@@ -64,7 +74,7 @@ const server = createServer(async ({ method, url, headers }, response) => {
   const [, name] = /^POST \/sign-in\/(\w{1,20})$/.exec(`${method} ${url}`) ?? [];
   if (name !== undefined) {
     // A real application would check a password. This one only refuses a name that somebody in the chat is
-    // using.
+    // using. Whoever takes the name of an absent user gets that user's private messages.
     const connections = await cluster.user(name).connections().catch(() => null);
     if (connections === null) response.writeHead(503); // the server is about to exit
     else if (connections.length > 0) response.writeHead(409);
@@ -94,24 +104,30 @@ attach(cluster, server, {
     return userId === null || userId !== shownName ? null : { userId };
   },
 
-  // Users may read, write and list the members in any `room:` channel. All other channels are denied.
-  authorize: ({ name }) => name.startsWith("room:"),
+  // Users may read, write and list the members in these channels. All other channels are denied.
+  authorize: ({ name }) => /^(room|typing):/.test(name),
 
-  // Handles a request to send a private message. Every open tab of the sender and the recipient receives it.
+  // Handles a request to send a private message. It goes to the inboxes of the recipient and the sender.
   async onRequest(_connectionId, data, _cluster, { userId: from = "" }) {
     // The request is "NAME TEXT". It is not JSON, because crafted JSON can block a server: see SECURITY.md.
     const [, to, text] = /^(\w{1,20}) (.*)$/s.exec(String(data)) ?? [];
     if (to === undefined || to === from) return "refused";
-    const message = JSON.stringify({ from, to, text });
-    const { connections, unknown } = await cluster.user(to).publish(message);
-    if (connections === 0) return unknown === 0 ? `${to} is not here` : `the server of ${to} does not answer`;
+    const message = JSON.stringify({ from, to, text, time: Date.now() });
+    await cluster.user(to).publish(message);
     await cluster.user(from).publish(message);
     return "sent";
   },
 });
 
 server.listen(Number(port), "127.0.0.1");
+const joined = Promise.withResolvers<void>();
+cluster.on("leaderchange", ({ leaderId }) => {
+  if (leaderId === null) return;
+  console.log(`The leader is ${leaderId}`);
+  joined.resolve();
+});
 await cluster.start();
+await joined.promise;
 console.log(`Open http://127.0.0.1:${port}`);
 
 for (const signal of ["SIGINT", "SIGTERM"] as const) {

@@ -23,6 +23,7 @@ export const LONG_TESTS = {
   "test/processes/ends_by_itself.mixed.test.ts": ["the process of a node on bun"],
 
   // --- Browsers ---
+  "test/channel/chat_faults.mixed.test.ts": [],
   "test/channel/chat_page.mixed.test.ts": ["a page shows who joins, who is typing"],
   "test/client/browser.mixed.test.ts": [],
   "test/client/moving_page.mixed.test.ts": [],

@@ -7,6 +7,7 @@ import { type Child, startChild } from "../support/child.ts";
 import { freePort } from "../support/free_port.ts";
 import { commandFor, ROOT, RUNTIMES } from "../support/runtimes.ts";
 import { until } from "../support/until.ts";
+import { NOTICE, shows, signInAt, write } from "./chat_page.ts";
 
 const PATIENCE_MS = 60_000;
 
@@ -35,22 +36,7 @@ describe.skipIf(withoutBrowser)("the chat in examples/chat.ts", () => {
     for (const server of servers) await server.kill();
   });
 
-  async function signIn(name: string, url = ""): Promise<BrowserPage> {
-    const opened = await browser.open(url);
-    await opened.page.getByPlaceholder("Your name").fill(name);
-    await opened.page.keyboard.press("Enter");
-    await shows(opened, "You are in the lobby");
-    return opened;
-  }
-
-  async function shows({ page }: BrowserPage, text: string): Promise<void> {
-    await page.getByText(text, { exact: true }).waitFor();
-  }
-
-  async function write({ page }: BrowserPage, text: string): Promise<void> {
-    await page.locator("#write input").fill(text);
-    await page.keyboard.press("Enter");
-  }
+  const signIn = (name: string, url = ""): Promise<BrowserPage> => signInAt(browser, name, url);
 
   const choose = ({ page }: BrowserPage, name: string): Promise<void> =>
     page.getByRole("button", { name, exact: true }).click();
@@ -126,6 +112,19 @@ describe.skipIf(withoutBrowser)("the chat in examples/chat.ts", () => {
     await ann.page.getByRole("button", { name: "carl" }).waitFor();
     expect(await ann.page.getByText("is there any tea?").count()).toBe(0);
     expect([ann, bob, carl].flatMap(({ complaints }) => complaints)).toEqual([]);
+  }, PATIENCE_MS);
+
+  test("a user sees the earlier messages of a room, and after a return only the new ones", async () => {
+    await using uma = await signIn("uma", urls[1]);
+    await shows(uma, "no tea");
+    await choose(uma, "kitchen");
+    await shows(uma, "is there any tea?");
+    await write(carl, "where is uma?");
+    await shows(ann, "where is uma?");
+    await choose(uma, "lobby");
+    await shows(uma, "where is uma?");
+    for (const text of ["no tea", "hello, bob"]) expect(await uma.page.getByText(text).count()).toBe(1);
+    expect(await uma.page.getByText(NOTICE).count()).toBe(0);
   }, PATIENCE_MS);
 
   test("a page on a slow network does not show late messages of the room that it has left", async () => {
@@ -332,26 +331,32 @@ describe.skipIf(withoutBrowser)("the chat in examples/chat.ts", () => {
   }, PATIENCE_MS);
 
   test(
-    "a user whose server is killed reconnects without leaving the room, and messages to that server are not confirmed",
+    "a user whose server is killed stays in the room, and a private message waits for a user who is away",
     async () => {
       await choose(bob, "carl");
       // The server hangs first, so that Carl's page cannot reconnect before it is closed.
       servers[0]?.signal("SIGSTOP");
-      await Promise.all([write(bob, "are you there?"), carl.page.context().close()]);
+      const context = carl.page.context();
+      await carl.page.close();
+      await write(bob, "are you there?");
       await servers[0]?.kill();
       await choose(bob, "everybody");
       await write(bob, "anybody?");
       await write(ann, "still here");
       await shows(bob, "still here");
-      await shows(bob, "Not confirmed: anybody? (a server does not answer, so some users may miss it)");
-      expect(await bob.page.getByText("are you there?").textContent())
-        .toBe("Not confirmed: are you there? (the server of carl does not answer)");
+      await shows(ann, "anybody?");
       // Carl was connected to the killed server, too. His page is closed, so he does not reconnect, and the
       // others see that he leaves.
       await bob.page.getByText("carl has left").nth(1).waitFor();
       await write(bob, "welcome back");
       await shows(ann, "welcome back");
       expect(await bob.page.getByText("ann has left").count()).toBe(0);
+      const page = await context.newPage();
+      await page.goto(urls[1] as string);
+      await page.getByText("welcome back").waitFor();
+      await page.getByText("are you there?").waitFor();
+      expect(await page.locator("ol > li").last().textContent()).toContain("bob to youare you there?");
+      await context.close();
     },
     PATIENCE_MS,
   );
@@ -378,28 +383,6 @@ describe.skipIf(withoutBrowser)("the chat in examples/chat.ts", () => {
     await shows(bob, "hello from a new server");
     await eve.page.context().close();
   }, PATIENCE_MS);
-
-  test(
-    "a page says that it may have missed messages after its server has crashed, but not after a shutdown",
-    async () => {
-      const port = await freePort();
-      const env = { PORTS: `${port} ${await freePort()}` };
-      const [first, second] = env.PORTS.split(" ").map((each) =>
-        startChild(...commandFor("bun", `${ROOT}/examples/chat.ts`, [each]), { env })
-      ) as [Child, Child];
-      servers.push(first, second);
-      await Promise.all([first.waitFor(/Open/), second.waitFor(/Open/)]);
-      await using lea = await signIn("lea", `http://127.0.0.1:${port}`);
-      first.signal("SIGTERM");
-      await first.ended();
-      const notice = "Reconnected. Some messages may be missing here, even your own.";
-      expect(await lea.page.getByText(notice).count()).toBe(0);
-      servers.push(startChild(...commandFor("bun", `${ROOT}/examples/chat.ts`, [`${port}`]), { env }));
-      second.signal("SIGKILL");
-      await shows(lea, notice);
-    },
-    PATIENCE_MS,
-  );
 
   test("the sign-in form shows an error if its server has crashed", async () => {
     const env = { PORTS: `${await freePort()}` };
