@@ -55,8 +55,8 @@ export function annexHost(parts: Parts): AnnexHost {
     isNeeded() {
       const { active } = membership;
       if (active === undefined || active.storage.durable || active.state.annexIndex === 0) return false;
-      return [...peers.identities().values()].some(({ clusterId, inactive, leaving }) =>
-        clusterId === null && !inactive && !leaving
+      return [...peers.identities().values()].some(({ clusterId, hasData, inactive, leaving }) =>
+        clusterId !== active.state.clusterId && !hasData && !inactive && !leaving
       );
     },
   };

@@ -116,7 +116,7 @@ test.each([["had messages", 1], ["was still empty", 0]])(
   },
 );
 
-test("after a recovery, subscribers are told that publications may be lost", async () => {
+test("after a recovery, earlier subscribers are told once that publications may be lost", async () => {
   await using all = await LogNodes.start(2, { channels: CHANNELS });
   const [a, b] = all.clusters, seen = record((await all.client(all.nodes[0])).channel("room:1"));
   await seen.channel.subscribe();
@@ -124,9 +124,11 @@ test("after a recovery, subscribers are told that publications may be lost", asy
   await b.shutdown({ force: true });
   await a.recover();
   await until("the client to be told", () => seen.recovered.length > 1);
+  const later = record((await all.client(all.nodes[0])).channel("room:1"));
+  await later.channel.subscribe();
   await a.channel("room:1").publish("1");
-  await until("the next message", () => seen.data.length === 2);
-  expect([seen.data, seen.recovered[1]]).toEqual([["0", "1"], false]);
+  await until("the next message", () => seen.data.length === 2 && later.data.length === 1);
+  expect([seen.data, seen.recovered, later.recovered]).toEqual([["0", "1"], [false, false], [false]]);
 }, 20_000);
 
 test(

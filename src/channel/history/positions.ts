@@ -22,6 +22,8 @@ export interface Step {
   readonly tail: string;
   /** Whether something is missing between the given position and `start`. */
   readonly isGap: boolean;
+  /** Whether the only reason for `isGap` is that the store may have lost writes, in this generation or before. */
+  readonly isMereDoubt?: boolean;
   readonly generation: number;
 }
 
@@ -86,7 +88,10 @@ export class Positions {
       const mayHaveLost = eraOf(reached) !== eraOf(offset) ||
         (watched ?? slice).generation !== slice.generation;
       const hasExpired = info === undefined && watched?.tail === offset;
-      return this.#stepOf(slice, mayHaveLost || (slice.isCompacted && !hasExpired));
+      const isGap = slice.isCompacted && !hasExpired;
+      return isGap || !mayHaveLost
+        ? this.#stepOf(slice, isGap)
+        : { ...this.#stepOf(slice, true), isMereDoubt: true };
     }
     // An earlier history may have been written and deleted since.
     const ageMs = watched === undefined ? (info?.createdAt ?? this.#clock.wallTime()) - countOf(offset) : 0;

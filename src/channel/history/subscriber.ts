@@ -32,6 +32,8 @@ export class Subscriber implements Follower {
   readonly #outbox: Outbox;
   /** Changes whenever a pending search for a position is outdated. */
   #search = 0;
+  /** The generation in which the client has begun, or has been told of a gap. Earlier losses are no news to it. */
+  #undoubted: number | undefined;
   #inFlight = 0;
   /** The position at which the subscriber waits for room. */
   #behindAt: string | undefined;
@@ -43,7 +45,7 @@ export class Subscriber implements Follower {
     this.#outbox = outbox;
     const since = context.clock.now();
     this.started = new Promise<void>((resolve) =>
-      void this.#seek(() => feed.positions.end(since), 0, resolve)
+      void this.#seek(() => feed.positions.end(since), 0, true, resolve)
     )
       .then(() => this.started = undefined);
   }
@@ -51,7 +53,11 @@ export class Subscriber implements Follower {
   /** Goes on after `offset`, or else with the last `count` entries. */
   resume(offset: string, count: number, token: number): void {
     const { positions } = this.feed;
-    void this.#seek(() => offset === "" ? positions.last(count) : positions.after(offset, 0), token);
+    void this.#seek(
+      () => offset === "" ? positions.last(count) : positions.after(offset, 0),
+      token,
+      offset === "",
+    );
   }
 
   end(): void {
@@ -81,16 +87,21 @@ export class Subscriber implements Follower {
     if (this.#inFlight === 0) this.#context.clock.timer(ROOM_MS, () => this.#goOn());
   }
 
-  skipped(from: string, { start, tail, isGap }: Step): void {
+  skipped(from: string, step: Step): void {
+    const { start, tail, generation } = step;
+    const isGap = step.isGap && !(step.isMereDoubt === true && generation === this.#undoubted);
+    if (isGap) this.#undoubted = generation;
     this.#tell({ from, to: start, tail, token: 0, isGap });
   }
 
-  async #seek(find: () => Promise<Step>, token: number, settled?: () => void): Promise<void> {
+  async #seek(find: () => Promise<Step>, token: number, isNew: boolean, settled?: () => void): Promise<void> {
     this.end();
     const search = this.#search, isWanted = (): boolean => this.#search === search;
     const step = await this.feed.insist(find, isWanted, settled), { sink } = this.#outbox;
     const begin = (): void => {
       if (step === undefined || !isWanted()) return;
+      // A client that resumes in the last era learns of a loss only with the first entry of the next.
+      this.#undoubted = isNew || step.isGap ? step.generation : undefined;
       const isGap = step.isGap || !this.#context.isComplete();
       this.#tell({ from: "", to: step.start, tail: step.tail, token, isGap });
       this.feed.place(this, step.start, step);
