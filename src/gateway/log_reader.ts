@@ -51,6 +51,9 @@ export class LogReader {
             this.#offer(encodeEntries(this.#feed, slice.start, to, slice.entries.map(publicationOf)));
           if (!isDone) break;
           after = to;
+          // The next slice would be read in vain.
+          isDone = this.#hasRoom || to === slice.info?.lastOffset;
+          if (!isDone) break;
         }
         if (!isDone) await this.#room();
       }

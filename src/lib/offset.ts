@@ -13,8 +13,19 @@ export const ZERO_OFFSET = "0000000000000000_0000000000000000";
 export const OFFSET_LENGTH: number = ZERO_OFFSET.length;
 const DIGITS = 16;
 
+/** All but the last digit of the latest offset. Readers ask for consecutive ones, and printing numbers is slow. */
+let latest = { era: 0, tens: 0, text: ZERO_OFFSET.slice(0, -1) };
+
 export function offsetOf(era: number, count: number): string {
-  return `${String(era).padStart(DIGITS, "0")}_${String(count).padStart(DIGITS, "0")}`;
+  const tens = Math.floor(count / 10);
+  if (latest.era !== era || latest.tens !== tens) {
+    latest = {
+      era,
+      tens,
+      text: [String(era).padStart(DIGITS, "0"), String(tens).padStart(DIGITS - 1, "0")].join("_"),
+    };
+  }
+  return latest.text + count % 10;
 }
 
 export function isOffset(value: unknown): value is string {
@@ -31,5 +42,7 @@ export function countOf(offset: string): number {
 
 /** Returns the offset of the next entry, if that has the same era. */
 export function nextOffset(offset: string): string {
+  const digit = parseInt(offset.charAt(OFFSET_LENGTH - 1));
+  if (digit < 9) return offset.slice(0, -1) + (digit + 1);
   return offset.slice(0, DIGITS + 1) + String(countOf(offset) + 1).padStart(DIGITS, "0");
 }

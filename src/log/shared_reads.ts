@@ -6,7 +6,7 @@ import type { LogStore, Slice } from "./store.ts";
  * waited at the end of a log when it changes.
  */
 export function withSharedReads(store: LogStore): LogStore {
-  const begun = new OrderedNameMap<Promise<Slice>>();
+  let begun = new OrderedNameMap<Promise<Slice>>();
   return {
     start: () => store.start(),
     stop: () => store.stop(),
@@ -16,7 +16,8 @@ export function withSharedReads(store: LogStore): LogStore {
     read(name, query) {
       if (query.isFresh) return store.read(name, query);
       const key = `${query.direction} ${query.offset} ${query.limit} ${query.bytesMax} ${name}`;
-      if (begun.size === 0) queueMicrotask(() => begun.clear());
+      // After `clear()`, V8 would keep all earlier slices until its next full garbage collection.
+      if (begun.size === 0) queueMicrotask(() => void (begun = new OrderedNameMap()));
       const slice = begun.get(key) ?? store.read(name, query);
       begun.set(key, slice);
       return slice;
