@@ -13,9 +13,16 @@ export interface Codec<Value> {
   read(reader: ByteReader): Value;
 }
 
+/** The writer of a longer encoding is not used again, because it would keep its memory. */
+const REUSED_BYTES_MAX = 524_288;
+/** Undefined while it is in use, and after a codec has thrown. */
+let spare: ByteWriter | undefined;
+
 export function encode<Value>(codec: Codec<Value>, value: Value): Bytes {
-  const writer = new ByteWriter();
+  const writer = spare ?? new ByteWriter();
+  spare = undefined;
   codec.write(writer, value);
+  if (writer.length <= REUSED_BYTES_MAX) spare = writer;
   return writer.take();
 }
 
