@@ -1,19 +1,17 @@
 /** Starts the two servers of each contender. */
-import { spawnSync } from "node:child_process";
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { freePort } from "../../test/support/free_port.ts";
 import { startRedis } from "../../test/support/redis.ts";
 import { ROOT, type Runtime } from "../../test/support/runtimes.ts";
 import { ServerProcess } from "../../test/support/server_process.ts";
-import { startOn } from "../support/start.ts";
+import { cpuMsOf } from "../support/programs.ts";
+import { startOn, startTogether } from "../support/start.ts";
 import { HOST, type Protocol, type ServerOrder } from "./contract.ts";
 
 const FILE = `${ROOT}/bench/chat/server.ts`;
 const NATS_START_MS_MAX = 10_000;
-/** The unit of the times in /proc/PID/stat. */
-const TICK_MS = 10;
 
 export interface Servers {
   /** The ports to which clients connect. */
@@ -26,8 +24,8 @@ export interface Contender {
   readonly protocol: Protocol;
   /** A program that must be on the PATH. */
   readonly needs?: string;
-  /** Starts the servers. They end when `held` is disposed. */
-  start(held: AsyncDisposableStack): Promise<Servers>;
+  /** Starts the servers. They end when `held` is disposed. Flotilla writes CPU profiles to the folder `profiles`. */
+  start(held: AsyncDisposableStack, profiles?: string): Promise<Servers>;
 }
 
 export type ContenderName = `flotilla-${Runtime}` | "socket.io" | "bun+redis" | "nats";
@@ -41,24 +39,26 @@ export const CONTENDERS: Readonly<Record<ContenderName, Contender>> = {
   nats: { protocol: "nats", needs: "nats-server", start: startNats },
 };
 
-/** Returns the version of a program, or undefined if it is not installed. */
-export function versionOf(program: string): string | undefined {
-  const { error, stdout } = spawnSync(program, ["--version"], { encoding: "utf8" });
-  return error === undefined ? /\d+(\.\d+)+/.exec(stdout)?.[0] ?? "unknown" : undefined;
-}
-
-function flotillaOn(runtime: Runtime): Contender {
+/** With `history`, the rooms have a history in that store. */
+export function flotillaOn(runtime: Runtime, history?: "embedded" | "redis"): Contender {
   return {
     protocol: "plain",
-    async start(held) {
+    async start(held, profiles) {
+      const redis = history === "redis" ? held.use(await startRedis()) : undefined;
+      const store = redis?.url ?? history;
       const ports = [await freePort(), await freePort()];
       const urls = ports.map((port) => `ws://${HOST}:${port}`);
-      return await startWorkers(held, runtime, ports.map((port) => ({ kind: "flotilla", port, urls })));
+      const orders = ports.map((port): ServerOrder => ({ kind: "flotilla", port, urls, store }));
+      const { cpuClocks } = await startWorkers(held, runtime, orders, profiles);
+      return {
+        ports,
+        cpuClocks: redis === undefined ? cpuClocks : [...cpuClocks, () => cpuMsOf(redis.server)],
+      };
     },
   };
 }
 
-function withRedis(kind: ServerOrder["kind"], runtime: Runtime, protocol: Protocol): Contender {
+export function withRedis(kind: ServerOrder["kind"], runtime: Runtime, protocol: Protocol): Contender {
   return {
     protocol,
     needs: "redis-server",
@@ -75,10 +75,14 @@ async function startWorkers(
   held: AsyncDisposableStack,
   runtime: Runtime,
   orders: readonly ServerOrder[],
+  folder?: string,
 ): Promise<Servers> {
   const workers = await startTogether(
     held,
-    orders.map((order) => startOn({ runtime, file: FILE, args: [JSON.stringify(order)] })),
+    orders.map((order) => {
+      const profile = folder === undefined ? undefined : { folder, name: `${runtime}-${order.port}` };
+      return startOn({ runtime, file: FILE, args: [JSON.stringify(order)], profile });
+    }),
   );
   return {
     ports: workers.map(({ ready }) => ready as number),
@@ -107,24 +111,4 @@ async function startNats(held: AsyncDisposableStack): Promise<Servers> {
   });
   const servers = await startTogether(held, starts);
   return { ports, cpuClocks: servers.map((server) => () => cpuMsOf(server)) };
-}
-
-/** Waits for servers that start at the same time. If one of them fails, `held` still gets the others. */
-async function startTogether<Server extends AsyncDisposable>(
-  held: AsyncDisposableStack,
-  starts: readonly Promise<Server>[],
-): Promise<Server[]> {
-  await Promise.allSettled(starts.map(async (start) => held.use(await start)));
-  return await Promise.all(starts);
-}
-
-/** Returns the processor time of a server in milliseconds, or NaN on a system without /proc. */
-function cpuMsOf({ pid }: ServerProcess): number {
-  try {
-    const stat = readFileSync(`/proc/${pid}/stat`, "utf8");
-    const [userTicks, systemTicks] = stat.slice(stat.lastIndexOf(") ") + 2).split(" ").slice(11);
-    return (Number(userTicks) + Number(systemTicks)) * TICK_MS;
-  } catch {
-    return NaN;
-  }
 }

@@ -36,11 +36,13 @@ export function roomOf(message: string): string {
 export type Protocol = "plain" | "socket.io" | "nats";
 
 export interface ServerOrder {
-  readonly kind: "flotilla" | "socket.io" | "bun+redis";
+  readonly kind: "flotilla" | "socket.io" | "socket.io+streams" | "bun+redis";
   /** The port of a Flotilla node. The other kinds choose their own. */
   readonly port: number;
   /** The URLs of all Flotilla nodes, or the URL of Redis. */
   readonly urls: readonly string[];
+  /** For Flotilla: if given, the rooms have a history in this `logs.store`. */
+  readonly store?: string | undefined;
 }
 
 export interface ClientsOrder {

@@ -8,9 +8,14 @@ import { HOST, roomOf, type ServerOrder } from "./contract.ts";
 
 const SECRET = "the secret of the nodes in the chat race";
 
-const { kind, port, urls } = JSON.parse(process.argv[2] ?? "{}") as ServerOrder;
+const { kind, port, urls, store } = JSON.parse(process.argv[2] ?? "{}") as ServerOrder;
 const [redisUrl = ""] = urls;
-const start = { flotilla: startFlotilla, "socket.io": startSocketIo, "bun+redis": startBunWithRedis }[kind];
+const start = {
+  flotilla: startFlotilla,
+  "socket.io": () => startSocketIo("pub/sub"),
+  "socket.io+streams": () => startSocketIo("streams"),
+  "bun+redis": startBunWithRedis,
+}[kind];
 // Nothing needs an orderly end: the clients have gone, and each round has new servers.
 await serveCommands(await start(), { cpuMs }, () => Promise.resolve());
 
@@ -23,6 +28,7 @@ async function startFlotilla(): Promise<number> {
     nodes: [...urls],
     secret: SECRET,
     seal: "always",
+    ...store === undefined ? {} : { logs: { store }, channels: { "r*": { history: { entries: 1_000 } } } },
   });
   await serve(cluster, {
     port,
@@ -45,9 +51,9 @@ async function startFlotilla(): Promise<number> {
   return port;
 }
 
-async function startSocketIo(): Promise<number> {
+async function startSocketIo(adapter: "pub/sub" | "streams"): Promise<number> {
   const { startSocketIo } = await import("../support/socket_io_server.ts");
-  const { server, listen } = await startSocketIo(redisUrl, "pub/sub");
+  const { server, listen } = await startSocketIo(redisUrl, adapter);
   server.on("connection", (socket) => {
     void socket.join(socket.handshake.query["room"] as string);
     socket.on("m", (text: string) => server.to(roomOf(text)).emit("m", text));

@@ -10,6 +10,8 @@ export interface Plan {
   /** How long the clients chat before the measurement, so that the JIT compilers warm up. */
   readonly warmUpMs: number;
   readonly ms: number;
+  /** A folder for CPU profiles of Flotilla's nodes. */
+  readonly profiles?: string | undefined;
 }
 
 export interface Round {
@@ -24,7 +26,7 @@ export interface Round {
 /** Rejects if a delivery is missing. */
 export async function runRound(contender: Contender, scenario: Scenario, plan: Plan): Promise<Round> {
   await using held = new AsyncDisposableStack();
-  const servers = await contender.start(held);
+  const servers = await contender.start(held, plan.profiles);
   const order: ClientsOrder = { protocol: contender.protocol, ports: servers.ports, scenario };
   const clients = held.use(await startOn({ runtime: "bun", file: FILE, args: [JSON.stringify(order)] }));
   await clients.ask("begin", plan.warmUpMs);

@@ -39,6 +39,15 @@ export async function startOn({ runtime, file, args, profile }: StartOptions): P
   return await startWorker("sh", ["-c", WITH_FILES, command, ...before]);
 }
 
+/** Waits for servers that start at the same time. If one of them fails, `held` still gets the others. */
+export async function startTogether<Server extends AsyncDisposable>(
+  held: AsyncDisposableStack,
+  starts: readonly Promise<Server>[],
+): Promise<Server[]> {
+  await Promise.allSettled(starts.map(async (start) => held.use(await start)));
+  return await Promise.all(starts);
+}
+
 export function makeFolder(folder: string): void {
   mkdirSync(folder, { recursive: true });
 }

@@ -1,0 +1,24 @@
+/** Asks about the other programs in a benchmark, such as `redis-server`. */
+import { spawnSync } from "node:child_process";
+import { readFileSync } from "node:fs";
+import type { ServerProcess } from "../../test/support/server_process.ts";
+
+/** The unit of the times in /proc/PID/stat. */
+const TICK_MS = 10;
+
+/** Returns the version of a program, or undefined if it is not installed. */
+export function versionOf(program: string): string | undefined {
+  const { error, stdout } = spawnSync(program, ["--version"], { encoding: "utf8" });
+  return error === undefined ? /\d+(\.\d+)+/.exec(stdout)?.[0] ?? "unknown" : undefined;
+}
+
+/** Returns the processor time of a server in milliseconds, or NaN on a system without /proc. */
+export function cpuMsOf({ pid }: ServerProcess): number {
+  try {
+    const stat = readFileSync(`/proc/${pid}/stat`, "utf8");
+    const [userTicks, systemTicks] = stat.slice(stat.lastIndexOf(") ") + 2).split(" ").slice(11);
+    return (Number(userTicks) + Number(systemTicks)) * TICK_MS;
+  } catch {
+    return NaN;
+  }
+}
