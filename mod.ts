@@ -72,12 +72,14 @@ export type { ServerLimits } from "./src/sockets/limits.ts";
 export type {
   ApiRight,
   ChannelAccess,
+  ClientPublication,
   Identity,
+  PublishVerdict,
   RouteOptions,
   ServedCluster,
 } from "./src/gateway/serving.ts";
 
-export { connect } from "./src/client/connect.ts";
+export { connect, createClient } from "./src/client/connect.ts";
 export type {
   ClientChannel,
   ClientClose,
@@ -93,6 +95,8 @@ export type {
   OffsetStorage,
   RequestOptions,
   SubscribeOptions,
+  Subscription,
+  SubscriptionOptions,
   WebSocketConstructor,
 } from "./src/client/contract.ts";
 

@@ -14,7 +14,7 @@ import { Claims } from "../replica/claims.ts";
 import { Replication } from "../replica/replication.ts";
 import { type ChannelOptions, type ChannelsOptions, LEAVE_DELAY_MS_DEFAULT } from "./contract.ts";
 import { Partitions } from "./partitions.ts";
-import { matcherOf } from "./pattern.ts";
+import { matcherOf } from "../lib/pattern.ts";
 import { Presence } from "./presence.ts";
 import type { StoredMember } from "./stored_member.ts";
 import { type Subscription, Subscriptions, subscriptionWeight } from "./subscriptions.ts";

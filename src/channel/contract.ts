@@ -184,7 +184,7 @@ export interface Channel {
  * All connections of one user, on all nodes. This node learns of a new connection on another node after a
  * short delay, usually a few milliseconds. The methods reject with `not-running` if this node has stopped.
  */
-export interface User {
+export interface UserHandle {
   readonly userId: string;
   /** Sends a message to all connections of the user, like `Channel.publish`. With an inbox, also when the user returns. */
   publish(data: string | Uint8Array, options?: ChannelPublishOptions): Promise<Published>;

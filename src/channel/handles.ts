@@ -18,7 +18,7 @@ import {
   type HistoryOptions,
   type Member,
   type MemberOptions,
-  type User,
+  type UserHandle,
 } from "./contract.ts";
 import type { Histories, SendCopies } from "./history/histories.ts";
 import { infoOf as messageInfoOf } from "./history/page.ts";
@@ -65,7 +65,7 @@ export class Handles {
     };
   }
 
-  user(userId: string): User {
+  user(userId: string): UserHandle {
     if (!isConnectionId(userId)) {
       throw new FlotillaError("invalid-option", `cannot use user ${shown(userId)}: it is not a valid userId`);
     }

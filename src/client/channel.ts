@@ -9,7 +9,7 @@ import {
   type Published,
   TOPIC,
 } from "../client_protocol.ts";
-import { HAS_HISTORY, LOG_TOPIC } from "../client_protocol/logs.ts";
+import { AS_SUBSCRIBER, HAS_HISTORY, LOG_TOPIC } from "../client_protocol/logs.ts";
 import { Backoff } from "../lib/backoff.ts";
 import type { Bytes } from "../lib/bytes.ts";
 import { sleep, type Timer } from "../lib/clock.ts";
@@ -46,6 +46,13 @@ interface Wanted {
   reject: (error: FlotillaError) => void;
   /** The pauses between retries. Undefined until a node has granted the subscription once. */
   backoff?: Backoff;
+}
+
+/** A counted subscription: see `Holder`. */
+export interface Hold {
+  readonly watchesPresence: boolean;
+  /** Must call `release()`. `isRemoved` is true if the server has refused or ended the subscription. */
+  end(error: FlotillaError, isRemoved?: boolean): void;
 }
 
 /** A `join` or `leave` event. */
@@ -86,6 +93,11 @@ export class Channel implements ClientChannel {
   readonly #events: Emitter<Events>;
   /** Set while the application wants to be subscribed. */
   #wanted: Wanted | undefined;
+  readonly #holds = new Set<Hold>();
+  /** Whether `subscribe()` wants the subscription, whatever the holds do. */
+  #isAskedFor = false;
+  /** Whether the node has said that the channel has a history. */
+  #hasHistory = false;
   /** Has one entry for each `join` or `leave` listener of the application. */
   readonly #presenceListeners = new Set<Unsubscribe>();
   /** Whether the latest subscribe request asked for `join` and `leave` events. */
@@ -136,6 +148,36 @@ export class Channel implements ClientChannel {
   }
 
   subscribe(options?: SubscribeOptions): Promise<void> {
+    const subscribed = this.#want(options);
+    this.#isAskedFor = this.#wanted !== undefined;
+    return subscribed;
+  }
+
+  hold(hold: Hold): Promise<void> {
+    this.#holds.add(hold);
+    return this.#want();
+  }
+
+  /** Leaves a moment later, because a component that replaces another one takes its hold after that has let go. */
+  release(hold: Hold): void {
+    this.#holds.delete(hold);
+    queueMicrotask(() => this.#wanted && !this.#isAskedFor && this.unsubscribe());
+  }
+
+  /** Resolves with the newest messages of the history, if there is one. The client must be subscribed. */
+  async newest(count: number): Promise<readonly HistoryMessage[]> {
+    if (!this.#hasHistory) return [];
+    return await pageOf(
+      this.#ask,
+      LOG_TOPIC.history,
+      this.name,
+      Math.min(count, LAST_MAX),
+      {},
+      AS_SUBSCRIBER,
+    );
+  }
+
+  #want(options?: SubscribeOptions): Promise<void> {
     if (this.#wanted === undefined) {
       try {
         this.#seek(options ?? {});
@@ -167,6 +209,8 @@ export class Channel implements ClientChannel {
   }
 
   async unsubscribe(): Promise<void> {
+    this.#isAskedFor = false;
+    if (this.#holds.size > 0) return;
     this.#end(new FlotillaError("aborted", "cannot subscribe: unsubscribe() was called"));
     // Sends the unsubscribe request even if `subscribe()` was never called, because a server may have
     // subscribed the client. A disconnected client needs no request, because its subscriptions ended with the
@@ -264,7 +308,7 @@ export class Channel implements ClientChannel {
     if (wanted === undefined) return;
     if (isNew) this.#pause?.cancel();
     this.#isSubscribing ||= isNew;
-    this.#wantsPresence = this.#presenceListeners.size > 0;
+    const wantsPresence = this.#wantsPresence = this.#presenceListeners.size > 0;
     const request = encodeSubscribe(this.name, this.#wantsPresence);
     const number = ++this.#lastNumber;
     const misses = this.#misses;
@@ -280,6 +324,7 @@ export class Channel implements ClientChannel {
           else this.follower.seek();
         },
       });
+      this.#hasHistory = reply === HAS_HISTORY;
       const isBehind = this.#wanted === wanted && this.follower.isBehind;
       if (isBehind && !await new Promise((resolve) => this.#catchingUp.push(resolve))) return;
       // Ignores this reply if a newer request has failed, because that failure has unsubscribed the client.
@@ -299,7 +344,13 @@ export class Channel implements ClientChannel {
       // `node-lost` means that the connection has ended. The client resubscribes when it reconnects.
       if (this.#wanted !== wanted || error.code === "node-lost") return;
       if (error.code === "handler-failed" && wanted.backoff) this.#enterLater(wanted.backoff);
-      else {
+      else if (wantsPresence && this.#isHeldWithoutPresence) {
+        // The other holders must not lose their messages because one may not see the members.
+        if (number < this.#lastNumber) return;
+        for (const hold of [...this.#holds]) if (hold.watchesPresence) hold.end(error, true);
+        if (this.#presenceListeners.size === 0) void this.#enter();
+        else this.#removed(error);
+      } else {
         // The subscription has failed permanently. The client must unsubscribe in two cases: the node may still
         // grant a newer request, or the node never got this request and so keeps an earlier subscription.
         const mayExist = !isNew || wanted.backoff !== undefined;
@@ -309,6 +360,11 @@ export class Channel implements ClientChannel {
     } finally {
       this.#inFlight--;
     }
+  }
+
+  get #isHeldWithoutPresence(): boolean {
+    const watchers = [...this.#holds].filter((hold) => hold.watchesPresence).length;
+    return this.#holds.size > watchers || (this.#isAskedFor && watchers > 0);
   }
 
   /** Must be called when the client may have missed publications although it stayed connected. */
@@ -336,7 +392,7 @@ export class Channel implements ClientChannel {
   /** Must be called when the client has ended. */
   ended(): void {
     this.#hasClientEnded = true;
-    this.#end(new FlotillaError("node-lost", "cannot subscribe: the client has ended"));
+    this.#removed(new FlotillaError("node-lost", "cannot subscribe: the client has ended"));
   }
 
   received(frame: ChannelFrame): void {
@@ -361,8 +417,10 @@ export class Channel implements ClientChannel {
   }
 
   #removed(error: FlotillaError): void {
+    const holds = [...this.#holds];
     this.#end(error);
     this.follower.seek();
+    for (const hold of holds) hold.end(error, !this.#hasClientEnded);
     // Does not emit `removed` after the client has closed for good. Otherwise, a listener that resubscribes
     // would loop for ever, because each `subscribe()` would fail at once and emit `removed` again.
     if (!this.#hasClientEnded) this.#events.emit("removed", error);
@@ -374,5 +432,6 @@ export class Channel implements ClientChannel {
     this.#endCatchingUp(false);
     this.#wanted?.reject(error);
     this.#wanted = undefined;
+    this.#isAskedFor = false;
   }
 }

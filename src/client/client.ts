@@ -2,7 +2,7 @@ import { encodeMessage, replyOf, TOPIC } from "../client_protocol.ts";
 import type { FeedFrame } from "../client_protocol/logs.ts";
 import type { Bytes } from "../lib/bytes.ts";
 import { sleep, type Timer } from "../lib/clock.ts";
-import { CLOSE, EXPIRED } from "../net/close_codes.ts";
+import { ABNORMAL, CLOSE, EXPIRED } from "../net/close_codes.ts";
 import { type ErrorCode, FlotillaError, reasonOf } from "../lib/errors.ts";
 import { Emitter, type Unsubscribe } from "../lib/events.ts";
 import { TIMER_MS_MAX } from "../lib/limits.ts";
@@ -17,9 +17,12 @@ import type {
   FlotillaClient,
   NewConnection,
   RequestOptions,
+  Subscription,
+  SubscriptionOptions,
 } from "./contract.ts";
 import { closeOf, type Dialler } from "./dialler.ts";
 import { requireStreams } from "./globals.ts";
+import { Holder } from "./holder.ts";
 import { Inbox } from "./inbox.ts";
 import { ClientLogs } from "./logs.ts";
 import { Move, presenceKeyOf, type SeenPresence } from "./move.ts";
@@ -59,8 +62,8 @@ export class Client implements FlotillaClient {
   readonly #asker: Ask = (...request) => this.#askAbout(...request);
   readonly #logs: ClientLogs;
   #inbox: Inbox | undefined;
-  /** Whether the latest node has channels with history. */
-  #hasHistory = false;
+  /** Whether the latest node has channels with history. Assumed before the first one. */
+  #hasHistory = true;
   readonly #seen = new SeenPublications();
   #unsubscribe: Unsubscribe = () => {};
   /** The current connection. Undefined while there is none. */
@@ -111,6 +114,21 @@ export class Client implements FlotillaClient {
       this.#stop();
       throw thrown;
     }
+  }
+
+  /** Tries to open the first connection until it succeeds, a node refuses the client, or `signal` fires. */
+  keepTrying(signal: AbortSignal | undefined): void {
+    const abort = (): void => void (this.#isNew && this.close());
+    this.#unsubscribe = onNetworkChange(() => this.#networkChanged(), () => this.#frozen());
+    void this.closed.then(() => signal?.removeEventListener("abort", abort));
+    if (signal?.aborted) return abort();
+    signal?.addEventListener("abort", abort);
+    void this.#try();
+  }
+
+  /** Whether the client has never been connected. */
+  get #isNew(): boolean {
+    return this.#nodeId === "";
   }
 
   get connectionId(): string {
@@ -174,6 +192,10 @@ export class Client implements FlotillaClient {
     return channel;
   }
 
+  subscribe(name: string, options: SubscriptionOptions = {}): Subscription {
+    return new Holder(this.channel(name), options, this.#settings);
+  }
+
   log(name: string): ClientLog {
     return this.#logs.log(name);
   }
@@ -213,7 +235,7 @@ export class Client implements FlotillaClient {
   #post(data: string | Uint8Array, send: Send): boolean {
     if (this.#ended) return false;
     if (this.#connection !== undefined && !this.#isPaused && send(this.#connection)) return true;
-    return this.#settings.reconnect && this.#unsent.add(data, send);
+    return (this.#settings.reconnect || this.#isNew) && this.#unsent.add(data, send);
   }
 
   #ask(
@@ -479,10 +501,11 @@ export class Client implements FlotillaClient {
       const connection = await this.#connect(attempt.signal);
       if (!isLatest()) return connection.close(CLOSE.normal, "");
       this.#attempt = undefined;
+      const event = this.#isNew ? "connect" : "reconnect";
       this.#use(connection);
       // Queued messages are sent before the event is emitted, because listeners may send newer messages.
       const { connectionId, nodeId } = connection;
-      this.#events.emit("reconnect", { connectionId, nodeId });
+      this.#events.emit(event, { connectionId, nodeId });
       this.#start(connection);
     } catch (thrown) {
       // An attempt can fail within one turn, for example if `query` throws. Without this wait, a `reconnecting`
@@ -499,6 +522,9 @@ export class Client implements FlotillaClient {
         // (protocol error).
         const closeCode = code === "unauthorized" ? CLOSE.unauthorized : CLOSE.protocolError;
         return this.#end({ code: closeCode, reason: reasonOf(thrown) });
+      }
+      if (this.#isNew && !this.#settings.reconnect) {
+        return this.#end({ code: ABNORMAL, reason: reasonOf(thrown) });
       }
       this.#tryLater(this.#delayMs(), reasonOf(thrown));
     }

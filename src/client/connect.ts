@@ -36,6 +36,28 @@ export async function connect(
   url: string | URL | readonly (string | URL)[],
   options: ConnectOptions = {},
 ): Promise<FlotillaClient> {
+  const client = clientFor(url, options);
+  await client.open(options.signal);
+  return client;
+}
+
+/**
+ * Like `connect()`, but returns the client at once. Its calls wait for the first connection as they wait for a later
+ * one. If an attempt fails, the client tries again, and emits `reconnecting`. It emits `connect` when a node has accepted
+ * it, and `close` if a node refuses it.
+ *
+ * @throws FlotillaError `invalid-option` or `unsupported`, as `connect()` does
+ */
+export function createClient(
+  url: string | URL | readonly (string | URL)[],
+  options: ConnectOptions = {},
+): FlotillaClient {
+  const client = clientFor(url, options);
+  client.keepTrying(options.signal);
+  return client;
+}
+
+function clientFor(url: string | URL | readonly (string | URL)[], options: ConnectOptions): Client {
   requireGlobals();
   const settings = settingsOf(options);
   const urls = (Array.isArray(url) ? url : [url]) as readonly (string | URL)[];
@@ -43,9 +65,7 @@ export async function connect(
     throw new FlotillaError("invalid-option", "cannot connect: the list of URLs is empty");
   }
   const dialler = new Dialler(urls.map((each) => requireSocketUrl(each, shown(each))), settings);
-  const client = new Client(dialler, settings);
-  await client.open(options.signal);
-  return client;
+  return new Client(dialler, settings);
 }
 
 /** The numeric options, each with its lowest valid value. */

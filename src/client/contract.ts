@@ -152,6 +152,8 @@ export interface ClientEvents {
    * cancel any stream that it does not read.
    */
   readonly stream: IncomingStream;
+  /** A client of `createClient()` has its first connection. */
+  readonly connect: { readonly connectionId: string; readonly nodeId: string };
   /** The connection is lost. The client will reconnect. */
   readonly disconnect: ClientClose;
   /** The client will try to reconnect in `delayMs` milliseconds. `reason` says why there is no connection. */
@@ -173,7 +175,7 @@ export interface ClientEvents {
 
 /** One connection to a cluster. */
 export interface FlotillaClient extends AsyncDisposable {
-  /** Identifies this connection in the whole cluster. */
+  /** Identifies this connection in the whole cluster. Empty until the client has connected, like `nodeId`. */
   readonly connectionId: string;
   /** The id of the node that the client is connected to. */
   readonly nodeId: string;
@@ -238,6 +240,18 @@ export interface FlotillaClient extends AsyncDisposable {
    * ```
    */
   channel(name: string): ClientChannel;
+  /**
+   * Subscribes to a channel for one part of the application. Any number of parts can do that, each with its own
+   * listeners. The client stays in the channel until all of them have closed their subscription.
+   *
+   * @example
+   * ```ts
+   * const subscription = client.subscribe("room:42", { last: 50, onMessage: (data) => show(data) });
+   * subscription.close();
+   * ```
+   * @throws FlotillaError `invalid-option`
+   */
+  subscribe(name: string, options?: SubscriptionOptions): Subscription;
   /**
    * Returns the log with this name. The server must have the option `logs: { clients: true }`.
    *
@@ -317,6 +331,31 @@ export interface SubscribeOptions {
   readonly last?: number | undefined;
 }
 
+/** The options of `FlotillaClient.subscribe()`. The listeners are those of `ClientChannel.on()`. */
+export interface SubscriptionOptions {
+  /** If the channel has `history`: begins with this many earlier messages, up to 10,000 and 1 MiB. Default 0. */
+  readonly last?: number | undefined;
+  /** Called for each message. */
+  readonly onMessage?: ((data: string | Bytes, info: MessageInfo) => void) | undefined;
+  /** Called when a member joins. Needs the channel option `presence` and the action `presence`, like `onLeave`. */
+  readonly onJoin?: ((member: Member) => void) | undefined;
+  /** Called when a member leaves. */
+  readonly onLeave?: ((member: Member) => void) | undefined;
+  /** Called after the earlier messages, and again after each reconnect. `recovered` says that nothing was missed since the last call. */
+  readonly onSubscribed?: ((event: { readonly recovered: boolean }) => void) | undefined;
+  /** Called when the server refuses or ends the subscription, which is then closed. Default: logs a warning. */
+  readonly onRemoved?: ((error: FlotillaError) => void) | undefined;
+}
+
+/** One hold on a channel. */
+export interface Subscription extends Disposable {
+  readonly channel: ClientChannel;
+  /** Resolves at the first `onSubscribed`. Rejects if the subscription ends before that. */
+  readonly ready: Promise<void>;
+  /** Ends the calls of the listeners at once. Does nothing when called again. */
+  close(): void;
+}
+
 /** A named channel. Clients and servers that subscribe to it get every message that is published in it. */
 export interface ClientChannel {
   readonly name: string;
@@ -337,7 +376,7 @@ export interface ClientChannel {
    * ask for. Only the call that begins the subscription uses them.
    */
   subscribe(options?: SubscribeOptions): Promise<void>;
-  /** Ends the subscription. */
+  /** Ends the subscription, unless one from `FlotillaClient.subscribe()` is still open. */
   unsubscribe(): Promise<void>;
   /**
    * Sends a message to all subscribers, including this client if it has subscribed. The client need not be

@@ -28,11 +28,12 @@ export async function pageOf(
   name: string,
   count: number,
   { before, ...options }: RequestOptions & { readonly before?: string | undefined },
+  number = 0,
 ): Promise<readonly ReceivedEntry[]> {
   checkNumber("read earlier entries", "their number", count, 1);
   const reply = await ask(
     topic,
-    encodeLogRequest({ name, count, offset: offsetIn(before, "before") ?? "" }),
+    encodeLogRequest({ name, count, number, offset: offsetIn(before, "before") ?? "" }),
     options,
   );
   const frame = decodeFeedFrame(reply as Bytes);

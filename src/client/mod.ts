@@ -12,7 +12,7 @@
  * ```
  * @module
  */
-export { connect } from "./connect.ts";
+export { connect, createClient } from "./connect.ts";
 export type {
   ClientChannel,
   ClientClose,
@@ -28,6 +28,8 @@ export type {
   OffsetStorage,
   RequestOptions,
   SubscribeOptions,
+  Subscription,
+  SubscriptionOptions,
   WebSocketConstructor,
 } from "./contract.ts";
 export type { HistoryMessage, HistoryOptions, Member, MessageInfo, Published } from "../client_protocol.ts";

@@ -22,6 +22,8 @@ import { nextOffset } from "../lib/offset.ts";
 export const HISTORY = "history";
 /** The reply to a subscribe request in a channel with history. */
 export const HAS_HISTORY = "history";
+/** The `number` of a `history` request for the newest page, which every subscriber may have, as with `last`. */
+export const AS_SUBSCRIBER = 1;
 
 export const LOG_KIND = { entries: 48, position: 49, over: 50 } as const;
 

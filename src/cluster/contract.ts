@@ -1,5 +1,5 @@
 /** The interface of a node for servers and applications. `ClusterManager` implements it. */
-import type { Channel, User } from "../channel/contract.ts";
+import type { Channel, UserHandle } from "../channel/contract.ts";
 import type { ConnectionDetails, ConnectionSink } from "../connection/sink.ts";
 import type { ConnectionInfo, ConnectionPage, ListOptions } from "../directory/contract.ts";
 import type { DownReason, LinkStats, PeerStatus } from "../link/contract.ts";
@@ -28,7 +28,6 @@ export type {
   Member,
   MemberOptions,
   MessageInfo,
-  User,
   UsersOptions,
 } from "../channel/contract.ts";
 export type { ConnectionInfo, ConnectionPage, ListOptions };
@@ -218,6 +217,15 @@ export type RejectionKind =
 export interface BroadcastOptions extends PublishOptions {
   /** Restricts the broadcast to the connections of the given node. Default: all nodes. */
   readonly nodeId?: string;
+}
+
+/** All connections of one user, on all nodes. */
+export interface User extends UserHandle {
+  /**
+   * Sends a stream to the connections that the user has now, like `Cluster.deliverStreams()`. The result is empty if there
+   * are none, and the source is then cancelled. Streams are not kept in an inbox. Also rejects like `connections()`.
+   */
+  stream(source: StreamSource, options?: StreamOptions): Promise<Map<string, StreamResult>>;
 }
 
 /** One node of a cluster, through which all connections of the cluster can be reached. */

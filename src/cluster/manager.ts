@@ -354,7 +354,12 @@ export class ClusterManager implements Cluster, AsyncDisposable {
   // --- Channels and users ---
 
   readonly channel: Cluster["channel"] = (name) => this.#channels.handles.channel(name);
-  readonly user: Cluster["user"] = (userId) => this.#channels.handles.user(userId);
+  readonly user: Cluster["user"] = (userId) => {
+    const user = this.#channels.handles.user(userId);
+    const ids = async (): Promise<string[]> =>
+      (await user.connections()).map(({ connectionId }) => connectionId);
+    return { ...user, stream: async (source, options) => this.deliverStreams(await ids(), source, options) };
+  };
 
   // --- Logs ---
 

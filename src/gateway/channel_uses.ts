@@ -10,6 +10,7 @@ import { Scheduler } from "../load/scheduler.ts";
 import { withoutDetails } from "../log/refusals.ts";
 import type { ProducerMark } from "../log/store.ts";
 import { ANSWER_STEPS, type ClientRights, VERBS } from "./client_rights.ts";
+import type { PublishGate } from "./publish_gate.ts";
 import type { Serving } from "./serving.ts";
 
 /**
@@ -28,6 +29,8 @@ interface PublishCheck {
 interface ChannelUser {
   readonly serving: Serving;
   readonly rights: ClientRights;
+  /** Undefined without `onPublish`. */
+  readonly gate: PublishGate | undefined;
   readonly sink: ConnectionSink;
   readonly sender: { readonly connectionId: string; readonly userId: string | null };
   /** Resolves when the client's pending subscription to `channel` is granted or refused. */
@@ -83,9 +86,10 @@ export class ChannelUses {
     });
   }
 
-  async #publish(channel: string, data: string | Uint8Array, mark?: ProducerMark): Promise<string> {
+  async #publish(channel: string, sent: string | Uint8Array, mark?: ProducerMark): Promise<string> {
     await this.#checkPublishing(channel);
-    const { serving, sender } = this.#client;
+    const { serving, sender, gate } = this.#client;
+    const data = gate === undefined ? sent : await gate.pass(channel, sent as string | Bytes);
     const publish = () => Promise.allSettled([serving.channels.publish(channel, data, {}, sender, mark)]);
     const [result] = await this.#underWay.run("", this.#recentCopies, publish);
     if (result.status === "rejected") throw withoutDetails(result.reason);

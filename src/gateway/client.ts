@@ -41,7 +41,10 @@ const REMEMBERED: readonly number[] = [
 const PROBE = { number: 0, ageMs: 0, sender: new Uint8Array(SENDER_BYTES), topic: 255, data: "" };
 
 /** The application's handlers for client messages and requests. */
-export type ClientHandlers = Pick<RouteOptions, "onMessage" | "onRequest" | "concurrency" | "authorize">;
+export type ClientHandlers = Pick<
+  RouteOptions,
+  "onMessage" | "onRequest" | "onPublish" | "concurrency" | "authorize"
+>;
 
 /**
  * Passes the events of a socket to its client. This is a class because closures would need more memory for
@@ -290,13 +293,14 @@ export class Client implements ConnectionSink {
 
   get #channels(): ClientChannels {
     const { serving } = this.#cluster;
-    const { authorize } = this.#options;
+    const { authorize, onPublish } = this.#options;
     return this.#ownChannels ??= new ClientChannels(
       serving,
       authorize,
       this.#connectionId,
       this,
       this.#identity,
+      onPublish && ((publication) => onPublish(publication, this.#cluster)),
     );
   }
 

@@ -15,6 +15,7 @@ import type { Grant, IdentityCopy } from "./admission.ts";
 import { ChannelUses } from "./channel_uses.ts";
 import { ClientLogs } from "./client_logs.ts";
 import { ClientRights, type OnRefused, VERBS } from "./client_rights.ts";
+import { type JudgePublication, PublishGate } from "./publish_gate.ts";
 import { RequestWindow } from "./request_window.ts";
 import type { RouteOptions, Serving } from "./serving.ts";
 
@@ -80,6 +81,7 @@ export class ClientChannels {
   readonly #scheduler: Scheduler;
   readonly #window: RequestWindow;
   readonly #userId: string | null;
+  readonly #judge: JudgePublication | undefined;
   /** Created on first use, to save memory. */
   #ownUses: ChannelUses | undefined;
   #ownLogs: ClientLogs | undefined;
@@ -96,7 +98,9 @@ export class ClientChannels {
     connectionId: string,
     sink: ConnectionSink,
     identity: IdentityCopy,
+    judge?: JudgePublication,
   ) {
+    this.#judge = judge;
     this.#serving = serving;
     this.#connectionId = connectionId;
     this.#userId = identity.userId ?? null;
@@ -243,6 +247,7 @@ export class ClientChannels {
     return this.#ownUses ??= new ChannelUses({
       serving: this.#serving,
       rights: this.#rights,
+      gate: this.#judge && new PublishGate(this.#serving, this.#rights, this.#judge),
       sink: this.#sink,
       sender: { connectionId: this.#connectionId, userId: this.#userId },
       decisionOn: (channel) => this.#subscribed.get(channel)?.decision?.promise,

@@ -1,6 +1,6 @@
 import { channelAudience } from "../channel/audiences.ts";
 import { type Publication, publicationOf } from "../channel/history/page.ts";
-import { encodeEntries, LOG_TOPIC, type LogRequest } from "../client_protocol/logs.ts";
+import { AS_SUBSCRIBER, encodeEntries, LOG_TOPIC, type LogRequest } from "../client_protocol/logs.ts";
 import type { Outbox } from "../connection/outbox.ts";
 import type { Bytes } from "../lib/bytes.ts";
 import { FlotillaError, shown } from "../lib/errors.ts";
@@ -48,7 +48,8 @@ export class ClientLogs {
     const offset = request.offset === "" ? undefined : request.offset;
     if (topic === LOG_TOPIC.resume) return await this.#resume(request);
     if (topic === LOG_TOPIC.history) {
-      await rights.check("history", name);
+      const isNewest = request.number === AS_SUBSCRIBER && offset === undefined;
+      await rights.check(isNewest ? "subscribe" : "history", name);
       channels.histories.demand(channelAudience(name));
       return await this.#page(async () =>
         (await channels.histories.page(channelAudience(name), count, offset, CLIENT_PAGE_BYTES_MAX))

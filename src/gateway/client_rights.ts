@@ -67,9 +67,9 @@ export class ClientRights {
    * subscription by sending many.
    */
   readonly rechecks: TimeShare;
+  readonly connectionId: string;
   readonly #serving: Serving;
   readonly #authorize: RouteOptions["authorize"];
-  readonly #connectionId: string;
   #identity: Identity;
   /** The client's cached rights, by action and salted channel name, oldest first. */
   readonly #rights = new Map<string, Right>();
@@ -99,9 +99,14 @@ export class ClientRights {
     this.rechecks = new TimeShare(serving.clock);
     this.#serving = serving;
     this.#authorize = authorize;
-    this.#connectionId = connectionId;
+    this.connectionId = connectionId;
     this.#identity = identity.original;
     this.#given = givenBy(identity);
+  }
+
+  /** Returns the client's latest identity, as the application's handlers see it. Runs its getters, which may throw. */
+  identity(): ChannelAccess["identity"] {
+    return withConnectionId(this.#identity, this.connectionId);
   }
 
   /** Whether the client's identity lists `channel`, and the application has not removed the client from it. */
@@ -266,7 +271,7 @@ export class ClientRights {
     let verdict: Verdict;
     try {
       // Reading the identity and the answer runs their getters, which may throw.
-      const identity = withConnectionId(this.#identity, this.#connectionId);
+      const identity = this.identity();
       const decide = (): unknown => authorize({ identity, kind: kindOf(action), name, action });
       // Do not store the answer in a local variable: it would stay in memory during `#paceAnswer()`.
       verdict = await this.#inTurn(action, name, decide).then((answer) => this.#verdictOf(action, answer));
@@ -281,7 +286,7 @@ export class ClientRights {
     if ("text" in verdict) return verdict.text === undefined ? {} : { info: verdict.text };
     if ("error" in verdict) {
       this.#serving.logger.error("refused a client: authorize returned an invalid info", {
-        connectionId: this.#connectionId,
+        connectionId: this.connectionId,
         channel: name,
         reason: verdict.error.message,
       });
@@ -289,7 +294,7 @@ export class ClientRights {
     }
     if (verdict.wrongAnswer !== undefined) {
       this.#serving.logger.error("refused a client: authorize must return true, false or { info }", {
-        connectionId: this.#connectionId,
+        connectionId: this.connectionId,
         channel: name,
         returned: verdict.wrongAnswer,
       });
@@ -309,7 +314,7 @@ export class ClientRights {
     const recentUntil = clock.now() + DECISION_MS_MAX;
     // The application's code must not run before the caller has cached the pending right.
     await Promise.resolve();
-    const isRecheck = channels.isSubscribed(this.#connectionId, channel);
+    const isRecheck = channels.isSubscribed(this.connectionId, channel);
     // Publications wait only while others do. So do the checks that a client needs to enter all its channels once.
     const isFree = action === "publish" ||
       (!isRecheck && ++this.#entryChecks <= 2 * channels.connectionChannelsMax);
@@ -358,7 +363,7 @@ export class ClientRights {
   /** Logs that `authorize` threw or timed out, and returns the error to send to the client. */
   #failure(action: Action, name: string, thrown: unknown): FlotillaError {
     this.#serving.logger.error("refused a client: authorize failed", {
-      connectionId: this.#connectionId,
+      connectionId: this.connectionId,
       channel: name,
       ...describeThrown(thrown),
     });

@@ -203,6 +203,17 @@ export interface ChannelAccess {
   readonly action: "subscribe" | "publish" | "presence" | "history" | "read" | "append" | "stop";
 }
 
+/** What a client wants to publish: see `RouteOptions.onPublish`. */
+export interface ClientPublication {
+  /** As in `ChannelAccess`. */
+  readonly identity: Identity & { readonly connectionId: string };
+  readonly channel: string;
+  readonly data: string | Bytes;
+}
+
+/** True lets a publication pass, and text or bytes replace its data. False refuses it. So does `refuse`, with a reason. */
+export type PublishVerdict = boolean | string | Uint8Array | { readonly refuse: string };
+
 /**
  * The scope of an HTTP API token. `read` allows all GET requests, `send` allows only sending messages and
  * streams, and `all` allows every request.
@@ -255,6 +266,18 @@ export interface RouteOptions {
   readonly authorize?: (
     access: ChannelAccess,
   ) => boolean | Required<MemberOptions> | Promise<boolean | Required<MemberOptions>>;
+  /**
+   * Checks, changes or refuses what a client publishes, after `authorize` has allowed the client to publish. Called for
+   * one publication of a client at a time, in order. Not called for what servers and the HTTP API publish.
+   *
+   * After a refusal, the client's `publish()` rejects with `unauthorized` and the reason. It rejects with
+   * `handler-failed` if the function returns anything else, throws, or takes more than 10 s. In a channel with `history`,
+   * the SDK repeats publications, so the function may see one twice. Default: all publications pass.
+   */
+  readonly onPublish?: (
+    publication: ClientPublication,
+    cluster: ServedCluster,
+  ) => PublishVerdict | Promise<PublishVerdict>;
   /**
    * The origins of web pages and apps that may connect, for example `["https://example.com", "file://"]`, or "*"
    * for all. Pages served from this node's host or from the public URL of a running node need not be listed.

@@ -65,8 +65,8 @@ export function acceptor(
   handshake: Handshake,
   ...identity: [] | [Identity | null]
 ) => void {
-  const { onMessage, onRequest, concurrency, authorize } = ROUTE_RULES;
-  const rules = { ...CLIENT_RULES, onMessage, onRequest, concurrency, authorize };
+  const { onMessage, onRequest, onPublish, concurrency, authorize } = ROUTE_RULES;
+  const rules = { ...CLIENT_RULES, onMessage, onRequest, onPublish, concurrency, authorize };
   checkOptions<AcceptorOptions>(options, rules);
   const { serving } = cluster;
   const settings = clientSettings(options, serving);

@@ -57,6 +57,7 @@ export const ROUTE_RULES: OptionRules<RouteOptions> = {
     "a whole number above 0",
   ],
   onRequest: [callable, "a function"],
+  onPublish: [callable, "a function"],
   apiToken: [isToken, "ASCII text without spaces"],
   apiTokens: [
     (value) =>

@@ -328,7 +328,7 @@ export const GUARDS: readonly Guard[] = [
   {
     harm: "a client reads a history without the right",
     file: "src/gateway/client_logs.ts",
-    guard: 'await rights.check("history", name);',
+    guard: 'await rights.check(isNewest ? "subscribe" : "history", name);',
     instead: "",
     testFile: "test/channel/history.test.ts",
     testName:

@@ -5,7 +5,7 @@ import { TEXT_TYPE } from "../../log/options.ts";
 import type { LogSettings, Retention } from "../../log/store.ts";
 import { isChannel } from "../audiences.ts";
 import type { ChannelsOptions } from "../contract.ts";
-import { matcherOf } from "../pattern.ts";
+import { matcherOf } from "../../lib/pattern.ts";
 
 /** A node with this capability publishes with history wherever it or a peer has the option. */
 const CAPABILITY = "history";

@@ -68,6 +68,14 @@ export async function deleteMember(c: HttpContext, cluster: ServedCluster): Prom
   return errorResponse(404, "not-found", "the connection is not subscribed to the channel");
 }
 
+/** `GET /api/users/:id`: the connections of a user, on all nodes. */
+export async function getUser(c: HttpContext, cluster: ServedCluster): Promise<Response> {
+  const user = cluster.user(c.req.param("flotillaId") ?? "");
+  const connections = (await user.connections())
+    .map(({ connectionId, nodeId, joinedAt }) => ({ connectionId, nodeId, connectedAt: joinedAt }));
+  return Response.json({ userId: user.userId, online: connections.length > 0, connections });
+}
+
 /** `POST /api/users/:id`: sends the body as one message to all connections of a user. */
 export async function postToUser(c: HttpContext, cluster: ServedCluster): Promise<Response> {
   const user = cluster.user(c.req.param("flotillaId") ?? "");

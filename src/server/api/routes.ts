@@ -11,6 +11,7 @@ import { accessCheck } from "./access.ts";
 import {
   deleteMember,
   getChannel,
+  getUser,
   listChannels,
   postToUser,
   publishInChannel,
@@ -22,7 +23,7 @@ import { parseJson, readText } from "./input.ts";
 import { listLogs } from "./logs.ts";
 import { postBroadcast, postMessage, postMessages } from "./messages.ts";
 import { deleteState, getState, putState } from "./state.ts";
-import { putStream, putStreams } from "./streams.ts";
+import { putStream, putStreams, putToUser } from "./streams.ts";
 
 const DRAIN_BODY_BYTES_MAX = 1_024;
 
@@ -56,6 +57,8 @@ export function apiRoutes(cluster: ServedCluster, options: RouteOptions): HonoAp
   app.put("/channels/:flotillaName/members/:flotillaId", (c) => putMember(c, cluster));
   app.delete("/channels/:flotillaName/members/:flotillaId", (c) => deleteMember(c, cluster));
   app.get("/users/:flotillaId/history", (c) => getInbox(c, cluster));
+  app.get("/users/:flotillaId", (c) => getUser(c, cluster));
+  app.put("/users/:flotillaId", (c) => putToUser(c, cluster));
   app.post("/users/:flotillaId", (c) => postToUser(c, cluster));
   app.get("/logs", (c) => listLogs(c, cluster));
   app.put("/streams", (c) => putStreams(c, cluster));

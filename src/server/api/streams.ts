@@ -69,7 +69,17 @@ async function streamToMany(
   source: ReadableStream<Uint8Array>,
   options: StreamOptions,
 ): Promise<Response> {
-  const results = await cluster.deliverStreams(connectionIds, source, options);
+  return responseOf(await cluster.deliverStreams(connectionIds, source, options));
+}
+
+/** `PUT /api/users/:id`: sends the body as a stream to all connections of a user. Answers like `PUT /api/streams`. */
+export async function putToUser(c: HttpContext, cluster: Pick<ServedCluster, "user">): Promise<Response> {
+  return responseOf(
+    await cluster.user(c.req.param("flotillaId") ?? "").stream(bodyOf(c.req.raw), optionsOf(c)),
+  );
+}
+
+function responseOf(results: ReadonlyMap<string, StreamResult>): Response {
   const entries = [...results].map(([connectionId, result]) => [connectionId, toJson(result)]);
   return Response.json({ results: Object.fromEntries(entries) });
 }

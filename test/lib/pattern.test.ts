@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { matcherOf } from "../../src/channel/pattern.ts";
+import { matcherOf } from "../../src/lib/pattern.ts";
 
 /** Returns all texts of up to `length` characters from `alphabet`. */
 function texts(alphabet: string, length: number): string[] {
