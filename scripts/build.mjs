@@ -21,7 +21,7 @@ const { engines } = JSON.parse(readFileSync(join(root, "package.json"), "utf8"))
 const dist = join(root, "dist");
 const tsc = join(root, "node_modules/typescript/bin/tsc");
 
-/** Maps the name of each entry point, except the client's, to its module. */
+/** Maps the name of each entry point that loads the prelude to its module. */
 const EXPORTED = {
   index: "mod",
   parts: "src/parts",
@@ -29,7 +29,8 @@ const EXPORTED = {
   socket_io: "src/socket_io/mod",
   testing: "src/testing",
 };
-const CLIENT = "src/client/mod";
+/** The entry points that load no prelude, because they also run in browsers or on hosts that are not nodes. */
+const WITHOUT_PRELUDE = ["client", "events", "jwt", "react", "ai"];
 
 const options = {
   compilerOptions: {
@@ -44,7 +45,9 @@ const options = {
     outDir: "dist",
   },
   extends: "./tsconfig.json",
-  include: [...Object.values(EXPORTED), CLIENT].map((module) => `${module}.ts`),
+  include: [...Object.values(EXPORTED), ...WITHOUT_PRELUDE.map((name) => `src/${name}/mod`)].map((module) =>
+    `${module}.ts`
+  ),
 };
 
 /** Runs a script with the runtime that runs this one. Throws if the script fails. */
@@ -61,7 +64,7 @@ function compile() {
     rmSync(config);
   }
   cpSync(join(root, "src/lib/vendor"), join(dist, "src/lib/vendor"), { recursive: true });
-  for (const name of ["hono.js", "socket_io_adapter.js"]) {
+  for (const name of ["hono.js", "jose.js", "socket_io_adapter.js"]) {
     const file = join(dist, "src/runtime/packages", name);
     writeFileSync(file, withStaticImport(readFileSync(file, "utf8")));
   }
@@ -74,7 +77,22 @@ function writeEntryPoints() {
     writeFileSync(join(dist, `${name}.js`), `import "./prelude.js";\nexport * from "./${module}.js";\n`);
     writeFileSync(join(root, "entry", `${name}.js`), `export * from "../dist/${name}.js";\n`);
   }
-  writeFileSync(join(root, "entry/client.js"), `export * from "../dist/${CLIENT}.js";\n`);
+  for (const name of WITHOUT_PRELUDE) {
+    writeFileSync(join(root, "entry", `${name}.js`), `export * from "../dist/src/${name}/mod.js";\n`);
+  }
+}
+
+/** Makes the modules for pages import the client as applications do, so that a page does not get two copies of it. */
+function shareClient() {
+  for (const folder of ["events", "react"].map((name) => join(dist, "src", name))) {
+    for (
+      const file of readdirSync(folder).filter((name) => name.endsWith(".js")).map((name) =>
+        join(folder, name)
+      )
+    ) {
+      writeFileSync(file, readFileSync(file, "utf8").replaceAll('"../client/mod.js"', '"flotilla/client"'));
+    }
+  }
 }
 
 async function copyAsCommonJs() {
@@ -116,6 +134,7 @@ await run(async () => {
   compile();
   writeEntryPoints();
   await copyAsCommonJs();
+  shareClient();
   runScript(join(root, "scripts/client_bundle.mjs"), join(dist, "client.js"));
   return 0;
 });

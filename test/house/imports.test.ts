@@ -227,6 +227,20 @@ const ROOMS: readonly Room[] = [
     types: ["cluster contract"],
     because: "connects Socket.IO servers through the public methods of a cluster",
   },
+  {
+    room: "events",
+    may: ["lib", "client"],
+    types: ["client_protocol", "cluster contract", "gateway"],
+    because: "also runs in browsers, and uses a cluster only through its public methods",
+  },
+  { room: "react", may: ["lib", "client", "events"], because: "runs in browsers" },
+  { room: "jwt", may: ["lib"], types: ["gateway"], because: "only makes two options of the server" },
+  {
+    room: "ai",
+    may: ["lib"],
+    types: ["cluster contract", "gateway", "log"],
+    because: "also runs in serverless functions, and uses a cluster only through its public methods",
+  },
   { room: "testing", may: ["lib", "transports"], because: "exports what runs clusters in memory" },
 ];
 
@@ -249,6 +263,8 @@ const ADAPTERS: readonly { readonly files: RegExp; readonly because: string }[] 
 
 /** The only files that may import npm packages. Each tries the bare specifier first, and then `npm:`. */
 const DOORS: readonly { readonly file: string; readonly packages: readonly string[] }[] = [
+  { file: "src/runtime/packages/ai.ts", packages: ["ai"] },
+  { file: "src/runtime/packages/jose.ts", packages: ["jose"] },
   { file: "src/runtime/packages/amqp.ts", packages: ["@cloudamqp/amqp-client"] },
   { file: "src/lib/codec/cbor.ts", packages: ["cbor-x"] },
   { file: "src/runtime/packages/hono.ts", packages: ["hono"] },
@@ -389,6 +405,8 @@ describe("the library without its runtime adapters", () => {
       const door = DOORS.find((each) => each.file === file)?.packages ?? [];
       for (const { specifier, kind } of importsIn(file)) {
         if (kind === "type" || specifier.startsWith(".")) continue;
+        // Hooks must use the application's own copy of React, so a copy from `npm:` would not help.
+        if (file === "src/react/mod.ts" && specifier === "react") continue;
         const name = specifier.replace(/^npm:/, "").split("/").slice(0, specifier.includes("@") ? 2 : 1).join(
           "/",
         );

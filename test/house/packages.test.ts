@@ -69,7 +69,9 @@ describe("packages", () => {
       [...textOf(file).matchAll(/orFromNpm<\w+>\("(@?[^@"]+)@([^"/]+)/g)]
         .map(([, name = "", version = ""]) => ({ file, name, version }))
     );
-    expect(new Set(found.map(({ name }) => name))).toEqual(new Set(Object.keys(allowed)));
+    expect(new Set(found.map(({ name }) => name))).toEqual(
+      new Set(Object.keys(allowed).filter((name) => name !== "react")),
+    );
     // package.json may allow several version ranges (`a || b`). Deno rejects that syntax in an import, so
     // each import must use just one of the ranges.
     expect(found.filter(({ name, version }) => allowed[name]?.split(" || ").includes(version) !== true))
@@ -80,9 +82,8 @@ describe("packages", () => {
     const source = filesUnder(["mod.ts", "src", "transports"], [".ts"]).map(textOf).join("");
     const tried = [...source.matchAll(/try \{(.*?)\} catch/gs)].join("");
     const importsIn = (text: string, name: string): number => text.split(`await import("${name}`).length - 1;
-    // socket.io-adapter needs no `try`, because it is never missing when webpack looks for it. Only
-    // applications that use Socket.IO import it, and installing Socket.IO installs it too.
-    const alwaysThere = ["socket.io-adapter"];
+    // These need no `try`, because each belongs to one module, which only applications with that package import.
+    const alwaysThere = ["socket.io-adapter", "jose", "react"];
     const names = Object.keys(manifest.peerDependenciesMeta).filter((name) => !alwaysThere.includes(name));
     for (const name of names) {
       expect(importsIn(source, name)).toBeGreaterThan(0);

@@ -21,6 +21,7 @@ import { entriesOf } from "./messages.ts";
 import { TAIL } from "./pages.ts";
 
 const STREAM_SEQ_CHARS_MAX = 256;
+const HOLD_SECONDS_MAX = 86_400;
 const PRODUCER_HEADERS = ["producer-id", "producer-epoch", "producer-seq"] as const;
 const RFC_3339 = /^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)$/i;
 
@@ -68,23 +69,32 @@ export async function append(
     malformed = (why: string): FlotillaError => new FlotillaError("malformed", `cannot ${action}: ${why}`);
   const close = closingIn(headers), contentType = headers.get("content-type") ?? "";
   const order = headers.get("stream-seq") ?? undefined,
-    onlyCloses = close !== undefined && body.byteLength === 0;
+    holdMs = holdIn(headers),
+    hasNoData = (close ?? holdMs) !== undefined && body.byteLength === 0;
   const entries = entriesOf(body, contentType);
-  if (!onlyCloses && entries.length === 0) throw malformed("the body is empty, or an empty array");
-  if (!onlyCloses && contentType === "") throw malformed("send the log's type as Content-Type");
+  if (!hasNoData && entries.length === 0) throw malformed("the body is empty, or an empty array");
+  if (!hasNoData && contentType === "") throw malformed("send the log's type as Content-Type");
   if (order !== undefined && order.length > STREAM_SEQ_CHARS_MAX) {
     throw malformed(`Stream-Seq may have at most ${STREAM_SEQ_CHARS_MAX} characters, not ${order.length}`);
   }
   const producer = producerIn(headers, entries),
-    mediaType = onlyCloses ? undefined : mediaTypeOf(contentType);
-  const written = await store.write(name, { kind: "append", entries, mediaType, producer, order, close });
+    mediaType = hasNoData ? undefined : mediaTypeOf(contentType);
+  const written = await store.write(name, {
+    kind: "append",
+    entries,
+    mediaType,
+    producer,
+    order,
+    holdMs,
+    close,
+  });
 
   const { outcome, producer: latest = outcome === "done" ? producer : undefined } = written;
   const refuse = (status: number, why: string, headers?: Record<string, string>): Response =>
     errorResponse(status, outcome === "closed" ? "closed" : "conflict", `cannot ${action}: ${why}`, headers);
   switch (outcome) {
     case "closed":
-      if (onlyCloses && producer === undefined) break;
+      if (hasNoData && close !== undefined && producer === undefined) break;
       return refuse(409, "it is closed", tailOf(written));
     case "wrong-type":
       return refuse(409, `its type is not ${shown(contentType)}; HEAD shows it`);
@@ -107,7 +117,7 @@ export async function append(
       // Throws the same error as for `cluster.log()`.
       offsetOfAppend(written, action);
   }
-  const status = outcome === "done" && producer !== undefined && !onlyCloses ? 200 : 204;
+  const status = outcome === "done" && producer !== undefined && !hasNoData ? 200 : 204;
   const known: Record<string, string> | undefined = latest &&
     { "producer-epoch": `${latest.epoch}`, "producer-seq": `${latest.sequence}` };
   return new Response(null, { status, headers: { ...tailOf(written), ...known } });
@@ -150,6 +160,11 @@ function closingIn(headers: Headers): Closing | undefined {
   const failure = headers.get("flotilla-failure");
   if (failure !== null) return { failure: cutText(decoded(failure) ?? failure, FAILURE_BYTES_MAX) };
   return headers.get("stream-closed")?.toLowerCase() === "true" ? { failure: null } : undefined;
+}
+
+function holdIn(headers: Headers): number | undefined {
+  const seconds = headers.get("flotilla-hold");
+  return seconds === null ? undefined : 1_000 * wholeNumber("Flotilla-Hold", seconds, 1, HOLD_SECONDS_MAX);
 }
 
 function producerIn(headers: Headers, entries: readonly Bytes[]): ProducerMark | undefined {

@@ -1,0 +1,210 @@
+/** The server for the AI SDK's `WebSocketChatTransport`. */
+import type {
+  UIMessage,
+  UIMessageChunk,
+  WebSocketChatTransportRequest,
+  WebSocketChatTransportResponse,
+  WebSocketChatTransportSendRequest,
+} from "ai";
+import type { Cluster } from "../cluster/contract.ts";
+import type { Identity } from "../gateway/serving.ts";
+import { describeThrown, FlotillaError, hasCode } from "../lib/errors.ts";
+import { consoleLogger, type Logger } from "../lib/logger.ts";
+import { callable, checkOptions, LOGGER_RULE, type OptionRules } from "../lib/option_rules.ts";
+import type { Log } from "../log/contract.ts";
+import { loadAi } from "../runtime/packages/ai.ts";
+import { ChatAnswers, entriesFor } from "./answers.ts";
+import { TTL_RULE } from "./resumable.ts";
+
+const HOUR_MS = 3_600_000;
+/** How many answers one connection may follow at once. */
+const REQUESTS_MAX = 16;
+/** How many chunks of an answer may be on their way to a client. */
+const WINDOW = 64;
+const REQUEST_ID_CHARACTERS_MAX = 128;
+
+type ChatCluster = Pick<Cluster, "log" | "routeMessage">;
+
+/** A question, as the transport has sent it. The messages have a valid form, but their content is the client's. */
+export interface ChatRequest<Message extends UIMessage = UIMessage>
+  extends Omit<WebSocketChatTransportSendRequest<Message>, "type" | "requestId"> {
+  /** What `authenticate` has returned. */
+  readonly identity: Identity & { readonly connectionId: string };
+  /** Fires when the user stops the answer, on any node, or asks again in the same chat. Not when the page is closed. */
+  readonly signal: AbortSignal;
+}
+
+/** The options of `chatServer()`. */
+export interface ChatServerOptions<Message extends UIMessage = UIMessage> {
+  /** Returns the answer, usually from `toUIMessageStream()`. To refuse the question, return the reason for the user. */
+  readonly respond: (
+    request: ChatRequest<Message>,
+  ) =>
+    | ReadableStream<UIMessageChunk>
+    | { refuse: string }
+    | Promise<ReadableStream<UIMessageChunk> | { refuse: string }>;
+  /** An answer is forgotten when nobody has used it for this many milliseconds. Default: an hour. */
+  readonly ttlMs?: number | undefined;
+  /** Is told why answers fail. Default: the console. */
+  readonly logger?: Logger | undefined;
+}
+
+/** An option for `serve()`, `attach()` or `flotillaRoutes()`. */
+export interface ChatServer {
+  /** Resolves with false if the message is not one of the transport, so that the application can handle it. */
+  onMessage(
+    connectionId: string,
+    data: string | Uint8Array,
+    cluster: ChatCluster,
+    identity: Identity,
+  ): Promise<boolean>;
+}
+
+const RULES: OptionRules<ChatServerOptions> = {
+  respond: [callable, "a function"],
+  ttlMs: TTL_RULE,
+  logger: LOGGER_RULE,
+};
+
+/** One `send` or `resume` request, for as long as its answer goes to the client. */
+interface Turn {
+  readonly log: Promise<Log | undefined>;
+  readonly leaving: AbortController;
+}
+
+/**
+ * Answers `useChat()` over a WebSocket. An answer goes on when its page is closed, and any node can resume or stop it.
+ * Needs the npm package `ai`.
+ *
+ * @throws FlotillaError `invalid-option`
+ */
+export function chatServer<Message extends UIMessage = UIMessage>(
+  options: ChatServerOptions<Message>,
+): ChatServer {
+  checkOptions<ChatServerOptions>(options, RULES);
+  const { respond, ttlMs = HOUR_MS, logger = consoleLogger } = options;
+  if (respond === undefined) {
+    throw new FlotillaError("invalid-option", "chatServer() needs the function respond");
+  }
+  /** By connection, and then by the id of the request. */
+  const turns = new Map<string, Map<string, Turn>>();
+  const report = (thrown: unknown): void =>
+    logger.error("the answer in a chat failed", describeThrown(thrown));
+  let ai: ReturnType<typeof loadAi> | undefined;
+
+  async function begin(answers: ChatAnswers, request: Omit<ChatRequest<Message>, "signal">): Promise<Log> {
+    const { log, writable } = await answers.begin(ttlMs), signal = log.stopped;
+    const produce = async (): Promise<void> => {
+      const answer = await respond({ ...request, signal });
+      if (!("refuse" in answer)) {
+        return await answer.pipeThrough(entriesFor(request.messages)).pipeTo(writable, { signal });
+      }
+      const writer = writable.getWriter();
+      await Promise.all([
+        writer.write(JSON.stringify({ type: "error", errorText: answer.refuse })),
+        writer.close(),
+      ]);
+    };
+    produce().catch((thrown) => {
+      if (!signal.aborted) report(thrown);
+      writable.abort().catch(() => {});
+    });
+    return log;
+  }
+
+  async function logFor(
+    frame: Exclude<WebSocketChatTransportRequest<Message>, { type: "abort" }>,
+    cluster: ChatCluster,
+    identity: ChatRequest["identity"],
+  ): Promise<Log | undefined> {
+    const answers = await ChatAnswers.of(cluster, identity.userId, frame.id);
+    if (frame.type === "resume") return (await answers.latest())?.log;
+    const { type: _type, requestId: _requestId, ...question } = frame;
+    return await begin(answers, { ...question, identity });
+  }
+
+  return {
+    async onMessage(connectionId, data, cluster, identity) {
+      const value = frameIn(data);
+      if (value === undefined) return false;
+      const { requestId } = value, own = turns.get(connectionId) ?? new Map<string, Turn>();
+      const send = (text: string): Promise<boolean> => cluster.routeMessage(connectionId, text);
+      const fail = (errorText: string): Promise<boolean> =>
+        send(JSON.stringify({ type: "error", requestId, errorText } satisfies WebSocketChatTransportResponse))
+          .catch(() => false).then(() => true);
+      const checked = await (await (ai ??= loadAi())).safeValidateWebSocketChatTransportRequest<Message>({
+        value,
+      });
+      if (!checked.success) return await fail(checked.error.message);
+      const frame = checked.data;
+      if (frame.type === "abort") {
+        own.get(requestId)?.leaving.abort();
+        await own.get(requestId)?.log.then((log) => log?.stop().catch(report), () => {});
+        return true;
+      }
+      if (own.has(requestId) || own.size >= REQUESTS_MAX) {
+        return await fail("Too many answers are open at once.");
+      }
+      const turn = {
+        log: logFor(frame, cluster, { ...identity, connectionId }),
+        leaving: new AbortController(),
+      };
+      turns.set(connectionId, own.set(requestId, turn));
+      const known = frame.type === "resume" ? frame.lastSequence ?? -1 : -1;
+      void relay(turn, requestId, known, send).catch(async (thrown) => {
+        if (turn.leaving.signal.aborted || hasCode(thrown, "not-running")) return;
+        if (!hasCode(thrown, "producer-failed")) report(thrown);
+        await fail(
+          hasCode(thrown, "producer-failed") ? "The answer has failed." : "The answer cannot be loaded.",
+        );
+      }).finally(() => {
+        own.delete(requestId);
+        if (own.size === 0 && turns.get(connectionId) === own) turns.delete(connectionId);
+      });
+      // Makes a shutdown wait until the answer has begun, and a client wait with its next request.
+      await turn.log.catch(() => {});
+      return true;
+    },
+  };
+}
+
+/** Sends the chunks after the sequence `known`, until the answer ends or the client is gone. */
+async function relay(
+  turn: Turn,
+  requestId: string,
+  known: number,
+  send: (text: string) => Promise<boolean>,
+): Promise<void> {
+  const log = await turn.log, frameOf = (type: string): string => JSON.stringify({ type, requestId });
+  if (log === undefined) return void await send(frameOf("no-active"));
+  if (!await send(frameOf("start"))) return;
+  const sent: Promise<unknown>[] = [], lost = new AbortController();
+  let sequence = -1;
+  try {
+    for await (const { data } of log.read({ signal: AbortSignal.any([turn.leaving.signal, lost.signal]) })) {
+      if (++sequence <= known) continue;
+      const frame = `${frameOf("chunk").slice(0, -1)},"sequence":${sequence},"chunk":${data}}`;
+      sent.push(
+        send(frame).then((hasArrived) => hasArrived || lost.abort(null), (thrown) => lost.abort(thrown)),
+      );
+      if (sent.length >= WINDOW) await sent.shift();
+    }
+    await Promise.all(sent);
+  } catch (thrown) {
+    if (!lost.signal.aborted) throw thrown;
+  }
+  if (lost.signal.reason) throw lost.signal.reason;
+  // A client that is only too slow must not wait for ever.
+  await send(frameOf(lost.signal.aborted ? "error" : "end"));
+}
+
+/** Returns the frame if the message is meant for a chat server, valid or not. */
+function frameIn(data: string | Uint8Array): { readonly requestId: string } | undefined {
+  try {
+    const frame = JSON.parse(typeof data === "string" ? data : "");
+    const isFrame = ["send", "resume", "abort"].includes(frame.type) && typeof frame.requestId === "string";
+    return isFrame && frame.requestId.length <= REQUEST_ID_CHARACTERS_MAX ? frame : undefined;
+  } catch {
+    return undefined;
+  }
+}

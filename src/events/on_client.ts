@@ -1,0 +1,32 @@
+import type { ClientChannel, FlotillaError } from "../client/mod.ts";
+import type { Published } from "../client_protocol.ts";
+import type { EventClient, Events, TypedClient } from "./contract.ts";
+import { decode, decodeError, encode, listenerFor } from "./wire.ts";
+
+/** The server checks all data, so a client needs no schemas. */
+export function typedClient<Of extends Events>(client: EventClient): TypedClient<Of> {
+  return {
+    channel: (name) => ({
+      emit: (event, data) => emit(client.channel(name), event, data),
+      on: (event, listener, options) =>
+        client.subscribe(name, { ...options, onMessage: listenerFor(event, listener) }),
+    }),
+    on: (event, listener) => client.on("message", listenerFor<[]>(event, listener)),
+    async call(call, data, options) {
+      const reply = await client.request(encode({ call, data }), options);
+      const error = decodeError(reply);
+      if (error !== undefined) throw error;
+      return decode(reply).data as never;
+    },
+  };
+}
+
+export async function emit(
+  channel: Pick<ClientChannel, "publish">,
+  event: string,
+  data: unknown,
+): Promise<Published> {
+  return await channel.publish(encode({ event, data })).catch((thrown: FlotillaError) => {
+    throw decodeError(thrown.message.split("\n").pop()) ?? thrown;
+  });
+}

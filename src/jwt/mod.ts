@@ -1,0 +1,142 @@
+/**
+ * Signs clients in by JSON Web Tokens, which a backend in any language can make. Needs the npm package `jose`.
+ *
+ * @example
+ * ```ts
+ * import { jwt } from "flotilla/jwt";
+ *
+ * await serve(cluster, { port: 8080, ...jwt({ jwksUrl: "https://example.com/.well-known/jwks.json" }) });
+ * ```
+ * @module
+ */
+import type { CryptoKey, JWK } from "jose";
+import type { ChannelAccess } from "../gateway/serving.ts";
+import { isBytes } from "../lib/bytes.ts";
+import { type Clock, systemClock } from "../lib/clock.ts";
+import { hasCode, reasonOf } from "../lib/errors.ts";
+import { consoleLogger, type Logger } from "../lib/logger.ts";
+import { checkOptions, CLOCK_RULE, LOGGER_RULE, type OptionRules, text } from "../lib/option_rules.ts";
+import { jose } from "../runtime/packages/jose.ts";
+import { authorize, identityOf, type JwtIdentity, problemOf } from "./claims.ts";
+import { type Keys, publicKey, refuse, secretKey, serverKeys } from "./keys.ts";
+
+export type { JwtIdentity };
+
+/** By how many seconds the clock of the backend may be ahead, for the claim `nbf`. */
+const CLOCK_TOLERANCE_S = 30;
+/** Strangers can send bad tokens, so each reason is logged at most once in this many milliseconds. */
+const LOG_PAUSE_MS = 1_000;
+
+/** The options of `jwt()`. Give exactly one of `secret`, `publicKey` and `jwksUrl`. */
+export interface JwtOptions {
+  /** The secret for HS256, HS384 and HS512, of at least 32 bytes. */
+  readonly secret?: string | Uint8Array | undefined;
+  /** The key for RSA, ECDSA and Ed25519: as PEM, in a certificate, as a JWK or as a CryptoKey. */
+  readonly publicKey?: string | JWK | CryptoKey | undefined;
+  /** The URL of a JSON Web Key Set. */
+  readonly jwksUrl?: string | URL | undefined;
+  /** What the claim `iss` must be. Default: anything. */
+  readonly issuer?: string | readonly string[] | undefined;
+  /** What the claim `aud` must contain. Set it if the key also signs tokens for other services. Default: anything. */
+  readonly audience?: string | readonly string[] | undefined;
+  /** The name of a cookie that has the token, if the request has neither `?token=` nor a bearer header. */
+  readonly cookie?: string | undefined;
+  /** Is told why tokens are refused. Default: the console. */
+  readonly logger?: Logger | undefined;
+  /** For tests. Default: the runtime's clock. */
+  readonly clock?: Clock | undefined;
+}
+
+/** Options for `serve()`, `attach()` or `flotillaRoutes()`. */
+export interface JwtHandlers {
+  /** Rejects with `unavailable` if the key server is needed and does not answer. SDK clients then try again. */
+  authenticate(request: Request): Promise<JwtIdentity | null>;
+  /** Allows what the claims `channels` and `logs` list. The claim `info` is what other members see. */
+  authorize(access: ChannelAccess): boolean | { info: unknown };
+}
+
+const NAMES = [(value: unknown) => [value].flat().every(text), "text, or a list of texts"] as const;
+const RULES: OptionRules<JwtOptions> = {
+  secret: [(value) => typeof value === "string" || isBytes(value), "text or bytes"],
+  publicKey: [
+    (value) => text(value) || (typeof value === "object" && !isBytes(value)),
+    "PEM text, a JWK or a CryptoKey",
+  ],
+  jwksUrl: [(value) => text(value) || value instanceof URL, "a URL"],
+  issuer: NAMES,
+  audience: NAMES,
+  cookie: [text, "the name of a cookie"],
+  logger: LOGGER_RULE,
+  clock: CLOCK_RULE,
+};
+
+/**
+ * Returns `authenticate` and `authorize`. The claim `sub` is the userId, and the connection ends or is renewed at `exp`.
+ *
+ * @throws FlotillaError `invalid-option`
+ */
+export function jwt(options: JwtOptions): JwtHandlers {
+  checkOptions<JwtOptions>(options, RULES, ["secret", "publicKey"]);
+  const { issuer, audience, cookie, logger = consoleLogger, clock = systemClock } = options;
+  const { algorithms, keyFor } = keysOf(options, clock, logger);
+  const rules = {
+    algorithms,
+    clockTolerance: CLOCK_TOLERANCE_S,
+    ...issuer !== undefined && { issuer: [issuer].flat() },
+    ...audience !== undefined && { audience: [audience].flat() },
+  };
+  const loggedAt = new Map<unknown, number>();
+  const log = (kind: unknown, reason: string): null => {
+    if (clock.now() - (loggedAt.get(kind) ?? -Infinity) < LOG_PAUSE_MS) return null;
+    loggedAt.set(kind, clock.now());
+    logger.warn("refused a token", { reason: reason.slice(0, 200) });
+    return null;
+  };
+  // The server refuses such an identity as expired. Unlike after other refusals, the SDK then fetches a new token.
+  const expired = (): JwtIdentity => log("expired", "it has expired") ?? { claims: {}, expiresAt: 0 };
+  return {
+    authorize,
+    async authenticate(request) {
+      const token = tokenOf(request, cookie);
+      if (token === undefined) {
+        return log("none", "the request has none; send it as ?token= or in a bearer header");
+      }
+      try {
+        const { payload } = await jose.jwtVerify(token, keyFor, {
+          ...rules,
+          currentDate: new Date(clock.wallTime()),
+        });
+        const problem = problemOf(payload), identity = identityOf(payload);
+        if (problem !== undefined) return log("claims", `its claim ${problem}`);
+        return (identity.expiresAt ?? Infinity) > clock.wallTime() ? identity : expired();
+      } catch (thrown) {
+        if (hasCode(thrown, "unavailable")) throw thrown;
+        if (thrown instanceof jose.errors.JWTExpired) return expired();
+        const { code, claim } = thrown as { code?: string; claim?: string };
+        return log(claim ?? code, reasonOf(thrown));
+      }
+    },
+  };
+}
+
+function keysOf(options: JwtOptions, clock: Clock, logger: Logger): Keys {
+  const given =
+    [options.secret, options.publicKey, options.jwksUrl].filter((each) => each !== undefined).length;
+  if (given !== 1) {
+    refuse(`give one of secret, publicKey and jwksUrl, not ${given}; is an environment variable unset?`);
+  }
+  if (options.secret !== undefined) return secretKey(options.secret);
+  if (options.publicKey !== undefined) return publicKey(options.publicKey);
+  return serverKeys(options.jwksUrl ?? "", clock, logger);
+}
+
+/** The query comes first, because the SDK renews only that. */
+function tokenOf({ url, headers }: Request, cookie: string | undefined): string | undefined {
+  const inCookie = (): string | undefined =>
+    headers.get("cookie")?.split(";").map((pair) => pair.trim()).find((pair) => pair.startsWith(`${cookie}=`))
+      ?.slice(`${cookie}=`.length).replace(/^"|"$/g, "");
+  const token = new URL(url).searchParams.get("token") ||
+    /^bearer .+/i.exec(headers.get("authorization") ?? "")?.[0] ||
+    (cookie && inCookie());
+  return token?.trim().replace(/^bearer +/i, "") || undefined;
+}

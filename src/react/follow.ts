@@ -1,0 +1,141 @@
+/** How each hook follows its part of the client. */
+import type { ClientClose, ClientLogEntry, FlotillaError, Member, Subscription } from "../client/mod.ts";
+import { systemClock, type Timer } from "../lib/clock.ts";
+import type { ChannelMessage, ChannelState, ConnectionState, LogState, PresenceState } from "./contract.ts";
+import type { Follow } from "./session.ts";
+
+/** The pause after the members could not be loaded, in ms. */
+const RETRY_MS = 2_000;
+
+export const CONNECTING: ConnectionState = { status: "connecting", client: null, close: null };
+export const SIGNED_OUT: ConnectionState = { ...CONNECTING, status: "closed" };
+export const NO_MESSAGES: ChannelState = {
+  status: "loading",
+  error: null,
+  messages: [],
+  hasGap: false,
+  hasEarlier: false,
+  loadEarlier: () => Promise.resolve(),
+};
+export const NO_USERS: PresenceState = { status: "loading", error: null, users: [] };
+export const NO_ENTRIES: LogState = { status: "loading", error: null, entries: [], text: "" };
+
+export const followConnection: Follow<ConnectionState> = (client, changed) => {
+  let close: ClientClose | null = null;
+  const stops = (["connect", "disconnect", "reconnect"] as const).map((event) => client.on(event, changed));
+  void client.closed.then((how) => (close = how, changed()));
+  changed();
+  return {
+    state() {
+      const waiting = client.nodeId === "" ? "connecting" : "reconnecting";
+      return { status: close !== null ? "closed" : client.connected ? "connected" : waiting, client, close };
+    },
+    stop: () => stops.forEach((stop) => stop()),
+  };
+};
+
+export function followChannel(name: string, last: number, keep: number): Follow<ChannelState> {
+  return (client, changed) => {
+    let messages: ChannelMessage[] = [], state = NO_MESSAGES, count = 0, kept = keep;
+    let loading: Promise<void> | undefined;
+    const update = (change: Partial<ChannelState>): void => (state = { ...state, ...change }, changed());
+    const loadEarlier = async (): Promise<void> => {
+      const before = messages[0]?.offset;
+      const page = await subscription.channel.history({ last: last || undefined, before });
+      // The first message may have been dropped meanwhile, and the page would then leave a hole.
+      if (messages[0]?.offset !== before) return;
+      kept += page.length;
+      messages = [...page.map((message) => ({ ...message, key: message.offset })), ...messages];
+      update({ hasEarlier: page.length > 0 });
+    };
+    const subscription: Subscription = client.subscribe(name, {
+      last: Math.min(last, keep),
+      onMessage(data, info) {
+        if (kept === 0) return;
+        messages.push({ ...info, data, key: info.offset ?? `${count++}` });
+        if (messages.length > kept) state = { ...state, hasEarlier: messages.shift()?.offset !== undefined };
+        if (state.status === "ready") changed();
+      },
+      onSubscribed({ recovered }) {
+        if (state.status === "ready") return recovered ? undefined : update({ hasGap: true });
+        update({
+          status: "ready",
+          hasEarlier: messages[0]?.offset !== undefined && messages.length >= Math.min(last, keep),
+          loadEarlier: () => loading ??= loadEarlier().finally(() => loading = undefined),
+        });
+      },
+      onRemoved: (error) => update({ status: "failed", error }),
+    });
+    subscription.ready.catch((error) => update({ status: "failed", error }));
+    return { state: () => ({ ...state, messages: [...messages] }), stop: () => subscription.close() };
+  };
+}
+
+export function followPresence(name: string): Follow<PresenceState> {
+  return (client, changed) => {
+    let users = new Map<string, PresenceState["users"][number]>(), state = NO_USERS, loads = 0;
+    let retry: Timer | undefined;
+    const add = (member: Member): unknown => users.set(keyOf(member), { ...member, key: keyOf(member) });
+    const end = (): void => (loads++, retry?.cancel());
+    const fail = (error: FlotillaError): void => {
+      end();
+      users.clear();
+      state = { ...state, status: "failed", error };
+      changed();
+    };
+    const load = (): void => {
+      end();
+      const own = loads;
+      subscription.channel.members().then((members) => {
+        if (own !== loads) return;
+        users = new Map();
+        members.sort((one, other) => one.joinedAt - other.joinedAt).forEach((each) =>
+          users.has(keyOf(each)) || add(each)
+        );
+        state = { ...state, status: "ready" };
+        changed();
+      }, (error: FlotillaError) => {
+        if (own !== loads) return;
+        if (error.code === "unauthorized" || error.code === "too-large") fail(error);
+        // Without a connection, the next subscription loads the list.
+        else if (client.connected) retry = systemClock.timer(RETRY_MS, load);
+      });
+    };
+    const subscription: Subscription = client.subscribe(name, {
+      onJoin: (member) => (add(member), changed()),
+      onLeave: (member) => (users.delete(keyOf(member)), changed()),
+      onSubscribed: load,
+      onRemoved: fail,
+    });
+    subscription.ready.catch(fail);
+    return {
+      state: () => state.status === "ready" ? { ...state, users: [...users.values()] } : state,
+      stop: () => (end(), subscription.close()),
+    };
+  };
+}
+
+function keyOf({ userId, connectionId }: Member): string {
+  return userId === null ? `connection:${connectionId}` : `user:${userId}`;
+}
+
+export function followLog(name: string): Follow<LogState> {
+  return (client, changed) => {
+    const entries: ClientLogEntry[] = [], reader = client.log(name).read().getReader();
+    let status: LogState["status"] = "loading", error: FlotillaError | null = null, text = "";
+    const read = async (): Promise<void> => {
+      for (let next = await reader.read(); !next.done; next = await reader.read()) {
+        entries.push(next.value);
+        if (typeof next.value.data === "string") text += next.value.data;
+        status = "open";
+        changed();
+      }
+      status = "closed";
+    };
+    void read().catch((thrown) => [status, error] = ["failed", thrown]).then(changed);
+    return {
+      state: () => ({ status, error, text, entries: [...entries] }),
+      stop: () => void reader.cancel().catch(() => {}),
+    };
+  };
+}

@@ -1,0 +1,125 @@
+/** What a provider gives to the hooks below it. Knows nothing of React, and does nothing until an effect uses it. */
+import { createClient, type FlotillaClient, FlotillaError, type Unsubscribe } from "../client/mod.ts";
+import { systemClock, type Timer } from "../lib/clock.ts";
+import type { FlotillaProviderProps } from "./contract.ts";
+
+/** Follows something on the client, and calls `changed` after each change. `stop` ends that. */
+export type Follow<State> = (
+  client: FlotillaClient,
+  changed: () => void,
+) => { readonly state: () => State; readonly stop: () => void };
+
+/** A value for `useSyncExternalStore()`. */
+export interface Store<State> {
+  readonly subscribe: (listener: () => void) => Unsubscribe;
+  readonly snapshot: () => State;
+}
+
+/** Counts users. An effect that runs again in the same commit, as under StrictMode, does not stop what it had started. */
+function counted(start: () => Unsubscribe): () => Unsubscribe {
+  let users = 0, stop: Unsubscribe | undefined;
+  return () => {
+    stop ??= start();
+    users++;
+    return () => {
+      users--;
+      queueMicrotask(() => {
+        if (users > 0) return;
+        stop?.();
+        stop = undefined;
+      });
+    };
+  };
+}
+
+/** One user's client, and what the components share. */
+export class Session {
+  /** The latest ones for this user. */
+  props: FlotillaProviderProps;
+  #own: FlotillaClient | undefined;
+  #isClosed = false;
+  readonly #stores = new Map<string, Store<unknown>>();
+
+  /** Keeps the client open until the returned function is called. */
+  readonly hold: () => Unsubscribe = counted(() => {
+    if (this.#isClosed) [this.#own, this.#isClosed] = [undefined, false];
+    if (!this.isSignedOut) void this.client;
+    return () => {
+      this.#isClosed = true;
+      this.#own?.close();
+    };
+  });
+
+  constructor(props: FlotillaProviderProps) {
+    this.props = props;
+  }
+
+  get isSignedOut(): boolean {
+    return this.props.client === null || this.props.token === null;
+  }
+
+  /** Throws `unauthorized` while nobody is signed in. */
+  get client(): FlotillaClient {
+    if (this.isSignedOut) {
+      throw new FlotillaError("unauthorized", "there is no connection, because nobody is signed in");
+    }
+    const { client, url = "/ws", options } = this.props;
+    const query = async (): Promise<Record<string, string>> => {
+      const { token, options } = this.props, value = typeof token === "function" ? await token() : token;
+      return { ...await options?.query?.(), ...value && { token: value } };
+    };
+    return client ?? (this.#own ??= createClient([url].flat().map(socketUrlOf), {
+      ...options,
+      ...(this.props.token !== undefined || options?.query !== undefined) && { query },
+    }));
+  }
+
+  /** Returns the store that all components with this key share. It has the state `initial` while nobody uses it. */
+  store<State>(key: string, initial: State, follow: Follow<State>): Store<State> {
+    const known = this.#stores.get(key);
+    if (known !== undefined) return known as Store<State>;
+    const listeners = new Set<() => void>();
+    let state = initial;
+    const use = counted(() => {
+      if (this.isSignedOut) return () => {};
+      const release = this.hold();
+      let timer: Timer | undefined, isStopped = false;
+      // A burst of messages is rendered once.
+      const changed = (): void => {
+        timer ??= systemClock.timer(0, () => {
+          timer = undefined;
+          if (isStopped) return;
+          state = followed.state();
+          for (const listener of [...listeners]) listener();
+        });
+      };
+      const followed = follow(this.client, changed);
+      if (!this.#stores.has(key)) this.#stores.set(key, store);
+      return () => {
+        [isStopped, state] = [true, initial];
+        if (this.#stores.get(key) === store) this.#stores.delete(key);
+        followed.stop();
+        release();
+      };
+    });
+    const store: Store<State> = {
+      snapshot: () => state,
+      subscribe(listener) {
+        const release = use();
+        listeners.add(listener);
+        return () => (listeners.delete(listener), release());
+      },
+    };
+    this.#stores.set(key, store);
+    return store;
+  }
+}
+
+/** Resolves a path against the page, and takes `https:` for `wss:`. */
+function socketUrlOf(url: string | URL): string {
+  const page = (globalThis as { location?: { href?: string } }).location?.href;
+  return (String(url).startsWith("/") && page !== undefined ? new URL(url, page).href : String(url)).replace(
+    /^http/,
+    "ws",
+  );
+}
