@@ -104,6 +104,10 @@ class TcpWsSocket extends WsSocket {
 /** Binary messages above this size bypass `Frames`, which would have to copy them. */
 const FRAMED_BYTES_MAX = 16_384;
 
+/** How many messages up to this length `Frames` remembers besides the latest two. */
+const RECENT_MAX = 1_000;
+const RECENT_LENGTH_MAX = 4_096;
+
 interface Framed {
   readonly data: string | Bytes;
   frame: Bytes;
@@ -117,6 +121,8 @@ class Frames {
   /** The cache has two entries, because a publication has one form for SDK clients and one for plain clients. */
   #latest: Framed | undefined = undefined;
   #previous: Framed | undefined = undefined;
+  /** A history sends a whole run of messages to one plain client, and then the same run to the next. */
+  #recent = new Map<string | Bytes, Framed>();
   /** Maps each long message to the copy that `compact()` has made of it. */
   readonly #copies = new Map<Bytes, Bytes>();
 
@@ -147,6 +153,7 @@ class Frames {
    */
   forget(): void {
     this.#latest = this.#previous = undefined;
+    if (this.#recent.size > 0) this.#recent = new Map();
     if (this.#copies.size > 0) this.#copies.clear();
   }
 
@@ -154,7 +161,10 @@ class Frames {
     if (this.#latest?.data === data) return this.#latest;
     if (this.#previous?.data === data) return this.#previous;
     this.#previous = this.#latest;
-    return this.#latest = { data, frame: frameOf(data) };
+    const isShort = data.length <= RECENT_LENGTH_MAX, known = isShort ? this.#recent.get(data) : undefined;
+    const framed = this.#latest = known ?? { data, frame: frameOf(data) };
+    if (isShort && known === undefined && this.#recent.size < RECENT_MAX) this.#recent.set(data, framed);
+    return framed;
   }
 }
 
