@@ -29,7 +29,10 @@ export function encodeEntry(
   isText: boolean = typeof data === "string",
   addressing?: Addressing,
 ): Bytes {
-  writer.byte((isText ? TEXT : 0) | (addressing === undefined ? 0 : ADDRESSED));
+  const flags = (isText ? TEXT : 0) | (addressing === undefined ? 0 : ADDRESSED);
+  // One buffer instead of two.
+  if (typeof data === "string" && addressing === undefined) return utf8(String.fromCharCode(flags) + data);
+  writer.byte(flags);
   if (addressing !== undefined) {
     for (const text of [addressing.connectionId, addressing.userId, addressing.except]) writer.text(text);
   }

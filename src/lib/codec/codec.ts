@@ -176,6 +176,26 @@ export function union<Value extends object, Tag extends keyof Value & string>(
 }
 
 /**
+ * Wraps `codec` for values that are mostly equal to the one before. Such values then share one object, so nobody may
+ * change them. The encoding stays the same; it must not end with `REST` or have views of the input.
+ */
+export function repeating<Value>(codec: Codec<Value>): Codec<Value> {
+  let written: { readonly value: Value; readonly bytes: Bytes } | undefined, read: typeof written;
+  return {
+    write: (writer, value) => {
+      if (written === undefined || written.value !== value) written = { value, bytes: encode(codec, value) };
+      writer.rest(written.bytes);
+    },
+    read: (reader) => {
+      if (read !== undefined && reader.skip(read.bytes)) return read.value;
+      const value = codec.read(reader);
+      read = { value, bytes: encode(codec, value) };
+      return value;
+    },
+  };
+}
+
+/**
  * Wraps `codec` so that it reads and writes only values that `check` accepts. `check` must throw `malformed`
  * for all other values.
  */

@@ -156,6 +156,15 @@ export class ByteReader {
     return view;
   }
 
+  /** Reads `expected` if that comes next, and returns whether it did. */
+  skip(expected: Uint8Array): boolean {
+    for (let at = 0; at < expected.length; at++) {
+      if (this.#bytes[this.#at + at] !== expected[at]) return false;
+    }
+    this.#at += expected.length;
+    return true;
+  }
+
   /** Returns a view of everything that has not been read yet. */
   rest(): Uint8Array {
     const view = this.#bytes.subarray(this.#at);

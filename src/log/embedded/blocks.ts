@@ -154,7 +154,7 @@ function search(blocks: readonly Block[], position: number): Block {
 // `ByteReader` and `ByteWriter` would create a view for each entry that is skipped, and copy each one twice.
 
 function putVarint(bytes: Uint8Array, at: number, value: number): number {
-  for (; value >= 0x80; value = Math.floor(value / 0x80)) bytes[at++] = value % 0x80 | 0x80;
+  for (; value >= 0x80; value = Math.floor(value / 0x80)) bytes[at++] = value & 0x7f | 0x80;
   bytes[at] = value;
   return at + 1;
 }

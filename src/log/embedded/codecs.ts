@@ -7,9 +7,11 @@ import {
   nullable,
   oneOf,
   record,
+  repeating,
   union,
   whole,
 } from "../../lib/codec/codec.ts";
+import type { ByteReader } from "../../lib/codec/varint.ts";
 import {
   type Closing,
   type LogInfo,
@@ -85,26 +87,49 @@ export const SETTINGS: Codec<LogSettings> = record<LogSettings>(SETTINGS_FIELDS)
 const CLOSE = optional(record<Closing>({ failure: nullable(TEXT) }));
 const MARK = { epoch: NUMBER, sequence: NUMBER, checksum: NUMBER };
 
-export const CHANGES: Codec<readonly NamedChange[]> = list(record<NamedChange>({
-  name: TEXT,
-  change: union<Change, "kind">("kind", {
-    append: {
-      entries: list(BYTES),
-      settings: optional(SETTINGS),
-      replacesSettings: optional(FLAG),
-      mediaType: optional(TEXT),
-      producer: optional(record<ProducerMark>({ id: TEXT, ...MARK, previous: optional(PREVIOUS) })),
-      order: optional(TEXT),
-      holdMs: LIMIT,
-      close: CLOSE,
-    },
-    create: { settings: SETTINGS, entries: list(BYTES), close: CLOSE },
-    touch: {},
-    stop: {},
-    delete: {},
-    expire: { heldAt: NUMBER },
-  }),
-}));
+const APPEND = {
+  entries: list(BYTES),
+  settings: optional(repeating(SETTINGS)),
+  replacesSettings: optional(FLAG),
+  mediaType: optional(TEXT),
+  producer: optional(record<ProducerMark>({ id: TEXT, ...MARK, previous: optional(PREVIOUS) })),
+  order: optional(TEXT),
+  holdMs: LIMIT,
+  close: CLOSE,
+};
+const APPEND_KIND = Uint8Array.of(0);
+const CHANGE = union<Change, "kind">("kind", {
+  append: APPEND,
+  create: { settings: SETTINGS, entries: list(BYTES), close: CLOSE },
+  touch: {},
+  stop: {},
+  delete: {},
+  expire: { heldAt: NUMBER },
+});
+
+/** Every node reads every append, and a literal is several times as fast as the loop of `union()`. */
+function readChange(reader: ByteReader): Change {
+  if (!reader.skip(APPEND_KIND)) return CHANGE.read(reader);
+  return {
+    kind: "append",
+    entries: APPEND.entries.read(reader),
+    settings: APPEND.settings.read(reader),
+    replacesSettings: APPEND.replacesSettings.read(reader),
+    mediaType: APPEND.mediaType.read(reader),
+    producer: APPEND.producer.read(reader),
+    order: APPEND.order.read(reader),
+    holdMs: APPEND.holdMs.read(reader),
+    close: APPEND.close.read(reader),
+  };
+}
+
+export const CHANGES: Codec<readonly NamedChange[]> = list<NamedChange>({
+  write(writer, { name, change }) {
+    TEXT.write(writer, name);
+    CHANGE.write(writer, change);
+  },
+  read: (reader) => ({ name: TEXT.read(reader), change: readChange(reader) }),
+});
 
 export const BATCH: Codec<Batch> = record<Batch>({
   id: NUMBER,

@@ -118,10 +118,11 @@ export class LogCopy implements Annex {
     if (index <= this.applied) return;
     this.#fetch?.discard();
     const batch = decode(BATCH, data, "a command for the logs");
-    const execution = new Execution(this.#table, batch, index, this.#context.clock.now());
+    const own = this.#proposed?.id === batch.id ? this.#proposed : undefined;
+    const execution = new Execution(this.#table, batch, index, this.#context.clock.now(), own !== undefined);
     const results = batch.changes.map((change) => execution.run(change));
     this.#table.counters.applied = index;
-    if (this.#proposed?.id === batch.id) this.#proposed.results = results;
+    if (own !== undefined) own.results = results;
     for (const { name } of batch.changes) this.#context.changed(name);
   }
 

@@ -35,13 +35,18 @@ export class Execution {
   readonly #batch: Batch;
   readonly #index: number;
   readonly #now: number;
+  readonly #isOwn: boolean;
 
-  /** `index` is that of the batch's Raft entry. `now` is this node's monotonic time, which no result depends on. */
-  constructor(table: LogTable, batch: Batch, index: number, now: number) {
+  /**
+   * `index` is that of the batch's Raft entry. `now` is this node's monotonic time, which no result depends on. Unless
+   * the batch `isOwn`, nobody reads the results, and appends leave out their offsets.
+   */
+  constructor(table: LogTable, batch: Batch, index: number, now: number, isOwn: boolean) {
     this.#table = table;
     this.#batch = batch;
     this.#index = index;
     this.#now = now;
+    this.#isOwn = isOwn;
   }
 
   run({ name, change }: NamedChange): Written {
@@ -133,7 +138,7 @@ export class Execution {
     if (append.close !== undefined) close(head, append.close);
     this.#trim(head, append.entries.length > 0 ? before : 0);
     table.endChange(head);
-    return written("done", head);
+    return written("done", this.#isOwn ? head : undefined);
   }
 
   #hasRoom(
