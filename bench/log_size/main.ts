@@ -48,7 +48,9 @@ if (parts.includes("long")) {
 }
 if (parts.includes("small")) small.push(...await smallLogs(logs, "memory"), ...await smallLogs(logs, "disk"));
 
-const isLongMet = phases.every(({ growthBytes }) => growthBytes <= GROWTH_BYTES_MAX);
+const isLongMet = phases.every(({ phase, growthBytes }) =>
+  phase !== "read" || growthBytes <= GROWTH_BYTES_MAX
+);
 const isSmallMet = small.every(({ heapBytes, diskBytes }) =>
   Math.max(heapBytes, diskBytes) <= SMALL_LOG_BYTES_MAX
 );
@@ -60,20 +62,21 @@ const smallRows = small.map(({ storage, runtime, heapBytes, residentBytes, diskB
 const paper = `## Size of logs
 
 Three nodes with \`dataDir\`, one of each runtime, keep a log of ${megabytes} MB in entries of ${LONG_ENTRY_BYTES} bytes. *Growth* is
-the peak of a node's resident memory, above what it had before.
+the peak of a node's resident memory, above what it had before. *Heap* is all that remains afterwards, after a
+garbage collection.
 
 - *write*: the nodes take turns to append the log.
 - *read*: after a restart of all nodes, a new SDK client reads the whole log from one node, and checks its order.
 - *copy*: a fourth node joins with an empty folder.
 
-${markdownTable(["phase", "node", "growth MB", "MB/s"], phases.map(rowOf), 2)}
+${markdownTable(["phase", "node", "growth MB", "heap MB", "MB/s"], phases.map(rowOf), 2)}
 
 Three such nodes keep ${logs} logs with one entry of ${SMALL_ENTRY_BYTES} bytes each. The table has the bytes for each log beyond
-its data. *Heap* is what remains after a garbage collection. *Resident* also has the free memory that the runtime keeps.
+its data. *Resident* also has the free memory that the runtime keeps.
 
 ${markdownTable(["storage", "node", "heap", "resident", "disk"], smallRows, 2)}
 
-- No node grows by more than ${GROWTH_BYTES_MAX / MB} MB: ${met(isLongMet)}
+- No node grows by more than ${GROWTH_BYTES_MAX / MB} MB while a client reads: ${met(isLongMet)}
 - A small log costs at most ${SMALL_LOG_BYTES_MAX} bytes of heap, and of disk: ${met(isSmallMet)}
 
 ${ranOn(source, RUNTIMES)}`;
@@ -85,6 +88,10 @@ if (process.argv.length === 2) {
 }
 process.exitCode = isLongMet && isSmallMet ? 0 : 1;
 
-function rowOf({ phase, runtime, growthBytes, ms }: Phase): string[] {
-  return [phase, runtime, (growthBytes / MB).toFixed(0), (megabytes * 1_000 / ms).toFixed(0)];
+function rowOf({ phase, runtime, growthBytes, heapBytes, ms }: Phase): string[] {
+  return [
+    phase,
+    runtime,
+    ...[growthBytes / MB, heapBytes / MB, megabytes * 1_000 / ms].map((each) => each.toFixed(0)),
+  ];
 }

@@ -23,6 +23,8 @@ export interface Phase {
   readonly runtime: Runtime;
   /** The peak of the node's resident memory, above what it had before. */
   readonly growthBytes: number;
+  /** The node's whole heap afterwards, without garbage. */
+  readonly heapBytes: number;
   readonly ms: number;
 }
 
@@ -101,7 +103,9 @@ export async function smallLogs(logs: number, storage: Storage): Promise<SmallLo
 }
 
 async function phaseOf(phase: Phase["phase"], node: LogNode, ms: number): Promise<Phase> {
-  return { phase, runtime: node.runtime, growthBytes: await node.ask("endPeak") as number, ms };
+  const growthBytes = await node.ask("endPeak") as number;
+  const { heapBytes } = await node.ask("liveMemory") as LiveMemory;
+  return { phase, runtime: node.runtime, growthBytes, heapBytes, ms };
 }
 
 /** Returns how long all portions took, in ms. */
