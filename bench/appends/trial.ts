@@ -14,7 +14,7 @@ import type { Worker } from "../support/worker.ts";
 export const WRITERS = 64;
 export const ENTRY_BYTES = 100;
 const FILE = `${ROOT}/bench/appends/redis_writers.ts`;
-const WARM_UP_MS = 4_000;
+const WARM_UP_MS = 5_000;
 const ROUND_MS = 1_000;
 
 /** `spread`: the writers are divided among three processes. `single`: all are in one, which is a follower. */

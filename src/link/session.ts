@@ -210,6 +210,10 @@ export class LinkSession implements Session {
     return true;
   }
 
+  flush(): void {
+    if (this.#flushScheduled) this.#sendPackets();
+  }
+
   /**
    * Sends a packet that the peer must acknowledge. When the peer has done so, calls `acknowledged` with the
    * round-trip time in ms. If the packet is lost, `acknowledged` is never called.
@@ -398,18 +402,23 @@ export class LinkSession implements Session {
     });
   }
 
+  #flush(isLast = false): void {
+    if (this.#space === undefined || this.#recovery === undefined) return;
+    this.#sendPackets(isLast);
+    this.#announceRoom();
+  }
+
   /**
    * Sends as much as flow control and congestion control allow. Ignores congestion control if `isLast` is
    * true.
    */
-  #flush(isLast = false): void {
+  #sendPackets(isLast = false): void {
     const space = this.#space;
     const recovery = this.#recovery;
     if (space === undefined || recovery === undefined) return;
     const next = (): PacketPlan | undefined => this.#packer.next(space, isLast || recovery.hasRoom());
     for (let plan = next(); plan !== undefined; plan = next()) this.#transmit(space, recovery, plan);
     this.#armRecovery(recovery);
-    this.#announceRoom();
   }
 
   #transmit(space: PacketSpace, recovery: Recovery, plan: PacketPlan): void {

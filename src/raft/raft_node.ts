@@ -537,6 +537,7 @@ export class RaftNode implements LinkService, RaftPart {
     return {
       annex: () => this.#annex,
       send: (message) => this.#send(message),
+      flush: (to) => this.#peers.byRaftId(to)?.session.flush?.(),
       applied: (applied) => {
         this.#proposer.applied(applied);
         if (applied.change !== undefined) this.#watches.changed(applied.change);

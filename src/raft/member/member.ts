@@ -39,6 +39,8 @@ const INFLIGHT_BYTES_MAX = 1_048_576;
 export interface MemberHost {
   annex(): Annex | undefined;
   send(message: Message): void;
+  /** Makes the messages to a member leave now, instead of at the end of the turn. */
+  flush(to: RaftId): void;
   /** Called after each applied command. */
   applied(applied: Applied): void;
   /** Called after a snapshot has replaced the state. */
@@ -230,6 +232,10 @@ export class RaftMember {
         (message) => this.#mayPrecede(message),
       );
       for (const message of early) this.#host.send(message);
+      // The write blocks this process. Meanwhile, the followers can write, too.
+      if (this.storage.durable && ready.entries.length > 0) {
+        for (const { to } of early) this.#host.flush(to);
+      }
       if (ready.snapshot !== undefined) {
         if (this.#draft === undefined) this.#host.annex()?.save(true);
         else this.#draft.install();
