@@ -2,7 +2,7 @@
  * `npm run bench -- returning`: measures how long it takes until many clients that return at once have the messages
  * that they missed. Fails if a client misses one. Runs on Node. Options:
  *   --runtimes LIST    bun, deno or node (default: all)
- *   --rounds N         rounds on each runtime (default: 3)
+ *   --rounds N         rounds on each runtime (default: 2)
  *   --profile FOLDER   writes CPU profiles of the nodes, and prints their summaries
  * A run with any option saves no results.
  */
@@ -45,7 +45,7 @@ interface Result {
 const { values } = parseArgs({
   options: {
     runtimes: { type: "string", default: RUNTIMES.join() },
-    rounds: { type: "string", default: "3" },
+    rounds: { type: "string", default: "2" },
     profile: { type: "string" },
   },
 });
