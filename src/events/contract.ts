@@ -127,7 +127,8 @@ export interface TypedClient<Of extends Events> {
   /** Rejects with an `InvalidDataError` if the input does not match its schema, and as `request()` does. */
   call<Name extends keyof Calls<Of> & string>(
     name: Name,
-    input: Input<Part<Calls<Of>[Name], "input">>,
-    options?: RequestOptions,
+    ...rest: Calls<Of>[Name] extends { readonly input: infer Given }
+      ? [input: Input<Given>, options?: RequestOptions]
+      : [input?: undefined, options?: RequestOptions]
   ): Promise<AsJson<Output<Part<Calls<Of>[Name], "output">>>>;
 }

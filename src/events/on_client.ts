@@ -12,7 +12,7 @@ export function typedClient<Of extends Events>(client: EventClient): TypedClient
         client.subscribe(name, { ...options, onMessage: listenerFor(event, listener) }),
     }),
     on: (event, listener) => client.on("message", listenerFor<[]>(event, listener)),
-    async call(call, data, options) {
+    async call(call, ...[data, options]) {
       const reply = await client.request(encode({ call, data }), options);
       const error = decodeError(reply);
       if (error !== undefined) throw error;

@@ -1,0 +1,239 @@
+/** The hooks in the real React, under StrictMode, against real nodes. */
+import { expect, test } from "bun:test";
+import { Window } from "happy-dom";
+import { createElement as h, StrictMode, useEffect } from "react";
+import { createRoot } from "react-dom/client";
+import { renderToString } from "react-dom/server";
+import { silentLogger } from "../../mod.ts";
+import {
+  FlotillaProvider,
+  useChannel,
+  useConnection,
+  useEvents,
+  useLog,
+  usePresence,
+} from "../../src/react/mod.ts";
+import { failureOf, LogNodes, numbers } from "../support/log_nodes.ts";
+import { until } from "../support/until.ts";
+
+/** Starts a node at which a token is the userId, and a page. `show({ name: hook }, props)` renders a component for each hook. */
+async function start(serveOptions) {
+  const handshakes = [], window = new Window(), root = createRoot(window.document.createElement("div"));
+  const options = {
+    channels: { "room:*": { presence: true, leaveDelayMs: 0, history: { entries: 100 } } },
+    logs: { clients: true },
+  };
+  const nodes = await LogNodes.start(1, options, {
+    authenticate({ url }) {
+      const userId = new URL(url).searchParams.get("token") ?? new URL(url).searchParams.get("user");
+      handshakes.push(userId);
+      return userId === "eve" ? null : { userId };
+    },
+    ...serveOptions,
+  });
+  const seen = {},
+    renders = [],
+    Probe = ({ name, hook }) => (renders.push([name, seen[name] = hook()]), null);
+  // React reads `window.event`.
+  globalThis.window = window;
+  return {
+    nodes,
+    cluster: nodes.clusters[0],
+    handshakes,
+    seen,
+    renders,
+    show(hooks, props) {
+      const children = Object.entries(hooks).map(([name, hook]) => h(Probe, { key: name, name, hook }));
+      const options = { reconnectDelayMs: 5, logger: silentLogger };
+      root.render(
+        h(
+          StrictMode,
+          null,
+          h(
+            FlotillaProvider,
+            { url: `${nodes.nodes[0].listener.url}/ws`, token: "ann", options, ...props },
+            children,
+          ),
+        ),
+      );
+    },
+    async [Symbol.asyncDispose]() {
+      root.unmount();
+      await until(
+        "the page's clients to close",
+        () => Object.values(seen).every((each) => !each?.client?.connected),
+      );
+      await nodes[Symbol.asyncDispose]();
+      await window.happyDOM.close();
+      delete globalThis.window;
+    },
+  };
+}
+
+const dataOf = (state) => state?.messages.map(({ data }) => data).join(" ");
+const usersOf = (state) => state?.users.map(({ userId }) => userId).join(" ");
+
+test("components share one connection and one subscription, and each sees the history once", async () => {
+  await using page = await start();
+  const { seen, cluster } = page, room = cluster.channel("room:1"), events = [];
+  for (const event of ["join", "leave"]) room.on(event, () => events.push(event));
+  for (const text of numbers(0, 4)) await room.publish(text);
+  const one = () => useChannel("room:1", { last: 3 }), two = () => useChannel("room:1", { last: 2 });
+  page.show({ one, status: useConnection });
+  await until("the history", () => seen.one?.status === "ready");
+  page.show({ one, two, status: useConnection });
+  await until("the second history", () => seen.two?.status === "ready");
+  await seen.one.publish("4");
+  await until("the message", () => dataOf(seen.one) === "1 2 3 4" && dataOf(seen.two) === "2 3 4");
+  page.show({ two, status: useConnection });
+  await seen.two.publish("5");
+  await until("the next message", () => dataOf(seen.two) === "2 3 4 5");
+  expect([page.handshakes, events, seen.status.status]).toEqual([["ann"], ["join"], "connected"]);
+  page.show({ status: useConnection });
+  await until("the client to leave", () => events.length === 2);
+});
+
+test("a change of the channel or the user never shows the earlier one's messages", async () => {
+  await using page = await start({
+    authorize: ({ identity, name }) => identity.userId === "ann" || name === "room:1",
+  });
+  const { seen, cluster } = page;
+  for (const name of ["room:1", "room:2"]) await cluster.channel(name).publish(name);
+  const show = (name, token) =>
+    page.show({ room: () => ({ ...useChannel(name), name, token }), status: useConnection }, { token });
+  for (const name of ["room:1", "room:2"]) {
+    show(name, "ann");
+    await until("the room", () => dataOf(seen.room) === name);
+  }
+  const { client } = seen.status;
+  show("room:2", "bob");
+  await until("the refusal", () => seen.room.status === "failed");
+  expect([seen.room.error.code, (await client.closed).code, page.handshakes]).toEqual(["unauthorized", 1000, [
+    "ann",
+    "bob",
+  ]]);
+  const wrong = page.renders.filter(([name, state]) =>
+    name === "room" && dataOf(state) !== "" && (dataOf(state) !== state.name || state.token !== "ann")
+  );
+  expect(wrong).toEqual([]);
+});
+
+test("presence lists each user once, and is current after joins, leaves and a reconnect", async () => {
+  await using page = await start();
+  const { seen, nodes } = page;
+  const enter = async (user) => {
+    const client = await nodes.client(nodes.nodes[0], {}, user);
+    await client.channel("room:1").subscribe();
+    return client;
+  };
+  const bobs = [await enter("bob"), await enter("bob")];
+  let gate;
+  page.show({ here: () => usePresence("room:1"), status: useConnection }, {
+    token: async () => (await gate, "ann"),
+  });
+  await until("the list", () => usersOf(seen.here) === "bob ann");
+  const cat = await enter("cat");
+  await until("the join", () => usersOf(seen.here) === "bob ann cat");
+  for (const bob of bobs) bob.close();
+  await until("the leave", () => usersOf(seen.here) === "ann cat");
+  const away = Promise.withResolvers();
+  gate = away.promise;
+  seen.status.client.reconnect();
+  await until("the page to be away", () => seen.status.status === "reconnecting");
+  await cat.channel("room:1").unsubscribe();
+  await enter("dan");
+  away.resolve();
+  await until("the new list", () => usersOf(seen.here).split(" ").sort().join(" ") === "ann dan");
+});
+
+test("the list is bounded, pages back to the beginning, and tells of a gap", async () => {
+  await using page = await start();
+  const { seen, cluster } = page;
+  page.show({
+    room: () => useChannel("room:1", { last: 2, keep: 3 }),
+    plain: () => useChannel("plain"),
+    status: useConnection,
+  });
+  await until("the subscriptions", () => seen.room?.status === "ready" && seen.plain.status === "ready");
+  for (const text of numbers(0, 6)) await cluster.channel("room:1").publish(text);
+  await until("the messages", () => dataOf(seen.room) === "3 4 5" && seen.room.hasEarlier);
+  for (let pages = 0; pages < 3; pages++) {
+    await Promise.all([seen.room.loadEarlier(), seen.room.loadEarlier()]);
+  }
+  await until("the beginning", () => dataOf(seen.room) === "0 1 2 3 4 5" && !seen.room.hasEarlier);
+  seen.status.client.reconnect();
+  await until("the gap", () => seen.plain.hasGap);
+  expect(seen.room.hasGap).toBe(false);
+});
+
+test("a component can publish as it mounts, and listen without rendering", async () => {
+  await using page = await start();
+  const heard = [], published = [];
+  page.cluster.channel("moves").on("message", (data) => published.push(data));
+  page.show({
+    moves() {
+      const channel = useChannel("moves", { keep: 0, onMessage: (data) => heard.push(data) });
+      useEffect(() => void channel.publish("mounted"), [channel.publish]);
+      return channel;
+    },
+  });
+  await until("the subscription", () => page.seen.moves?.status === "ready" && published.length === 2);
+  const { length } = page.renders;
+  await page.cluster.channel("moves").publish("later");
+  await until("the message", () => heard.includes("later"));
+  expect([page.renders.length, heard.filter((data) => data === "later").length]).toEqual([length, 1]);
+});
+
+test("events are parsed, and other messages are left out", async () => {
+  await using page = await start();
+  await page.cluster.channel("room:1").publish("no event");
+  page.show({ room: () => useEvents("room:1") });
+  await until("the subscription", () => page.seen.room?.status === "ready");
+  await page.seen.room.emit("message", { text: "hi" });
+  await until("the event", () => page.seen.room.events.length > 0);
+  expect(page.seen.room.events).toMatchObject([{ event: "message", data: { text: "hi" }, userId: "ann" }]);
+});
+
+test("a log is followed, stopped, and shown as failed", async () => {
+  await using page = await start();
+  const { seen, cluster } = page, log = cluster.log("answer");
+  await log.append("one");
+  page.show({ log: () => useLog("answer") });
+  await log.append(" two");
+  await until("the text", () => seen.log?.text === "one two" && seen.log.status === "open");
+  await seen.log.stop();
+  await until("the request to stop", () => log.stopped.aborted);
+  await log.close({ failure: "no credit" });
+  await until("the failure", () => seen.log.status === "failed");
+  expect([seen.log.error.code, seen.log.entries.length]).toEqual(["producer-failed", 2]);
+});
+
+test("nothing connects while nobody is signed in, and a refused token closes the connection", async () => {
+  await using page = await start();
+  const { seen } = page,
+    hooks = { room: () => useChannel("room:1"), none: () => usePresence(null), status: useConnection };
+  page.show(hooks, { token: null });
+  await until("the render", () => seen.status?.status === "closed");
+  expect([(await failureOf(seen.room.publish("hi"))).code, page.handshakes]).toEqual(["unauthorized", []]);
+  page.show(hooks, { token: "eve" });
+  await until("the refusal", () => seen.status.close?.code === 4001 && seen.room.status === "failed");
+  page.show(hooks, { token: "ann" });
+  await until("the room", () => seen.room.status === "ready");
+  expect(seen.none.status).toBe("loading");
+});
+
+test("on the server, the hooks are loading and nothing connects", () => {
+  let sockets = 0;
+  const options = {
+    WebSocket: class {
+      _ = sockets++;
+    },
+  };
+  const Page = () =>
+    [useConnection(), useChannel("a"), usePresence("a"), useLog("a")].map(({ status }) => status).join(" ");
+  expect(renderToString(h(FlotillaProvider, { url: "/ws", options }, h(Page)))).toBe(
+    "connecting loading loading loading",
+  );
+  expect(sockets).toBe(0);
+  expect(() => renderToString(h(Page))).toThrow("need a <FlotillaProvider>");
+});
