@@ -49,6 +49,7 @@ await run(() => {
   }
   const done = [
     step("types", tool("tsc"), []),
+    step("types of pages", tool("tsc"), ["-p", "examples/react_chat/page"]),
     step("lint", deno, ["lint", "--quiet", ...existing(PLACES)]),
     step("format", deno, ["fmt", "--check", "--quiet", ...existing([...PLACES, ...DOCUMENTS])]),
     step("publishing", deno, ["publish", "--dry-run", "--allow-dirty", "--quiet"]),

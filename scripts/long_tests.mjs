@@ -25,6 +25,7 @@ export const LONG_TESTS = {
   // --- Browsers ---
   "test/channel/chat_faults.mixed.test.ts": [],
   "test/channel/chat_page.mixed.test.ts": ["a page shows who joins, who is typing"],
+  "test/react/example.mixed.test.ts": [],
   "test/client/browser.mixed.test.ts": [],
   "test/client/moving_page.mixed.test.ts": [],
   "test/client/stream_page.mixed.test.ts": [],

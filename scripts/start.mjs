@@ -1,6 +1,6 @@
 /**
  * `npm start -- [options]`: runs examples/start.ts with the Node binary in node_modules. Exits with the
- * example's exit code.
+ * example's exit code. With `--chat`, runs examples/react_chat instead.
  */
 import { spawn } from "node:child_process";
 import { join } from "node:path";
@@ -15,9 +15,11 @@ const SAME_SIGNAL_MS = 500;
 
 await run(() => {
   install();
+  const isChat = process.argv[2] === "--chat";
+  const example = join(root, "examples", isChat ? "react_chat/start.ts" : "start.ts");
   const child = spawn(
     runtimes.node.command,
-    ["--disable-warning=ExperimentalWarning", join(root, "examples", "start.ts"), ...process.argv.slice(2)],
+    ["--disable-warning=ExperimentalWarning", example, ...process.argv.slice(isChat ? 3 : 2)],
     { stdio: "inherit" },
   );
   let passedOnAt = -Infinity;

@@ -213,6 +213,6 @@ test.each([
   [{ publicKey: "-----BEGIN PRIVATE KEY-----AAAA-----END PRIVATE KEY-----" }, "BEGIN PUBLIC KEY"],
   [{ jwksUrl: "example.com/keys" }, "must be an https: URL"],
   [{ secret, audiance: "chat" }, "audiance"],
-])("the options %j are refused", (options, message) => {
+].map(([options, message]) => [message, options]))("wrong options are refused: %s", (message, options) => {
   expect(() => jwt(options)).toThrow(message);
 });

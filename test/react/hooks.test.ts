@@ -168,16 +168,17 @@ test("the list is bounded, pages back to the beginning, and tells of a gap", asy
 
 test("a component can publish as it mounts, and listen without rendering", async () => {
   await using page = await start();
-  const heard = [], published = [];
+  const heard = [], published = [], calls = [];
   page.cluster.channel("moves").on("message", (data) => published.push(data));
   page.show({
     moves() {
       const channel = useChannel("moves", { keep: 0, onMessage: (data) => heard.push(data) });
-      useEffect(() => void channel.publish("mounted"), [channel.publish]);
+      useEffect(() => void calls.push(channel.publish("mounted")), [channel.publish]);
       return channel;
     },
   });
   await until("the subscription", () => page.seen.moves?.status === "ready" && published.length === 2);
+  await Promise.all(calls);
   const { length } = page.renders;
   await page.cluster.channel("moves").publish("later");
   await until("the message", () => heard.includes("later"));
