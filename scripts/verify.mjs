@@ -49,7 +49,11 @@ async function verify(name, names, versions) {
     ? readFileSync(reportFile, "utf8").split("\n").filter(Boolean).map((line) => JSON.parse(line))
     : [];
   rmSync(folder, { recursive: true, force: true });
-  const expected = onOneRuntime || files.every(isMixed) ? ["node"] : names;
+  const expected = files.every(isMixed)
+    ? ["node"]
+    : onOneRuntime
+    ? results.map(({ runtime }) => runtime)
+    : names;
   const { passed, failed, skipped } = sumUp(results, names, expected);
   const document = {
     scenario: name,

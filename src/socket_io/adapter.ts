@@ -9,6 +9,7 @@ import {
   type BroadcastOptions,
 } from "../runtime/packages/socket_io_adapter.ts";
 import type { Acknowledgements } from "./acknowledgements.ts";
+import type { Stamp } from "./journal.ts";
 import {
   type AdapterCluster,
   type Answers,
@@ -17,10 +18,20 @@ import {
   type LocalNamespace,
   type LocalServers,
 } from "./local_servers.ts";
+import { Recovery, type StoredSession } from "./recovery.ts";
+import {
+  encodableName,
+  optionsOf,
+  type Rooms,
+  type Target,
+  targetOf,
+  unwrapRooms,
+  wrapRooms,
+} from "./targets.ts";
 import { checkDepth, decodeValue, encodeValue } from "./values.ts";
 
 /** How long Socket.IO waits for other servers to answer if the application sets no timeout. */
-const ANSWER_MS = 5_000;
+export const ANSWER_MS = 5_000;
 /**
  * How much longer than `ANSWER_MS` this node waits for another node. The other node may wait the full
  * `ANSWER_MS` for its Socket.IO servers, and its answer then needs time to arrive.
@@ -37,22 +48,14 @@ export interface SocketIoNamespace {
   _onServerSideEmit?(args: unknown[]): void;
 }
 
-/**
- * Room names as they are sent between servers. Each name is wrapped in an object. In a plain array, JSON
- * would turn `undefined` into `null`, and an accidental `io.to(undefined)` would reach the room `null`.
- */
-type Rooms = readonly { readonly name: string }[];
-
-/** Selects the sockets that a message applies to. An empty `rooms` list means all sockets. */
-interface Target {
-  readonly rooms: Rooms;
-  readonly except: Rooms;
-  readonly flags: BroadcastFlags;
-}
-
 /** A notification or request between Socket.IO servers. */
 export type Message =
-  | { readonly type: "broadcast"; readonly packet: object; readonly to: Target }
+  | {
+    readonly type: "broadcast";
+    readonly packet: object;
+    readonly to: Target;
+    readonly stamp?: Stamp & { readonly bytes: number };
+  }
   | { readonly type: "join" | "leave"; readonly rooms: Rooms; readonly to: Target }
   | { readonly type: "disconnect"; readonly close: boolean; readonly to: Target }
   | { readonly type: "emit"; readonly args: readonly unknown[] }
@@ -70,6 +73,8 @@ export type Message =
   }
   /** The answer is a list of `RemoteSocket`, each encoded with `encodeValue()`, or a reason for failure. */
   | { readonly type: "fetch"; readonly to: Target }
+  /** Ends the old socket of a client that has come back. The server that had it answers with its session. */
+  | { readonly type: "release"; readonly sid: string }
   /** Counts the servers. Each server answers with `true`. */
   | { readonly type: "count" };
 
@@ -94,6 +99,9 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
   readonly #servers: LocalServers<Message>;
   readonly #acknowledgements: Acknowledgements;
   readonly #events: SocketIoNamespace;
+  readonly #answerMs: number;
+  /** Set if the server has the option `connectionStateRecovery`. */
+  readonly #recovery: Recovery | undefined;
   #id = 0;
   #isOpen = false;
   /** Callbacks that stop waiting for acknowledgements, one per pending wait. `close()` calls all of them. */
@@ -109,6 +117,7 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
     cluster: AdapterCluster,
     servers: LocalServers<Message>,
     acknowledgements: Acknowledgements,
+    answerMs: number,
   ) {
     super(namespace);
     this.namespace = namespace.name;
@@ -116,16 +125,26 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
     this.#cluster = cluster;
     this.#servers = servers;
     this.#acknowledgements = acknowledgements;
+    this.#answerMs = answerMs;
+    const recovery = this.nsp.server?.opts?.connectionStateRecovery, { log, serving } = cluster;
+    this.#recovery = recovery && log && new Recovery({ log: log.bind(cluster), serving }, {
+      namespace: this.namespace,
+      socket: (sid) => this.nsp.sockets.get(sid),
+      send: (data, options) => super.broadcast({ type: 2, data }, options),
+      releaseElsewhere: async (sid) => (await this.#ask<StoredSession>({ type: "release", sid })).answers,
+    }, recovery.maxDisconnectionDuration);
   }
 
   /** Starts receiving messages from other servers. Idempotent. */
   open(): void {
     if (!this.#isOpen) this.#id = this.#servers.join(this);
     this.#isOpen = true;
+    this.#recovery?.open();
   }
 
   override close(): void {
     this.#isOpen = false;
+    this.#recovery?.close();
     this.#servers.leave(this.#id, this.namespace);
     for (const end of this.#waits) end();
   }
@@ -137,12 +156,48 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
   override addAll(socketId: string, rooms: Set<string>): Promise<void> | void {
     // A slow middleware may call `socket.join()` after `io.close()`. That socket is not in `sockets`.
     if (this.nsp.sockets.has(socketId)) this.open();
-    return super.addAll(socketId, rooms);
+    super.addAll(socketId, rooms);
+    this.#recovery?.changed(socketId);
+  }
+
+  override del(socketId: string, room: string): void {
+    super.del(socketId, room);
+    this.#recovery?.changed(socketId);
+  }
+
+  override delAll(socketId: string): void {
+    super.delAll(socketId);
+    this.#recovery?.ended(socketId);
+  }
+
+  override persistSession({ sid }: { readonly sid: string }): void {
+    this.#recovery?.persist(sid);
+    this.#awaitJournal();
+  }
+
+  /** Socket.IO's type for the result lacks the null that it expects for a session that cannot be restored. */
+  override async restoreSession(pid: string, offset: string): Promise<never> {
+    return (await this.#recovery?.restore(pid, offset) ?? null) as never;
+  }
+
+  #awaitJournal(): void {
+    const writing = this.#recovery?.journal.writer.writing;
+    if (writing !== undefined) this.#servers.track(writing);
   }
 
   // --- What the application asks for ---
 
   override broadcast(packet: object, options: BroadcastOptions): void {
+    if (this.#recovery !== undefined && isRecoverable(packet, options.flags)) {
+      const to = targetOf(options);
+      this.#recovery.emit(
+        to,
+        packet.data,
+        options,
+        (stamp) => this.#tell(options, () => ({ type: "broadcast", packet, to, stamp })),
+      );
+      return this.#awaitJournal();
+    }
     this.#tell(options, (to) => ({ type: "broadcast", packet, to }));
     super.broadcast(packet, options);
   }
@@ -185,7 +240,7 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
     countClients: (clients: number) => void,
     acknowledge: (value: unknown) => void,
   ): Promise<number> {
-    const timeoutMs = timeoutOf(options.flags);
+    const timeoutMs = this.#timeoutOf(options.flags);
     let expected = Infinity;
     let received = 0;
     const receivedByNode = new Map<string, number>();
@@ -226,13 +281,13 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
     if (options.flags?.local === true) return await super.fetchSockets(options);
     const others = this.#ask<Bytes[] | string>(
       { type: "fetch", to: targetOf(options) },
-      timeoutOf(options.flags),
+      this.#timeoutOf(options.flags),
     );
     const own: unknown[] = await super.fetchSockets(options);
     const { answers } = await others;
     const { logger } = this.#cluster.serving;
     const encoded = answers.flatMap((answer) => typeof answer === "string" ? [] : answer);
-    const decoded = await this.#servers.decodings.map(encoded, decodeValue, ANSWER_MS);
+    const decoded = await this.#servers.decodings.map(encoded, decodeValue, this.#answerMs);
     const reason = decoded === null ? TOO_BUSY : answers.find((answer) => typeof answer === "string");
     if (reason !== undefined) logger.warn(ANSWERS_MISSING, { reason });
     return [...own, ...decoded ?? []];
@@ -246,7 +301,7 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
     }
     const acknowledge = last as (error: Error | null, values: unknown[]) => void;
     const message = { type: "emitWithAck", args: packet.slice(0, -1) } as const;
-    const asked = this.#ask<ServerAnswer>(message, ANSWER_MS + ARRIVAL_MS, this.#servers.listenerBudget);
+    const asked = this.#ask<ServerAnswer>(message, this.#answerMs + ARRIVAL_MS, this.#servers.listenerBudget);
     void asked.then(async ({ answers, silent }) => {
       // A listener may emit events before it answers. On a busy node, these events still wait for their turn.
       await this.#servers.caughtUp();
@@ -278,12 +333,17 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
     return end;
   }
 
+  /** Returns how long to wait for other servers: the given timeout, or `requestsTimeout` if it is missing or not positive. */
+  #timeoutOf({ timeout = 0 }: BroadcastFlags = {}): number {
+    return timeout > 0 ? Math.min(timeout, TIMER_MS_MAX) : this.#answerMs;
+  }
+
   #tell(options: BroadcastOptions, messageTo: (to: Target) => Message): void {
     if (options.flags?.local === true) return;
     this.#servers.tell(this.#id, this.namespace, messageTo(targetOf(options)));
   }
 
-  #ask<Answer>(message: Message, timeoutMs = ANSWER_MS, budget?: ByteBudget): Promise<Answers<Answer>> {
+  #ask<Answer>(message: Message, timeoutMs = this.#answerMs, budget?: ByteBudget): Promise<Answers<Answer>> {
     return this.#servers.ask(this.#id, this.namespace, message, timeoutMs, budget);
   }
 
@@ -292,7 +352,11 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
   receive(message: Message, nodeId: string, arrivedAt: number): unknown {
     switch (message.type) {
       case "broadcast":
-        return super.broadcast(message.packet, optionsOf(message.to));
+        return this.#recovery !== undefined && isRecoverable(message.packet, message.to.flags)
+          ? this.#recovery.received(message.stamp, message.to, message.packet.data)
+          : super.broadcast(message.packet, optionsOf(message.to));
+      case "release":
+        return this.#recovery?.release(message.sid);
       case "join":
         return super.addSockets(optionsOf(message.to), unwrapRooms(message.rooms));
       case "leave":
@@ -347,7 +411,7 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
     let missing = 0;
     // Visiting all sockets at each timeout would block a large server for seconds if thousands of events time out.
     const asked = super.fetchSockets(optionsOf(to));
-    const end = this.#wait(timeoutOf(to.flags), () => {
+    const end = this.#wait(this.#timeoutOf(to.flags), () => {
       if (missing === 0 || !("id" in packet)) return;
       // Removes the callbacks for acknowledgements that never arrived. Socket.IO removes them only on the
       // server that emitted the event.
@@ -372,7 +436,7 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
       bytes += encoded[0]?.byteLength ?? 0;
       return encoded;
     };
-    const encoded = await this.#servers.encodings.map(sockets, encode, timeoutOf(to.flags), arrivedAt);
+    const encoded = await this.#servers.encodings.map(sockets, encode, this.#timeoutOf(to.flags), arrivedAt);
     if (bytes > bytesMax) return `the sockets of a server take more than ${bytesMax} bytes`;
     return encoded?.flat() ?? TOO_BUSY;
   }
@@ -413,7 +477,7 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
         waits.delete(answer);
         resolve(given);
       };
-      const timer = clock.timer(ANSWER_MS, () => answer({ isMissing: true }));
+      const timer = clock.timer(this.#answerMs, () => answer({ isMissing: true }));
       waits.add(answer);
       const attempt = (action: () => void): void => {
         try {
@@ -443,40 +507,7 @@ function expectsSingleResponse({ flags = {} }: BroadcastOptions): boolean {
   return "expectSingleResponse" in flags && flags.expectSingleResponse === true;
 }
 
-/**
- * Returns how long to wait for other servers: the given timeout, capped at `TIMER_MS_MAX`, or `ANSWER_MS` if
- * the timeout is missing or not positive.
- */
-function timeoutOf({ timeout = 0 }: BroadcastFlags = {}): number {
-  return timeout > 0 ? Math.min(timeout, TIMER_MS_MAX) : ANSWER_MS;
-}
-
-function targetOf({ rooms, except, flags }: BroadcastOptions): Target {
-  return { rooms: wrapRooms(rooms), except: wrapRooms(except ?? []), flags: flags ?? {} };
-}
-
-function optionsOf({ rooms, except, flags }: Target): BroadcastOptions {
-  return { rooms: new Set(unwrapRooms(rooms)), except: new Set(unwrapRooms(except)), flags };
-}
-
-/**
- * Replaces a room name that does not survive JSON with an empty object, which matches no room of another server.
- * Otherwise, an event for the room `NaN`, for example, would reach the room `null`. Throws for a `BigInt`.
- */
-function encodableName(name: string): string {
-  return typeof name === "string" || survivesJson(name) ? name : {} as string;
-}
-
-function survivesJson(name: unknown): boolean {
-  // A copy of an object is never the same room. Encoding it could also throw, if a client has nested it too deeply.
-  if (typeof name === "object") return name === null;
-  return JSON.parse(JSON.stringify({ name })).name === name;
-}
-
-function wrapRooms(names: Iterable<string>): Rooms {
-  return [...names].map((name) => ({ name: encodableName(name) }));
-}
-
-function unwrapRooms(rooms: Rooms): string[] {
-  return rooms.map(({ name }) => name);
+/** Whether a client that is away can get this packet later. Socket.IO's type for events is 2. */
+function isRecoverable(packet: object, flags: BroadcastFlags = {}): packet is { readonly data: unknown[] } {
+  return "type" in packet && packet.type === 2 && flags.volatile !== true;
 }

@@ -50,7 +50,9 @@ export const ANSWERS_MISSING = "answers of other Socket.IO servers are missing";
 
 /** The part of the cluster API that the adapter needs. The result of `createCluster()` implements it. */
 export interface AdapterCluster
-  extends Pick<Cluster, "nodeId" | "onNodeRequest" | "requestNode" | "requestNodes"> {
+  extends
+    Pick<Cluster, "nodeId" | "onNodeRequest" | "requestNode" | "requestNodes">,
+    Partial<Pick<Cluster, "log">> {
   readonly serving: {
     readonly clock: Clock;
     readonly logger: Logger;
@@ -193,7 +195,7 @@ export class LocalServers<Message> {
     const encoded = encodeValue(message);
     this.#flush();
     const delivery = this.#send([[sender, namespace, encoded, this.#lastId]], timeoutMs, budget);
-    this.#track(delivery);
+    this.track(delivery);
     return delivery.then((replies) => {
       this.#logFailures(ANSWERS_MISSING, [...replies.values()]);
       return answersIn<Answer>(replies);
@@ -231,7 +233,8 @@ export class LocalServers<Message> {
   }
 
   /** Makes a shutdown wait for `delivery`. `delivery` must not reject. */
-  #track(delivery: Promise<unknown>): void {
+  track(delivery: Promise<unknown>): void {
+    if (this.#deliveries.has(delivery)) return;
     this.#deliveries.add(delivery);
     void delivery.then(() => this.#deliveries.delete(delivery));
   }
@@ -258,7 +261,7 @@ export class LocalServers<Message> {
       const others = [...replies.values()].filter((reply) => !hasCode(reply, "handler-failed"));
       this.#logFailures("other Socket.IO servers may have missed events", others);
     });
-    this.#track(delivery);
+    this.track(delivery);
     this.#batchSent?.resolve();
     this.#batchSent = undefined;
   }

@@ -9,15 +9,24 @@
  * @module
  */
 import { FlotillaError, shown } from "../lib/errors.ts";
-import { having } from "../lib/option_rules.ts";
+import { checkOptions, having, whole } from "../lib/option_rules.ts";
 import type { SocketIoAdapter } from "../runtime/packages/socket_io_adapter.ts";
 import { Acknowledgements } from "./acknowledgements.ts";
-import { ClusterAdapter, type Message, type SocketIoNamespace } from "./adapter.ts";
+import { ANSWER_MS, ClusterAdapter, type Message, type SocketIoNamespace } from "./adapter.ts";
 import { type AdapterCluster, LocalServers } from "./local_servers.ts";
 
 export type { AdapterCluster, SocketIoNamespace };
 
-const factories = new WeakMap<AdapterCluster, (namespace: SocketIoNamespace) => ClusterAdapter>();
+/** The options of `createAdapter()`. */
+export interface AdapterOptions {
+  /** How long `fetchSockets()` and `serverSideEmitWithAck()` wait for other servers, in milliseconds. Default 5,000. */
+  readonly requestsTimeout?: number | undefined;
+}
+
+type AdapterOf = (namespace: SocketIoNamespace, answerMs: number) => ClusterAdapter;
+
+const HOUR_MS = 3_600_000;
+const factories = new WeakMap<AdapterCluster, AdapterOf>();
 
 /**
  * Creates an adapter for Socket.IO 4.3 or newer. All servers whose adapter uses the same cluster work as one.
@@ -27,26 +36,35 @@ const factories = new WeakMap<AdapterCluster, (namespace: SocketIoNamespace) => 
  * @returns The value for the option `adapter` of a Socket.IO server, and for its method `adapter()`.
  * @throws FlotillaError `invalid-option`
  */
-export function createAdapter(cluster: AdapterCluster): (namespace: SocketIoNamespace) => SocketIoAdapter {
+export function createAdapter(
+  cluster: AdapterCluster,
+  options: AdapterOptions = {},
+): (namespace: SocketIoNamespace) => SocketIoAdapter {
   if (!having("requestNodes", "requestNode", "onNodeRequest")(cluster)) {
     const rule = "it must be what createCluster() returns";
     throw new FlotillaError("invalid-option", `cannot create an adapter for ${shown(cluster)}: ${rule}`);
   }
+  checkOptions<AdapterOptions>(options, {
+    requestsTimeout: [whole(1, HOUR_MS), `milliseconds from 1 to ${HOUR_MS}`],
+  });
+  const { requestsTimeout = ANSWER_MS } = options;
   const factory = factories.get(cluster) ?? factoryFor(cluster);
   factories.set(cluster, factory);
-  return factory;
+  // Socket.IO calls this function with `new`, so it cannot be an arrow function.
+  return function (namespace) {
+    return factory(namespace, requestsTimeout);
+  };
 }
 
-function factoryFor(cluster: AdapterCluster): (namespace: SocketIoNamespace) => ClusterAdapter {
+function factoryFor(cluster: AdapterCluster): AdapterOf {
   const servers = new LocalServers<Message>(cluster);
   const acknowledgements = new Acknowledgements(cluster, servers);
   // If the application sets the adapter twice, Socket.IO does not close the first one. Two adapters for one
   // namespace would act as two servers.
   const adapters = new WeakMap<SocketIoNamespace, ClusterAdapter>();
-  // Socket.IO calls this function with `new`, so it cannot be an arrow function.
-  return function (namespace) {
+  return (namespace, answerMs) => {
     const adapter = adapters.get(namespace) ??
-      new ClusterAdapter(namespace, cluster, servers, acknowledgements);
+      new ClusterAdapter(namespace, cluster, servers, acknowledgements, answerMs);
     adapters.set(namespace, adapter);
     // Socket.IO 4.8.1 and older never call the adapter's `init()`.
     adapter.open();

@@ -224,7 +224,7 @@ const ROOMS: readonly Room[] = [
   {
     room: "socket_io",
     may: ["lib", "load"],
-    types: ["cluster contract"],
+    types: ["cluster contract", "log"],
     because: "connects Socket.IO servers through the public methods of a cluster",
   },
   {

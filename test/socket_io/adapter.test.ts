@@ -1156,7 +1156,7 @@ describe("nodes", () => {
     await cluster.shutdown({ force: true });
   });
 
-  test("a client that reconnects gets a new session, even if the server has the option connectionStateRecovery", async () => {
+  test("in a cluster without logs, a client that reconnects gets a new session despite connectionStateRecovery", async () => {
     await using servers = await three();
     const [a, b] = servers.all;
     const server = await startServer(b.cluster, { connectionStateRecovery: {} });
