@@ -10,6 +10,7 @@ export const LONG_TESTS = {
   "test/house/getting.mixed.test.ts": [
     "delivers a message between two nodes",
     "all examples in the documentation pass the type check",
+    "are compile errors",
     "in an empty project on node",
   ],
   "test/house/without_npm.mixed.test.ts": [],
@@ -26,6 +27,7 @@ export const LONG_TESTS = {
   "test/channel/chat_faults.mixed.test.ts": [],
   "test/channel/chat_page.mixed.test.ts": ["a page shows who joins, who is typing"],
   "test/react/example.mixed.test.ts": [],
+  "test/socket_io/recovery.mixed.test.ts": [],
   "test/client/browser.mixed.test.ts": [],
   "test/client/moving_page.mixed.test.ts": [],
   "test/client/stream_page.mixed.test.ts": [],

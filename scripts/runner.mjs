@@ -106,7 +106,7 @@ export const isMixed = (file) => /\.(mixed\.test|verify)\.ts$/.test(file);
  */
 const RUNS_ON_ONE = [
   /^test\/(raft|directory|replica|router|cluster|link|house)\//,
-  /^test\/(channel|deprecated|socket_io)\//,
+  /^test\/(ai|channel|deprecated|events|react|socket_io)\//,
   /^test\/log\/(simulation|embedded_store)\./,
   /^test\/client\/(channels|moving|moving_with_token)\./,
   /^test\/stream\/(bad_clients|faults|flow|limits|many|model)\./,

@@ -38,6 +38,11 @@ export const scenarios = {
       "The package works when it is installed from a git URL, and with Jest and TypeScript 5 in CommonJS.",
     files: ["test/house/installing.verify.ts"],
   },
+  applications: {
+    claim: "From the packed package, the modules for applications work on all runtimes and in Vite. " +
+      "In Chromium, the example survives a reload, a stop, a rolling restart and a killed node.",
+    files: ["test/house/subpaths.verify.ts", "test/react/example.mixed.test.ts", "test/socket_io/recovery.mixed.test.ts"],
+  },
   links: {
     claim:
       "Sessions deliver exactly once and in order over a faulty network; control messages never wait for data.",

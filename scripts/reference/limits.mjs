@@ -116,7 +116,9 @@ export const LIMITS = {
     ["events that wait for all servers", bytes(constant("UNANSWERED_BYTES_MAX")), "dropped for all"],
     ["received events that wait", bytes(constant("BACKLOG_BYTES_MAX")), "dropped"],
     ["acknowledgements that wait for one server", bytes(constant("WAITING_BYTES_MAX", "acknowledgements.ts")), "dropped; their calls time out"],
-    ["waiting for the answers of servers", time(constant("ANSWER_MS")), "the call fails, or omits that server"],
+    ["waiting for the answers of servers", `\`requestsTimeout\`: ${time(constant("ANSWER_MS"))}`, "the call fails, or omits that server"],
+    ["events and sessions that are kept for recovery, in each namespace", bytes(constant("JOURNAL_BYTES_MAX")), "clients that need older ones do not recover"],
+    ["the rooms and `data` of one socket, for recovery", bytes(constant("SESSION_BYTES_MAX")), "the client does not recover"],
     ["nesting of `auth` and acknowledgements", `${count(constant("CLIENT_DEPTH_MAX"))} levels`, "the value does not reach other servers"],
   ],
   "Time": [

@@ -47,6 +47,10 @@ const SECTIONS = [
   ["`shutdown` and `drain`", ["DrainOptions"], { deadlineMs: constant("DEADLINE_MS_DEFAULT") }],
   ["The shared state", ["ReadOptions", "LeaseOptions", "WatchOptions"], {}],
   ["`connect`", ["ConnectOptions"], CONNECT_DEFAULTS],
+  ["`client.subscribe`", ["SubscriptionOptions"], {}],
+  ["`jwt`", ["JwtOptions"], {}],
+  ["`chatServer`", ["ChatServerOptions"], {}],
+  ["`createResumableStreamContext`", ["ResumableStreamOptions"], {}],
 ];
 
 /** Returns the page, and adds to `problems` each comment that is missing or names a wrong default. */
@@ -54,12 +58,12 @@ export function optionsPage(problems) {
   const api = new API({ cwd: root });
   try {
     const [{ checker, program }] = api.updateSnapshot({ openProject: `${root}/tsconfig.json` }).getProjects();
-    const exported = checker.getExportsOfModule(
-      checker.getSymbolAtLocation(program.getSourceFile(`${root}/mod.ts`)),
+    const exported = ["mod.ts", "src/jwt/mod.ts", "src/ai/mod.ts"].flatMap((file) =>
+      checker.getExportsOfModule(checker.getSymbolAtLocation(program.getSourceFile(`${root}/${file}`)))
     );
     const propertiesOf = (type) => {
       const symbol = exported.find(({ name }) => name === type);
-      if (symbol === undefined) throw new Error(`mod.ts does not export ${type}`);
+      if (symbol === undefined) throw new Error(`the package does not export ${type}`);
       const declared = symbol.flags & SymbolFlags.Alias ? checker.getAliasedSymbol(symbol) : symbol;
       return checker.getPropertiesOfType(checker.getDeclaredTypeOfSymbol(declared))
         .filter((property) => !property.getJsDocTags(checker).some(({ name }) => name === "deprecated"));

@@ -105,9 +105,12 @@ export function chatServer<Message extends UIMessage = UIMessage>(
         writer.close(),
       ]);
     };
+    // Does nothing while the pipe has the stream. Before that, `respond` may be waiting for something else.
+    const end = (): Promise<void> => writable.abort().catch(() => {});
+    signal.addEventListener("abort", end);
     produce().catch((thrown) => {
       if (!signal.aborted) report(thrown);
-      writable.abort().catch(() => {});
+      return end();
     });
     return log;
   }

@@ -98,6 +98,17 @@ test("the stop button stops the model from another node", async () => {
   expect([textsOf(first), all.logged]).toEqual([["Hi", "one"], []]);
 });
 
+test("the stop button also ends an answer that has not begun", async () => {
+  let isAsked = false;
+  await using all = await start(1, () => new Promise(() => isAsked = true));
+  const chat = all.page(0), other = all.page(0);
+  void chat.sendMessage({ text: "Hi" });
+  await until("the question", () => isAsked);
+  await chat.stop();
+  await other.resumeStream();
+  expect([other.status, other.messages]).toEqual(["ready", []]);
+});
+
 test("a new question stops the answer before it", async () => {
   await using all = await start(2);
   await all.ask(0);

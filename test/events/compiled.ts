@@ -1,10 +1,10 @@
-/** Is only compiled, by types.mixed.test.ts. Each `@ts-expect-error` marks a mistake that the compiler must find. */
+/** Is only compiled, by test/house/getting.mixed.test.ts. The compiler must refuse the line after each comment, and no other. */
 import * as v from "valibot";
 import { z } from "zod";
-import { type Cluster, type FlotillaClient, type ServableCluster, serve } from "../../mod.ts";
-import { defineEvents, typed } from "../../src/events/mod.ts";
-import { jwt, type JwtIdentity } from "../../src/jwt/mod.ts";
-import { useEvents } from "../../src/react/mod.ts";
+import { type Cluster, type FlotillaClient, type ServableCluster, serve } from "flotilla";
+import { defineEvents, typed } from "flotilla/events";
+import { jwt, type JwtIdentity } from "flotilla/jwt";
+import { useEvents } from "flotilla/react";
 
 declare const cluster: Cluster & ServableCluster, client: FlotillaClient;
 
@@ -26,13 +26,13 @@ await serve(cluster, {
 typed(cluster, defineEvents({ events: { typing: v.boolean() } })).handlers();
 server.channel("room").on("message", ({ text }, { userId }) => text.length + (userId?.length ?? 0));
 await server.user("ann").emit("notice", "hi");
-// @ts-expect-error: the name
+// Wrong: the name
 await server.channel("room").emit("mesage", { text: "hi" });
-// @ts-expect-error: the data
+// Wrong: the data
 await server.connection("id").emit("typing", "yes");
-// @ts-expect-error: a missing handler
+// Wrong: a missing handler
 server.handlers({ ping() {} });
-// @ts-expect-error: the output
+// Wrong: the output
 server.handlers({ price: () => "3", ping() {} });
 
 for (const app of [typed(client, chat), typed<typeof chat>(client)]) {
@@ -41,19 +41,19 @@ for (const app of [typed(client, chat), typed<typeof chat>(client)]) {
   (await app.call("price", "tea")).toFixed();
   await app.call("ping");
   await app.channel("room").emit("typing", true);
-  // @ts-expect-error: only servers may emit it
+  // Wrong: only servers may emit it
   await app.channel("room").emit("notice", "hi");
-  // @ts-expect-error: the data
+  // Wrong: the data
   await app.channel("room").emit("message", { txt: "hi" });
-  // @ts-expect-error: the name
+  // Wrong: the name
   app.channel("room").on("mesage", () => {});
-  // @ts-expect-error: the input
+  // Wrong: the input
   await app.call("price", 3);
-  // @ts-expect-error: a missing input
+  // Wrong: a missing input
   await app.call("price");
 }
 
 const { events, emit } = useEvents<typeof chat>("room");
 for (const each of events) if (each.event === "message") each.data.text.trim();
-// @ts-expect-error: the data
+// Wrong: the data
 await emit("typing", 1);

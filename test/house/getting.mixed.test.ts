@@ -49,6 +49,8 @@ const PAGE = `<!doctype html>
   window.connect = connect;
 </script>`;
 
+const APPLICATION_PACKAGES = ["@ai-sdk", "@types", "ai", "jose", "react", "valibot", "zod"];
+
 /** The smoke test program, followed by the files that it imports. */
 const FIRST_DAY = [
   "test/house/first_day.ts",
@@ -306,6 +308,7 @@ cluster.start().then(() => io.of("/").adapter.serverCount()).then((count) => {
 
   test("all examples in the documentation pass the type check", async () => {
     shareSocketIo(project);
+    share(project, APPLICATION_PACKAGES);
     const files = userSnippets().filter(({ language }) => language === "ts").map(({ file, line, code }) =>
       // The empty lines make tsc report errors with the line numbers of the Markdown file.
       project.write(`snippets/${file}/${line}.ts`, "\n".repeat(line - 1) + code)
@@ -313,6 +316,14 @@ cluster.start().then(() => io.of("/").adapter.serverCount()).then((count) => {
     expect(files.length).toBeGreaterThan(20);
     const names = project.write("snippets/names.ts", SNIPPET_NAMES);
     expect(await tscOutput(project, ["bun", "deno", "node"], [names, ...files])).toBe("");
+  }, TEST_TIMEOUT_MS);
+
+  test("wrong names and payloads of events and calls are compile errors, on both sides", async () => {
+    share(project, APPLICATION_PACKAGES);
+    const source = textOf("test/events/compiled.ts");
+    const output = await tscOutput(project, ["node"], [project.write("compiled.ts", source)]);
+    const refused = new Set([...output.matchAll(/^compiled\.ts\((\d+),/gm)].map(([, line]) => Number(line)));
+    expect([...refused]).toEqual(source.split("\n").flatMap((line, at) => line.includes("// Wrong") ? [at + 2] : []));
   }, TEST_TIMEOUT_MS);
 
   describe.each(RUNTIMES)("in an empty project on %s", (runtime) => {
@@ -531,7 +542,11 @@ function pack(repository: Folder, into: Folder): string {
 
 /** Links this repository's Socket.IO into `project`, as if the project had installed it. */
 function shareSocketIo(project: Folder): void {
-  for (const name of ["socket.io", "socket.io-adapter"]) {
+  share(project, ["socket.io", "socket.io-adapter"]);
+}
+
+function share(project: Folder, names: readonly string[]): void {
+  for (const name of names) {
     const link = join(project.path, "node_modules", name);
     if (!existsSync(link)) symlinkSync(join(ROOT, "node_modules", name), link);
   }

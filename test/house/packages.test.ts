@@ -74,8 +74,9 @@ describe("packages", () => {
     );
     // package.json may allow several version ranges (`a || b`). Deno rejects that syntax in an import, so
     // each import must use just one of the ranges.
-    expect(found.filter(({ name, version }) => allowed[name]?.split(" || ").includes(version) !== true))
-      .toEqual([]);
+    // A package that applications may have for other purposes is allowed as `*`, so that npm refuses no installation.
+    const wrong = found.filter(({ name, version }) => allowed[name] !== "*" && !allowed[name]?.split(" || ").includes(version));
+    expect(wrong).toEqual([]);
   });
 
   test("source files import optional packages inside `try`, because otherwise webpack fails if such a package is missing", () => {
