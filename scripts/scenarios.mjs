@@ -41,7 +41,11 @@ export const scenarios = {
   applications: {
     claim: "From the packed package, the modules for applications work on all runtimes and in Vite. " +
       "In Chromium, the example survives a reload, a stop, a rolling restart and a killed node.",
-    files: ["test/house/subpaths.verify.ts", "test/react/example.mixed.test.ts", "test/socket_io/recovery.mixed.test.ts"],
+    files: [
+      "test/house/subpaths.verify.ts",
+      "test/react/example.mixed.test.ts",
+      "test/socket_io/recovery.mixed.test.ts",
+    ],
   },
   links: {
     claim:

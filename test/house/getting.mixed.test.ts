@@ -323,7 +323,9 @@ cluster.start().then(() => io.of("/").adapter.serverCount()).then((count) => {
     const source = textOf("test/events/compiled.ts");
     const output = await tscOutput(project, ["node"], [project.write("compiled.ts", source)]);
     const refused = new Set([...output.matchAll(/^compiled\.ts\((\d+),/gm)].map(([, line]) => Number(line)));
-    expect([...refused]).toEqual(source.split("\n").flatMap((line, at) => line.includes("// Wrong") ? [at + 2] : []));
+    expect([...refused]).toEqual(
+      source.split("\n").flatMap((line, at) => line.includes("// Wrong") ? [at + 2] : []),
+    );
   }, TEST_TIMEOUT_MS);
 
   describe.each(RUNTIMES)("in an empty project on %s", (runtime) => {

@@ -75,7 +75,9 @@ describe("packages", () => {
     // package.json may allow several version ranges (`a || b`). Deno rejects that syntax in an import, so
     // each import must use just one of the ranges.
     // A package that applications may have for other purposes is allowed as `*`, so that npm refuses no installation.
-    const wrong = found.filter(({ name, version }) => allowed[name] !== "*" && !allowed[name]?.split(" || ").includes(version));
+    const wrong = found.filter(({ name, version }) =>
+      allowed[name] !== "*" && !allowed[name]?.split(" || ").includes(version)
+    );
     expect(wrong).toEqual([]);
   });
 

@@ -18,7 +18,8 @@ import { io as connectSocketIo } from "socket.io-client";
 import { z } from "zod";
 
 const next = (emitter, event) => new Promise((resolve) => emitter.once(event, (...args) => resolve(args)));
-const secret = crypto.getRandomValues(new Uint8Array(32)), chat = defineEvents({ events: { message: z.string() } });
+const secret = crypto.getRandomValues(new Uint8Array(32)),
+  chat = defineEvents({ events: { message: z.string() } });
 const cluster = createCluster({ nodeId: "a", dev: true }), server = createServer();
 const execute = ({ writer }) => {
   for (const type of ["text-start", "text-delta", "text-end"]) {
@@ -38,13 +39,20 @@ const host = `127.0.0.1:${server.address().port}`;
 
 const token = await new SignJWT({ sub: "ann", channels: { room: ["subscribe", "publish"] } })
   .setProtectedHeader({ alg: "HS256" }).sign(secret);
-const room = typed(createClient(`ws://${host}/ws?token=${token}`)).channel("room"), heard = Promise.withResolvers();
+const room = typed(createClient(`ws://${host}/ws?token=${token}`)).channel("room"),
+  heard = Promise.withResolvers();
 await room.on("message", (text, { userId }) => heard.resolve(`${userId}: ${text}`)).ready;
-await assert.rejects(room.emit("message", 1), (error) => error instanceof FlotillaError && error.issues.length === 1);
+await assert.rejects(
+  room.emit("message", 1),
+  (error) => error instanceof FlotillaError && error.issues.length === 1,
+);
 await room.emit("message", "hi");
 assert.equal(await heard.promise, "ann: hi");
 
-assert.equal(renderToString(createElement(FlotillaProvider, null, createElement(() => useChannel("room").status))), "loading");
+assert.equal(
+  renderToString(createElement(FlotillaProvider, null, createElement(() => useChannel("room").status))),
+  "loading",
+);
 
 const transport = new WebSocketChatTransport({ url: `ws://${host}/ws`, params: { token } });
 const messages = [{ id: "1", role: "user", parts: [{ type: "text", text: "The sky?" }] }];
@@ -54,7 +62,10 @@ for (const method of ["sendMessages", "reconnectToStream"]) {
 }
 
 const words = new TransformStream();
-await createResumableStreamContext({ url: `http://${host}`, token: "token" }).resumableStream("id", () => words.readable);
+await createResumableStreamContext({ url: `http://${host}`, token: "token" }).resumableStream(
+  "id",
+  () => words.readable,
+);
 const resumed = await createResumableStreamContext({ cluster }).resumeExistingStream("id", 4);
 await ReadableStream.from(["one ", "two"]).pipeTo(words.writable);
 assert.equal((await Array.fromAsync(resumed)).join(""), "two");

@@ -12,5 +12,8 @@ export async function loadAi(): Promise<AiModule> {
     ai = await orFromNpm<AiModule>("ai@^7.1.0")(thrown);
   }
   if ("safeValidateWebSocketChatTransportRequest" in (ai as object)) return ai;
-  throw new FlotillaError("unsupported", 'the npm package ai is too old for chatServer(): run npm install "ai@^7.1.0"');
+  throw new FlotillaError(
+    "unsupported",
+    'the npm package ai is too old for chatServer(): run npm install "ai@^7.1.0"',
+  );
 }
