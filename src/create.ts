@@ -75,13 +75,15 @@ export function createNode(options: ClusterOptions, isUnnamedWitness: boolean): 
     options: routerOptionsOf(resolved),
   });
   const usesBroker = typeof resolved.transportType === "string" && !isLister(transport);
-  // A node with a list knows whom it must wait for. Other nodes cannot know this until they have joined.
-  const mayOverlookNodes = usesBroker || resolved.bootstrapExpect !== undefined;
+  // A node that lists others knows whom it must wait for. Other nodes cannot know this until they have joined.
+  const mayOverlookNodes = (): boolean =>
+    usesBroker || resolved.bootstrapExpect !== undefined ||
+    (resolved.nodes.length > 0 && isLister(transport) && transport.listed().length === 0);
   const raft = !resolved.raft || resolved.guest
     ? undefined
     : resolved.witness === nodeId
     ? witnessNode(links, resolved)
-    : raftNode(links, transport, resolved, () => mayOverlookNodes && directory.joining);
+    : raftNode(links, transport, resolved, () => directory.joining && mayOverlookNodes());
   const parts = { links, directory, router, outboxes, raft, options: paced };
   const cluster = resolved.guest ? new Guest(parts) : new ClusterManager(parts);
   return servable(cluster, transport, resolved, address);

@@ -56,7 +56,8 @@ export function createTransport(settings: TransportSettings, context: TransportC
         channelName,
       });
       const { secret, nodeTls: tls } = settings;
-      return new WsTransport({ nodes, channelName, advertise, secret, tls }, context);
+      const isListed = (settings.nodes?.length ?? 0) > 0;
+      return new WsTransport({ nodes, isListed, channelName, advertise, secret, tls }, context);
     }
     case "redis":
       return redisTransport(

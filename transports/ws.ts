@@ -32,7 +32,7 @@ import {
 import { isLoopbackUrl, isPrivateUrl, type NodeAddress, socketOrigin } from "./node_list.ts";
 import { checkPacketSize } from "./packet_size.ts";
 import { AddressBook } from "./ws_addresses.ts";
-import type { AddressesOf, DialLoop } from "./ws_dial_loop.ts";
+import { type AddressesOf, type DialLoop, REDIALLED_MS } from "./ws_dial_loop.ts";
 import { encodeHello, type Hello } from "./ws_hello.ts";
 import { PacketPool } from "./ws_packet_pool.ts";
 import { LEAVING, type Refusal, WsPath } from "./ws_path.ts";
@@ -52,6 +52,11 @@ export interface WsTransportOptions {
    * The nodes to dial, each with a `url` (see `parseNodeList`). May be empty if other nodes dial this one.
    */
   readonly nodes: readonly NodeAddress[];
+  /**
+   * Whether the other nodes may have this node in their lists. If it has nobody to dial, its discovery then lasts
+   * until those that are running have had time to dial it. Default: false.
+   */
+  readonly isListed?: boolean;
   /** The URL path on which nodes accept sockets of peers. Default: `/cluster`. */
   readonly channelName?: string;
   /**
@@ -112,6 +117,9 @@ export class WsTransport implements ClusterTransport, SocketAcceptor, NodeLister
   readonly #sockets = new Set<WsPath>();
   /** The nodeIds and addresses that have already triggered a warning. */
   readonly #warnedOf = new Set<string>();
+  readonly #isListed: boolean;
+  /** Until when running nodes may not have dialled this one yet. */
+  #awaitedUntil = -Infinity;
   #starting = false;
   #sink: TransportSink | undefined;
   /**
@@ -143,6 +151,7 @@ export class WsTransport implements ClusterTransport, SocketAcceptor, NodeLister
     }
     this.#context = context;
     this.#nodes = options.nodes;
+    this.#isListed = options.isListed ?? false;
     this.channelName = channelName;
     this.#advertise = typeof advertise === "function" ? advertise : () => advertise;
     this.#private = options.private ?? false;
@@ -179,6 +188,11 @@ export class WsTransport implements ClusterTransport, SocketAcceptor, NodeLister
     this.#subprotocols = subprotocols;
     this.#sink = sink;
     this.#book.start(this.#nodes, this.#ownUrl());
+    this.#awaitPeers();
+  }
+
+  #awaitPeers(): void {
+    if (this.#isListed) this.#awaitedUntil = this.#context.clock.now() + REDIALLED_MS;
   }
 
   stop(): Promise<void> {
@@ -211,6 +225,7 @@ export class WsTransport implements ClusterTransport, SocketAcceptor, NodeLister
   }
 
   listening(): void {
+    this.#awaitPeers();
     this.#tellLater();
   }
 
@@ -241,10 +256,12 @@ export class WsTransport implements ClusterTransport, SocketAcceptor, NodeLister
 
   /**
    * True if any address is being dialled for the first time, or if any verified peer has not yet sent its
-   * peer list.
+   * peer list. See also `WsTransportOptions.isListed`.
    */
   get isDiscovering(): boolean {
-    return this.#book.isDialling || this.#table.provenPaths().some(({ hasNamedPeers }) => !hasNamedPeers);
+    const proven = this.#table.provenPaths();
+    return this.#book.isDialling || proven.some(({ hasNamedPeers }) => !hasNamedPeers) ||
+      (this.#context.clock.now() < this.#awaitedUntil && proven.length + this.#listedNow().length === 0);
   }
 
   get refusal(): string | undefined {

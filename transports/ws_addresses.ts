@@ -5,7 +5,7 @@
 import { JOIN_MS_MAX } from "../src/lib/limits.ts";
 import type { ListedNode } from "../src/transport.ts";
 import type { NodeAddress } from "./node_list.ts";
-import { type Dialling, DialLoop, sharedAddresses } from "./ws_dial_loop.ts";
+import { type DialledAddress, type Dialling, DialLoop, sharedAddresses } from "./ws_dial_loop.ts";
 import type { Hello } from "./ws_hello.ts";
 
 /**
@@ -40,7 +40,7 @@ export class AddressBook {
       if (url === undefined) continue;
       // Also dials the address that this node itself announces, because other nodes may share that address.
       const knownId = url === ownUrl ? this.#ownId : nodeId;
-      this.#add(url, knownId, { learnt: false, shareable: nodeId === undefined });
+      this.#add(url, knownId, { learnt: false, shareable: nodeId === undefined, isOnly: nodes.length === 1 });
       if (nodeId === undefined) void this.#probe(url);
     }
   }
@@ -164,7 +164,7 @@ export class AddressBook {
   #add(
     origin: string,
     nodeId: string | undefined,
-    kind: { readonly learnt: boolean; readonly shareable: boolean },
+    kind: Pick<DialledAddress, "learnt" | "shareable" | "isOnly">,
   ): void {
     const url = new URL(this.#channelName, origin).href;
     const loop = new DialLoop({ url, nodeId, ...kind }, this.#dialling);

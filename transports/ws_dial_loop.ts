@@ -22,6 +22,13 @@ const DIAL_TIMEOUT_MS = 7_000;
 const BACKOFF_MS_MIN = 100;
 const BACKOFF_MS_MAX = 5_000;
 /**
+ * The node at the only configured address may list no other node. After a restart, it then waits `REDIALLED_MS` for
+ * its peers before it forms a cluster alone. So they redial it this often, for the first `EAGER_MS` of its absence.
+ */
+const EAGER_PAUSE_MS = 200;
+const EAGER_MS = 600_000;
+export const REDIALLED_MS = 500;
+/**
  * How long dialling must keep failing before a warning is logged. Brief failures are normal while nodes
  * start.
  */
@@ -79,6 +86,8 @@ export interface DialledAddress {
   readonly shareable: boolean;
   /** Whether this address was learnt from a peer. Otherwise it was configured. */
   readonly learnt: boolean;
+  /** Whether no other address was configured. */
+  readonly isOnly?: boolean;
   /**
    * A host name and port, for example `chat-nodes:8080`. If it is set, `url` contains one of the name's IP
    * addresses, and the loop makes only one attempt.
@@ -91,6 +100,8 @@ export class DialLoop {
   readonly learnt: boolean;
   readonly #dialling: Dialling;
   readonly #probedHost: string | undefined;
+  readonly #isOnly: boolean;
+  #eagerUntil = -Infinity;
   #nodeId: string | undefined;
   #shareable: boolean;
   #shared = false;
@@ -115,7 +126,10 @@ export class DialLoop {
   /** Whether the current attempt dials an address that only this node has. */
   #isDiallingSelf = false;
 
-  constructor({ url, nodeId, shareable, learnt, probedHost }: DialledAddress, dialling: Dialling) {
+  constructor(
+    { url, nodeId, shareable, learnt, isOnly = false, probedHost }: DialledAddress,
+    dialling: Dialling,
+  ) {
     const { random } = dialling.context;
     this.url = url;
     this.learnt = learnt;
@@ -123,6 +137,7 @@ export class DialLoop {
     this.#shareable = shareable;
     this.#dialling = dialling;
     this.#probedHost = probedHost;
+    this.#isOnly = isOnly;
     this.#backoff = new Backoff(random, BACKOFF_MS_MIN, BACKOFF_MS_MAX);
     this.#searchBackoff = new Backoff(random, SEARCH_MS_MIN, SEARCH_MS_MAX);
   }
@@ -164,7 +179,10 @@ export class DialLoop {
    * short delay. `hasLeft` is true if the node has stopped in good order.
    */
   lost(nodeId: string, hasLeft: boolean): void {
-    if (this.#nodeId === nodeId) this.#hasLeft = hasLeft;
+    if (this.#nodeId === nodeId) {
+      this.#hasLeft = hasLeft;
+      if (this.#isOnly) this.#eagerUntil = this.#dialling.context.clock.now() + EAGER_MS;
+    }
     this.#searchBackoff.reset();
     if (this.#state !== "resting") return;
     // Jitter makes it unlikely that both nodes dial each other at the same moment.
@@ -294,6 +312,7 @@ export class DialLoop {
       logger.warn(UNREACHABLE, { url: this.url, reason });
       this.#failureLogged = true;
     }
+    if (clock.now() < this.#eagerUntil) return this.#dialIn(jittered(random, EAGER_PAUSE_MS));
     this.#dialIn(Math.max(this.#backoff.next(), jittered(random, this.#learntPauseMs)));
   }
 

@@ -192,7 +192,7 @@ describe("Founder", () => {
   const verdict: Verdict = { kind: "form", members };
   const peers = new Map([["b", identity(2, null)], ["c", identity(3, null)]]);
 
-  function makeFounder(keeps = true): {
+  function makeFounder(keeps = true, wallMs = 0): {
     founder: Founder;
     sent: string[];
     plans: Plan[];
@@ -205,7 +205,8 @@ describe("Founder", () => {
     };
     const made = new Founder({
       nodeId: "a",
-      random: seededRandom(1),
+      clock: { wallTime: () => wallMs },
+      random: seededRandom(1 + wallMs % 997),
       logger: silentLogger,
       scene: () => ({ nodeId: "a", own: identity(1, null), peers }),
       send,
@@ -216,6 +217,15 @@ describe("Founder", () => {
     });
     return { founder: made, sent, plans, formed };
   }
+
+  test("an older cluster has the lower id, and so wins a tie", () => {
+    const ids = Array.from({ length: 20 }, (_, second) => {
+      const { founder, plans } = makeFounder(true, 1_800_000_000_000 + 1_000 * second);
+      founder.follow(verdict);
+      return plans[0]?.clusterId;
+    });
+    expect(ids.toSorted()).toEqual(ids);
+  });
 
   test("a coordinator withdraws its plan to form a cluster when it joins another cluster", () => {
     const { founder, sent } = makeFounder();

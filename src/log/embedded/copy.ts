@@ -17,7 +17,7 @@ import { LogTable } from "./table.ts";
 import { WriteQueue } from "./write_queue.ts";
 
 const BATCH_IDS = 2 ** 32;
-/** So many hexadecimal digits of the cluster's id are the generation. The id changes whenever writes may be lost. */
+/** So many digits at the end of the cluster's id are the generation. The id changes whenever writes may be lost. */
 const GENERATION_DIGITS = 12;
 
 export interface CopyContext {
@@ -80,7 +80,7 @@ export class LogCopy implements Annex {
 
   get #generation(): number {
     const { clusterId } = this.host;
-    if (clusterId !== undefined) return parseInt(clusterId.slice(0, GENERATION_DIGITS), 16);
+    if (clusterId !== undefined) return parseInt(clusterId.slice(-GENERATION_DIGITS), 16);
     throw new FlotillaError("unavailable", `cannot read a log: ${this.host.obstacle()}`);
   }
 

@@ -3,6 +3,7 @@
  * proposes a plan that lists the members. The cluster exists once every listed member has agreed.
  */
 import { hex } from "../../lib/bytes.ts";
+import type { Clock } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
 import { type Random, randomBelow } from "../../lib/random.ts";
 import type { Plan, PlannedMember, RaftFrame } from "../peers/frames.ts";
@@ -11,6 +12,7 @@ import { endOf, objectionTo } from "./formation.ts";
 
 export interface FounderHost {
   readonly nodeId: string;
+  readonly clock: Pick<Clock, "wallTime">;
   readonly random: Random;
   readonly logger: Logger;
   scene(): Scene | MemberScene;
@@ -25,6 +27,8 @@ export interface FounderHost {
  * coordinators each wait for a node that has agreed to the other's plan.
  */
 const REMINDERS = 4;
+/** So many digits of a cluster's id tell its age. The others are random. */
+const AGE_DIGITS = 9;
 
 export class Founder {
   readonly #host: FounderHost;
@@ -79,7 +83,7 @@ export class Founder {
       current.base.index === base.index && sameMembers(current.members, verdict.members);
     if (same) return;
     this.#withdraw();
-    const clusterId = hex(this.#host.random.bytes(8));
+    const clusterId = newClusterId(own.clusterId, this.#host);
     const plan = { clusterId, from: own.clusterId, base, members: verdict.members };
     const remindersLeft = REMINDERS + randomBelow(this.#host.random, REMINDERS);
     this.#proposed = { plan, agreed: new Set([this.#host.nodeId]), remindersLeft };
@@ -170,6 +174,15 @@ export class Founder {
     this.#proposed = undefined;
     if (!this.#host.form(proposed.plan)) this.#release(proposed.plan);
   }
+}
+
+/**
+ * An id begins with the second in which the cluster was first formed, so that the older of two equal clusters takes
+ * precedence (strangers.ts). The `f` sorts it after most ids of earlier releases, which are all random.
+ */
+function newClusterId(former: string | null, { clock, random }: FounderHost): string {
+  const age = former ?? `f${Math.floor(clock.wallTime() / 1_000).toString(16).padStart(AGE_DIGITS - 1, "0")}`;
+  return age.slice(0, AGE_DIGITS) + hex(random.bytes(8)).slice(AGE_DIGITS);
 }
 
 function sameMembers(a: readonly PlannedMember[], b: readonly PlannedMember[]): boolean {

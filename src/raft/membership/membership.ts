@@ -108,9 +108,10 @@ export class Membership implements MemberHolder {
 
   constructor(context: MembershipContext) {
     this.#context = context;
-    const { nodeId, random, logger } = context;
+    const { nodeId, clock, random, logger } = context;
     this.#founder = new Founder({
       nodeId,
+      clock,
       random,
       logger,
       scene: () => this.#scene(),

@@ -61,7 +61,7 @@ function causeOf(nodeId: string, own: Identity, peerId: string, peer: Identity):
 
 /**
  * Returns a positive number if `own` takes precedence over `other`: the cluster with more members does, and ties
- * go to the lower id.
+ * go to the lower id, which is that of the older cluster (founder.ts).
  */
 function compareClusters(own: Identity, other: Identity): number {
   if (own.members !== other.members) return own.members - other.members;

@@ -141,6 +141,7 @@ describe("a node that returns", () => {
     for (const node of nodes) await node.kill();
     const disk = c.takeDisk();
     for (const node of nodes) node.wipe();
+    await sim.clock.advance(1_000);
     for (const node of nodes) await node.start();
     await sim.led();
     await sim.settle(a.map.set("other", "of this one"));
