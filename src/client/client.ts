@@ -205,7 +205,9 @@ export class Client implements FlotillaClient {
     listener: (event: ClientEvents[Name]) => void,
   ): Unsubscribe {
     if (name === "stream") requireStreams();
-    return this.#events.on(name, listener);
+    const stop = this.#events.on(name, listener);
+    if (name === "message") this.#inbox?.goOn();
+    return stop;
   }
 
   close(code: number = CLOSE.normal, reason = ""): void {
@@ -418,6 +420,7 @@ export class Client implements FlotillaClient {
     if (feed.startsWith("r")) return this.#logs.received(frame);
     if (this.#inbox?.feed !== feed) {
       this.#inbox = new Inbox(feed, this.#asker, this.#settings, {
+        isHeard: () => this.#events.has("message"),
         message: (data) => void this.#events.emit("message", data),
         caughtUp: (recovered) => void this.#events.emit("inbox", { recovered }),
       });

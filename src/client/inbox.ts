@@ -7,17 +7,21 @@ import { Follower } from "./follower.ts";
 import type { Ask } from "./requests.ts";
 
 export interface InboxEvents {
+  /** Whether the application listens for messages. */
+  isHeard(): boolean;
   message(data: string | Bytes): void;
   caughtUp(recovered: boolean): void;
 }
 
-/** The history of the client's user. Keeps its position in the application's `storage`. */
+/** The history of the client's user. Keeps its position in the application's `storage`, and stays there while nobody listens. */
 export class Inbox {
   readonly feed: string;
   readonly #settings: Pick<ClientSettings, "clock" | "logger" | "storage">;
   readonly #follower: Follower;
   readonly #key: string;
+  readonly #events: InboxEvents;
   #saved: string | undefined;
+  #isLoaded = false;
 
   constructor(
     feed: string,
@@ -27,16 +31,26 @@ export class Inbox {
   ) {
     this.feed = feed;
     this.#settings = settings;
+    this.#events = events;
     this.#key = `flotilla.inbox.${feed.slice(1)}`;
     const follower = this.#follower = new Follower(feed, ask, settings.clock, {
-      entry: ({ data }) => events.message(data),
+      entry: ({ data, offset }) => {
+        events.message(data);
+        if (!events.isHeard()) follower.seek(offset);
+      },
       caughtUp: () => events.caughtUp(follower.isRecovered),
     });
     follower.seek(this.#saved = ZERO_OFFSET);
     void this.#use(() => settings.storage?.getItem(this.#key)).then((offset) => {
       if (isOffset(offset)) follower.seek(this.#saved = offset);
-      follower.subscribed();
+      this.#isLoaded = true;
+      this.goOn();
     });
+  }
+
+  /** Must be called when a listener for messages was added. */
+  goOn(): void {
+    if (this.#isLoaded && this.#events.isHeard()) this.#follower.subscribed();
   }
 
   connected(): void {
@@ -44,6 +58,7 @@ export class Inbox {
   }
 
   received(frame: FeedFrame): void {
+    if (!this.#events.isHeard()) return this.#follower.seek(this.#follower.offset);
     this.#follower.received(frame);
     const { offset = ZERO_OFFSET } = this.#follower;
     if (offset === this.#saved) return;
