@@ -261,7 +261,7 @@ export interface Published {
   readonly unknown: number;
   /**
    * The message's position in the history, if there is one. Subscribers then fetch the message from there, so
-   * `connections` does not count them.
+   * `connections` does not count them. May be missing if the SDK had to repeat the publication.
    */
   readonly offset?: string;
 }

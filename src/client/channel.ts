@@ -16,7 +16,7 @@ import { sleep, type Timer } from "../lib/clock.ts";
 import { type ErrorCode, FlotillaError } from "../lib/errors.ts";
 import { Emitter, type Unsubscribe } from "../lib/events.ts";
 import { TIMER_MS_MAX } from "../lib/limits.ts";
-import { checkData, checkNumber, offsetIn } from "./checks.ts";
+import { checkData, checkNames, checkNumber, offsetIn, unknownIn } from "./checks.ts";
 import type { ClientChannel, ClientSettings, RequestOptions, SubscribeOptions } from "./contract.ts";
 import { Follower } from "./follower.ts";
 import { pageOf } from "./logs.ts";
@@ -144,6 +144,12 @@ export class Channel implements ClientChannel {
         this.#endCatchingUp(true);
         if (!this.follower.isRecovered) this.#mayHaveMissed(false);
       },
+      // A subscription that has once succeeded waits for as long as it takes.
+      stalled: (error) => {
+        if (this.#wanted?.backoff !== undefined || this.#catchingUp.length === 0) return;
+        void this.#leave();
+        this.#removed(error);
+      },
     });
   }
 
@@ -196,7 +202,13 @@ export class Channel implements ClientChannel {
   }
 
   /** Throws `invalid-option`. */
-  #seek({ after, last = 0 }: SubscribeOptions): void {
+  #seek(options: SubscribeOptions): void {
+    const { after, last = 0 } = options;
+    // Only warns, because `subscribe` may be a callback, for example of a click.
+    const unknown = options.constructor === Object ? unknownIn(options, ["after", "last"]) : undefined;
+    if (unknown !== undefined) {
+      this.#settings.logger.warn("subscribe() has only the options after and last", { unknown });
+    }
     const offset = offsetIn(after, "after");
     checkNumber("subscribe", "last", last, 0);
     if (offset !== undefined || last > 0) {
@@ -232,6 +244,7 @@ export class Channel implements ClientChannel {
   }
 
   async history(options: HistoryOptions & RequestOptions = {}): Promise<HistoryMessage[]> {
+    checkNames("read a history", options, ["last", "before", "timeoutMs", "signal"]);
     const { last = HISTORY_LAST_DEFAULT, ...rest } = options;
     return [...await pageOf(this.#ask, LOG_TOPIC.history, this.name, last, rest)];
   }

@@ -3,12 +3,26 @@ import { isBytes } from "../lib/bytes.ts";
 import { FlotillaError, shown } from "../lib/errors.ts";
 import { TIMER_MS_MAX } from "../lib/limits.ts";
 import { isOffset } from "../lib/offset.ts";
+import { checkObject } from "../lib/option_rules.ts";
 import type { RequestOptions } from "./contract.ts";
 
 export function checkNumber(action: string, name: string, value: unknown, least: number): void {
   if (Number.isInteger(value) && (value as number) >= least && (value as number) <= TIMER_MS_MAX) return;
   const rule = `${name} must be a whole number from ${least} to ${TIMER_MS_MAX}`;
   throw new FlotillaError("invalid-option", `cannot ${action}: ${rule}, not ${shown(value)}`);
+}
+
+/** Returns the name of an option that is not among `names`. */
+export function unknownIn(options: object, names: readonly string[]): string | undefined {
+  return Object.keys(options).find((name) => !names.includes(name));
+}
+
+export function checkNames(action: string, options: unknown, names: readonly string[]): void {
+  checkObject(options);
+  const unknown = unknownIn(options, names);
+  if (unknown === undefined) return;
+  const rule = `the options are ${names.join(", ")}`;
+  throw new FlotillaError("invalid-option", `cannot ${action}: ${rule}, not ${shown(unknown)}`);
 }
 
 export function checkRequestOptions(options: RequestOptions): void {

@@ -373,7 +373,8 @@ export interface ClientChannel {
    * until a retry succeeds, and then emits `subscribed`.
    *
    * In a channel with `history`, the call resolves after the `message` events for the earlier messages that `options`
-   * ask for. Only the call that begins the subscription uses them.
+   * ask for. Only the call that begins the subscription uses them. It rejects with the store's error if that is out of
+   * service for half a minute.
    */
   subscribe(options?: SubscribeOptions): Promise<void>;
   /** Ends the subscription, unless one from `FlotillaClient.subscribe()` is still open. */

@@ -1,6 +1,6 @@
 import { encodeLogRequest, type FeedFrame, LOG_TOPIC, type ReceivedEntry } from "../client_protocol/logs.ts";
 import type { Clock } from "../lib/clock.ts";
-import type { FlotillaError } from "../lib/errors.ts";
+import { FlotillaError, knownErrorCode } from "../lib/errors.ts";
 import { TIMER_MS_MAX } from "../lib/limits.ts";
 import type { Ask } from "./requests.ts";
 
@@ -11,6 +11,8 @@ export interface FollowerEvents {
   entry(entry: ReceivedEntry): void;
   /** The follower has all that the history had when it began or resumed on this connection, or after a gap. */
   caughtUp(): void;
+  /** The history's store has long been out of service. The node keeps trying. */
+  stalled?(error: FlotillaError): void;
 }
 
 /** The client's position in one history: see client_protocol/logs.ts. */
@@ -68,7 +70,9 @@ export class Follower {
   }
 
   received(frame: FeedFrame): void {
-    if (frame.kind === "over") return;
+    if (frame.kind === "over") {
+      return this.#events.stalled?.(new FlotillaError(knownErrorCode(frame.code), frame.message));
+    }
     const isAnswer = frame.kind === "position" && frame.token !== 0;
     if (isAnswer ? frame.token !== this.#awaited : this.#awaited !== 0) return;
     if (

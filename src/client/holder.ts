@@ -3,10 +3,12 @@ import type { Bytes } from "../lib/bytes.ts";
 import { sleep } from "../lib/clock.ts";
 import { FlotillaError, shown } from "../lib/errors.ts";
 import { Emitter, type Unsubscribe } from "../lib/events.ts";
+import { OUTAGE_MS } from "../lib/limits.ts";
 import { checkObject } from "../lib/option_rules.ts";
 import type { Channel, Hold } from "./channel.ts";
 import { checkNumber } from "./checks.ts";
 import type { ClientSettings, Subscription, SubscriptionOptions } from "./contract.ts";
+import { STORE_ERRORS } from "./publications.ts";
 
 /** The pause after the earlier messages could not be loaded, in ms. */
 const RETRY_MS = 1_000;
@@ -101,8 +103,14 @@ export class Holder implements Subscription, Hold {
   }
 
   async #begin(last: number): Promise<void> {
+    const { clock } = this.#settings, deadline = clock.now() + OUTAGE_MS;
+    const failed = async (error: FlotillaError): Promise<void> => {
+      const isOver = STORE_ERRORS.includes(error.code) && clock.now() >= deadline;
+      if (isOver || error.code === "unsupported" || error.code === "unauthorized") this.end(error, true);
+      else await sleep(clock, RETRY_MS);
+    };
     while (this.#isOpen && this.#waiting !== undefined) {
-      const page = await this.channel.newest(last).catch(() => sleep(this.#settings.clock, RETRY_MS));
+      const page = await this.channel.newest(last).catch(failed);
       if (page === undefined) continue;
       const waiting = this.#waiting, first = page[0]?.offset ?? "";
       const isOlder = ([, { offset = first }]: Message): boolean => offset < first;

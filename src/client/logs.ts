@@ -13,7 +13,7 @@ import { Deque } from "../lib/collections/deque.ts";
 import { CompactedError } from "../lib/compacted.ts";
 import { FlotillaError, knownErrorCode, shown } from "../lib/errors.ts";
 import { TIMER_MS_MAX } from "../lib/limits.ts";
-import { checkData, checkNumber, offsetIn } from "./checks.ts";
+import { checkData, checkNames, checkNumber, offsetIn } from "./checks.ts";
 import type { ClientLog, ClientLogEntry, ClientReadOptions, RequestOptions } from "./contract.ts";
 import { requireStreams } from "./globals.ts";
 import type { Ask } from "./requests.ts";
@@ -94,7 +94,9 @@ export class ClientLogs {
     }
   }
 
-  #read(name: string, { after, live = true }: ClientReadOptions): ReturnType<ClientLog["read"]> {
+  #read(name: string, options: ClientReadOptions): ReturnType<ClientLog["read"]> {
+    checkNames("read a log", options, ["after", "live"]);
+    const { after, live = true } = options;
     requireStreams();
     const reader = new Reader(name, offsetIn(after, "after") ?? "", live, {
       ask: this.#ask,

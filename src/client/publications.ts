@@ -9,12 +9,13 @@ import { type Ask, TIMEOUT_MS_DEFAULT } from "./requests.ts";
 const RETRY_MS = 200;
 /** A history remembers a client's publications for five minutes, so a later retry could arrive twice. */
 const RETRIES_MS_MAX = 240_000;
+/** The store is out of service, and has written nothing. */
+export const STORE_ERRORS: readonly ErrorCode[] = ["no-leader", "unavailable"];
 /** After these errors, a publication is sent again. After the first two, it may have been published. */
 const RETRIED: readonly ErrorCode[] = [
   "node-lost",
   "timeout",
-  "no-leader",
-  "unavailable",
+  ...STORE_ERRORS,
   "not-running",
   "conflict",
 ];
@@ -75,6 +76,7 @@ export class Publications {
     const { sequence: number, data, signal, doubt } = pending, name = this.#name, canRetry = this.#canRetry();
     const options = { signal, timeoutMs: Math.max(Math.ceil(this.#leftMs(pending)), 1) };
     const count = before === undefined ? 0 : before.sequence + 1, offset = doubt === undefined ? "" : "?";
+    const sentAt = this.#clock.now();
     this.#inFlight++;
     try {
       const reply = canRetry
@@ -92,7 +94,9 @@ export class Publications {
       if (error.code !== "conflict") pending.error = error;
       // The client may have moved to a node without histories while the request was waiting.
       const isRetried = canRetry && (kind >= 0 || (error.code === "unsupported" && !this.#canRetry()));
-      if (isRetried && this.#leftMs(pending) > RETRY_MS) this.#isBroken = true;
+      // A store that is out of service takes its time to say so. A retry that ends before that would leave a doubt.
+      const answerMs = STORE_ERRORS.includes(error.code) ? this.#clock.now() - sentAt + RETRY_MS : 0;
+      if (isRetried && this.#leftMs(pending) > RETRY_MS + answerMs) this.#isBroken = true;
       else this.#fail(pending);
     }
     if (--this.#inFlight === 0 && this.#isBroken) this.#clock.timer(RETRY_MS, () => this.#sendAll());

@@ -6,7 +6,8 @@
  *   position  49 | feed | from | to | tail | token | 1 if something is missing
  *                                                      the feed goes on after `to`. Without `from`, it begins there.
  *                                                      `token` is that of the `resume` request, or 0
- *   over      50 | feed | code | message | offset      a reader has ended; in good order if the code is empty
+ *   over      50 | feed | code | message | offset      a reader has ended; in good order if the code is empty.
+ *                                                      A history goes on, but its store has long been out of service
  *
  * An entry is `flags | offset | time | connectionId | userId | payload`. It leaves out an offset that follows from the
  * one before, and the two ids unless a client has published it.

@@ -239,7 +239,8 @@ export class ClusterManager implements Cluster, AsyncDisposable {
 
   get warnings(): readonly string[] {
     const { links, raft } = this.#parts;
-    return this.running ? [links.refusal, raft?.warning].filter((warning) => warning !== undefined) : [];
+    const warnings = [links.refusal, raft?.warning, this.#logs.health.warning];
+    return this.running ? warnings.filter((warning) => warning !== undefined) : [];
   }
 
   /**
@@ -266,6 +267,9 @@ export class ClusterManager implements Cluster, AsyncDisposable {
       await Promise.all([this.#logs.start(), raft?.start()]);
       await links.start();
       this.#joining.start();
+      if (this.#channels.histories.rules.hasAny || options.logs.store !== undefined) {
+        this.#logs.health.check();
+      }
     } catch (thrown) {
       await this.shutdown({ force: true });
       throw thrown;

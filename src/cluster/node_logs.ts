@@ -1,5 +1,6 @@
 import type { Links } from "../link/contract.ts";
 import { EmbeddedLogStore } from "../log/embedded/store.ts";
+import { StoreHealth } from "../log/health.ts";
 import { Logs } from "../log/logs.ts";
 import { logMemoryBytes, type ResolvedLogsOptions, resolveLogsOptions } from "../log/options.ts";
 import { RedisLogStore } from "../log/redis/store.ts";
@@ -9,6 +10,7 @@ import type { ResolvedOptions } from "./options.ts";
 
 /** A node's logs, on the store that its options name. */
 export class NodeLogs extends Logs {
+  readonly health: StoreHealth;
   /** Exists with a Redis, too: as a member of Raft, this node must apply all that the other members propose. */
   readonly #embedded: EmbeddedLogStore;
 
@@ -22,7 +24,9 @@ export class NodeLogs extends Logs {
     const logs = resolveLogsOptions(options.logs, options.dataDir);
     const capacity = { bytesMax: logs.bytesMax, headBytesMax: logMemoryBytes() };
     const embedded = new EmbeddedLogStore({ links, raft, clock, random, capacity, timeoutMs });
-    super({ ...logs, clock, random, store: logStoreOf(logs, options) ?? embedded });
+    const health = new StoreHealth(logStoreOf(logs, options) ?? embedded, clock, options.logger);
+    super({ ...logs, clock, random, store: health.store });
+    this.health = health;
     this.#embedded = embedded;
     if (options.witness !== options.nodeId) {
       links.greeting.settings.set("logs.store", logs.store === "embedded" ? "embedded" : "Redis");

@@ -367,6 +367,11 @@ export class Outbox implements Consumer {
     this.closed();
   }
 
+  /** Applies `slowConsumer`, because messages for the client were dropped before it had room for them. */
+  overrun(): void {
+    if (this.open) this.#refuse(() => {});
+  }
+
   #refuse(done: (outcome: SendOutcome) => void): void {
     if (this.options.slowConsumer !== "close" || this.departing) return done("backpressure");
     this.retire();

@@ -17,5 +17,7 @@ export const CLOSE_REASON_BYTES_MAX = 123;
 export const TIMER_MS_MAX = 2_147_483_647;
 /** The maximum time that a new node spends discovering its peers and their connections, in ms. */
 export const JOIN_MS_MAX = 5_000;
+/** How long a reader of a log or a history waits for a store that is out of service, in ms. */
+export const OUTAGE_MS = 30_000;
 /** The default limit for one message from or to a client, in bytes: 16 MiB. */
 export const MESSAGE_BYTES_MAX_DEFAULT = 16_777_216;

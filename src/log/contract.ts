@@ -82,13 +82,16 @@ export interface Log {
    * Appends an entry, and creates the log if necessary. The entry is kept when this resolves. Appends of one node keep
    * the order of the calls. Also rejects with `closed`, `too-large`, `store-full`, `conflict` or `backpressure`.
    */
+  append(data: string | Uint8Array): Promise<{ readonly offset: string }>;
+  /** A repeated append is stored once. It has no `offset` if the producer has appended a later sequence since. */
   append(
     data: string | Uint8Array,
     options?: { readonly producer?: LogProducer | undefined },
-  ): Promise<{ readonly offset: string }>;
+  ): Promise<{ readonly offset: string | undefined }>;
   /**
    * Returns a stream that appends each chunk once, and creates the log if necessary. Closing it closes the log. The log
-   * fails if the stream is aborted without `stop()`, or if this node dies. `shutdown()` waits for the stream.
+   * fails if the stream is aborted without `stop()`, or if this node dies. `shutdown()` waits for the stream. The stream
+   * fails with `conflict` if another one is writing the log, and with `not-found` if the log is deleted.
    */
   writable(options?: LogOptions): WritableStream<string | Uint8Array>;
   /**
@@ -109,7 +112,7 @@ export interface Log {
   last(count: number, options?: { readonly before?: string | undefined }): Promise<LogEntry[]>;
   /** Asks the producer to stop, even if it has not begun yet. */
   stop(): Promise<void>;
-  /** Fires when anybody has called `stop()`, on any node. */
+  /** Fires when anybody has called `stop()`, on any node. After `delete()`, this is a new signal. */
   readonly stopped: AbortSignal;
   /** Resolves with undefined if the log does not exist. */
   info(): Promise<LogInfo | undefined>;

@@ -49,6 +49,10 @@ const LIST_RULES: OptionRules<LogsQuery> = {
   limit: [whole(1, PAGE_ENTRIES_MAX), `a whole number from 1 to ${PAGE_ENTRIES_MAX}`],
 };
 
+interface AppendOptions {
+  readonly producer?: LogProducer | undefined;
+}
+
 export interface LogsContext extends Pick<ResolvedLogsOptions, "clients" | "appendBytesMax"> {
   readonly store: LogStore;
   readonly clock: Clock;
@@ -105,7 +109,10 @@ export class Logs {
         offsetOfAppend(written, `create the log ${shown(name)}`);
         return written.outcome === "done";
       },
-      append: (data, options) => this.#append(name, data, options),
+      append:
+        ((data: string | Uint8Array, options?: AppendOptions) => this.#append(name, data, options)) as Log[
+          "append"
+        ],
       writable: (options = {}) => {
         const entryOf = (chunk: string | Uint8Array): Bytes => this.#entryOf(name, chunk);
         const context = { store, clock: this.#clock, random: this.#random, entryOf, open: this.#writers };
@@ -133,7 +140,11 @@ export class Logs {
         const written = await store.write(name, { kind: "append", entries: [], close: { failure } });
         if (written.outcome !== "closed") offsetOfAppend(written, `close the log ${shown(name)}`);
       },
-      delete: async () => (await store.write(name, { kind: "delete" })).outcome === "done",
+      delete: async () => {
+        const { outcome } = await store.write(name, { kind: "delete" });
+        signal = undefined;
+        return outcome === "done";
+      },
     };
   }
 
@@ -154,8 +165,8 @@ export class Logs {
   async #append(
     name: string,
     data: string | Uint8Array,
-    options?: { readonly producer?: LogProducer | undefined },
-  ): Promise<{ offset: string }> {
+    options?: AppendOptions,
+  ): Promise<{ offset: string | undefined }> {
     if (options !== undefined) checkOptions<typeof options>(options, { producer: [isObject, "an object"] });
     const entry = this.#entryOf(name, data), producer = options?.producer && markOf(options.producer, entry);
     const settings = typeof data === "string" ? TEXT_SETTINGS : BYTES_SETTINGS;

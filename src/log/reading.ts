@@ -1,14 +1,14 @@
 import { type Clock, sleep } from "../lib/clock.ts";
 import { CompactedError } from "../lib/compacted.ts";
 import { FlotillaError, shown } from "../lib/errors.ts";
+import { OUTAGE_MS } from "../lib/limits.ts";
 import { ZERO_OFFSET } from "../lib/offset.ts";
 import { Changes } from "./changes.ts";
 import { isPassing } from "./refusals.ts";
 import type { LogStore, Query, Slice } from "./store.ts";
 
-/** How long a reader waits for its log to be created, and for a store that is out of service, in ms. */
+/** How long a reader waits for its log to be created, in ms. */
 export const CREATION_MS = 10_000;
-export const OUTAGE_MS = 30_000;
 export const RETRY_MS = 200;
 /** After this much silence, a reader makes sure that its node is not cut off. */
 const SILENCE_MS = 15_000;

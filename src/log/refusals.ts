@@ -9,10 +9,10 @@ export function isPassing(thrown: unknown): boolean {
 }
 
 /**
- * Returns the offset of an append that was done, now or before. Throws if it was refused. `action` completes
- * "cannot …" in the error.
+ * Returns the offset of an append that was done, now or before. A log knows only that of a producer's latest append.
+ * Throws if the append was refused. `action` completes "cannot …" in the error.
  */
-export function offsetOfAppend(written: Written, action: string, mark?: ProducerMark): string {
+export function offsetOfAppend(written: Written, action: string, mark?: ProducerMark): string | undefined {
   const { outcome, offset, producer: latest } = written, id = shown(mark?.id);
   const refuse = (code: FlotillaError["code"], why: string): never => {
     throw new FlotillaError(code, `cannot ${action}: ${why}`);
@@ -21,13 +21,18 @@ export function offsetOfAppend(written: Written, action: string, mark?: Producer
     case "done":
     case "exists":
       return offset;
-    case "duplicate":
-      return latest?.sequence !== mark?.sequence || latest?.checksum === mark?.checksum
-        ? latest?.offset ?? offset
-        : refuse(
-          "conflict",
-          `the producer ${id} has appended other data as sequence ${mark?.sequence}; give each producer its own id`,
-        );
+    case "duplicate": {
+      const isLatest = latest?.sequence === mark?.sequence;
+      const known = isLatest ? latest?.checksum : mark?.sequence === 0 ? latest?.firstChecksum : undefined;
+      if (known === undefined || known === mark?.checksum) return isLatest ? latest?.offset : undefined;
+      const remedy = "give each producer its own id, and raise its epoch when it restarts";
+      return refuse(
+        "conflict",
+        `the producer ${id} has appended other data as sequence ${mark?.sequence}; ${remedy}`,
+      );
+    }
+    case "held":
+      return refuse("conflict", "another producer is writing it");
     case "fenced":
       return refuse("conflict", `another producer with the id ${id} has the higher epoch ${latest?.epoch}`);
     case "gap": {

@@ -15,7 +15,8 @@ export function withSharedReads(store: LogStore): LogStore {
     watch: (name, changed) => store.watch(name, changed),
     read(name, query) {
       if (query.isFresh) return store.read(name, query);
-      const key = `${query.direction} ${query.offset} ${query.limit} ${query.bytesMax} ${name}`;
+      const key =
+        `${query.direction} ${query.offset} ${query.limit} ${query.bytesMax} ${query.isLive} ${name}`;
       // After `clear()`, V8 would keep all earlier slices until its next full garbage collection.
       if (begun.size === 0) queueMicrotask(() => void (begun = new OrderedNameMap()));
       const slice = begun.get(key) ?? store.read(name, query);

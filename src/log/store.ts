@@ -13,6 +13,14 @@ export const PRODUCERS_MAX = 2_048;
 export const PASSING_PRODUCER_MS = 300_000;
 /** How long a request to stop waits for its log to be created, in milliseconds. */
 export const EARLY_STOP_MS = 600_000;
+/** About so many of these requests wait at most. A further one replaces the oldest. */
+export const EARLY_STOPS_MAX = 4_096;
+/**
+ * What a history drops _lingers_ for its live readers: for about this many milliseconds, and up to about this many bytes.
+ * A store may share the bytes among its histories.
+ */
+export const LINGER_MS = 5_000;
+export const LINGER_BYTES_MAX = 16_777_216;
 
 /** Which entries a log keeps. It drops its oldest entries to stay within all given limits, but never drops the newest for `bytes`. */
 export interface Retention {
@@ -90,8 +98,9 @@ export interface Create {
  * 4. `closed`: the log is closed or has failed.
  * 5. `wrong-type`: see `mediaType`.
  * 6. `gap`: see `ProducerMark.previous`.
- * 7. `out-of-order`: see `order`.
- * 8. `full`: the store has no room, even if a log with `retain` drops all its earlier entries.
+ * 7. `held`: see `holdMs`.
+ * 8. `out-of-order`: see `order`.
+ * 9. `full`: the store has no room, even if a log with `retain` drops all its earlier entries.
  *
  * A refused append changes nothing, and creates no log. One that is done counts as a write for `ttlMs`, even without entries.
  */
@@ -109,7 +118,8 @@ export interface Append {
   readonly order?: string | undefined;
   /**
    * From now on, the open log fails if no append with `holdMs` follows within this many milliseconds. A store gives
-   * the full time again after it was out of service.
+   * the full time again after it was out of service. With a `producer.previous` of -1, the append claims the log, and
+   * is refused if that has a `holdMs` already and does not know the producer.
    */
   readonly holdMs?: number | undefined;
   readonly close?: Closing | undefined;
@@ -136,6 +146,7 @@ export const OUTCOMES = [
   "gap",
   "out-of-order",
   "full",
+  "held",
 ] as const;
 
 export interface Written {
@@ -144,13 +155,15 @@ export interface Written {
   readonly offset: string;
   /** Whether the log is closed or has failed, after the write. */
   readonly isClosed: boolean;
-  /**
-   * For `fenced`, `duplicate` and `gap`: the producer's latest append, if the log knows one. `offset` is the log's
-   * `lastOffset` after that append.
-   */
-  readonly producer?:
-    | Pick<ProducerMark, "epoch" | "sequence" | "checksum"> & { readonly offset: string }
-    | undefined;
+  /** For `fenced`, `duplicate`, `closed` and `gap`: the producer's latest append, if the log knows one. */
+  readonly producer?: LatestAppend | undefined;
+}
+
+export interface LatestAppend extends Pick<ProducerMark, "epoch" | "sequence" | "checksum"> {
+  /** The log's `lastOffset` after the append. */
+  readonly offset: string;
+  /** The checksum of sequence 0 in the same epoch, if there was one. */
+  readonly firstChecksum?: number | undefined;
 }
 
 export interface Query {
@@ -167,6 +180,8 @@ export interface Query {
    * includes at least the writes of this store object, and those that `watch` has reported.
    */
   readonly isFresh: boolean;
+  /** Whether a forward query also continues at an `offset` whose next entry lingers: see `LINGER_MS`. */
+  readonly isLive?: boolean | undefined;
 }
 
 export interface StoredEntry {
@@ -225,6 +240,11 @@ export interface LogStore {
    * merged or needless. `changed` must not throw, and is never called during `watch()` itself.
    */
   watch(name: string, changed: () => void): Unsubscribe;
+}
+
+/** Whether a log holds the history of a channel or a user. */
+export function isHistory(name: string): boolean {
+  return name.startsWith("/");
 }
 
 /** Returns a content type without its parameters, in lower case. */

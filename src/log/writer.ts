@@ -1,6 +1,6 @@
 import { type Bytes, hex } from "../lib/bytes.ts";
 import { type Clock, every, type Timer } from "../lib/clock.ts";
-import { shown } from "../lib/errors.ts";
+import { FlotillaError, shown } from "../lib/errors.ts";
 import type { Random } from "../lib/random.ts";
 import { patiently } from "./reading.ts";
 import { offsetOfAppend } from "./refusals.ts";
@@ -106,11 +106,17 @@ export class LogWriter {
     this.#entries = [];
     this.#bytes = 0;
     this.#isPlanned = false;
-    const producer = { id: this.#id, epoch: 0, sequence: this.#sequence++, previous: -1, checksum: 0 };
+    // The first append claims the log. The later ones need a log that knows this producer, which a new one does not.
+    const sequence = this.#sequence++, action = `write to the log ${shown(this.#name)}`;
+    const producer = { id: this.#id, epoch: 0, sequence, previous: sequence - 1, checksum: 0 };
     const append: Append = { kind: "append", entries, producer, holdMs: HOLD_MS, ...extra };
     const written = await patiently(clock, () => store.write(this.#name, append));
+    const isOther = sequence > 0 && written.producer === undefined;
+    if (isOther && ["not-found", "gap", "closed"].includes(written.outcome)) {
+      throw new FlotillaError("not-found", `cannot ${action}: it was deleted`);
+    }
     // Somebody else may have closed the log, for example after asking to stop.
     if (written.outcome === "closed" && extra.close !== undefined && entries.length === 0) return;
-    offsetOfAppend(written, `write to the log ${shown(this.#name)}`, producer);
+    offsetOfAppend(written, action, producer);
   }
 }

@@ -1,5 +1,6 @@
 /** What subscribers can rely on in channels with history and in inboxes, with either store. */
 import { afterAll, beforeAll, expect, test } from "bun:test";
+import { silentLogger } from "../../mod.ts";
 import { failureOf, LogNodes, numbers, record } from "../support/log_nodes.ts";
 import { until } from "../support/until.ts";
 
@@ -80,6 +81,46 @@ export function historySuite(storeOf) {
     comeBack();
     await until("the client to subscribe again", () => seen.recovered.length === 2);
     expect([seen.recovered, seen.data]).toEqual([[false, false], numbers(7, 10)]);
+  });
+
+  test("a burst that is longer than the history reaches all who are listening, and is not kept", async () => {
+    const name = `short:${++count}`, heard = [], plain = [];
+    const seen = await subscribed(await all.client(all.nodes[1]), name);
+    const stop = a.channel(name).on("message", (data) => heard.push(data));
+    const socket = new WebSocket(`${all.nodes[1].url}/ws?channel=${name}`);
+    socket.onmessage = ({ data }) => plain.push(data);
+    await until("the socket to be a member", async () => (await b.channel(name).members()).length === 2);
+    await a.channel(name).history();
+    for (const end of [1_500, 3_000]) {
+      await publishAll(a.channel(name), numbers(end - 1_500, end));
+      await until("the burst", () => [heard, plain, seen.data].every((got) => got.at(-1) === `${end - 1}`));
+    }
+    expect([heard, plain, seen.data]).toEqual(Array(3).fill(numbers(0, 3_000)));
+    expect(seen.recovered).toEqual([false]);
+    const late = await subscribed(await all.client(all.nodes[0]), name, { last: 50 });
+    const kept = (await b.channel(name).history()).map(({ data }) => data);
+    expect([late.data, kept]).toEqual(Array(2).fill(numbers(2_997, 3_000)));
+    stop();
+    socket.close();
+  });
+
+  test("after a real gap, a client without the SDK is closed, and the node warns of its listeners", async () => {
+    const warnings = [], heard = [];
+    await using one = await start(1, { logger: { ...silentLogger, warn: (text) => warnings.push(text) } });
+    const [cluster] = one.clusters, room = cluster.channel("short:x");
+    const socket = new WebSocket(`${one.nodes[0].url}/ws?channel=short:x`);
+    const closed = new Promise((resolve) => socket.onclose = resolve);
+    const received = new Promise((resolve) => socket.onmessage = resolve);
+    room.on("message", (data) => heard.push(data));
+    await until("the socket to be a member", async () => (await room.members()).length === 1);
+    await room.history();
+    await room.publish("0");
+    await received;
+    await until("the first message", () => heard.length === 1);
+    const { store } = cluster.serving.logs, name = "/channels/short:x";
+    await Promise.all([room.publish("lost"), store.write(name, { kind: "delete" }), room.publish("1")]);
+    expect((await closed).code).toBe(4008);
+    await until("the warning", () => warnings.some((text) => text.includes("missed")));
   });
 
   test("subscribe() begins with the last messages or after an offset, and history() pages backwards", async () => {
@@ -215,6 +256,39 @@ export function historySuite(storeOf) {
     expect(await visit("bob")).toEqual([["2"], true]);
     await publishAll(a.user("bob"), numbers(3, 10));
     expect(await visit("bob")).toEqual([numbers(5, 10), false]);
+  });
+
+  test("an inbox waits while the client has no listener for messages", async () => {
+    const stored = new Map(), user = `user${++count}`, got = [];
+    const storage = { getItem: (key) => stored.get(key), setItem: (key, value) => stored.set(key, value) };
+    const roundTrips = async (client) => {
+      for (let trip = 0; trip < 5; trip++) await client.channel("room:any").history();
+    };
+    await publishAll(a.user(user), numbers(0, 3));
+    const deaf = await all.client(all.nodes[0], { storage }, user);
+    await roundTrips(deaf);
+    await deaf[Symbol.asyncDispose]();
+    const client = await all.client(all.nodes[0], { storage }, user);
+    await roundTrips(client);
+    const stop = client.on("message", (data) => (got.push(data), stop()));
+    await until("the first message", () => got.length === 1);
+    await a.user(user).publish("3");
+    await roundTrips(client);
+    client.on("message", (data) => got.push(data));
+    await until("all messages", () => got.length >= 4);
+    expect(got).toEqual(numbers(0, 4));
+  });
+
+  test("options that would have no effect are refused, or cause a warning in subscribe()", async () => {
+    const warnings = [], logger = { ...silentLogger, warn: (_text, fields) => warnings.push(fields) };
+    const client = await all.client(all.nodes[0], { logger }), room = client.channel(`room:${++count}`);
+    const read = async () => client.log("x").read({ signal: new AbortController().signal });
+    const repeatable = a.channel(room.name).publish("x", { messageId: "1" });
+    const calls = [room.history({ after: "x" }), room.history(2), read(), repeatable];
+    expect((await Promise.all(calls.map(failureOf))).map((error) => error?.code))
+      .toEqual(Array(4).fill("invalid-option"));
+    await room.subscribe({ since: "x" });
+    expect(warnings).toEqual([{ unknown: "since" }]);
   });
 
   test("the HTTP API pages through a history, and goes on after an offset", async () => {

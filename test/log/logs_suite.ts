@@ -105,6 +105,57 @@ export function logsSuite(storeOf) {
     expect(await collect(there.read({ live: false }))).toEqual(["x"]);
   });
 
+  test("a producer that restarts in the same epoch is refused, and a repetition never gets another's offset", async () => {
+    const [here, there] = fresh();
+    const append = (log, data, sequence) => log.append(data, { producer: { id: "p", epoch: 0, sequence } });
+    for (const sequence of [0, 1, 2]) await append(here, `old ${sequence}`, sequence);
+    expect((await failureOf(append(there, "new 0", 0)))?.code).toBe("conflict");
+    for (const sequence of [0, 1]) {
+      expect((await append(there, `old ${sequence}`, sequence)).offset).toBeUndefined();
+    }
+    expect((await there.info()).entries).toBe(3);
+  });
+
+  test("a second writable is refused, and the first one goes on", async () => {
+    const [here, there] = fresh();
+    await here.create({ ttlMs: 60_000 });
+    const first = here.writable({ ttlMs: 60_000 }).getWriter();
+    await first.write("0");
+    await until("the first entry", async () => (await there.info()).entries === 1);
+    expect((await failureOf(ReadableStream.from(["x"]).pipeTo(there.writable())))?.code).toBe("conflict");
+    await first.write("1");
+    await first.close();
+    expect(await collect(there.read())).toEqual(["0", "1"]);
+  });
+
+  test.each(["open", "closed"])(
+    "a writable whose log was deleted fails, if the new log is %s",
+    async (state) => {
+      const [here, there] = fresh(), old = here.writable().getWriter();
+      await old.write("old");
+      await until("the first entry", async () => (await there.info())?.entries === 1);
+      await there.delete();
+      const next = there.writable().getWriter();
+      await next.write("new");
+      await until("the new entry", async () => (await there.info())?.entries === 1);
+      if (state === "closed") await next.close();
+      else await old.write("late");
+      expect((await failureOf(old.close().finally(() => old.closed)))?.code).toBe("not-found");
+      if (state === "open") await next.close();
+      expect(await collect(there.read())).toEqual(["new"]);
+    },
+  );
+
+  test("delete() forgets a request to stop, also on the same handle", async () => {
+    const [here] = fresh(), { stopped } = here;
+    await here.stop();
+    await until("the signal", () => stopped.aborted);
+    await here.delete();
+    const signal = here.stopped;
+    await ReadableStream.from(["x"]).pipeTo(here.writable(), { signal });
+    expect(signal.aborted).toBe(false);
+  });
+
   test("invalid names, offsets, data and options are refused with their value", async () => {
     const [log] = fresh();
     await log.append("x");

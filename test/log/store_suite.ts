@@ -5,6 +5,8 @@ import { fromUtf8, utf8 } from "../../src/lib/bytes.ts";
 import { countOf, eraOf, ERAS_PER_MS, isOffset, offsetOf, ZERO_OFFSET } from "../../src/lib/offset.ts";
 import {
   type Append,
+  EARLY_STOPS_MAX,
+  LINGER_BYTES_MAX,
   type LogInfo,
   type LogSettings,
   type LogStore,
@@ -564,6 +566,34 @@ export function storeSuite(title: string, open: OpenStores): void {
       });
     });
 
+    describe("what a history has dropped", () => {
+      const kept = { settings: { ...TEXT, retain: { entries: 1 } } };
+
+      test("lingers only for live readers at an offset that was given out", async () => {
+        const name = `/${newName()}`, { offset } = await append(a, name, ["a"], kept);
+        await append(a, name, ["b", "c"], kept);
+        await append(a, name, ["d"], kept);
+        const first = async (query: Partial<Query>): Promise<[string[], boolean]> => {
+          const slice = await read(b, name, { limit: 2, ...query });
+          return [textsOf(slice), slice.isCompacted];
+        };
+        expect(await first({ offset, isLive: true })).toEqual([["b", "c"], false]);
+        expect(await first({ offset: ZERO_OFFSET, isLive: true })).toEqual([["a", "b"], false]);
+        expect(await first({ offset })).toEqual([["d"], true]);
+        expect(await first({ offset: offsetOf(eraOf(offset) - 1, 1), isLive: true })).toEqual([["d"], true]);
+      });
+
+      test("lingers only up to a size", async () => {
+        const name = `/${newName()}`,
+          { offset } = await append(a, name, ["a"], kept),
+          long = "x".repeat(1_000_000);
+        for (let bytes = 0; bytes < LINGER_BYTES_MAX + 2 * long.length; bytes += long.length) {
+          expect((await append(a, name, [long], kept)).outcome).toBe("done");
+        }
+        expect((await read(b, name, { offset, isLive: true })).isCompacted).toBe(true);
+      }, 20_000);
+    });
+
     describe("requests to stop", () => {
       test.each(["before", "after"])("a request %s the creation lasts until the deletion", async (when) => {
         const name = newName();
@@ -576,6 +606,20 @@ export function storeSuite(title: string, open: OpenStores): void {
         await a.write(name, { kind: "delete" });
         expect((await read(b, name)).isStopRequested).toBe(false);
       });
+
+      test("of too many requests for missing logs, the oldest are forgotten", async () => {
+        const [oldest, newest, existing] = [newName(), newName(), newName()];
+        const stop = async (name: string): Promise<string> => (await a.write(name, { kind: "stop" })).outcome;
+        await Promise.all([stop(oldest), stop(existing), append(a, existing, [])]);
+        await sleep(5);
+        const outcomes = await Promise.all(
+          Array.from({ length: 3 * EARLY_STOPS_MAX }, () => stop(newName())),
+        );
+        await stop(newest);
+        const slices = await Promise.all([oldest, newest, existing].map((name) => read(b, name)));
+        expect([...new Set(outcomes), ...slices.map((slice) => slice.isStopRequested)])
+          .toEqual(["done", false, true, true]);
+      }, 20_000);
     });
 
     describe("watching", () => {

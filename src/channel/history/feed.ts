@@ -98,7 +98,7 @@ export class Feed {
   async insist(
     read: () => Promise<Step>,
     isWanted: () => boolean,
-    failed?: () => void,
+    failed?: (thrown: unknown) => void,
   ): Promise<Step | undefined> {
     const { clock, logger } = this.#context;
     while (isWanted() && !this.#hasEnded) {
@@ -106,7 +106,7 @@ export class Feed {
         const step = await read();
         return isWanted() ? step : undefined;
       } catch (thrown) {
-        failed?.();
+        failed?.(thrown);
         if (hasCode(thrown, "not-running")) return undefined;
         if (!isPassing(thrown)) logger.error("cannot read a history", { reason: reasonOf(thrown) });
         await sleep(clock, isPassing(thrown) ? RETRY_MS : FAULT_MS);
@@ -122,7 +122,7 @@ export class Feed {
     for (let changes = -1; changes !== this.#changes || group.offset !== group.watched?.tail;) {
       changes = this.#changes;
       const step = await this.insist(
-        () => this.positions.after(group.offset, SLICE_ENTRIES, group.watched),
+        () => this.positions.after(group.offset, SLICE_ENTRIES, group.watched, true),
         isWanted,
       );
       if (step === undefined) return;

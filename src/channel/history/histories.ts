@@ -70,6 +70,10 @@ export class Histories {
     const { logs, clock, options: defaults } = this.#context;
     const message = deliveryOf(data, options, clock, defaults), { text, payload } = message;
     const action = (): string => `publish to ${describe(audience)}`;
+    if (message.messageId !== undefined) {
+      const why = "messageId is only for messages to a connection, and a history would keep a repetition";
+      throw new FlotillaError("invalid-option", `cannot ${action()}: ${why}`);
+    }
     if (options.signal?.aborted === true) throw gaveUp("aborted", action(), false);
     if (payload.byteLength > logs.appendBytesMax) {
       checkAppendBytes(payload.byteLength, logs.appendBytesMax, action());
@@ -87,6 +91,7 @@ export class Histories {
       .write(logNameOf(audience), { kind: "append", entries, settings, replacesSettings: true, producer });
     const written = await this.#within(options, writing, action);
     const offset = written.outcome === "done" ? written.offset : offsetOfAppend(written, action(), producer);
+    if (offset === undefined) return { connections: 0, unknown: 0 };
     if (copy === undefined || written.outcome !== "done") return { connections: 0, unknown: 0, offset };
     return { ...await sendCopies(copy, (nodeId) => !this.rules.follows(nodeId, audience)), offset };
   }
@@ -146,7 +151,12 @@ export class Histories {
         return publications.length;
       },
       fellBehind() {},
-      skipped() {},
+      skipped: (_from, { isGap, isMereDoubt }) => {
+        if (!isGap || isMereDoubt === true) return;
+        this.#context.logger.warn("a listener has missed messages that the history no longer has", {
+          of: describe(audience),
+        });
+      },
     };
     void feed.insist(() => feed.positions.end(since), () => isWanted)
       .then((step) => step !== undefined && isWanted && feed.place(follower, step.start, step));

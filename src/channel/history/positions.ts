@@ -75,12 +75,18 @@ export class Positions {
 
   /**
    * Reads up to `limit` entries after `offset`. `watched` is given if the history has been watched since the offset was
-   * found: it is the step that has found it.
+   * found: it is the step that has found it. For `isLive`, see `Query`.
    */
-  async after(offset: string, limit: number, watched?: Pick<Step, "tail" | "generation">): Promise<Step> {
+  async after(
+    offset: string,
+    limit: number,
+    watched?: Pick<Step, "tail" | "generation">,
+    isLive = false,
+  ): Promise<Step> {
     const isEmpty = offset.startsWith("0");
     const query: Query = { ...END, direction: "forward", offset: isEmpty ? ZERO_OFFSET : offset, limit };
-    const slice = await this.#store.read(this.#name, { ...query, bytesMax: SLICE_BYTES }), { info } = slice;
+    const slice = await this.#store.read(this.#name, { ...query, bytesMax: SLICE_BYTES, isLive }),
+      { info } = slice;
     if (offset === ZERO_OFFSET) return this.#stepOf(slice);
     if (!isEmpty) {
       // An acknowledged publication may have been lost after the offset, although nobody here has seen it.
@@ -95,7 +101,10 @@ export class Positions {
     }
     // An earlier history may have been written and deleted since.
     const ageMs = watched === undefined ? (info?.createdAt ?? this.#clock.wallTime()) - countOf(offset) : 0;
-    const isGap = slice.isCompacted || eraOf(offset) !== slice.generation || ageMs >= this.#ttlMs;
+    const isGap = slice.isCompacted || ageMs >= this.#ttlMs;
+    if (!isGap && eraOf(offset) !== slice.generation) {
+      return { ...this.#stepOf(slice, true), isMereDoubt: true };
+    }
     const isSame = info === undefined && !isGap && watched !== undefined;
     return isSame ? { ...this.#stepOf(slice), start: offset, tail: offset } : this.#stepOf(slice, isGap);
   }

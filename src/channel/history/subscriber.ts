@@ -1,8 +1,11 @@
-import { encodePosition, HISTORY, type Position } from "../../client_protocol/logs.ts";
+import { encodeOver, encodePosition, HISTORY, type Position } from "../../client_protocol/logs.ts";
 import type { ClientMemory } from "../../connection/client_memory.ts";
 import { MESSAGE_MEMORY_BYTES, type Outbox } from "../../connection/outbox.ts";
 import type { Bytes } from "../../lib/bytes.ts";
 import type { Clock } from "../../lib/clock.ts";
+import { FlotillaError } from "../../lib/errors.ts";
+import { OUTAGE_MS } from "../../lib/limits.ts";
+import { withoutDetails } from "../../log/refusals.ts";
 import type { Feed, Follower, Group } from "./feed.ts";
 import type { Numbering, Page } from "./page.ts";
 import type { Step } from "./positions.ts";
@@ -21,7 +24,10 @@ export interface SubscriberContext {
   isComplete(): boolean;
 }
 
-/** One connection's place in one history. A slow client falls behind and catches up, so it is never closed for it. */
+/**
+ * One connection's place in one history. A slow client falls behind and catches up. If the history has dropped
+ * its next entries by then, the SDK is told, and any other client is a slow consumer.
+ */
 export class Subscriber implements Follower {
   group: Group | undefined = undefined;
   readonly feed: Feed;
@@ -67,8 +73,8 @@ export class Subscriber implements Follower {
   }
 
   take(page: Page): number {
-    const { publications } = page, { envelope, capabilities } = this.#outbox.sink;
-    if (capabilities?.includes(HISTORY) === true) {
+    const { publications } = page, { envelope } = this.#outbox.sink;
+    if (this.#knowsOffsets) {
       if (!this.#hasRoom) return 0;
       const frame = page.frameFor(this.#connectionId);
       return this.#offer(frame, frame.byteLength) ? publications.length : 0;
@@ -91,13 +97,19 @@ export class Subscriber implements Follower {
     const { start, tail, generation } = step;
     const isGap = step.isGap && !(step.isMereDoubt === true && generation === this.#undoubted);
     if (isGap) this.#undoubted = generation;
-    this.#tell({ from, to: start, tail, token: 0, isGap });
+    if (this.#knowsOffsets) this.#tell({ from, to: start, tail, token: 0, isGap });
+    else if (isGap && step.isMereDoubt !== true) this.#outbox.overrun();
   }
 
   async #seek(find: () => Promise<Step>, token: number, isNew: boolean, settled?: () => void): Promise<void> {
     this.end();
     const search = this.#search, isWanted = (): boolean => this.#search === search;
-    const step = await this.feed.insist(find, isWanted, settled), { sink } = this.#outbox;
+    const { clock } = this.#context, deadline = clock.now() + OUTAGE_MS;
+    const failed = (thrown: unknown): void => {
+      settled?.();
+      if (isWanted() && clock.now() >= deadline) this.#tellOutage(thrown);
+    };
+    const step = await this.feed.insist(find, isWanted, failed), { sink } = this.#outbox;
     const begin = (): void => {
       if (step === undefined || !isWanted()) return;
       // A client that resumes in the last era learns of a loss only with the first entry of the next.
@@ -112,9 +124,20 @@ export class Subscriber implements Follower {
   }
 
   #tell(position: Omit<Position, "feed">): void {
-    if (this.#outbox.sink.capabilities?.includes(HISTORY) !== true) return;
+    if (!this.#knowsOffsets) return;
     const frame = encodePosition({ ...position, feed: this.feed.audience });
     this.#send(frame, frame.byteLength);
+  }
+
+  #tellOutage(thrown: unknown): void {
+    if (!(thrown instanceof FlotillaError) || !this.#knowsOffsets || !this.#hasRoom) return;
+    const { code, message } = withoutDetails(thrown);
+    const frame = encodeOver({ feed: this.feed.audience, code, message, offset: "" });
+    this.#send(frame, frame.byteLength);
+  }
+
+  get #knowsOffsets(): boolean {
+    return this.#outbox.sink.capabilities?.includes(HISTORY) === true;
   }
 
   get #hasRoom(): boolean {

@@ -14,6 +14,7 @@ import {
 import type { ByteReader } from "../../lib/codec/varint.ts";
 import {
   type Closing,
+  type LatestAppend,
   type LogInfo,
   type LogSettings,
   OUTCOMES,
@@ -143,7 +144,7 @@ export const WRITTEN: Codec<Written> = record<Written>({
   outcome: oneOf("outcome", OUTCOMES),
   offset: TEXT,
   isClosed: FLAG,
-  producer: optional(record({ ...MARK, offset: TEXT })),
+  producer: optional(record<LatestAppend>({ ...MARK, offset: TEXT, firstChecksum: optional(NUMBER) })),
 });
 
 export const QUERY: Codec<Query> = record<Query>({
@@ -152,6 +153,7 @@ export const QUERY: Codec<Query> = record<Query>({
   limit: NUMBER,
   bytesMax: NUMBER,
   isFresh: FLAG,
+  isLive: optional(FLAG),
 });
 
 export const SLICE: Codec<Slice> = record<Slice>({

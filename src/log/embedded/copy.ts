@@ -175,6 +175,7 @@ export class LogCopy implements Annex {
 
   beat(leads: boolean): void {
     this.#loans.beat();
+    this.#table.freeLingering(this.#context.clock.now());
     // Afterwards, reads need no leader. Clients return just when a node has died, which may have been the leader.
     if (!this.#hasCaughtUp && !this.#isCatchingUp && this.host.obstacle() === undefined) {
       this.#isCatchingUp = true;

@@ -4,6 +4,8 @@ import {
   type Append,
   type Closing,
   EARLY_STOP_MS,
+  EARLY_STOPS_MAX,
+  isHistory,
   type LogSettings,
   mediaTypeOf,
   PRODUCER_IDLE,
@@ -99,8 +101,8 @@ export class Execution {
       this.#change(found, () => found.isStopRequested = true);
       return written("done", exists(found) ? found : undefined);
     }
-    const { time, headBytesMax } = this.#batch;
-    if (this.#table.headBytes + HEAD_BYTES > headBytesMax) return written("full");
+    const { time } = this.#batch, { earlyStops } = this.#table;
+    if (earlyStops.size >= EARLY_STOPS_MAX) this.#table.delete(earlyStops.oldest as Head);
     const settings = { contentType: "", expiresAt: time + EARLY_STOP_MS };
     this.#table.add(this.#table.newHead({ name, settings, createdAt: time, isStopRequested: true }));
     return written("done");
@@ -115,7 +117,7 @@ export class Execution {
     const known = append.producer && old?.producers?.get(append.producer.id);
     const refusal = refusalOf(old, settings, append, known);
     if (refusal !== undefined) return written(refusal, old, known);
-    if (!this.#hasRoom(found, settings, append, known)) return written("full", old);
+    if (!this.#hasRoom(old, settings, append, known)) return written("full", old);
     const head = old ?? this.#create(name, found, settings), before = head.count;
     const time = Math.max(this.#batch.time, head.appendedAt);
     table.beginChange(head);
@@ -175,10 +177,15 @@ export class Execution {
 
   #remember(head: Head, { id, epoch, sequence, checksum, previous }: ProducerMark): void {
     this.#forgetProducers(head);
-    const producers = head.producers ??= new Map();
+    const producers = head.producers ??= new Map<string, Producer>(), known = producers.get(id);
+    const firstChecksum = sequence === 0
+      ? checksum
+      : known?.epoch === epoch
+      ? known.firstChecksum
+      : undefined;
     const passedAt = previous === undefined ? 0 : this.#batch.time;
     producers.delete(id);
-    producers.set(id, { id, epoch, sequence, checksum, position: head.count, passedAt });
+    producers.set(id, { id, epoch, sequence, checksum, firstChecksum, position: head.count, passedAt });
     if (producers.size > PRODUCERS_MAX) forgetOldest(head);
   }
 
@@ -188,7 +195,7 @@ export class Execution {
 
   /** Drops what the log does not retain. Up to position `dispensable`, also drops what the store has no room for. */
   #trim(head: Head, dispensable: number): void {
-    const { retain } = head.settings, table = this.#table, { dropped } = head;
+    const { retain } = head.settings, table = this.#table, { dropped, eras } = head;
     if (retain === undefined) return;
     const { entries = Infinity, bytes = Infinity, ageMs = Infinity } = retain;
     const isOver = (): boolean =>
@@ -198,6 +205,7 @@ export class Execution {
         (head.dropped < dispensable && table.bytes + entryBytesOf(head) > this.#batch.bytesMax)
       );
     if (!isOver()) return;
+    const bytesBefore = entryBytesOf(head);
     table.blocks.visit(head, dropped + 1, head.count, (position, time, entry) => {
       head.oldestAt = time;
       if (!isOver()) return false;
@@ -206,14 +214,17 @@ export class Execution {
       return true;
     });
     while ((head.eras[1]?.from ?? Infinity) <= head.dropped) head.eras = head.eras.slice(1);
-    table.free(head);
+    // Without their era, the dropped entries have no offsets.
+    if (isHistory(head.name) && head.eras === eras) {
+      table.linger(head, bytesBefore - entryBytesOf(head), this.#now);
+    } else table.free(head, head.dropped);
   }
 }
 
 function refusalOf(
   head: Head | undefined,
   { contentType }: LogSettings,
-  { producer, mediaType, order }: Append,
+  { producer, mediaType, order, holdMs }: Append,
   known: Producer | undefined,
 ): Written["outcome"] | undefined {
   const latest = known !== undefined && known.epoch === producer?.epoch ? known.sequence : -1;
@@ -222,6 +233,9 @@ function refusalOf(
   if (head !== undefined && head.state !== "open") return "closed";
   if (mediaType !== undefined && mediaType !== mediaTypeOf(contentType)) return "wrong-type";
   if (producer !== undefined && latest < (producer.previous ?? producer.sequence - 1)) return "gap";
+  if (holdMs !== undefined && producer?.previous === -1 && (head?.heldAt ?? 0) > 0 && known === undefined) {
+    return "held";
+  }
   return order !== undefined && head?.order !== undefined && order <= head.order ? "out-of-order" : undefined;
 }
 
@@ -241,6 +255,9 @@ function written(outcome: Written["outcome"], head?: Head, known?: Producer): Wr
   if (head === undefined) return { outcome, offset: "", isClosed: false };
   const result = { outcome, offset: offsetAt(head, head.count), isClosed: head.state !== "open" };
   if (known === undefined) return result;
-  const { epoch, sequence, checksum, position } = known;
-  return { ...result, producer: { epoch, sequence, checksum, offset: offsetAt(head, position) } };
+  const { epoch, sequence, checksum, firstChecksum, position } = known;
+  return {
+    ...result,
+    producer: { epoch, sequence, checksum, firstChecksum, offset: offsetAt(head, position) },
+  };
 }

@@ -1,5 +1,5 @@
 /** The _head_ of a log is all that a node knows of it besides its entries. It stays in memory. */
-import { type Codec, FLAG, list, nullable, record } from "../../lib/codec/codec.ts";
+import { type Codec, FLAG, list, nullable, record, whole } from "../../lib/codec/codec.ts";
 import { countOf, eraOf, offsetOf } from "../../lib/offset.ts";
 import { type LogInfo, type LogSettings, PASSING_PRODUCER_MS } from "../store.ts";
 import type { Block } from "./blocks.ts";
@@ -17,6 +17,8 @@ export interface Producer {
   readonly epoch: number;
   readonly sequence: number;
   readonly checksum: number;
+  /** That of sequence 0 in this epoch. */
+  readonly firstChecksum?: number | undefined;
   /** The log's `count` after the producer's latest append. */
   readonly position: number;
   /** When a passing producer last wrote; 0 for the others. */
@@ -57,18 +59,24 @@ export interface HeadFields {
 export interface Head extends HeadFields {
   key: number;
   blocks: Block[] | undefined;
+  /** This node has the entries after this position. Those up to `dropped` linger. */
+  freed: number;
   /** When this node learned of `heldAt`, by its monotonic clock. */
   heardAt: number;
 }
 
-const PRODUCERS = list(record<Producer>({
+const PRODUCER_FIELDS = {
   id: TEXT,
   epoch: NUMBER,
   sequence: NUMBER,
   checksum: NUMBER,
   position: NUMBER,
   passedAt: NUMBER,
-}));
+};
+/** A byte says which of these lists follows: none, one without `firstChecksum`, or one with it. */
+const PRODUCERS = list(record<Producer>({ ...PRODUCER_FIELDS, firstChecksum: optional(NUMBER) }));
+const PRODUCER_LISTS = [undefined, list(record<Omit<Producer, "firstChecksum">>(PRODUCER_FIELDS)), PRODUCERS];
+const PRODUCER_LIST = whole("a kind of list", 0, PRODUCER_LISTS.length - 1);
 
 /** This encoding is stored. */
 export const HEAD: Codec<HeadFields> = record<HeadFields>({
@@ -88,10 +96,16 @@ export const HEAD: Codec<HeadFields> = record<HeadFields>({
   order: optional(TEXT),
   holdMs: NUMBER,
   heldAt: NUMBER,
-  producers: optional({
-    write: (writer, producers) => PRODUCERS.write(writer, [...producers.values()]),
-    read: (reader) => new Map(PRODUCERS.read(reader).map((producer) => [producer.id, producer])),
-  }),
+  producers: {
+    write(writer, producers) {
+      PRODUCER_LIST.write(writer, PRODUCER_LISTS.indexOf(producers && PRODUCERS));
+      if (producers !== undefined) PRODUCERS.write(writer, [...producers.values()]);
+    },
+    read(reader) {
+      const producers = PRODUCER_LISTS[PRODUCER_LIST.read(reader)]?.read(reader);
+      return producers && new Map(producers.map((producer) => [producer.id, producer]));
+    },
+  },
 });
 
 /** Lists all properties, so that all heads have one compact shape. */
@@ -121,6 +135,7 @@ export function headOf(
     producers: fields.producers,
     key,
     blocks: undefined,
+    freed: fields.dropped ?? 0,
     heardAt,
   };
 }
@@ -133,8 +148,9 @@ export function entryBytesOf({ bytes, count, dropped }: HeadFields): number {
   return bytes + (count - dropped) * ENTRY_BYTES;
 }
 
-export function headBytesOf({ producers }: HeadFields): number {
-  return HEAD_BYTES + (producers?.size ?? 0) * PRODUCER_BYTES;
+/** Requests to stop a missing log have a limit of their own. */
+export function headBytesOf(head: HeadFields): number {
+  return exists(head) ? HEAD_BYTES + (head.producers?.size ?? 0) * PRODUCER_BYTES : 0;
 }
 
 export function offsetAt({ eras }: HeadFields, position: number): string {

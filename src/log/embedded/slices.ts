@@ -1,4 +1,4 @@
-import { ZERO_OFFSET } from "../../lib/offset.ts";
+import { countOf, ZERO_OFFSET } from "../../lib/offset.ts";
 import type { Query, Slice, StoredEntry } from "../store.ts";
 import { exists, type Head, infoOf, offsetAt, positionAt } from "./head.ts";
 import type { LogTable } from "./table.ts";
@@ -11,8 +11,12 @@ export function sliceOf(table: LogTable, name: string, query: Query, generation:
   if (head === undefined || !exists(head)) {
     return { info: undefined, isStopRequested, entries: [], start: "", isCompacted: hasOffset, generation };
   }
-  const { before, entries } = isForward ? forward(table, head, query) : backward(table, head, query);
-  const start = offsetAt(head, before), isCompacted = hasOffset && start !== offset;
+  const lingering = isForward && query.isLive === true ? lingeringAt(head, offset) : undefined;
+  const { before, entries } = isForward
+    ? forward(table, head, query, lingering)
+    : backward(table, head, query);
+  const start = offsetAt(head, before),
+    isCompacted = hasOffset && lingering === undefined && start !== offset;
   return { info: infoOf(head), isStopRequested, entries, start, isCompacted, generation };
 }
 
@@ -22,8 +26,22 @@ interface Run {
   readonly entries: StoredEntry[];
 }
 
-function forward(table: LogTable, head: Head, { offset, limit, bytesMax }: Query): Run {
-  const before = offset === undefined ? head.dropped : positionAt(head, offset), entries: StoredEntry[] = [];
+/** Returns the position of `offset` if the entry after it lingers. */
+function lingeringAt(head: Head, offset: string | undefined): number | undefined {
+  if (offset === undefined) return undefined;
+  const position = countOf(offset);
+  if (position < head.freed || position >= head.dropped) return undefined;
+  return offset === ZERO_OFFSET || offset === offsetAt(head, position) ? position : undefined;
+}
+
+function forward(
+  table: LogTable,
+  head: Head,
+  { offset, limit, bytesMax }: Query,
+  lingering: number | undefined,
+): Run {
+  const before = lingering ?? (offset === undefined ? head.dropped : positionAt(head, offset));
+  const entries: StoredEntry[] = [];
   let size = 0;
   table.blocks.visit(head, before + 1, Math.min(before + limit, head.count), (position, time, bytes) => {
     size += bytes.byteLength;

@@ -1,13 +1,15 @@
 /** One node's copy of all logs: their heads, their entries, and what of both is not on the shelf yet. */
 import type { Clock } from "../../lib/clock.ts";
 import { type Codec, decode, record } from "../../lib/codec/codec.ts";
+import { Deque } from "../../lib/collections/deque.ts";
 import { NameMap } from "../../lib/collections/name_map.ts";
 import { OrderedKeys } from "../../lib/collections/ordered_keys.ts";
 import { FlotillaError, shown } from "../../lib/errors.ts";
 import type { Shelf } from "../../raft/annex.ts";
-import type { ListQuery, LogSettings } from "../store.ts";
+import { isHistory, LINGER_BYTES_MAX, LINGER_MS, type ListQuery, type LogSettings } from "../store.ts";
 import { Blocks, sealed, unsealed } from "./blocks.ts";
 import { NUMBER } from "./codecs.ts";
+import { EarlyStops } from "./early_stops.ts";
 import { dueAt, entryBytesOf, exists, HEAD, type Head, headBytesOf, headOf } from "./head.ts";
 
 /** The shelf is written when so much has changed. Raft's log keeps the changes durable until then. */
@@ -16,6 +18,15 @@ const UNSAVED_HEADS_MAX = 1_000;
 /** How many blocks one write deletes at most, so that deleting a long log does not block the node. */
 const DROPS_MAX = 2_000;
 const COUNTERS_KEY = 0;
+/** What a `Lingering` counts besides its entries. */
+const LINGERING_BYTES = 96;
+
+/** The entries that a log has dropped at one moment, up to `position`. */
+interface Lingering extends Pick<Head, "name" | "key"> {
+  readonly position: number;
+  readonly bytes: number;
+  readonly since: number;
+}
 
 export interface Counters {
   /** The index of the last Raft entry that was applied. */
@@ -43,6 +54,9 @@ export class LogTable {
   readonly timed: Set<Head> = new Set();
   /** While a peer copies the logs, each of these is called before a head changes, and no entry is freed. */
   readonly borrowers: Set<(head: Head) => void> = new Set();
+  readonly earlyStops: EarlyStops = new EarlyStops();
+  readonly #lingering = new Deque<Lingering>();
+  #lingeringBytes = 0;
   readonly #clock: Pick<Clock, "now">;
   readonly #heads = new NameMap<Head>();
   #names = new OrderedKeys();
@@ -98,6 +112,7 @@ export class LogTable {
   add(head: Head): void {
     this.#heads.set(head.name, head);
     if (isListed(head)) this.#names.add(head.name);
+    if (!exists(head)) this.earlyStops.add(head);
     this.endChange(head);
   }
 
@@ -105,6 +120,7 @@ export class LogTable {
     this.beginChange(head);
     this.#heads.delete(head.name);
     this.#names.delete(head.name);
+    if (!exists(head)) this.earlyStops.delete(head);
     this.timed.delete(head);
     if (this.shelf === undefined) return;
     this.#unsaved.set(head.key, null);
@@ -133,11 +149,29 @@ export class LogTable {
     this.#unsavedBytes += entry.byteLength;
   }
 
-  /** Frees the entries that a log has dropped, as soon as no peer is copying them. */
-  free(head: Head): void {
+  /** Frees the dropped entries up to `position`, as soon as no peer is copying them. */
+  free(head: Head, position: number): void {
+    head.freed = Math.max(head.freed, position);
     if (this.borrowers.size > 0) return void this.#trimmed.add(head);
-    this.blocks.release(head, head.dropped);
-    if (this.shelf !== undefined) this.discard(head.key, head.dropped);
+    this.blocks.release(head, head.freed);
+    if (this.shelf !== undefined) this.discard(head.key, head.freed);
+  }
+
+  /** Keeps the `bytes` that a log has just dropped for its live readers. No result of a command depends on them. */
+  linger({ name, key, dropped }: Head, bytes: number, now: number): void {
+    this.#lingering.pushBack({ name, key, position: dropped, bytes: bytes + LINGERING_BYTES, since: now });
+    this.#lingeringBytes += bytes + LINGERING_BYTES;
+    this.freeLingering(now);
+  }
+
+  /** Frees what has lingered long enough, or has no room. */
+  freeLingering(now: number): void {
+    for (let oldest; (oldest = this.#lingering.front()) !== undefined; this.#lingering.popFront()) {
+      if (this.#lingeringBytes <= LINGER_BYTES_MAX && now < oldest.since + LINGER_MS) return;
+      this.#lingeringBytes -= oldest.bytes;
+      const head = this.get(oldest.name);
+      if (head?.key === oldest.key) this.free(head, oldest.position);
+    }
   }
 
   /** Notes that the shelf's blocks of `key` up to `position` are not needed any more. */
@@ -148,7 +182,7 @@ export class LogTable {
   /** Must be called after a borrower has left. */
   returned(): void {
     if (this.borrowers.size > 0) return;
-    for (const head of this.#trimmed) this.free(head);
+    for (const head of this.#trimmed) this.free(head, head.freed);
     this.#trimmed.clear();
   }
 
@@ -156,13 +190,15 @@ export class LogTable {
   replace(counters: Counters, heads: readonly Head[]): void {
     const keys = new Set(heads.map(({ key }) => key));
     for (const { key } of this.all()) if (!keys.has(key) && this.shelf !== undefined) this.discard(key);
-    for (const each of [this.#heads, this.timed, this.#unsaved, this.#trimmed]) each.clear();
+    for (
+      const each of [this.#heads, this.timed, this.#unsaved, this.#trimmed, this.#lingering, this.earlyStops]
+    ) each.clear();
     this.#names = new OrderedKeys();
-    this.bytes = this.headBytes = 0;
+    this.bytes = this.headBytes = this.#lingeringBytes = 0;
     this.counters = counters;
     for (const head of heads) {
       this.add(head);
-      if (head.dropped > 0) this.free(head);
+      if (head.dropped > 0) this.free(head, head.dropped);
     }
     this.shelf?.dropRecords();
     this.#savedAt = 0;
@@ -234,5 +270,5 @@ export class LogTable {
 }
 
 function isListed(head: Head): boolean {
-  return exists(head) && !head.name.startsWith("/");
+  return exists(head) && !isHistory(head.name);
 }

@@ -6,6 +6,7 @@ import { sleep } from "../../lib/clock.ts";
 import { Deque } from "../../lib/collections/deque.ts";
 import { type ErrorCode, FlotillaError, reasonOf, shown } from "../../lib/errors.ts";
 import type { runScript } from "./call_tcp.ts";
+import { isHistory } from "../store.ts";
 import { bucketKeys, logKeys } from "./keys.ts";
 import type { Master, Masters } from "./masters.ts";
 import type { Reply, Step } from "./steps.ts";
@@ -133,7 +134,7 @@ export class Bucket {
       steadyMs: Math.floor(clock.now() - master.steadySince),
       publish: master.isCluster ? "SPUBLISH" : "PUBLISH",
       bytesMax,
-      names: [...logs.keys()].map((name) => !name.startsWith("/") && name),
+      names: [...logs.keys()].map((name) => !isHistory(name) && name),
       steps,
     }, call.flatMap(({ step }) => step.entries));
   }

@@ -18,14 +18,14 @@ export function bucketPrefix(clusterName: string, bucket: number): string {
 
 /** Returns the keys of a bucket, in the order in which the script expects them. */
 export function bucketKeys(prefix: string, storeId: string): string[] {
-  return [`${prefix}fence:${storeId}`, `${prefix}names`, `${prefix}expiries`];
+  return [`${prefix}fence:${storeId}`, `${prefix}names`, `${prefix}expiries`, `${prefix}stops`];
 }
 
 /** Returns the keys of a log, in the order in which the script expects them. */
 export function logKeys(prefix: string, name: string): string[] {
   return [
     channelOf(prefix, name),
-    ...["entries", "producers", "recency"].map((kind) => `${prefix}${kind}:${name}`),
+    ...["entries", "producers", "recency", "dropped"].map((kind) => `${prefix}${kind}:${name}`),
   ];
 }
 

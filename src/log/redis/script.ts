@@ -6,7 +6,16 @@
  * not undo a script that fails, so everything that can be refused is tried before the first change.
  */
 import { ERAS_PER_MS } from "../../lib/offset.ts";
-import { EARLY_STOP_MS, PRODUCER_IDLE, PRODUCER_LOST, PRODUCERS_MAX } from "../store.ts";
+import {
+  EARLY_STOP_MS,
+  EARLY_STOPS_MAX,
+  LINGER_BYTES_MAX,
+  LINGER_MS,
+  PRODUCER_IDLE,
+  PRODUCER_LOST,
+  PRODUCERS_MAX,
+} from "../store.ts";
+import { BUCKETS } from "./keys.ts";
 
 /** The version of the stored format. */
 const FORMAT = 1;
@@ -19,12 +28,14 @@ const PAGE_ENTRIES_MAX = 512;
 const PAGE_BYTES_MAX = 1_048_576;
 /** How many names of expired logs each new log removes from the index. */
 const SWEPT_NAMES_MAX = 8;
+/** What an entry that lingers counts besides its content. */
+const LINGERING_BYTES = 48;
 /** A stored entry begins with its time, in this many bytes. */
 export const TIME_BYTES = 6;
 
 const START = `
 local call, newBytes = cjson.decode(ARGV[1]), ARGV[2]
-local FENCE, NAMES, EXPIRIES = KEYS[1], KEYS[2], KEYS[3]
+local FENCE, NAMES, EXPIRIES, STOPS = KEYS[1], KEYS[2], KEYS[3], KEYS[4]
 local clock = redis.call('TIME')
 local now = clock[1] * 1000 + math.floor(clock[2] / 1000)
 local latestEra = now * ${ERAS_PER_MS} + clock[2] % 1000
@@ -34,7 +45,7 @@ local function whole(number) return string.format('%d', number) end
 local function idOf(era, count) return string.format('%d-%d', era, count) end
 local function earlier(a, b) return a and b and math.min(a, b) or a or b end
 
-if KEYS[4] and not redis.acl_check_cmd(call.publish, KEYS[4], '') then
+if KEYS[5] and not redis.acl_check_cmd(call.publish, KEYS[5], '') then
   return redis.error_reply('NOPERM this user may not run ' .. call.publish .. ' on the channels of logs')
 end
 if tonumber(redis.call('GET', FENCE) or 0) > call.number then return redis.error_reply('TRYAGAIN a late call') end
@@ -56,7 +67,7 @@ local function newEra(after)
 end
 
 local function clear(log)
-  redis.call('UNLINK', log.key, log.entries, log.producers, log.recency)
+  redis.call('UNLINK', log.key, log.entries, log.producers, log.recency, log.dropped)
   if log.name then
     redis.call('ZREM', NAMES, log.name)
     redis.call('ZREM', EXPIRIES, log.name)
@@ -84,6 +95,20 @@ local function walk(log, command, from, limit, visit)
   end
 end
 
+-- Keeps a run of dropped entries for live readers: the id before them, and then the id and the value of each. When the
+-- runs since the last mark are old or long enough, the ones before that mark go, and so does everything after a pause.
+local function linger(log, run, bytes)
+  local head = log.head
+  local mark = head.lingerMark
+  if not mark or now - mark.time >= ${LINGER_MS} or mark.bytes + bytes > ${LINGER_BYTES_MAX / 2} then
+    if mark then redis.call('XTRIM', log.dropped, 'MINID', mark.id) end
+    mark = { id = head.first, time = now, bytes = 0 }
+  end
+  head.lingerMark, mark.bytes = mark, mark.bytes + bytes
+  redis.call('XADD', log.dropped, head.first, 'e', cmsgpack.pack(run))
+  redis.call('PEXPIRE', log.dropped, ${LINGER_MS})
+end
+
 local function trim(log)
   local head = log.head
   local retain = head.settings.retain
@@ -94,14 +119,18 @@ local function trim(log)
   end
   local before, pageSize = head.kept, math.max(2, head.kept + 1 - (retain.entries or head.kept))
   while head.kept > 0 and isSurplus(head.oldestTime) do
-    local kept = head.kept
+    local kept, bytes, run = head.kept, head.bytes, { head.first }
     walk(log, 'XRANGE', '(' .. head.first, pageSize, function(id, value)
       head.oldestTime = struct.unpack('>I${TIME_BYTES}', value)
       if not isSurplus(head.oldestTime) then return true end
       head.first, head.kept, head.bytes = id, head.kept - 1, head.bytes - #value + ${TIME_BYTES}
+      table.insert(run, id)
+      table.insert(run, value)
+      return #run > ${2 * PAGE_ENTRIES_MAX} or bytes - head.bytes > ${PAGE_BYTES_MAX}
     end)
     if head.kept == kept then break end
-    pageSize = 2 * pageSize
+    if not log.name and not isOutOfMemory then linger(log, run, bytes - head.bytes + ${LINGERING_BYTES} * (kept - head.kept)) end
+    pageSize = math.min(2 * pageSize, ${PAGE_ENTRIES_MAX})
   end
   if head.kept == before then return end
   redis.call('XTRIM', log.entries, 'MAXLEN', whole(head.kept))
@@ -123,13 +152,18 @@ local function dueInMs(head)
   return time and math.max(math.min(time - now, 1e9), 0) or -1
 end
 
+local function isStopRequested(log)
+  if log.head.settings then return log.head.isStopRequested end
+  return tonumber(redis.call('ZSCORE', STOPS, log.key) or 0) > now or nil
+end
+
 local logs = {}
 local function logAt(index)
   local log = logs[index]
   if not log then
-    local at = 4 * index
+    local at = 5 * index
     log = { name = call.names[index], key = KEYS[at], entries = KEYS[at + 1] }
-    log.producers, log.recency = KEYS[at + 2], KEYS[at + 3]
+    log.producers, log.recency, log.dropped = KEYS[at + 2], KEYS[at + 3], KEYS[at + 4]
     local packed = redis.call('GET', log.key)
     log.head = packed and cmsgpack.unpack(packed) or {}
     log.storedExpiry = log.head.expiry
@@ -202,21 +236,24 @@ local function refusalOf(log, step)
     if latest[1] == mark.epoch then sequence = latest[2] end
     if sequence >= mark.sequence then return 'duplicate', known end
   end
-  if head.isClosed then return 'closed' end
+  if head.isClosed then return 'closed', known end
   if step.mediaType and step.mediaType ~= settings.mediaType then return 'wrong-type' end
   if mark and sequence < mark.previous then return 'gap', known end
+  if step.holdMs and mark and mark.claims and head.holdMs and not known then return 'held' end
   if step.order and head.order and not sortsAfter(step.order, head.order) then return 'out-of-order' end
   if step.replacesSettings then settings = step.settings or settings end
   if isOutOfMemory and (#step.sizes > 0 or not head.settings) then return 'full' end
   if #step.sizes > 0 and step.bytes + (settings.retain and 0 or head.bytes or 0) > call.bytesMax then return 'full' end
+  return nil, known
 end
 
 local function begin(log, settings)
-  local isStopRequested, era = log.head.isStopRequested, newEra(0)
+  local isStopped, era = isStopRequested(log), newEra(0)
+  if isStopped then redis.call('ZREM', STOPS, log.key) end
   clear(log)
   if log.name then sweepNames() end
   log.head = {
-    settings = settings, isStopRequested = isStopRequested, createdAt = now, lastTime = now,
+    settings = settings, isStopRequested = isStopped, createdAt = now, lastTime = now,
     generation = call.generation, era = era, count = 0, first = idOf(era, 0), kept = 0, bytes = 0, longest = 0,
   }
   log.isNew = true
@@ -234,9 +271,11 @@ local function addEntries(log, step)
   head.kept, head.bytes, head.lastTime = head.kept + #step.sizes, head.bytes + step.bytes, now
 end
 
-local function remember(log, mark)
-  local head = log.head
-  local latest = string.format('[%d,%d,%d,"%d-%d"]', mark.epoch, mark.sequence, mark.checksum, head.era, head.count)
+local function remember(log, mark, known)
+  local head, before = log.head, known and cjson.decode(known) or {}
+  local first = mark.sequence == 0 and mark.checksum or before[1] == mark.epoch and before[5]
+  local latest = string.format('[%d,%d,%d,"%d-%d"%s]', mark.epoch, mark.sequence, mark.checksum, head.era, head.count,
+    first and ',' .. whole(first) or '')
   head.producerWrites = (head.producerWrites or 0) + 1
   redis.call('ZADD', log.recency, whole(head.producerWrites), mark.id)
   if redis.call('HSET', log.producers, mark.id, latest) == 1 and redis.call('HLEN', log.producers) > ${PRODUCERS_MAX} then
@@ -255,7 +294,7 @@ function steps.append(log, step)
   end
   local head = log.head
   if #step.sizes > 0 then addEntries(log, step) end
-  if step.producer then remember(log, step.producer) end
+  if step.producer then remember(log, step.producer, known) end
   if step.holdMs then head.holdMs, head.heldAt = step.holdMs, now end
   if step.closes then head.isClosed, head.failure = true, step.failure end
   head.order, log.isNews = step.order or head.order, true
@@ -275,16 +314,23 @@ end
 
 function steps.stop(log)
   local head = log.head
-  if not head.settings then
+  if head.settings then
+    head.isStopRequested, log.isChanged = true, true
+  elseif not isStopRequested(log) then
     if isOutOfMemory then return written('full', head) end
-    head.expiry = now + ${EARLY_STOP_MS}
+    redis.call('ZREMRANGEBYRANK', STOPS, 0, -${EARLY_STOPS_MAX / BUCKETS})
+    redis.call('ZADD', STOPS, whole(now + ${EARLY_STOP_MS}), log.key)
+    redis.call('PEXPIRE', STOPS, ${EARLY_STOP_MS})
   end
-  head.isStopRequested, log.isChanged, log.isNews = true, true, true
+  log.isNews = true
   return written('done', head)
 end
 
 function steps.delete(log)
-  if not log.head.settings then return written('not-found', log.head) end
+  if not log.head.settings then
+    redis.call('ZREM', STOPS, log.key)
+    return written('not-found', log.head)
+  end
   clear(log)
   log.isNews = true
   return written('done', log.head)
@@ -292,9 +338,29 @@ end
 `;
 
 const READS = `
+-- Passes on the lingering entries after the step's id, until visit returns true. Returns the position before them, if any.
+local function walkLingering(log, step, visit)
+  local start, at = nil, step.id
+  repeat
+    local found = redis.call('XRANGE', log.dropped, '(' .. at, '+', 'COUNT', 1)[1]
+    if not found then break end
+    local run = cmsgpack.unpack(found[2][2])
+    if at == '0-0' and string.find(run[1], '%-0$') then at = run[1] end
+    local before = run[1]
+    for index = 2, #run, 2 do
+      if before == at then
+        start, at = start or at, run[index]
+        if visit(at, run[index + 1]) then return start end
+      end
+      before = run[index]
+    end
+  until at ~= before
+  return start
+end
+
 function steps.read(log, step)
   local head = log.head
-  local answer = { isStopRequested = head.isStopRequested, dueInMs = dueInMs(head) }
+  local answer = { isStopRequested = isStopRequested(log), dueInMs = dueInMs(head) }
   if not head.settings then return answer end
   trim(log)
   local last, found, bytes = idOf(head.era, head.count), {}, 0
@@ -318,7 +384,11 @@ function steps.read(log, step)
     answer.start = newest(#found > 0 and '(' .. found[#found - 1] or from)
   else
     answer.start = not step.id and head.first or step.id == last and last or newest(step.id)
-    if answer.start ~= last then walk(log, 'XRANGE', '(' .. answer.start, step.limit, take) end
+    local lingering = step.isLive and step.id and step.id ~= answer.start and walkLingering(log, step, function(id, value)
+      return #found >= 2 * step.limit or take(id, value)
+    end)
+    if lingering then answer.start = lingering
+    elseif answer.start ~= last then walk(log, 'XRANGE', '(' .. answer.start, step.limit, take) end
   end
   answer.found = #found > 0 and found or nil
   answer.log = {

@@ -45,6 +45,7 @@ export interface DueSlice extends Slice {
 }
 
 type WriteAnswer = [outcome: Written["outcome"], id: string, isClosed: boolean, producerJson?: string];
+type ProducerAnswer = [epoch: number, sequence: number, checksum: number, id: string, firstChecksum?: number];
 type LogAnswer = [
   settingsJson: string,
   isClosed: boolean,
@@ -71,13 +72,16 @@ export function writeStep(name: string, write: Write): Step<Written> {
   return { name, isWrite: true, fields, entries, bytes, decode: decodeWritten };
 }
 
-export function readStep(name: string, { direction, offset, limit, bytesMax }: Query): Step<DueSlice> {
+export function readStep(
+  name: string,
+  { direction, offset, limit, bytesMax, isLive }: Query,
+): Step<DueSlice> {
   const isBackward = direction === "backward";
   const id = offset === undefined ? undefined : `${eraOf(offset)}-${countOf(offset)}`;
   return {
     name,
     isWrite: false,
-    fields: { kind: "read", isBackward, id, limit: finite(limit), bytesMax: finite(bytesMax) },
+    fields: { kind: "read", isBackward, isLive, id, limit: finite(limit), bytesMax: finite(bytesMax) },
     entries: [],
     bytes: 0,
     decode(answer, reply) {
@@ -127,7 +131,12 @@ function appendFields(write: Omit<Append, "kind"> & Pick<Write, "kind">, bytes: 
     replacesSettings,
     mediaType: mediaType?.toWellFormed(),
     producer: producer &&
-      { ...producer, id: JSON.stringify(producer.id), previous: producer.previous ?? producer.sequence - 1 },
+      {
+        ...producer,
+        id: JSON.stringify(producer.id),
+        previous: producer.previous ?? producer.sequence - 1,
+        claims: producer.previous === -1,
+      },
     order,
     holdMs: finite(holdMs),
     closes: close && true,
@@ -156,8 +165,8 @@ function decodeWritten(answer: unknown): Written {
   const [outcome, id, isClosed, producerJson] = answer as WriteAnswer;
   const written = { outcome, offset: offsetOfId(id), isClosed };
   if (producerJson === undefined) return written;
-  const [epoch, sequence, checksum, latestId] = JSON.parse(producerJson) as [number, number, number, string];
-  return { ...written, producer: { epoch, sequence, checksum, offset: offsetOfId(latestId) } };
+  const [epoch, sequence, checksum, latestId, firstChecksum] = JSON.parse(producerJson) as ProducerAnswer;
+  return { ...written, producer: { epoch, sequence, checksum, firstChecksum, offset: offsetOfId(latestId) } };
 }
 
 function decodeInfo(
