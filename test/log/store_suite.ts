@@ -226,9 +226,9 @@ export function storeSuite(title: string, open: OpenStores): void {
         expect(await stored(name)).toEqual(["c", "d"]);
       });
 
-      test.each([[null, "closed"], ["it broke", "failed"], ["", "failed"]] as const)(
+      test.each([["none", null, "closed"], ["a reason", "it broke", "failed"], ["empty", "", "failed"]] as const)(
         "closing with the failure [%s] keeps the last entries and refuses later ones",
-        async (failure, state) => {
+        async (_, failure, state) => {
           const name = newName();
           const { offset, isClosed } = await append(a, name, ["last"], { close: { failure } });
           expect(isClosed).toBe(true);

@@ -127,22 +127,21 @@ test("presence lists each user once, and is current after joins, leaves and a re
     return client;
   };
   const bobs = [await enter("bob"), await enter("bob")];
-  let gate;
+  const gate = {};
   page.show({ here: () => usePresence("room:1"), status: useConnection }, {
-    token: async () => (await gate, "ann"),
+    token: async () => (await gate.promise, "ann"),
   });
   await until("the list", () => usersOf(seen.here) === "bob ann");
   const cat = await enter("cat");
   await until("the join", () => usersOf(seen.here) === "bob ann cat");
   for (const bob of bobs) bob.close();
   await until("the leave", () => usersOf(seen.here) === "ann cat");
-  const away = Promise.withResolvers();
-  gate = away.promise;
+  Object.assign(gate, Promise.withResolvers());
   seen.status.client.reconnect();
   await until("the page to be away", () => seen.status.status === "reconnecting");
   await cat.channel("room:1").unsubscribe();
   await enter("dan");
-  away.resolve();
+  gate.resolve();
   await until("the new list", () => usersOf(seen.here).split(" ").sort().join(" ") === "ann dan");
 });
 
