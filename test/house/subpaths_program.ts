@@ -27,6 +27,7 @@ const execute = ({ writer }) => {
   }
 };
 attach(cluster, server, {
+  apiPath: "/ops",
   apiToken: "token",
   ...jwt({ secret }),
   ...typed(cluster, chat).handlers(),
@@ -62,7 +63,7 @@ for (const method of ["sendMessages", "reconnectToStream"]) {
 }
 
 const words = new TransformStream();
-await createResumableStreamContext({ url: `http://${host}`, token: "token" }).resumableStream(
+await createResumableStreamContext({ url: `http://${host}/ops/logs`, token: "token" }).resumableStream(
   "id",
   () => words.readable,
 );

@@ -226,7 +226,9 @@ export function storeSuite(title: string, open: OpenStores): void {
         expect(await stored(name)).toEqual(["c", "d"]);
       });
 
-      test.each([["none", null, "closed"], ["a reason", "it broke", "failed"], ["empty", "", "failed"]] as const)(
+      test.each(
+        [["none", null, "closed"], ["a reason", "it broke", "failed"], ["empty", "", "failed"]] as const,
+      )(
         "closing with the failure [%s] keeps the last entries and refuses later ones",
         async (_, failure, state) => {
           const name = newName();
