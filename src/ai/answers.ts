@@ -6,6 +6,10 @@ import type { UIMessage, UIMessageChunk } from "ai";
 import type { Cluster } from "../cluster/contract.ts";
 import { hex, utf8 } from "../lib/bytes.ts";
 import type { Log } from "../log/contract.ts";
+import { chunksOf } from "./earlier_parts.ts";
+
+/** Begins an entry that only a page that resumes needs. */
+export const FOR_RESUMING = "+";
 
 export class ChatAnswers {
   readonly #cluster: Pick<Cluster, "log">;
@@ -64,6 +68,9 @@ export function entriesFor(messages: readonly UIMessage[]): TransformStream<UIMe
         const start = chunk.type === "start" ? chunk : { type: "start" as const };
         const messageId = start.messageId ?? (last?.role === "assistant" ? last.id : crypto.randomUUID());
         controller.enqueue(JSON.stringify({ ...start, messageId }));
+        for (const earlier of last?.role === "assistant" && last.id === messageId ? chunksOf(last) : []) {
+          controller.enqueue(FOR_RESUMING + JSON.stringify(earlier));
+        }
         if (start === chunk) return;
       }
       controller.enqueue(JSON.stringify(chunk));

@@ -13,7 +13,7 @@ import { consoleLogger, type Logger } from "../lib/logger.ts";
 import { callable, checkOptions, LOGGER_RULE, type OptionRules } from "../lib/option_rules.ts";
 import type { Log } from "../log/contract.ts";
 import { loadAi } from "../runtime/packages/ai.ts";
-import { ChatAnswers, entriesFor } from "./answers.ts";
+import { ChatAnswers, entriesFor, FOR_RESUMING } from "./answers.ts";
 import { TTL_RULE } from "./resumable.ts";
 
 const HOUR_MS = 3_600_000;
@@ -24,6 +24,7 @@ const WINDOW = 64;
 const REQUEST_ID_CHARACTERS_MAX = 128;
 
 type ChatCluster = Pick<Cluster, "log" | "routeMessage">;
+type Verdict = boolean | { readonly refuse: string };
 
 /** A question, as the transport has sent it. The messages have a valid form, but their content is the client's. */
 export interface ChatRequest<Message extends UIMessage = UIMessage>
@@ -36,13 +37,17 @@ export interface ChatRequest<Message extends UIMessage = UIMessage>
 
 /** The options of `chatServer()`. */
 export interface ChatServerOptions<Message extends UIMessage = UIMessage> {
-  /** Returns the answer, usually from `toUIMessageStream()`. To refuse the question, return the reason for the user. */
+  /**
+   * Decides whether a question is answered, before anything is kept for it. Returns true, false, or `{ refuse }` with a
+   * reason for the user. Default: all are.
+   */
+  readonly allow?:
+    | ((request: Omit<ChatRequest<Message>, "signal">) => Verdict | Promise<Verdict>)
+    | undefined;
+  /** Returns the answer, usually from `toUIMessageStream()`. */
   readonly respond: (
     request: ChatRequest<Message>,
-  ) =>
-    | ReadableStream<UIMessageChunk>
-    | { refuse: string }
-    | Promise<ReadableStream<UIMessageChunk> | { refuse: string }>;
+  ) => ReadableStream<UIMessageChunk> | Promise<ReadableStream<UIMessageChunk>>;
   /** An answer is forgotten when nobody has used it for this many milliseconds. Default: an hour. */
   readonly ttlMs?: number | undefined;
   /** Is told why answers fail. Default: the console. */
@@ -61,6 +66,7 @@ export interface ChatServer {
 }
 
 const RULES: OptionRules<ChatServerOptions> = {
+  allow: [callable, "a function"],
   respond: [callable, "a function"],
   ttlMs: TTL_RULE,
   logger: LOGGER_RULE,
@@ -82,7 +88,7 @@ export function chatServer<Message extends UIMessage = UIMessage>(
   options: ChatServerOptions<Message>,
 ): ChatServer {
   checkOptions<ChatServerOptions>(options, RULES);
-  const { respond, ttlMs = HOUR_MS, logger = consoleLogger } = options;
+  const { allow, respond, ttlMs = HOUR_MS, logger = consoleLogger } = options;
   if (respond === undefined) {
     throw new FlotillaError("invalid-option", "chatServer() needs the function respond");
   }
@@ -96,14 +102,7 @@ export function chatServer<Message extends UIMessage = UIMessage>(
     const { log, writable } = await answers.begin(ttlMs), signal = log.stopped;
     const produce = async (): Promise<void> => {
       const answer = await respond({ ...request, signal });
-      if (!("refuse" in answer)) {
-        return await answer.pipeThrough(entriesFor(request.messages)).pipeTo(writable, { signal });
-      }
-      const writer = writable.getWriter();
-      await Promise.all([
-        writer.write(JSON.stringify({ type: "error", errorText: answer.refuse })),
-        writer.close(),
-      ]);
+      await answer.pipeThrough(entriesFor(request.messages)).pipeTo(writable, { signal });
     };
     // Does nothing while the pipe has the stream. Before that, `respond` may be waiting for something else.
     const end = (): Promise<void> => writable.abort().catch(() => {});
@@ -123,7 +122,9 @@ export function chatServer<Message extends UIMessage = UIMessage>(
     const answers = await ChatAnswers.of(cluster, identity.userId, frame.id);
     if (frame.type === "resume") return (await answers.latest())?.log;
     const { type: _type, requestId: _requestId, ...question } = frame;
-    return await begin(answers, { ...question, identity });
+    const verdict = allow === undefined || await allow({ ...question, identity });
+    if (verdict === true) return await begin(answers, { ...question, identity });
+    throw new FlotillaError("unauthorized", (verdict && verdict.refuse) || "You may not ask this.");
   }
 
   return {
@@ -153,12 +154,13 @@ export function chatServer<Message extends UIMessage = UIMessage>(
         leaving: new AbortController(),
       };
       turns.set(connectionId, own.set(requestId, turn));
-      const known = frame.type === "resume" ? frame.lastSequence ?? -1 : -1;
+      const known = frame.type === "resume" ? frame.lastSequence ?? -1 : undefined;
       void relay(turn, requestId, known, send).catch(async (thrown) => {
         if (turn.leaving.signal.aborted || hasCode(thrown, "not-running")) return;
+        if (hasCode(thrown, "unauthorized")) return void await fail(thrown.message);
         if (!hasCode(thrown, "producer-failed")) report(thrown);
         await fail(
-          hasCode(thrown, "producer-failed") ? "The answer has failed." : "The answer cannot be loaded.",
+          hasCode(thrown, "producer-failed") ? "The answer has failed." : "The answer is not available.",
         );
       }).finally(() => {
         own.delete(requestId);
@@ -171,11 +173,11 @@ export function chatServer<Message extends UIMessage = UIMessage>(
   };
 }
 
-/** Sends the chunks after the sequence `known`, until the answer ends or the client is gone. */
+/** Sends the chunks after the sequence `known`, until the answer ends or the client is gone. Without `known`, the page has asked the question. */
 async function relay(
   turn: Turn,
   requestId: string,
-  known: number,
+  known: number | undefined,
   send: (text: string) => Promise<boolean>,
 ): Promise<void> {
   const log = await turn.log, frameOf = (type: string): string => JSON.stringify({ type, requestId });
@@ -185,8 +187,11 @@ async function relay(
   let sequence = -1;
   try {
     for await (const { data } of log.read({ signal: AbortSignal.any([turn.leaving.signal, lost.signal]) })) {
-      if (++sequence <= known) continue;
-      const frame = `${frameOf("chunk").slice(0, -1)},"sequence":${sequence},"chunk":${data}}`;
+      const isEarlier = (data as string).startsWith(FOR_RESUMING);
+      if ((isEarlier && known === undefined) || ++sequence <= (known ?? -1)) continue;
+      const frame = `${frameOf("chunk").slice(0, -1)},"sequence":${sequence},"chunk":${
+        data.slice(isEarlier ? 1 : 0)
+      }}`;
       sent.push(
         send(frame).then((hasArrived) => hasArrived || lost.abort(null), (thrown) => lost.abort(thrown)),
       );

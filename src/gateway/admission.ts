@@ -223,7 +223,10 @@ export async function identify(
   const admission = await withDeadline(serving.clock, () => authenticate(request, remote))
     .then(
       (identity) => admissionOf(identity, wished, serving),
-      (thrown) => failed("authenticate failed", describeThrown(thrown), serving),
+      (thrown) =>
+        thrown instanceof FlotillaError && thrown.code === "unauthorized" && thrown.message === EXPIRED
+          ? refused("unauthorized", CLOSE.unauthorized, EXPIRED)
+          : failed("authenticate failed", describeThrown(thrown), serving),
     );
   if (!admission.admitted || wished === null || admission.ownId) return admission;
   return refused("unauthorized", CLOSE.unauthorized, "the id belongs to another user");

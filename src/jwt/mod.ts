@@ -13,9 +13,10 @@ import type { CryptoKey, JWK } from "jose";
 import type { ChannelAccess } from "../gateway/serving.ts";
 import { isBytes } from "../lib/bytes.ts";
 import { type Clock, systemClock } from "../lib/clock.ts";
-import { hasCode, reasonOf } from "../lib/errors.ts";
+import { FlotillaError, reasonOf } from "../lib/errors.ts";
 import { consoleLogger, type Logger } from "../lib/logger.ts";
 import { checkOptions, CLOCK_RULE, LOGGER_RULE, type OptionRules, text } from "../lib/option_rules.ts";
+import { EXPIRED } from "../net/close_codes.ts";
 import { jose } from "../runtime/packages/jose.ts";
 import { authorize, identityOf, type JwtIdentity, problemOf } from "./claims.ts";
 import { type Keys, publicKey, refuse, secretKey, serverKeys } from "./keys.ts";
@@ -49,7 +50,10 @@ export interface JwtOptions {
 
 /** Options for `serve()`, `attach()` or `flotillaRoutes()`. */
 export interface JwtHandlers {
-  /** Rejects with `unavailable` if the key server is needed and does not answer. SDK clients then try again. */
+  /**
+   * Rejects with `unauthorized` if the token has expired, and with `unavailable` if the key server is needed and does not
+   * answer. SDK clients then try again.
+   */
   authenticate(request: Request): Promise<JwtIdentity | null>;
   /** Allows what the claims `channels` and `logs` list. The claim `info` is what other members see. */
   authorize(access: ChannelAccess): boolean | { info: unknown };
@@ -92,8 +96,11 @@ export function jwt(options: JwtOptions): JwtHandlers {
     logger.warn("refused a token", { reason: reason.slice(0, 200) });
     return null;
   };
-  // The server refuses such an identity as expired. Unlike after other refusals, the SDK then fetches a new token.
-  const expired = (): JwtIdentity => log("expired", "it has expired") ?? { claims: {}, expiresAt: 0 };
+  // The server passes this error on as the reason for its refusal. The SDK then fetches a new token.
+  const expired = (): never => {
+    log("expired", "it has expired");
+    throw new FlotillaError("unauthorized", EXPIRED);
+  };
   return {
     authorize,
     async authenticate(request) {
@@ -110,7 +117,7 @@ export function jwt(options: JwtOptions): JwtHandlers {
         if (problem !== undefined) return log("claims", `its claim ${problem}`);
         return (identity.expiresAt ?? Infinity) > clock.wallTime() ? identity : expired();
       } catch (thrown) {
-        if (hasCode(thrown, "unavailable")) throw thrown;
+        if (thrown instanceof FlotillaError) throw thrown;
         if (thrown instanceof jose.errors.JWTExpired) return expired();
         const { code, claim } = thrown as { code?: string; claim?: string };
         return log(claim ?? code, reasonOf(thrown));

@@ -7,6 +7,9 @@ import type { Follow } from "./session.ts";
 /** The pause after the members could not be loaded, in ms. */
 const RETRY_MS = 2_000;
 
+/** A page of history with so many characters may have been cut at its limit of 1 MiB. */
+const FULL_PAGE = 131_072;
+
 export const CONNECTING: ConnectionState = { status: "connecting", client: null, close: null };
 export const SIGNED_OUT: ConnectionState = { ...CONNECTING, status: "closed" };
 export const NO_MESSAGES: ChannelState = {
@@ -60,7 +63,9 @@ export function followChannel(name: string, last: number, keep: number): Follow<
         if (state.status === "ready") return recovered ? undefined : update({ hasGap: true });
         update({
           status: "ready",
-          hasEarlier: messages[0]?.offset !== undefined && messages.length >= Math.min(last, keep),
+          hasEarlier: messages[0]?.offset !== undefined &&
+            (messages.length >= Math.min(last, keep) ||
+              messages.reduce((sum, { data }) => sum + data.length, 0) > FULL_PAGE),
           loadEarlier: () => loading ??= loadEarlier().finally(() => loading = undefined),
         });
       },

@@ -63,14 +63,19 @@ export class Session {
     if (this.isSignedOut) {
       throw new FlotillaError("unauthorized", "there is no connection, because nobody is signed in");
     }
-    const { client, url = "/ws", options } = this.props;
+    const { client, url = "/ws", options, token } = this.props;
     const query = async (): Promise<Record<string, string>> => {
-      const { token, options } = this.props, value = typeof token === "function" ? await token() : token;
-      return { ...await options?.query?.(), ...value && { token: value } };
+      const { token, options } = this.props, fresh = typeof token === "function" && await token();
+      return { ...await options?.query?.(), ...fresh && { token: fresh } };
     };
-    return client ?? (this.#own ??= createClient([url].flat().map(socketUrlOf), {
+    // With `query`, a client whose token has expired would keep trying. A token that is text can never become fresh.
+    const withToken = (each: string): string =>
+      typeof token === "string"
+        ? `${each}${each.includes("?") ? "&" : "?"}token=${encodeURIComponent(token)}`
+        : each;
+    return client ?? (this.#own ??= createClient([url].flat().map(socketUrlOf).map(withToken), {
       ...options,
-      ...(this.props.token !== undefined || options?.query !== undefined) && { query },
+      ...(typeof token === "function" || options?.query !== undefined) && { query },
     }));
   }
 

@@ -11,7 +11,7 @@ import { until } from "../support/until.ts";
 const usage = { inputTokens: { total: 1 }, outputTokens: { total: 1 } };
 
 /** Starts nodes with a model whose words the test speaks: `answers` has one entry for each call of it. */
-async function start(count, respond) {
+async function start(count, respond, allow) {
   const answers = [], transports = [], logged = [];
   const model = new MockLanguageModelV4({
     doStream: async ({ abortSignal }) => ({
@@ -37,13 +37,16 @@ async function start(count, respond) {
         streamText({ model, messages: await convertToModelMessages(messages), abortSignal: signal }).stream,
     });
   const logger = { ...silentLogger, error: (_, { reason }) => logged.push(reason) };
-  const nodes = await LogNodes.start(count, {}, chatServer({ respond, logger }));
-  const page = (at, { user = "ann", messages = [] } = {}) => {
+  const nodes = await LogNodes.start(count, {}, chatServer({ respond, allow, logger }));
+  const page = (at, { user = "ann", messages = [], onToolCall } = {}) => {
     const transport = new WebSocketChatTransport({ url: `${nodes.nodes[at].url}/ws`, params: { user } });
     transports.push(transport);
-    return Object.assign(new Chat({ id: "chat", transport, messages: structuredClone(messages) }), {
-      leave: () => transport.close(),
-    });
+    return Object.assign(
+      new Chat({ id: "chat", transport, onToolCall, messages: structuredClone(messages) }),
+      {
+        leave: () => transport.close(),
+      },
+    );
   };
   return {
     nodes: nodes.nodes,
@@ -139,14 +142,59 @@ test("a node that shuts down finishes its answer, which the page resumes elsewhe
   expect([textsOf(second), second.status]).toEqual([["Hi", "one two"], "ready"]);
 }, 20_000);
 
-test("a refusal is shown to the user, and an error only in the server's log", async () => {
-  await using all = await start(1, ({ body, identity }) => {
-    if (body.refuse) return { refuse: `No credit, ${identity.userId}.` };
-    throw new Error("key sk-123");
-  });
+test.each([
+  ["its result", { state: "output-available", output: "ok" }, []],
+  ["its approval", { state: "approval-responded", approval: { id: "yes", approved: true } }, [{
+    type: "tool-output-available",
+    toolCallId: "call",
+    output: "ok",
+  }]],
+])(
+  "an answer that goes on after a tool call and %s is whole after a reload, and the tool does not run again",
+  async (_, call, first) => {
+    const chunks = [...first, { type: "start-step" }, { type: "text-start", id: "t" }, {
+      type: "text-delta",
+      id: "t",
+      delta: "Done.",
+    }, { type: "text-end", id: "t" }];
+    await using all = await start(1, () =>
+      new ReadableStream({
+        start: (controller) => (chunks.forEach((each) => controller.enqueue(each)), controller.close()),
+      }));
+    const parts = [
+      { type: "step-start" },
+      { type: "text", text: "I will order it.", state: "done" },
+      { type: "data-price", id: "p", data: 3 },
+      { type: "tool-order", toolCallId: "call", input: { item: "tea" }, ...call },
+    ];
+    const messages = [{ id: "1", role: "user", parts: [{ type: "text", text: "Tea" }] }, {
+      id: "2",
+      role: "assistant",
+      metadata: { by: "x" },
+      parts,
+    }];
+    const asking = all.page(0, { messages }), calls = [];
+    await asking.sendMessage();
+    const reloaded = all.page(0, {
+      messages: asking.messages,
+      onToolCall: (each) => void calls.push(each),
+    });
+    await reloaded.resumeStream();
+    expect([textsOf(asking), reloaded.status, calls]).toEqual([
+      ["Tea", "I will order it.Done."],
+      "ready",
+      [],
+    ]);
+    expect(reloaded.messages).toMatchObject(JSON.parse(JSON.stringify(asking.messages)));
+  },
+);
+
+test("a refusal is shown to the user and keeps nothing, and an error is shown only in the server's log", async () => {
+  const allow = ({ body, identity }) => !body.refuse || { refuse: `No credit, ${identity.userId}.` };
+  await using all = await start(1, () => Promise.reject(new Error("key sk-123")), allow);
   const chat = all.page(0);
   await chat.sendMessage({ text: "Hi" }, { body: { refuse: true } });
-  expect(chat.error.message).toBe("No credit, ann.");
+  expect([chat.error.message, await all.nodes[0].cluster.logs()]).toEqual(["No credit, ann.", []]);
   await chat.sendMessage({ text: "Hi" });
   expect([chat.error.message, all.logged]).toEqual(["The answer has failed.", ["key sk-123"]]);
 });

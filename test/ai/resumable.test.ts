@@ -95,6 +95,24 @@ describe.each(["cluster", "url"])("with %s", (kind) => {
     expect(made.count).toBe(1);
   });
 
+  test("a new stream with the id of a running one gets nothing of that", async () => {
+    await using all = await start(kind);
+    const [old, next] = [source(), source()],
+      first = await all.contexts[0].createNewResumableStream("id", old.make);
+    old.controller.enqueue("old");
+    await (await all.contexts[1].resumeExistingStream("id")).pipeTo(
+      new WritableStream({ write: () => Promise.reject() }),
+    ).catch(() => {});
+    await all.contexts[1].createNewResumableStream("id", next.make);
+    old.controller.enqueue(" and older");
+    old.controller.close();
+    expect(await readAll(first)).toBe("old and older");
+    const resumed = await all.contexts[0].resumeExistingStream("id");
+    next.controller.enqueue("new");
+    next.controller.close();
+    expect(await readAll(resumed)).toBe("new");
+  });
+
   test("readers get what a failed source has given, and then an error without its details", async () => {
     await using all = await start(kind);
     const made = source(),

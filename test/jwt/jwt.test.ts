@@ -101,7 +101,8 @@ test.each([
   ["no token at all", () => "undefined", "Invalid"],
 ])("a token that is %s is refused, with one log line that does not have it", async (_, make, reason) => {
   const { userOf, lines } = checker({ secret, audience: "chat", issuer: ["us", "we"] }), token = await make();
-  expect([await userOf(token), await userOf(token)]).toEqual([null, null]);
+  const refusal = () => userOf(token).catch(({ message }) => message);
+  expect([await refusal(), await refusal()]).toEqual(Array(2).fill(reason === "expired" ? reason : null));
   expect(lines).toEqual([expect.stringContaining(reason)]);
   for (const part of token.split(".").filter(Boolean)) expect(lines[0]).not.toContain(part);
   expect(await userOf(sign({ sub: 42, aud: ["chat"], iss: "we", nbf: inSeconds(5), channels: [] }))).toBe(

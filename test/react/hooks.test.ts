@@ -27,7 +27,7 @@ async function start(serveOptions) {
     authenticate({ url }) {
       const userId = new URL(url).searchParams.get("token") ?? new URL(url).searchParams.get("user");
       handshakes.push(userId);
-      return userId === "eve" ? null : { userId };
+      return userId === "eve" ? null : { userId, expiresAt: userId === "expired" ? 0 : undefined };
     },
     ...serveOptions,
   });
@@ -217,6 +217,9 @@ test("nothing connects while nobody is signed in, and a refused token closes the
   expect([(await failureOf(seen.room.publish("hi"))).code, page.handshakes]).toEqual(["unauthorized", []]);
   page.show(hooks, { token: "eve" });
   await until("the refusal", () => seen.status.close?.code === 4001 && seen.room.status === "failed");
+  const { client } = seen.status;
+  page.show(hooks, { token: "expired" });
+  await until("the next refusal", () => seen.status.client !== client && seen.status.close?.code === 4001);
   page.show(hooks, { token: "ann" });
   await until("the room", () => seen.room.status === "ready");
   expect(seen.none.status).toBe("loading");

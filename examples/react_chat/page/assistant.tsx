@@ -7,6 +7,7 @@ export function Assistant({ name }: { name: string }): ReactElement {
   // The cluster keeps the latest answer. A product would keep the conversation in its database.
   const [saved] = useState(() => ({
     id: crypto.randomUUID(),
+    resume: sessionStorage.getItem("answer") === "open",
     ...JSON.parse(sessionStorage.getItem("chat") ?? "{}"),
   }));
   const [transport] = useState(() =>
@@ -15,7 +16,7 @@ export function Assistant({ name }: { name: string }): ReactElement {
   const { messages, status, error, sendMessage, stop, regenerate, resumeStream } = useChat({
     ...saved,
     transport,
-    resume: true,
+    onFinish: ({ isError }) => isError || sessionStorage.removeItem("answer"),
   });
   const isAway = error instanceof TypeError,
     isBusy = isAway || status === "submitted" || status === "streaming";
@@ -24,6 +25,7 @@ export function Assistant({ name }: { name: string }): ReactElement {
     saved,
     messages,
   ]);
+  useEffect(() => void (status === "submitted" && sessionStorage.setItem("answer", "open")), [status]);
   useEffect(() => () => transport.close(), [transport]);
   useEffect(() => {
     // The transport reports a lost connection as a TypeError. Any node can go on with the answer.
