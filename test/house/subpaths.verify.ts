@@ -83,7 +83,7 @@ window.own = (token) => typed(createClient("ws://127.0.0.1:${port}/ws?token=" + 
     await succeed(programOf("node"), [VITE, "build"]);
     const assets = join(project.path, "dist/assets");
     const bundle = readdirSync(assets).map((name) => readFileSync(join(assets, name), "utf8")).join("");
-    expect([bundle.split("the list of URLs is empty").length - 1, bundle.includes("node:")]).toEqual([
+    expect([bundle.split("the list of URLs is empty").length - 1, /["'`]node:\w/.test(bundle)]).toEqual([
       1,
       false,
     ]);

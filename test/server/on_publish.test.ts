@@ -41,7 +41,7 @@ test.each(["room", "kept:1"])(
       undefined,
       undefined,
     ]);
-    expect(errors[2].message).toEndWith(": wait 5 s");
+    expect(errors[2].message).toMatch(/: wait 5 s$/);
     expect([...asked]).toEqual([`ann ${name}`]);
   },
 );
