@@ -14,7 +14,7 @@ import {
   type SocketAcceptor,
   type TransportSink,
 } from "../transports/mod.ts";
-import { parseFlags } from "./node_flags.ts";
+import { parseFlags } from "../cli/node_flags.ts";
 
 type Wrapped = ClusterTransport & SocketAcceptor;
 

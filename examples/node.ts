@@ -15,6 +15,6 @@
  *
  * On SIGTERM or SIGINT the node moves its clients to other nodes and exits. A second signal ends it at once.
  */
-import { runNode } from "./node_run.ts";
+import { runNode } from "../cli/node_run.ts";
 
 await runNode("examples/node.ts");

@@ -66,6 +66,7 @@ try {
     console.log(
       `  curl -d 'hello' -H 'content-type: text/plain' ${first.url}/api/messages/client-on-${last.name}`,
     );
+    console.log(`\nWatch the cluster at ${first.url}/console`);
     await new Promise(() => {});
   }
 } catch (thrown) {

@@ -9,6 +9,6 @@
  *
  * Start the other two nodes with `--dev --witness w`, and name the witness in their `--nodes` as well.
  */
-import { runNode } from "./node_run.ts";
+import { runNode } from "../cli/node_run.ts";
 
 await runNode("examples/witness.ts", true);

@@ -8,6 +8,7 @@
  * - dist/client.js: the client for browsers, in one minified file without imports. Node, Deno and Bun load the
  *   client's separate modules instead, so that stack traces are readable.
  * - dist/cjs/: the same modules as CommonJS, for tools that cannot `require` an ES module, such as Jest.
+ * - dist/bin.js: the command `flotilla`.
  * - entry/*.js: see entry/README.md.
  */
 import { execFileSync } from "node:child_process";
@@ -45,9 +46,9 @@ const options = {
     outDir: "dist",
   },
   extends: "./tsconfig.json",
-  include: [...Object.values(EXPORTED), ...WITHOUT_PRELUDE.map((name) => `src/${name}/mod`)].map((module) =>
-    `${module}.ts`
-  ),
+  include: [...Object.values(EXPORTED), "cli/main", ...WITHOUT_PRELUDE.map((name) => `src/${name}/mod`)].map((
+    module,
+  ) => `${module}.ts`),
 };
 
 /** Runs a script with the runtime that runs this one. Throws if the script fails. */
@@ -77,6 +78,8 @@ function writeEntryPoints() {
     writeFileSync(join(dist, `${name}.js`), `import "./prelude.js";\nexport * from "./${module}.js";\n`);
     writeFileSync(join(root, "entry", `${name}.js`), `export * from "../dist/${name}.js";\n`);
   }
+  const command = '#!/usr/bin/env node\nimport "./prelude.js";\nawait import("./cli/main.js");\n';
+  writeFileSync(join(dist, "bin.js"), command, { mode: 0o755 });
   for (const name of WITHOUT_PRELUDE) {
     writeFileSync(join(root, "entry", `${name}.js`), `export * from "../dist/src/${name}/mod.js";\n`);
   }
@@ -104,7 +107,9 @@ async function copyAsCommonJs() {
     supported: { "dynamic-import": false },
     define: { "import.meta.url": "__filename" },
   };
-  const names = readdirSync(dist, { recursive: true }).filter((name) => /\.m?[jt]s$/.test(name));
+  const names = readdirSync(dist, { recursive: true }).filter((name) =>
+    /\.m?[jt]s$/.test(name) && !/^(bin|cli)\b/.test(name)
+  );
   await Promise.all(names.map(async (name) => {
     const source = readFileSync(join(dist, name), "utf8").replace(/(vendor\/\w+)\.mjs"/g, '$1.cjs"');
     const file = join(dist, "cjs", name.replace(/\.m([jt]s)$/, ".c$1"));

@@ -11,7 +11,19 @@ import { install, root, run, tool } from "./install.mjs";
 import { TEST_TIMEOUT_MS } from "./runner.mjs";
 
 /** The files and folders to format and lint. Missing ones are skipped. */
-const PLACES = ["mod.ts", "src", "transports", "test", "examples", "bench", "scripts", "docs", "entry"];
+const PLACES = [
+  "mod.ts",
+  "src",
+  "transports",
+  "cli",
+  "console",
+  "test",
+  "examples",
+  "bench",
+  "scripts",
+  "docs",
+  "entry",
+];
 /** The files to format but not to lint. */
 const DOCUMENTS = [
   "README.md",
@@ -26,6 +38,7 @@ const DOCUMENTS = [
 
 const RULES = ["./test/house/imports.test.ts", "./test/house/source.test.ts"];
 
+const CONSOLE = "scripts/console_page.mjs";
 const REFERENCE = "scripts/reference/main.mjs";
 
 const existing = (names) => names.filter((name) => existsSync(join(root, name)));
@@ -45,11 +58,14 @@ await run(() => {
   const deno = tool("deno");
   if (process.argv.includes("--format")) {
     const formatted = step("format", deno, ["fmt", "--quiet", ...existing([...PLACES, ...DOCUMENTS])]);
-    return step("reference", tool("node"), [REFERENCE]).isGood && formatted.isGood ? 0 : 1;
+    const written = [step("console", tool("node"), [CONSOLE]), step("reference", tool("node"), [REFERENCE])];
+    return [formatted, ...written].every(({ isGood }) => isGood) ? 0 : 1;
   }
   const done = [
     step("types", tool("tsc"), []),
     step("types of pages", tool("tsc"), ["-p", "examples/react_chat/page"]),
+    step("types of the console", tool("tsc"), ["-p", "console"]),
+    step("console", tool("node"), [CONSOLE, "--check"]),
     step("lint", deno, ["lint", "--quiet", ...existing(PLACES)]),
     step("format", deno, ["fmt", "--check", "--quiet", ...existing([...PLACES, ...DOCUMENTS])]),
     step("publishing", deno, ["publish", "--dry-run", "--allow-dirty", "--quiet"]),

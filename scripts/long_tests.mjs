@@ -27,6 +27,8 @@ export const LONG_TESTS = {
   "test/channel/chat_faults.mixed.test.ts": [],
   "test/channel/chat_page.mixed.test.ts": ["a page shows who joins, who is typing"],
   "test/react/example.mixed.test.ts": [],
+  "test/observe/console.mixed.test.ts": [],
+  "test/cli/commands.mixed.test.ts": ["status, top and connections", "send, publish and subscribe"],
   "test/socket_io/recovery.mixed.test.ts": [],
   "test/client/browser.mixed.test.ts": [],
   "test/client/moving_page.mixed.test.ts": [],

@@ -28,6 +28,7 @@ const NEEDS = [
     program: "redis-server",
     kind: "brokers",
   },
+  { supports: ["support/prometheus.ts"], program: "prometheus", kind: "brokers" },
   { supports: ["support/browser.ts"], program: "chromium", named: "CHROMIUM_PATH", kind: "browser" },
 ];
 

@@ -47,6 +47,16 @@ export const scenarios = {
       "test/socket_io/recovery.mixed.test.ts",
     ],
   },
+  operators: {
+    claim:
+      "A real Prometheus counts what a run has done, Chromium drives the console, and the packed command is a complete server.",
+    files: [
+      "test/observe/prometheus.verify.ts",
+      "test/observe/console.mixed.test.ts",
+      "test/cli/serve.verify.ts",
+      "test/cli/commands.mixed.test.ts",
+    ],
+  },
   links: {
     claim:
       "Sessions deliver exactly once and in order over a faulty network; control messages never wait for data.",

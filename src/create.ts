@@ -23,6 +23,7 @@ import { Outboxes } from "./connection/outboxes.ts";
 import { Directory } from "./directory/directory.ts";
 import { checkBrokerTlsFiles } from "./net/broker_tls.ts";
 import { loadRedis } from "./net/redis/redis.ts";
+import { Observer } from "./observe/observer.ts";
 import { outdatedRuntime } from "./runtime/runtime.ts";
 import { ClusterLinks } from "./link/links.ts";
 import { UNNAMED_WITNESS } from "./raft/options.ts";
@@ -193,6 +194,9 @@ export function servable(
     channels: door.channels,
     arrivals: door.arrivals,
     logs: door.logs,
+    tally: door.tally,
+    traffic: () => door.traffic(),
+    hasStopped: door.hasStopped,
     countRejection: (kind) => door.countRejection(kind),
     listening(port, usesTls = false, forNodes = { port, usesTls }) {
       // If the option `nodePort` is 0 or equals the client port, advertises the port on which this node
@@ -206,7 +210,9 @@ export function servable(
       cluster.publicUrl ??= (port === forNodes.port ? address.url : address.at(port, usesTls)) ?? null;
     },
   };
-  return Object.assign(cluster, { serving });
+  const served = Object.assign(cluster, { serving });
+  Observer.of(served);
+  return served;
 }
 
 /**

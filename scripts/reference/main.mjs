@@ -1,5 +1,5 @@
 /**
- * Writes docs/options.md and docs/limits.md, and checks the numbers that other pages quote. `npm run format` runs this
+ * Writes docs/options.md, docs/limits.md and docs/metrics.md, and checks the numbers that other pages quote. `npm run format` runs this
  * script. `npm run check` runs it with `--check`, which fails for a stale page instead of writing it.
  */
 import { writeFileSync } from "node:fs";
@@ -8,6 +8,7 @@ import process from "node:process";
 import { exists, textOf } from "../../test/support/source.ts";
 import { root } from "../install.mjs";
 import { limitsPage } from "./limits.mjs";
+import { metricsPage } from "./metrics.mjs";
 import { optionsPage } from "./options.mjs";
 import { wrongQuotes } from "./quotes.mjs";
 
@@ -15,7 +16,11 @@ const HEADER =
   "<!-- deno-fmt-ignore-file -->\n<!-- `npm run format` writes this page: see scripts/reference. -->\n\n";
 
 const problems = [];
-const pages = { "docs/options.md": optionsPage(problems), "docs/limits.md": limitsPage() };
+const pages = {
+  "docs/options.md": optionsPage(problems),
+  "docs/limits.md": limitsPage(),
+  "docs/metrics.md": metricsPage(),
+};
 for (const [file, page] of Object.entries(pages)) {
   if (exists(file) && textOf(file) === HEADER + page) continue;
   if (process.argv.includes("--check")) problems.push(`${file} is stale: run npm run format`);

@@ -10,6 +10,7 @@ import type { Logger } from "../lib/logger.ts";
 import type { Random } from "../lib/random.ts";
 import { type Links, type LinkService, MESSAGES } from "../link/contract.ts";
 import { MEMBERS_PORT, SUBSCRIPTIONS_PORT } from "../link/ports.ts";
+import { Tally } from "../load/tally.ts";
 import { Claims } from "../replica/claims.ts";
 import { Replication } from "../replica/replication.ts";
 import { type ChannelOptions, type ChannelsOptions, LEAVE_DELAY_MS_DEFAULT } from "./contract.ts";
@@ -286,6 +287,7 @@ export class Audiences {
     this.#subscriptions.add(audience, subscription);
     if (earlier === undefined) this.watcher?.joined(audience, connectionId, outbox);
     if (isChannel(audience)) {
+      if (earlier === undefined) Tally.of(this.#directory).subscriptions++;
       this.#weight += subscriptionWeight(info) - subscriptionWeight(earlier?.info ?? "");
     }
     if (this.#hasPresence(audience)) this.#presence.put(audience.slice(1), subscription);
@@ -299,7 +301,10 @@ export class Audiences {
     const subscription = this.#subscriptions.remove(audience, outbox);
     if (subscription === undefined) return false;
     this.watcher?.left(audience, outbox);
-    if (isChannel(audience)) this.#weight -= subscriptionWeight(subscription.info);
+    if (isChannel(audience)) {
+      Tally.of(this.#directory).subscriptions--;
+      this.#weight -= subscriptionWeight(subscription.info);
+    }
     // A newer connection with the same id may have joined already, and the two share one entry in the member table.
     if (this.#hasPresence(audience) && !this.includes(audience, subscription.connectionId)) {
       this.#presence.remove(audience.slice(1), subscription, isFinal);

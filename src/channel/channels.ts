@@ -16,6 +16,7 @@ import type { Links } from "../link/contract.ts";
 import { CHANNEL_LISTS_PORT } from "../link/ports.ts";
 import { type AccountName, defaultBytes, openAccount } from "../load/ledger.ts";
 import { type Job, Scheduler } from "../load/scheduler.ts";
+import { Tally } from "../load/tally.ts";
 import type { TimeShare } from "../load/time_share.ts";
 import type { ProducerMark } from "../log/store.ts";
 import type { Joined, Published, PublishOptions, RouterOptions } from "../router/contract.ts";
@@ -34,6 +35,7 @@ import { MissedFrames } from "./missed_frames.ts";
 import { noConnection, OwnerRequests, type OwnerRequestsContext } from "./owner_requests.ts";
 import { PresenceListeners } from "./presence_listeners.ts";
 import { PublicationBarrier } from "./publication_barrier.ts";
+import { PublicationCount } from "./publication_count.ts";
 import { RecentCloses } from "./recent_closes.ts";
 import { Transfers } from "./transfers.ts";
 import { UserCloser } from "./user_closer.ts";
@@ -101,6 +103,7 @@ export class Channels {
   readonly #context: ChannelsContext;
   readonly #audiences: Audiences;
   readonly #publisher: Publisher;
+  readonly #count: PublicationCount;
   /** The requests for `add()` and `remove()`. */
   readonly #ownerRequests: OwnerRequests;
   /**
@@ -122,6 +125,8 @@ export class Channels {
   constructor(context: ChannelsContext) {
     const { links, directory, memory, clock, logger, options, joined } = context;
     this.#context = context;
+    const tally = Tally.of(directory);
+    this.#count = new PublicationCount(tally, clock);
     this.connectionChannelsMax = options.connectionChannelsMax;
     this.#scheduler = Scheduler.of(clock);
     // These accounts grow and shrink with `clientBytesMax`, of which the outboxes have half.
@@ -131,7 +136,7 @@ export class Channels {
     this.rightsBudget = account("rights");
     this.#missedFrames = new MissedFrames(clock, () => this.#subscribedSdkClients());
     this.#audiences = new Audiences(context, () => this.#missedFrames.sendToAll(), account("departed"));
-    const histories = this.histories = new Histories(context);
+    const histories = this.histories = new Histories({ ...context, recoveries: tally.recoveries });
     if (histories.rules.hasAny) this.#audiences.watcher = histories;
     const messageListeners = new MessageListeners(this.#audiences, logger, histories.listen.bind(histories));
     this.#feeds = new Feeds(this.#scheduler, memory, bytesOf("presence"));
@@ -169,6 +174,7 @@ export class Channels {
       scheduler: this.#scheduler,
       audiences: this.#audiences,
       publisher: this.#publisher,
+      count: this.#count,
       histories,
       ownerRequests: this.#ownerRequests,
       userCloser: this.#userCloser,
@@ -233,7 +239,20 @@ export class Channels {
     nodesOf: () => Iterable<string>,
     options: PublishOptions,
   ): Promise<Published> {
-    return await this.#publisher.publish({ audience: EVERYONE }, data, nodesOf, options);
+    const everyone = { audience: EVERYONE };
+    return await this.#count.of(
+      everyone,
+      data,
+      () => this.#publisher.publish(everyone, data, nodesOf, options),
+    );
+  }
+
+  /** Returns the channels to which a connection of this node is subscribed. */
+  channelsOf(connectionId: string): string[] {
+    const outbox = this.#context.directory.localConnection(connectionId)?.outbox;
+    return [...outbox ? this.#audiences.audiencesOf(outbox) : []].filter((each) => each.startsWith("c")).map((
+      each,
+    ) => each.slice(1));
   }
 
   /** See `Handles.publish`. */

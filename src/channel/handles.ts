@@ -27,6 +27,7 @@ import type { MemberLists } from "./member_lists.ts";
 import type { MessageListener, MessageListeners } from "./message_listeners.ts";
 import type { OwnerRequests } from "./owner_requests.ts";
 import type { PresenceListeners } from "./presence_listeners.ts";
+import type { PublicationCount } from "./publication_count.ts";
 import type { UserCloser } from "./user_closer.ts";
 
 interface Parts {
@@ -34,6 +35,7 @@ interface Parts {
   readonly scheduler: Scheduler;
   readonly audiences: Audiences;
   readonly publisher: Publisher;
+  readonly count: PublicationCount;
   readonly histories: Histories;
   readonly ownerRequests: OwnerRequests;
   readonly userCloser: UserCloser;
@@ -72,7 +74,7 @@ export class Handles {
     const audience = userAudience(userId);
     return {
       userId,
-      publish: (data, options = {}) => this.#publish({ audience }, data, options),
+      publish: async (data, options = {}) => await this.#publish({ audience }, data, options),
       history: (options) => this.#history(audience, options),
       connections: () => this.#parts.memberLists.ofUser(userId),
       close: (code = 1000, reason = "") =>
@@ -98,7 +100,16 @@ export class Handles {
     );
   }
 
-  async #publish(
+  #publish(
+    address: Address,
+    data: string | Uint8Array,
+    options: ChannelPublishOptions,
+    mark?: ProducerMark,
+  ): Promise<Published> {
+    return this.#parts.count.of(address, data, () => this.#send(address, data, options, mark));
+  }
+
+  async #send(
     address: Address,
     data: string | Uint8Array,
     options: ChannelPublishOptions,

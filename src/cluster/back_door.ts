@@ -13,6 +13,8 @@ import type { Outboxes } from "../connection/outboxes.ts";
 import type { ConnectionSink } from "../connection/sink.ts";
 import type { Directory } from "../directory/directory.ts";
 import type { Bytes } from "../lib/bytes.ts";
+import type { ClusterLinks } from "../link/links.ts";
+import { Tally } from "../load/tally.ts";
 import type { Logs } from "../log/logs.ts";
 import type { NodeRequests } from "../router/node_requests.ts";
 import type { ClusterRouter } from "../router/router.ts";
@@ -22,6 +24,8 @@ import type { Cluster, RejectionKind } from "./contract.ts";
 import type { DrainParts } from "./drain.ts";
 
 interface Parts extends Pick<DrainParts, "unhandled" | "flushes" | "departures"> {
+  readonly links: Pick<ClusterLinks, "traffic">;
+  readonly hasStopped: () => boolean;
   readonly arrivals: Arrivals;
   readonly directory: Directory;
   readonly outboxes: Outboxes;
@@ -53,10 +57,14 @@ export class BackDoor {
   readonly arrivals: Arrivals;
   readonly logs: Logs;
   readonly turnAway: Parts["turnAway"];
+  readonly tally: Tally;
+  readonly hasStopped: Parts["hasStopped"];
   readonly #parts: Parts;
 
   constructor(cluster: Cluster, parts: Parts) {
     this.#parts = parts;
+    this.tally = Tally.of(parts.directory);
+    this.hasStopped = parts.hasStopped;
     this.channels = parts.channels;
     this.arrivals = parts.arrivals;
     this.logs = parts.logs;
@@ -129,5 +137,9 @@ export class BackDoor {
   /** Counts one rejection for `stats()`. */
   countRejection(kind: RejectionKind): void {
     this.rejected[kind]++;
+  }
+
+  traffic(): ReadonlyMap<string, number> {
+    return this.#parts.links.traffic();
   }
 }

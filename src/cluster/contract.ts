@@ -187,6 +187,8 @@ export interface ClusterStats {
    * counts as ten.
    */
   readonly routed: Readonly<Record<Outcome, number>>;
+  /** The number of publications to channels, users and everybody that were made on this node. */
+  readonly publications: number;
   /** How many messages and bytes this node has handed to the sockets of its clients. */
   readonly messagesOut: number;
   readonly bytesOut: number;

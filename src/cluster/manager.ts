@@ -5,6 +5,7 @@ import type { Outboxes } from "../connection/outboxes.ts";
 import type { ConnectionDetails, ConnectionProvider, ConnectionSink } from "../connection/sink.ts";
 import type { Directory } from "../directory/directory.ts";
 import { every, type Timer } from "../lib/clock.ts";
+import { Tally } from "../load/tally.ts";
 import { CLOSE, NOWHERE } from "../net/close_codes.ts";
 import { describeThrown, FlotillaError, notRunning, shown } from "../lib/errors.ts";
 import { Emitter, type Unsubscribe } from "../lib/events.ts";
@@ -176,6 +177,7 @@ export class ClusterManager implements Cluster, AsyncDisposable {
       channels: this.#channels,
       logs: this.#logs,
       nodeRequests: this.#nodeRequests,
+      hasStopped: () => this.#state === "stopped",
       arrivals: new Arrivals({
         ...parts,
         channels,
@@ -524,6 +526,7 @@ export class ClusterManager implements Cluster, AsyncDisposable {
     return {
       connections: this.connectionCounts,
       routed: { ...router.routed },
+      publications: Tally.of(directory).publications,
       ...out,
       streams: this.#streams.inFlight,
       links: links.stats(),

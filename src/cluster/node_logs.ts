@@ -13,6 +13,7 @@ export class NodeLogs extends Logs {
   readonly health: StoreHealth;
   /** Exists with a Redis, too: as a member of Raft, this node must apply all that the other members propose. */
   readonly #embedded: EmbeddedLogStore;
+  readonly #usesEmbedded: boolean;
 
   /** Must run before Raft and the links start. */
   constructor(
@@ -28,9 +29,14 @@ export class NodeLogs extends Logs {
     super({ ...logs, clock, random, store: health.store });
     this.health = health;
     this.#embedded = embedded;
+    this.#usesEmbedded = logs.store === "embedded";
     if (options.witness !== options.nodeId) {
       links.greeting.settings.set("logs.store", logs.store === "embedded" ? "embedded" : "Redis");
     }
+  }
+
+  override get fill(): Logs["fill"] {
+    return this.#usesEmbedded ? this.#embedded.fill : undefined;
   }
 
   async start(): Promise<void> {

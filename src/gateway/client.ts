@@ -18,6 +18,7 @@ import {
 import { LOG_TOPIC } from "../client_protocol/logs.ts";
 import type { ConnectionSink, RemovedBy } from "../connection/sink.ts";
 import type { Bytes } from "../lib/bytes.ts";
+import type { Happening } from "../load/traces.ts";
 import { ABNORMAL, CLOSE } from "../net/close_codes.ts";
 import { describeThrown, FlotillaError, reasonOf } from "../lib/errors.ts";
 import type { Socket, SocketEvents } from "../net/socket.ts";
@@ -118,6 +119,21 @@ export class Client implements ConnectionSink {
     this.#identity = identity;
     this.#messageBytesMax = messageBytesMax;
     this.#connectedAt = cluster.serving.clock.now();
+    cluster.serving.tally.opened++;
+    this.#trace("opened");
+  }
+
+  #trace(kind: Happening["kind"], data?: string | Bytes, outcome?: string): void {
+    const { tally: { traces }, clock } = this.#cluster.serving;
+    if (traces.watches.size === 0) return;
+    const { userId } = this.#identity, subject = `connection:${this.#connectionId}`;
+    traces.add(clock.wallTime(), { kind, subject, outcome }, data, userId && `user:${userId}`);
+  }
+
+  #count(data: string | Bytes): void {
+    const { tally } = this.#cluster.serving;
+    tally.messagesIn++;
+    tally.bytesIn += data.length;
   }
 
   get bufferedBytes(): number {
@@ -173,7 +189,10 @@ export class Client implements ConnectionSink {
 
   /** Handles one WebSocket message: an application message, or an SDK client's request or stream frame. */
   received(data: string | Bytes): unknown {
-    if (this.envelope === undefined) return this.#message(data);
+    if (this.envelope === undefined) {
+      this.#count(data);
+      return this.#message(data);
+    }
     if (this.#awaitingIntroduction !== null) this.#introduced();
     // Counts the end of every upload, because `#accepts()` does not count a long reply.
     if (this.isUploading) this.messagesIn++;
@@ -201,6 +220,7 @@ export class Client implements ConnectionSink {
    */
   #message(data: string | Uint8Array<ArrayBuffer>): unknown {
     const { onMessage } = this.#options;
+    this.#trace("received", data);
     if (onMessage === undefined) return;
     try {
       const handled = this.#inTurn(() =>
@@ -248,6 +268,7 @@ export class Client implements ConnectionSink {
    */
   #accepts(data: string | Bytes): boolean {
     this.messagesIn++;
+    this.#count(data);
     if (!isLonger(data, this.#messageBytesMax)) return true;
     this.#socket.close(CLOSE.tooLarge, tooLongReason(this.#messageBytesMax));
     return false;
@@ -274,6 +295,7 @@ export class Client implements ConnectionSink {
       return this.#channels.answer(request).catch(asChannelError);
     }
     if (topic === TOPIC.fence) return Promise.resolve(this.#inTurn(() => {})).then(() => "");
+    this.#trace("received", data, topic === TOPIC.application ? "as a request" : undefined);
     const handler = topic === TOPIC.message
       ? () => this.#confirmed(data)
       : topic === TOPIC.application && onRequest !== undefined
@@ -336,6 +358,8 @@ export class Client implements ConnectionSink {
   }
 
   ended(code: number): void {
+    this.#cluster.serving.tally.countClose(code);
+    this.#trace("closed", undefined, `${code}`);
     if (code === CLOSE.tooLarge) this.#cluster.serving.countRejection("too-large");
     if (code === CLOSE.unfinished) this.#cluster.serving.countRejection("unfinished");
     if (code === ABNORMAL) this.#cluster.serving.countRejection("vanished");

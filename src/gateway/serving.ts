@@ -8,6 +8,7 @@ import type { Bytes } from "../lib/bytes.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { Random } from "../lib/random.ts";
+import type { Tally } from "../load/tally.ts";
 import type { Logs } from "../log/logs.ts";
 import type { TlsFiles } from "../net/tls_files.ts";
 import type { SocketAcceptor } from "../transport.ts";
@@ -113,6 +114,7 @@ export interface Serving {
     | "histories"
     | "outboxOf"
     | "makeRoom"
+    | "channelsOf"
   >;
   /** Takes over the SDK clients that move here from other nodes: see `Arrivals`. */
   readonly arrivals: {
@@ -129,7 +131,14 @@ export interface Serving {
     ): Promise<void>;
     closed(connectionId: string, sink: ConnectionSink): void;
   };
-  readonly logs: Pick<Logs, "store" | "clients" | "appendBytesMax" | "log" | "list" | "page">;
+  readonly logs: Pick<
+    Logs,
+    "store" | "clients" | "appendBytesMax" | "log" | "list" | "page" | "writes" | "fill"
+  >;
+  readonly tally: Tally;
+  /** See `ClusterLinks.traffic`. */
+  traffic(): ReadonlyMap<string, number>;
+  hasStopped(): boolean;
   /** Adds one rejection to `cluster.stats()`. */
   countRejection(kind: RejectionKind): void;
 }
@@ -229,6 +238,13 @@ export interface RouteOptions {
    * `serve()` and below the `apiPath` of `attach()`, and none for `flotillaRoutes()`.
    */
   readonly logsPath?: string | false | undefined;
+  /**
+   * Whether to serve `/metrics` for Prometheus, which needs a token with the right `read`. Default: true for `serve()` and
+   * below the `apiPath` of `attach()`, and false for `flotillaRoutes()`.
+   */
+  readonly metrics?: boolean | undefined;
+  /** Whether to serve the page `/console`, whose data need a token. Default: as for `metrics`. */
+  readonly console?: boolean | undefined;
   /**
    * Returns the identity of the client that sent a handshake, or null to refuse the client. The client is
    * also refused if this function throws or takes more than 10 s, or if the URL has an `?id=` that differs

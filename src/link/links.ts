@@ -173,6 +173,12 @@ export class ClusterLinks implements Links {
     return await peer.measureLatency();
   }
 
+  /** Returns how many bytes were sent to each peer, since the first call that found it. */
+  traffic(): ReadonlyMap<string, number> {
+    const { traffic } = this.#node;
+    return this.#node.traffic = new Map(this.peers().map(({ nodeId }) => [nodeId, traffic.get(nodeId) ?? 0]));
+  }
+
   stats(): LinkStats {
     const { stats, transport } = this.#node;
     return {

@@ -48,6 +48,8 @@ export class LocalNode {
   readonly transport: ClusterTransport;
   readonly services: Services;
   readonly stats: LinkStats = emptyStats();
+  /** The bytes for each peer. Has only those that somebody has asked about. */
+  traffic: Map<string, number> = new Map();
   readonly greeting: Greeting = { capabilities: new Set(CAPABILITIES), settings: new Map() };
   /** The open packet spaces, keyed by their inbound tag. */
   readonly spaces: Map<number, PacketSpace> = new Map();
@@ -84,6 +86,8 @@ export class LocalNode {
   send(nodeId: string, packet: Bytes, path: Path | undefined): void {
     this.stats.packetsSent++;
     this.stats.bytesSent += packet.byteLength;
+    const sent = this.traffic.get(nodeId);
+    if (sent !== undefined) this.traffic.set(nodeId, sent + packet.byteLength);
     this.transport.send(nodeId, packet, path);
   }
 

@@ -148,3 +148,12 @@ export function balances(): Record<AccountName, number> {
   for (const { name, account } of accounts) used[name] += account.deref()?.used ?? 0;
   return used;
 }
+
+/** Returns the sum of the limits of each account that is open. */
+export function accountLimits(): Partial<Record<AccountName, number>> {
+  const limits: Partial<Record<AccountName, number>> = {};
+  for (const { name, account } of accounts) {
+    limits[name] = (limits[name] ?? 0) + (account.deref()?.bytesMax ?? 0);
+  }
+  return limits;
+}

@@ -61,6 +61,8 @@ interface Queue {
   readonly rotation: Deque<Lane>;
   readonly byObject: Map<object, Lane>;
   readonly byName: NameMap<Lane>;
+  /** The number of jobs in all lanes. */
+  jobs: number;
 }
 
 const schedulers = new WeakMap<object, Scheduler>();
@@ -72,6 +74,7 @@ export class Scheduler {
     rotation: new Deque(),
     byObject: new Map(),
     byName: new NameMap(),
+    jobs: 0,
   }));
   /** What leaves at the end of the turn: packets for peers, and then the writes of sockets. */
   readonly #flushes: Record<"links" | "sockets", (() => void)[]> = { links: [], sockets: [] };
@@ -107,6 +110,11 @@ export class Scheduler {
     return this.#lanes === 0 && this.#hasTime;
   }
 
+  /** Counts the jobs that wait, by priority. */
+  waiting(): Record<string, number> {
+    return Object.fromEntries(this.#queues.map(({ jobs }, at) => [PRIORITIES[at], jobs]));
+  }
+
   /** Identifies the current turn. */
   get turn(): number {
     this.#begin();
@@ -125,6 +133,7 @@ export class Scheduler {
     const waiting: Waiting = { job, inContext: mayStart ? undefined : captureContext() };
     const lane = this.#laneOf(priority, owner);
     lane.jobs.pushBack(waiting);
+    lane.queue.jobs++;
     if (lane.jobs.size === 1) this.#enter(lane);
     if (!mayStart) return;
     this.#work(0, this.#clock.now(), this.#begin() + TURN_MS, TURN_STEPS);
@@ -293,7 +302,10 @@ export class Scheduler {
     const part = this.#guarded(inContext === undefined ? next : () => inContext(next)) ??
       { done: true, value: 0 };
     this.#isRunning = false;
-    if (part.done === true) lane.jobs.popFront();
+    if (part.done === true) {
+      lane.jobs.popFront();
+      lane.queue.jobs--;
+    }
     const now = this.#clock.now(), steps = Math.max(part.value ?? 0, 1);
     const costMs = Math.max(now - startedAt, steps / STEPS_PER_MS);
     this.#steps += steps;

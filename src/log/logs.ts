@@ -25,7 +25,7 @@ import {
 import { RETRY_MS, slicesOf } from "./reading.ts";
 import { checkAppendBytes, isPassing, offsetOfAppend } from "./refusals.ts";
 import { withSharedReads } from "./shared_reads.ts";
-import { EARLY_STOP_MS, type LogStore, type Query, type StoredEntry } from "./store.ts";
+import { EARLY_STOP_MS, type LogStore, type Query, type StoredEntry, type Written } from "./store.ts";
 import { LogWriter } from "./writer.ts";
 
 export const FAILURE_BYTES_MAX = 1_024;
@@ -65,16 +65,32 @@ export class Logs {
   /** See `LogsOptions`. */
   readonly clients: boolean;
   readonly appendBytesMax: number;
+  /** Counts the writes by what became of them. */
+  readonly writes: { answered: number; full: number; failed: number } = { answered: 0, full: 0, failed: 0 };
   readonly #clock: Clock;
   readonly #random: Random;
   readonly #writers = new Set<LogWriter>();
 
   constructor({ store, clients, appendBytesMax, clock, random }: LogsContext) {
-    this.store = withSharedReads(store);
+    const done = ({ outcome }: Written): void => void this.writes[outcome === "full" ? "full" : "answered"]++;
+    const failed = (): void => void this.writes.failed++;
+    this.store = {
+      ...withSharedReads(store),
+      write(name, write) {
+        const written = store.write(name, write);
+        written.then(done, failed);
+        return written;
+      },
+    };
     this.clients = clients;
     this.appendBytesMax = appendBytesMax;
     this.#clock = clock;
     this.#random = random;
+  }
+
+  /** How full this node's copy of the logs is. Undefined if it has none. */
+  get fill(): { readonly bytes: number; readonly bytesMax: number } | undefined {
+    return undefined;
   }
 
   /** Whether a `writable()` is open. */

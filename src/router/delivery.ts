@@ -53,6 +53,7 @@ export interface Carrier {
 export class Delivery implements Message {
   readonly messageId: string | undefined;
   readonly wants: Wants;
+  readonly startedAt: number;
   /** The client's reply, once it has arrived. Only used if `wants` is `reply`. */
   reply: ReplyData | undefined = undefined;
   /** The deadline, in `Clock.now()` milliseconds. */
@@ -81,6 +82,7 @@ export class Delivery implements Message {
   ) {
     this.wants = wants;
     this.messageId = messageId;
+    this.startedAt = now;
     this.expiresAt = now + timeoutMs;
     this.remainingMs = timeoutMs;
     if (typeof data !== "string") this.#payload = data;

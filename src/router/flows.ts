@@ -4,6 +4,7 @@ import { ByteBudget } from "../lib/byte_budget.ts";
 import type { Clock } from "../lib/clock.ts";
 import { Deadlines } from "../load/deadlines.ts";
 import { arrived, type Outcome, OUTCOMES } from "../lib/outcome.ts";
+import { Tally } from "../load/tally.ts";
 import { FRAME_TARGETS_MAX, type RouterOptions } from "./contract.ts";
 import { type Answer, type Call, CALL_OVERHEAD_BYTES, type Carrier, type Delivery } from "./delivery.ts";
 import type { LocalDelivery } from "./local_delivery.ts";
@@ -128,6 +129,7 @@ export class Flows {
   readonly #local: LocalDelivery;
   readonly #peers: ReadonlyMap<string, PeerCalls>;
   readonly #clock: Clock;
+  readonly #tally: Tally;
   readonly #deadlines: Deadlines<Delivery>;
   /** Limits the bytes queued for connections whose owner is unknown. */
   readonly #unplaced: ByteBudget;
@@ -145,6 +147,7 @@ export class Flows {
   ) {
     this.routed = Object.fromEntries(OUTCOMES.map((outcome) => [outcome, 0])) as Record<Outcome, number>;
     this.#directory = directory;
+    this.#tally = Tally.of(directory);
     this.#local = local;
     this.#peers = peers;
     this.#clock = clock;
@@ -374,7 +377,13 @@ export class Flows {
     call.outcome = outcome;
     call.discharge();
     this.routed[outcome]++;
-    if (!arrived(outcome)) this.onUndelivered?.(call.connectionId, outcome, this.#nodeOf(call));
+    const ms = this.#clock.now() - delivery.startedAt, { traces, messageMs } = this.#tally;
+    if (arrived(outcome)) messageMs.add(ms);
+    else this.onUndelivered?.(call.connectionId, outcome, this.#nodeOf(call));
+    if (traces.watches.size > 0) {
+      const happening = { kind: "message", subject: `connection:${call.connectionId}`, outcome, ms } as const;
+      traces.add(this.#clock.wallTime(), happening, delivery.text ? delivery.data : delivery.payload);
+    }
     delivery.open--;
     if (delivery.open === 0) {
       if (delivery.deadline !== undefined) this.#deadlines.cancel(delivery.deadline);

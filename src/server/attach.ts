@@ -15,8 +15,8 @@ import {
   HOSTED_RULES,
   type HostedOptions,
   httpRoutes,
-  LOGS_PATH,
   nodeRoutes,
+  withAllRoutes,
 } from "./routes.ts";
 import { earlyCloseOf } from "./server_close.ts";
 import type { ServedCluster } from "../gateway/serving.ts";
@@ -27,7 +27,7 @@ import { pathOf } from "../sockets/plain_path.ts";
 /** The options of `attach()`. */
 export interface AttachOptions extends HostedOptions {
   /**
-   * The path below which `/healthz`, `/readyz`, the HTTP API and logs are served. For example, `/flotilla` serves
+   * The path below which `/healthz`, `/readyz`, the HTTP API, logs, metrics and the console are served. For example, `/flotilla` serves
    * `/flotilla/readyz`. Default: they are not served.
    */
   readonly apiPath?: string | undefined;
@@ -75,7 +75,7 @@ export function attach(cluster: ServedCluster, server: HttpServer, options: Atta
     throw new FlotillaError("invalid-option", `cannot attach to ${shown(server)}: ${rule}`);
   }
   const { acceptor, logger } = cluster.serving;
-  const { apiPath, path = CLIENT_PATH, logsPath = LOGS_PATH, ...routes } = options;
+  const { apiPath, path = CLIENT_PATH, ...routes } = options;
   if (interceptors.get(server)?.some((each) => each.wantsUpgrade(path))) {
     const rule = "call attach() only once for each path";
     throw new FlotillaError(
@@ -86,7 +86,7 @@ export function attach(cluster: ServedCluster, server: HttpServer, options: Atta
   const app = new Hono<ServerBindings>();
   app.onError((thrown) => thrownResponse(thrown, logger));
   app.route("/", clientRoutes(cluster, options)).route("/", nodeRoutes(cluster, path));
-  if (apiPath !== undefined) app.route(apiPath, httpRoutes(cluster, { ...routes, logsPath }));
+  if (apiPath !== undefined) app.route(apiPath, httpRoutes(cluster, withAllRoutes(routes)));
 
   let usesTls = false;
   const settings: ExchangeSettings = {

@@ -12,6 +12,7 @@ import { CLIENT_RULES } from "../sockets/listen.ts";
 import { LogRoute } from "./logs/route.ts";
 import { nodeRoute } from "./nodes.ts";
 import type { RouteOptions, ServedCluster } from "../gateway/serving.ts";
+import { consolePage, metricsRoute } from "./operators.ts";
 import { type HttpContext, wantsWebSocket } from "./upgrade.ts";
 
 /**
@@ -27,7 +28,14 @@ function isToken(value: unknown): boolean {
 
 /** The path at which clients connect by default. */
 export const CLIENT_PATH = "/ws";
-export const LOGS_PATH = "/logs";
+const LOGS_PATH = "/logs";
+
+/** Returns `options` with the routes that `serve()` and `attach()` have by default. */
+export function withAllRoutes(options: HostedOptions): HostedOptions {
+  const { logsPath = LOGS_PATH, metrics = true } = options;
+  return { ...options, logsPath, metrics, console: options.console ?? true };
+}
+
 const HTTP_PATHS = ["/healthz", "/readyz", "/api/*"] as const;
 
 /**
@@ -45,6 +53,8 @@ export const ROUTE_RULES: OptionRules<RouteOptions> = {
     (value) => value === false || (text(value) && PLAIN_PATH.test(value as string)),
     'false, or a path like "/logs", without a slash at the end',
   ],
+  metrics: [oneOf(true, false), "true or false"],
+  console: [oneOf(true, false), "true or false"],
   authenticate: [callable, "a function"],
   authorize: [callable, "a function"],
   origins: [
@@ -82,7 +92,7 @@ export const HOSTED_RULES: OptionRules<HostedOptions> = { ...ROUTE_RULES, ...CLI
  * - The answers of `/healthz` and `/readyz` also list problems that do not affect clients, such as a full
  *   disk, under `warnings`.
  * - `/api/*`: the HTTP API
- * - `<logsPath>/*`: logs, if you set that option
+ * - `<logsPath>/*`, `/metrics` and `/console`, if you set these options
  *
  * Close codes that clients may see: 1001 the node shuts down (the reason may be `{"redirect":"ws://…"}`),
  * 1008 a message was not finished, 1009 a message was too long, 1011 a handler failed, 4001 unauthorized,
@@ -132,6 +142,17 @@ export function httpRoutes(cluster: ServedCluster, options: HostedOptions): Hono
   app.get("/readyz", (c) => readiness(c, cluster));
   if (dev) app.use("/api/*", refuseOtherMachines(cluster.serving));
   app.route("/api", apiRoutes(cluster, options));
+  const forOperators = [
+    ["/metrics", options.metrics === true && metricsRoute(cluster, options)],
+    ["/console", options.console === true && consolePage],
+  ] as const;
+  for (const [each, answer] of forOperators) {
+    // Clients or nodes may connect at this path.
+    if (answer === false || each === path || each === acceptor?.channelName) continue;
+    app.use(each, host);
+    if (dev) app.use(each, refuseOtherMachines(cluster.serving));
+    app.get(each, answer);
+  }
   if (typeof options.logsPath === "string") {
     const logs = new LogRoute(cluster, options), pattern = `${options.logsPath}/:flotillaLog{.+}`;
     app.use(pattern, host);

@@ -5,7 +5,7 @@ import type { Listener } from "../sockets/contract.ts";
 import { checkOptions } from "../lib/option_rules.ts";
 import { HOSTNAME_DEFAULT, listen, SERVER_RULES, type ServerOptions } from "../sockets/listen.ts";
 import { refuseStrangers } from "./nodes.ts";
-import { flotillaRoutes, LOGS_PATH, nodeRoutes, publicRoutes, ROUTE_RULES } from "./routes.ts";
+import { flotillaRoutes, nodeRoutes, publicRoutes, ROUTE_RULES, withAllRoutes } from "./routes.ts";
 import type { RouteOptions, ServedCluster } from "../gateway/serving.ts";
 
 /** The options of `serve()`: where to listen, and the options of `flotillaRoutes()`. */
@@ -62,7 +62,7 @@ export async function serve(cluster: ServedCluster, options: ServeOptions): Prom
     ...common,
     port,
     tls,
-    fetch: routesOfPort(cluster, { ...routes, logsPath: routes.logsPath ?? LOGS_PATH }).fetch,
+    fetch: routesOfPort(cluster, withAllRoutes(routes)).fetch,
     refuse: clusterPort === undefined ? refuse : undefined,
   });
   const nodeTls = clusterPort === undefined ? tls : cluster.serving.nodeTls ?? tls;

@@ -2,7 +2,7 @@
 import { describe, expect, test } from "bun:test";
 import * as flotilla from "../../mod.ts";
 import * as parts from "../../src/parts.ts";
-import { parseFlags } from "../../examples/node_flags.ts";
+import { parseFlags } from "../../cli/node_flags.ts";
 import { serveNode } from "../support/served_node.ts";
 import { until } from "../support/until.ts";
 import { createConnection } from "node:net";

@@ -99,7 +99,19 @@ describe("the npm package", () => {
 
   test("the npm package does not install broker clients or native addons", () => {
     const installed = readdirSync(join(project.path, "node_modules")).filter((name) => !name.startsWith("."));
-    expect(installed.sort()).toEqual(["@hono", "flotilla", "hono", "oldest-hono", "ws"]);
+    expect(installed.sort()).toEqual([
+      "@hono",
+      "@opentelemetry",
+      "@prometheus-io",
+      "bintrees",
+      "commander",
+      "flotilla",
+      "hono",
+      "jose",
+      "oldest-hono",
+      "tdigest",
+      "ws",
+    ]);
   });
 
   test.each(RUNTIMES)("the modules of the npm package can be imported on %s", async (runtime) => {

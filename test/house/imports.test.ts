@@ -159,8 +159,15 @@ const ROOMS: readonly Room[] = [
     because: "serves one client, whatever has accepted its socket",
   },
   {
+    room: "observe",
+    may: ["lib", "load"],
+    types: ["cluster contract", "gateway"],
+    because: "only reads what the other rooms have counted",
+  },
+  {
     room: "server",
     may: [
+      "observe",
       "sockets",
       "gateway",
       "lib",
@@ -184,7 +191,7 @@ const ROOMS: readonly Room[] = [
   },
   {
     room: "create",
-    may: [...BELOW_CLUSTER, "cluster", "gateway", "server", "transports", "old options"],
+    may: [...BELOW_CLUSTER, "cluster", "gateway", "observe", "server", "transports", "old options"],
     types: ["cluster contract"],
     because: "the composition root",
   },
@@ -264,6 +271,7 @@ const ADAPTERS: readonly { readonly files: RegExp; readonly because: string }[] 
 /** The only files that may import npm packages. Each tries the bare specifier first, and then `npm:`. */
 const DOORS: readonly { readonly file: string; readonly packages: readonly string[] }[] = [
   { file: "src/runtime/packages/ai.ts", packages: ["ai"] },
+  { file: "src/runtime/packages/prometheus.ts", packages: ["@prometheus-io/client"] },
   { file: "src/runtime/packages/jose.ts", packages: ["jose"] },
   { file: "src/runtime/packages/amqp.ts", packages: ["@cloudamqp/amqp-client"] },
   { file: "src/lib/codec/cbor.ts", packages: ["cbor-x"] },
@@ -422,7 +430,7 @@ describe("the library without its runtime adapters", () => {
   test("the library does not use the global clock, Math.random or the console directly", () => {
     const others = CORE.filter((file) => !SURROUNDINGS.some((each) => each.file === file));
     const pattern =
-      /(?<![.\w$])(console\b|Date\.now|new Date\(\)|Math\.random|setTimeout|setInterval|performance\.now)/;
+      /(?<![.\w$])(console\.|Date\.now|new Date\(\)|Math\.random|setTimeout|setInterval|performance\.now)/;
     expect(found(others, pattern)).toEqual([]);
   });
 

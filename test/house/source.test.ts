@@ -2,7 +2,7 @@
 import { describe, expect, test } from "bun:test";
 import { exists, filesUnder, importsOf, mask, textOf } from "../support/source.ts";
 
-const CODE = filesUnder(["mod.ts", "src", "transports", "test", "examples", "bench", "scripts"], [
+const CODE = filesUnder(["mod.ts", "src", "transports", "cli", "test", "examples", "bench", "scripts"], [
   ".ts",
   ".mjs",
 ]);

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "bun:test";
-import { type NodeSettings, parseFlags } from "../../examples/node_flags.ts";
+import { type NodeSettings, parseFlags } from "../../cli/node_flags.ts";
 
 function settings(args: readonly string[], env: Record<string, string> = {}): NodeSettings {
   const parsed = parseFlags(args, (name) => env[name]);

@@ -2,7 +2,7 @@
 import { describe, expect, test } from "bun:test";
 import { Buffer } from "node:buffer";
 import fc from "fast-check";
-import { parseFlags } from "../../examples/node_flags.ts";
+import { parseFlags } from "../../cli/node_flags.ts";
 import { connect, createCluster, serve, silentLogger } from "../../mod.ts";
 import { shown } from "../../src/lib/errors.ts";
 import { jsonFault } from "../../src/server/api/json_fault.ts";

@@ -30,6 +30,7 @@ import type { StreamData } from "../../src/stream/cutter.ts";
 import type { OutgoingStream } from "../../src/stream/outgoing.ts";
 import type { Bytes } from "../../src/lib/bytes.ts";
 import type { SocketAcceptor } from "../../src/transport.ts";
+import { Tally } from "../../src/load/tally.ts";
 import { emptyStats } from "../../src/link/contract.ts";
 import { FakeState } from "./fake_state.ts";
 
@@ -114,6 +115,7 @@ export class FakeCluster implements ServedCluster {
 
   get serving(): Serving {
     return {
+      tally: Tally.of(this),
       secured: this.secured,
       dev: this.dev,
       acceptor: this.acceptor,

@@ -26,7 +26,7 @@ import { Positions, type Step } from "./positions.ts";
 import { HistoryRules, logNameOf } from "./rules.ts";
 import { Subscriber, type SubscriberContext } from "./subscriber.ts";
 
-export interface HistoriesContext {
+export interface HistoriesContext extends Pick<SubscriberContext, "recoveries"> {
   readonly links: Pick<Links, "nodeId" | "greeting" | "register">;
   readonly logs: Pick<Logs, "store" | "appendBytesMax" | "page">;
   readonly memory: Pick<ClientMemory, "makeRoom">;
@@ -55,7 +55,13 @@ export class Histories {
     const { links, clock, memory, random, options } = this.#context = context;
     const rules = this.rules = new HistoryRules(links, clock, options);
     const numbering = { origin: rules.hasAny ? getUint48(random.bytes(6), 0) : 0, last: 0 };
-    this.#forSubscribers = { clock, memory, numbering, isComplete: () => rules.isComplete };
+    this.#forSubscribers = {
+      recoveries: context.recoveries,
+      clock,
+      memory,
+      numbering,
+      isComplete: () => rules.isComplete,
+    };
   }
 
   /** Appends a publication to its audience's history, whose `settings` come from `rules.forPublishing()`. */

@@ -20,6 +20,7 @@ export interface SubscriberContext {
   readonly clock: Clock;
   readonly memory: Pick<ClientMemory, "makeRoom">;
   readonly numbering: Numbering;
+  readonly recoveries: { recovered: number; gap: number };
   /** See `HistoryRules.isComplete`. */
   isComplete(): boolean;
 }
@@ -115,6 +116,7 @@ export class Subscriber implements Follower {
       // A client that resumes in the last era learns of a loss only with the first entry of the next.
       this.#undoubted = isNew || step.isGap ? step.generation : undefined;
       const isGap = step.isGap || !this.#context.isComplete();
+      if (!isNew) this.#context.recoveries[isGap ? "gap" : "recovered"]++;
       this.#tell({ from: "", to: step.start, tail: step.tail, token, isGap });
       this.feed.place(this, step.start, step);
     };

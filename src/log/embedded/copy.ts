@@ -78,6 +78,10 @@ export class LogCopy implements Annex {
     return this.#table.list(query);
   }
 
+  get bytes(): number {
+    return this.#table.bytes;
+  }
+
   get #generation(): number {
     const { clusterId } = this.host;
     if (clusterId !== undefined) return parseInt(clusterId.slice(-GENERATION_DIGITS), 16);

@@ -61,6 +61,11 @@ export class EmbeddedLogStore implements LogStore {
     calls.handle(GONE, (_, from) => this.#shun(from));
   }
 
+  /** See `Logs.fill`. */
+  get fill(): { readonly bytes: number; readonly bytesMax: number } | undefined {
+    return this.#copy && { bytes: this.#copy.bytes, bytesMax: this.#context.capacity.bytesMax };
+  }
+
   start(): Promise<void> {
     this.#state = "running";
     return Promise.resolve();

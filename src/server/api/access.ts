@@ -7,10 +7,21 @@ import type { HttpContext } from "../upgrade.ts";
 /** Returns an error response if the request is denied access to the API, otherwise undefined. */
 export type AccessCheck = (c: HttpContext) => Promise<Response | undefined>;
 
+const grantedRights = new WeakMap<HttpContext, ApiRight>();
+
+/** Returns the right of a request that has passed the check. */
+export function rightOf(c: HttpContext): ApiRight {
+  return grantedRights.get(c) ?? "read";
+}
+
+function grant(c: HttpContext, right: ApiRight): undefined {
+  grantedRights.set(c, right);
+}
+
 /**
  * If tokens are configured, each request needs a bearer token (RFC 6750) with sufficient rights. Without
  * tokens, the API refuses all requests unless `dev` is set. With `dev`, it accepts requests that have a
- * loopback `Host` and no `Origin` header.
+ * loopback `Host` and come from no other page.
  */
 export function accessCheck(
   serving: Pick<Serving, "countRejection" | "dev" | "logger">,
@@ -31,14 +42,14 @@ function withTokens(
   covers: typeof coversApi,
 ): AccessCheck {
   // Looks up digests instead of tokens, because the time of a lookup then reveals nothing about the tokens.
-  const rightOf = Promise.all(
+  const byDigest = Promise.all(
     [...rights].map(async ([token, right]) => [await digest(token), right] as const),
   )
     .then((pairs) => new Map(pairs));
   return async (c) => {
     const given = /^bearer +(\S+) *$/i.exec(c.req.header("authorization") ?? "")?.[1];
-    const right = given === undefined ? undefined : (await rightOf).get(await digest(given));
-    if (right !== undefined && covers(right, c.req)) return undefined;
+    const right = given === undefined ? undefined : (await byDigest).get(await digest(given));
+    if (right !== undefined && covers(right, c.req)) return grant(c, right);
     serving.countRejection("unauthorized");
     if (right !== undefined) {
       return errorResponse(403, "unauthorized", `this token may only ${right}: see the option apiTokens`);
@@ -65,15 +76,15 @@ function closed(serving: Pick<Serving, "countRejection">): AccessCheck {
 }
 
 /**
- * Refuses requests that may come from web pages: those with an `Origin` header, and those whose `Host` is not
+ * Refuses requests that may come from web pages: those with the `Origin` of another page, and those whose `Host` is not
  * a loopback name. The `Host` check prevents DNS rebinding, in which an attacker points the domain of a
  * hostile page at 127.0.0.1.
  */
 function notFromPages(serving: Pick<Serving, "countRejection">): AccessCheck {
   return async (c) => {
-    if (c.req.header("origin") === undefined && isLoopbackHost(c.req.header("host") ?? null)) {
-      return undefined;
-    }
+    // Only browsers set this header. The console is such a page of the node itself.
+    const isOwn = c.req.header("origin") === undefined || c.req.header("sec-fetch-site") === "same-origin";
+    if (isOwn && isLoopbackHost(c.req.header("host") ?? null)) return grant(c, "all");
     serving.countRejection("origin");
     const message = "without a token the API answers no web pages, and only requests to a loopback name";
     return errorResponse(403, "unauthorized", message);

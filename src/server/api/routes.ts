@@ -1,6 +1,7 @@
 import type { DrainOptions } from "../../cluster/contract.ts";
 import { DRAIN_RULES } from "../../cluster/drain_options.ts";
 import { describeThrown, FlotillaError, shown } from "../../lib/errors.ts";
+import { Observer } from "../../observe/observer.ts";
 import { Hono, type HonoApp } from "../../runtime/packages/hono.ts";
 import { checkOptions } from "../../lib/option_rules.ts";
 import type { ServerBindings } from "../../sockets/contract.ts";
@@ -22,6 +23,7 @@ import { getChannelHistory, getInbox } from "./history.ts";
 import { parseJson, readText } from "./input.ts";
 import { listLogs } from "./logs.ts";
 import { postBroadcast, postMessage, postMessages } from "./messages.ts";
+import { followChannel, getLog, getOverview, getTrace, listState } from "./observing.ts";
 import { deleteState, getState, putState } from "./state.ts";
 import { putStream, putStreams, putToUser } from "./streams.ts";
 
@@ -44,6 +46,12 @@ export function apiRoutes(cluster: ServedCluster, options: RouteOptions): HonoAp
   // `/teams/:id`. If two parameters had the same name, Hono could return the value of the wrong one.
   app.get("/cluster", (c) => c.json(cluster.view()));
   app.get("/stats", (c) => c.json(cluster.stats()));
+  app.get("/overview", (c) => getOverview(c, cluster));
+  app.get("/trace", (c) => getTrace(c, cluster));
+  app.get(
+    "/connections/:flotillaId/channels",
+    async (c) => c.json({ channels: await Observer.of(cluster).channelsOf(c.req.param("flotillaId")) }),
+  );
   app.get("/connections", (c) => listConnections(c, cluster));
   app.get("/connections/:flotillaId", (c) => getConnection(c, cluster));
   app.delete("/connections/:flotillaId", (c) => deleteConnection(c, cluster));
@@ -53,6 +61,7 @@ export function apiRoutes(cluster: ServedCluster, options: RouteOptions): HonoAp
   app.get("/channels", (c) => listChannels(c, cluster));
   app.get("/channels/:flotillaName", (c) => getChannel(c, cluster));
   app.get("/channels/:flotillaName/history", (c) => getChannelHistory(c, cluster));
+  app.get("/channels/:flotillaName/live", (c) => followChannel(c, cluster));
   app.post("/channels/:flotillaName", (c) => publishInChannel(c, cluster));
   app.put("/channels/:flotillaName/members/:flotillaId", (c) => putMember(c, cluster));
   app.delete("/channels/:flotillaName/members/:flotillaId", (c) => deleteMember(c, cluster));
@@ -61,6 +70,8 @@ export function apiRoutes(cluster: ServedCluster, options: RouteOptions): HonoAp
   app.put("/users/:flotillaId", (c) => putToUser(c, cluster));
   app.post("/users/:flotillaId", (c) => postToUser(c, cluster));
   app.get("/logs", (c) => listLogs(c, cluster));
+  app.get("/logs/:flotillaName", (c) => getLog(c, cluster));
+  app.get("/state", (c) => listState(c, cluster));
   app.put("/streams", (c) => putStreams(c, cluster));
   app.put("/streams/:flotillaId", (c) => putStream(c, cluster));
   app.get("/state/:flotillaKey", (c) => getState(c, cluster));
@@ -70,6 +81,16 @@ export function apiRoutes(cluster: ServedCluster, options: RouteOptions): HonoAp
   app.delete("/drain", () => {
     cluster.undrain();
     return Response.json({ status: "serving" });
+  });
+  app.post("/nodes/:flotillaId/drain", async (c) => {
+    const options = await drainOptionsOf(c, cluster);
+    if (options instanceof Response) return options;
+    await Observer.of(cluster).drain(c.req.param("flotillaId"), options);
+    return c.json({ status: "draining" }, 202);
+  });
+  app.delete("/nodes/:flotillaId/drain", async (c) => {
+    await Observer.of(cluster).drain(c.req.param("flotillaId"), null);
+    return c.json({ status: "serving" });
   });
   app.post("/recover", async (c) => c.json(await cluster.recover()));
   const shutdown = options.shutdown ?? ((how) => cluster.shutdown(how));
@@ -109,10 +130,8 @@ async function leave(
   start: (options: DrainOptions) => Promise<unknown>,
 ): Promise<Response> {
   const { clock, logger } = cluster.serving;
-  const body = await readText(c.req.raw, DRAIN_BODY_BYTES_MAX, clock);
-  if (body instanceof Response) return body;
-  const options = body.trim() === "" ? {} : parseJson(body);
-  checkOptions<DrainOptions>(options, DRAIN_RULES);
+  const options = await drainOptionsOf(c, cluster);
+  if (options instanceof Response) return options;
   // Calls `start` in a later turn of the event loop, so that the response is sent before the server stops.
   clock.timer(0, () => {
     // `start` may be the application's `shutdown` option, which may throw synchronously or return no promise.
@@ -120,4 +139,12 @@ async function leave(
       .catch((thrown) => logger.error(`the request ${c.req.path} failed`, describeThrown(thrown)));
   });
   return c.json({ status }, 202);
+}
+
+async function drainOptionsOf(c: HttpContext, cluster: ServedCluster): Promise<DrainOptions | Response> {
+  const body = await readText(c.req.raw, DRAIN_BODY_BYTES_MAX, cluster.serving.clock);
+  if (body instanceof Response) return body;
+  const options = body.trim() === "" ? {} : parseJson(body);
+  checkOptions<DrainOptions>(options, DRAIN_RULES);
+  return options;
 }

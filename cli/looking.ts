@@ -1,0 +1,102 @@
+/** The commands `status`, `top` and `connections`. */
+import process from "node:process";
+import { setTimeout as sleep } from "node:timers/promises";
+import type { ClusterView, ConnectionInfo } from "../mod.ts";
+import type { Overview } from "../src/observe/contract.ts";
+import { bytesText, ratesOf, stateOf } from "../src/observe/rates.ts";
+import { type Api, part } from "./api.ts";
+import { EXIT, report, table, write } from "./terminal.ts";
+
+const PAGE_MAX = 1_000;
+const CLEAR_SCREEN = "\x1b[H\x1b[2J";
+
+export async function status(api: Api, options: { json?: boolean }): Promise<number> {
+  const view = await api.json<ClusterView>("/api/cluster");
+  // A node of an older version can tell only its own warnings.
+  const warnings = await api.json<Overview>("/api/overview").then(
+    ({ nodes }) =>
+      nodes.flatMap(({ nodeId, report }) => report?.warnings.map((each) => `${nodeId}: ${each}`) ?? []),
+    async () => (await api.json<{ warnings?: string[] }>("/healthz")).warnings ?? [],
+  );
+  const rows = view.nodes.map((node) => [
+    node.nodeId,
+    stateOf(node) + (node.nodeId === view.leaderId ? ", leader" : ""),
+    node.connections,
+    node.nodeId === view.nodeId || node.status === "down" || node.latencyMs === null
+      ? null
+      : `${node.latencyMs.toFixed(1)} ms`,
+    node.publicUrl,
+  ]);
+  const lines = table(["NODE", "STATE", "CONNECTIONS", "LATENCY", "URL"], rows);
+  await report(options, { ...view, warnings }, ...lines, ...warnings.map((each) => `warning: ${each}`));
+  return warnings.length === 0 && view.nodes.every(({ status }) => status === "up") ? EXIT.done : EXIT.failed;
+}
+
+export async function top(api: Api, options: { json?: boolean; count?: number }): Promise<void> {
+  let before = await api.json<Overview>("/api/overview");
+  for (let left = options.count ?? Infinity; left > 0; left--) {
+    await sleep(1_000);
+    const now = await api.json<Overview>("/api/overview"),
+      earlier = new Map(before.nodes.map((node) => [node.nodeId, node.report]));
+    const nodes = now.nodes.map((node) => ({
+      ...node,
+      rates: ratesOf(earlier.get(node.nodeId), node.report),
+    }));
+    const rows = nodes.map(({ report, rates, ...node }) => [
+      node.nodeId,
+      stateOf(node),
+      node.connections,
+      rates?.messagesIn.toFixed(0),
+      rates?.messagesOut.toFixed(0),
+      rates && `${bytesText(rates.bytesOut)}/s`,
+      rates && `${(100 * rates.cpu).toFixed(0)} %`,
+      report?.residentBytes && bytesText(report.residentBytes),
+      report && `${report.loopDelayMs.toFixed(0)} ms`,
+      report?.runtime ?? node.problem,
+    ]);
+    if (process.stdout.isTTY && !options.json) await write(CLEAR_SCREEN);
+    const head = [
+      "NODE",
+      "STATE",
+      "CONNECTIONS",
+      "IN/S",
+      "OUT/S",
+      "BYTES OUT",
+      "CPU",
+      "MEMORY",
+      "DELAY",
+      "RUNTIME",
+    ];
+    await report(options, { ...now, nodes }, ...table(head, rows), "");
+    before = now;
+  }
+}
+
+export async function connections(
+  api: Api,
+  prefix: string | undefined,
+  options: { json?: boolean; user?: string; node?: string; limit: number },
+): Promise<void> {
+  const { user, node, limit } = options, found: Partial<ConnectionInfo>[] = [];
+  let after: string | null | undefined;
+  if (user !== undefined) {
+    const { connections } = await api.json<{ connections: ConnectionInfo[] }>(`/api/users/${part(user)}`);
+    const wanted = connections.filter(({ connectionId, nodeId }) =>
+      connectionId.startsWith(prefix ?? "") && nodeId === (node ?? nodeId)
+    );
+    found.push(...wanted.slice(0, limit).map((each) => ({ ...each, userId: user })));
+  }
+  while (user === undefined && after !== null && found.length < limit) {
+    const query = { prefix, node, after, limit: Math.min(limit - found.length, PAGE_MAX) };
+    const page = await api.json<{ connections: ConnectionInfo[]; next: string | null }>("/api/connections", {
+      query,
+    });
+    found.push(...page.connections);
+    after = page.next;
+  }
+  const rows = found.map((
+    { connectionId, userId, nodeId, remoteAddress, connectedAt },
+  ) => [connectionId, userId, nodeId, remoteAddress, connectedAt && new Date(connectedAt).toISOString()]);
+  await report(options, found, ...table(["CONNECTION", "USER", "NODE", "ADDRESS", "SINCE"], rows));
+  if (after && !options.json) console.error("There are more; raise --limit.");
+}

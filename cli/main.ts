@@ -1,0 +1,89 @@
+/** The command `flotilla`. */
+import process from "node:process";
+import { Command, InvalidArgumentError, Option } from "commander";
+import { Api } from "./api.ts";
+import { completionFor, SHELLS } from "./completion.ts";
+import { connections, status, top } from "./looking.ts";
+import { runNode } from "./node_run.ts";
+import { drain, recover } from "./operating.ts";
+import { log, publish, send, stream, subscribe } from "./sending.ts";
+import { EXIT, Failure, plain } from "./terminal.ts";
+
+function whole(text: string): number {
+  if (/^[1-9]\d{0,8}$/.test(text.trim())) return Number(text);
+  throw new InvalidArgumentError("It must be a whole number above 0.");
+}
+
+const program = new Command("flotilla")
+  .description("Runs a node of a Flotilla cluster, or talks to one.")
+  .addHelpText(
+    "after",
+    `\nExit codes: ${Object.entries(EXIT).map(([name, code]) => `${code} ${name}`).join(", ")}.`,
+  )
+  .configureOutput({ outputError: (text, write) => write(plain(text, true)) })
+  .exitOverride(({ exitCode }) => process.exit(exitCode === 0 ? EXIT.done : EXIT.usage));
+
+/** Adds a command that talks to a node. `run` gets the API, the arguments and the options, and may return an exit code. */
+function talking(
+  usage: string,
+  description: string,
+  run: (api: Api, ...rest: never[]) => Promise<number | void>,
+): Command {
+  const command = program.command(usage).description(description);
+  return command
+    .addOption(new Option("--url <url>", "any node").env("FLOTILLA_URL").default("http://127.0.0.1:8080"))
+    .addOption(new Option("--token <token>", "its API token").env("FLOTILLA_API_TOKEN"))
+    .option("--json", "print JSON, for programs")
+    .action(async () => {
+      const options = command.opts(), api = new Api(options.url, options.token);
+      process.exitCode = await run(api, ...[...command.processedArgs, options] as never[]) ?? EXIT.done;
+    });
+}
+
+// Its flags are those of examples/node.ts, which has its own parser.
+program.command("serve").description("run a node; see flotilla serve --help");
+talking("status", "show the nodes and their warnings; fails if something is wrong", status);
+talking("top", "show the load of each node, every second", top).option(
+  "--count <n>",
+  "end after so many updates",
+  whole,
+);
+talking("connections [prefix]", "list connections", connections)
+  .option("--user <id>", "only those of this user").option("--node <id>", "only those of this node")
+  .option("--limit <n>", "how many", whole, 100);
+talking("send <id> [text]", "send a message to a connection; without text, the standard input", send)
+  .option("--user", "the id is a user's");
+talking("publish <channel> [text]", "publish in a channel; without text, the standard input", publish);
+talking("subscribe <channel>", "print the messages of a channel", subscribe).option(
+  "--count <n>",
+  "end after so many",
+  whole,
+);
+talking("log [name]", "print a log, or list the logs", log).option(
+  "-f, --follow",
+  "wait for more until the log is closed",
+);
+talking("stream <file>", "send a file of any length", stream)
+  .requiredOption("--to <id>", "the connection").option("--user", "the id is a user's");
+talking("drain [node]", "move a node's clients to the others, and wait for that", drain)
+  .option("--deadline-ms <ms>", "how long that may take", whole).option(
+    "--undo",
+    "let the node take clients again",
+  );
+talking("recover", "form the cluster anew from this node, after the loss of a majority", recover)
+  .option("--yes", "do not ask");
+program.command("completion <shell>").description(`print the completion script for ${SHELLS.join(", ")}`)
+  .action((shell: string) => void process.stdout.write(completionFor(shell, program)));
+
+// The reader of a pipe has had enough, as `head` does.
+process.stdout.on("error", () => process.exit(EXIT.done));
+
+const args = process.argv.slice(2);
+(args[0] === "serve"
+  ? runNode("flotilla serve", false, args.slice(1))
+  : program.parseAsync(args, { from: "user" }))
+  .catch((thrown) => {
+    if (!(thrown instanceof Failure)) throw thrown;
+    console.error(plain(thrown.message));
+    process.exitCode = thrown.exitCode;
+  });

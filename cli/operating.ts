@@ -1,0 +1,58 @@
+/** The commands `drain` and `recover`. */
+import process from "node:process";
+import { createInterface } from "node:readline/promises";
+import { setTimeout as sleep } from "node:timers/promises";
+import type { ClusterView } from "../mod.ts";
+import { type Api, part } from "./api.ts";
+import { EXIT, Failure, report } from "./terminal.ts";
+
+const DEADLINE_MS_DEFAULT = 30_000;
+/** How long after its deadline a node may take to close its last sockets, in ms. */
+const GRACE_MS = 10_000;
+
+export async function drain(
+  api: Api,
+  node: string | undefined,
+  options: { json?: boolean; deadlineMs?: number; undo?: boolean },
+): Promise<number> {
+  const { nodeId: own } = await api.json<ClusterView>("/api/cluster"), nodeId = node ?? own;
+  const path = nodeId === own ? "/api/drain" : `/api/nodes/${part(nodeId)}/drain`,
+    { deadlineMs = DEADLINE_MS_DEFAULT } = options;
+  if (options.undo) {
+    await report(
+      options,
+      { nodeId, ...await api.json<object>(path, { method: "DELETE" }) },
+      `${nodeId} takes clients again.`,
+    );
+    return EXIT.done;
+  }
+  await api.json(path, { method: "POST", type: "application/json", body: JSON.stringify({ deadlineMs }) });
+  for (let told = Infinity, until = Date.now() + deadlineMs + GRACE_MS;; await sleep(250)) {
+    const seen = (await api.json<ClusterView>("/api/cluster")).nodes.find((each) => each.nodeId === nodeId);
+    const connections = seen?.connections ?? 0,
+      isDone = connections === 0 && (seen?.draining !== false || seen.status === "down");
+    if (isDone || Date.now() > until) {
+      await report(
+        options,
+        { nodeId, connections },
+        isDone ? `${nodeId} is drained.` : `${nodeId} still has ${connections} connections.`,
+      );
+      return isDone ? EXIT.done : EXIT.failed;
+    }
+    if (connections !== told && !options.json) console.error(`${connections} left`);
+    told = connections;
+  }
+}
+
+export async function recover(api: Api, options: { json?: boolean; yes?: boolean }): Promise<void> {
+  const risk =
+    "This forms the cluster anew from what this node has. Newer writes on the missing nodes are lost.";
+  if (!options.yes) {
+    if (!process.stdin.isTTY) throw new Failure(EXIT.usage, `${risk} Confirm that with --yes.`);
+    const lines = createInterface({ input: process.stdin, output: process.stderr });
+    const answer = await lines.question(`${risk}\nAre those nodes gone for good? [y/N] `).catch(() => "");
+    lines.close();
+    if (!/^y(es)?$/i.test(answer.trim())) throw new Failure(EXIT.failed, "Nothing was changed.");
+  }
+  await report(options, await api.json("/api/recover", { method: "POST" }), "The cluster is formed anew.");
+}

@@ -1,0 +1,203 @@
+/** The views of connections, users and channels. */
+import type { JSX } from "preact";
+import { useState } from "preact/hooks";
+import type { Member, MessageInfo } from "../src/client_protocol.ts";
+import type { ConnectionInfo } from "../src/cluster/contract.ts";
+import type { Trace } from "../src/observe/contract.ts";
+import { bytesText } from "../src/observe/rates.ts";
+import { part, usePolled } from "./api.ts";
+import { Action, Card, Content, count, Link, Listing, Problem, Sender, Table, timeText } from "./parts.tsx";
+
+const ROWS_MAX = 200;
+
+const toConnection = (id: string | null | undefined): JSX.Element => <Link to="connections" name={id} />;
+const toUser = (id: string | null | undefined): JSX.Element => <Link to="users" name={id} />;
+const toChannel = (name: string): JSX.Element => <Link to="channels" name={name} />;
+const Title = ({ kind, name }: { kind: string; name: string }): JSX.Element => (
+  <h2 class="title">
+    <small>{kind}</small> <bdi>{name}</bdi>
+  </h2>
+);
+
+export function Connections(): JSX.Element {
+  return (
+    <Card title="Connections">
+      <Listing<{ connections: ConnectionInfo[]; next: string | null }>
+        path="connections"
+        search="The beginning of a connection's id, or a user"
+        more={(prefix) => prefix && <span>Open the user {toUser(prefix)}</span>}
+        head={["Connection", "User", "Node", "Address", "Since"]}
+        rows={({ connections }) =>
+          connections.map((
+            each,
+          ) => [
+            toConnection(each.connectionId),
+            toUser(each.userId),
+            each.nodeId,
+            each.remoteAddress,
+            timeText(each.connectedAt),
+          ])}
+      />
+    </Card>
+  );
+}
+
+export function Connection({ name }: { name: string }): JSX.Element {
+  const path = `connections/${part(name)}`, loaded = usePolled<ConnectionInfo>(path), { answer } = loaded;
+  const { channels = [] } = usePolled<{ channels: string[] }>(`${path}/channels`).answer ?? {};
+  return (
+    <>
+      <Title kind="connection" name={name} />
+      <Card title="Details">
+        <Problem of={loaded} />
+        {answer && (
+          <>
+            <Table
+              head={["User", "Node", "Address", "Since"]}
+              rows={[[
+                toUser(answer.userId),
+                answer.nodeId,
+                answer.remoteAddress,
+                timeText(answer.connectedAt),
+              ]]}
+              empty=""
+            />
+            <p class="row">
+              <span class="faint">{count(channels.length)} channels</span>
+              {channels.slice(0, ROWS_MAX).map(toChannel)}
+            </p>
+          </>
+        )}
+        <Sender label="Send" path={`messages/${part(name)}`} />
+        {answer && (
+          <Action
+            label="Close"
+            method="DELETE"
+            path={path}
+            harm="Close this connection? A client of the SDK does not come back by itself."
+          />
+        )}
+      </Card>
+      <Tracing kind="connection" name={name} />
+    </>
+  );
+}
+
+export function User({ name }: { name: string }): JSX.Element {
+  const path = `users/${part(name)}`, loaded = usePolled<{ connections: ConnectionInfo[] }>(path);
+  const rows = loaded.answer?.connections.slice(0, ROWS_MAX).map((
+    each,
+  ) => [toConnection(each.connectionId), each.nodeId, timeText(each.connectedAt)]);
+  return (
+    <>
+      <Title kind="user" name={name} />
+      <Card title="Connections">
+        <Problem of={loaded} />
+        <Table head={["Connection", "Node", "Since"]} rows={rows} empty="This user is not connected." />
+        <Sender label="Send" path={path} />
+      </Card>
+      <Tracing kind="user" name={name} />
+    </>
+  );
+}
+
+export function Channels(): JSX.Element {
+  return (
+    <Card title="Channels">
+      <Listing<{ channels: { name: string; members: number }[]; next: string | null }>
+        path="channels"
+        search="The beginning of a name"
+        more={(prefix) => prefix && <span>Open {toChannel(prefix)}</span>}
+        head={["Channel", "Members"]}
+        rows={({ channels }) => channels.map(({ name, members }) => [toChannel(name), count(members)])}
+      />
+    </Card>
+  );
+}
+
+export function Channel({ name }: { name: string }): JSX.Element {
+  // The members of a large channel take megabytes, so they are loaded seldom.
+  const path = `channels/${part(name)}`,
+    loaded = usePolled<{ members: Member[]; history: unknown }>(path, 15_000);
+  const { members, history } = loaded.answer ?? {};
+  const rows = members?.slice(0, ROWS_MAX).map((
+    { connectionId, userId, nodeId, info },
+  ) => [
+    toConnection(connectionId),
+    toUser(userId),
+    nodeId,
+    info === null ? "" : <Content key="info" text={JSON.stringify(info)} />,
+  ]);
+  return (
+    <>
+      <Title kind="channel" name={name} />
+      <Card title={`Members${members ? `: ${count(members.length)}` : ""}`}>
+        <Problem of={loaded} />
+        <Table head={["Connection", "User", "Node", "Info"]} rows={rows} empty="Nobody is here." />
+        <Sender label="Publish" path={path} harm="Publish this to all members of the channel?" />
+      </Card>
+      {Boolean(history) && <History path={`${path}/history`} />}
+      <Tracing kind="channel" name={name} />
+    </>
+  );
+}
+
+function History({ path }: { path: string }): JSX.Element {
+  const loaded = usePolled<{ messages: (MessageInfo & { text?: string; base64?: string })[] }>(path);
+  const rows = loaded.answer?.messages.toReversed().map((
+    each,
+  ) => [timeText(each.time), toUser(each.userId), <Content key="text" {...each} />]);
+  return (
+    <Card title="History">
+      <Problem of={loaded} />
+      <Table head={["Time", "User", "Message"]} rows={rows} empty="Nothing is kept." />
+    </Card>
+  );
+}
+
+/** The nodes trace only for as long as this component asks them. */
+function Tracing({ kind, name }: { kind: string; name: string }): JSX.Element {
+  const [watch] = useState(() => crypto.getRandomValues(new Uint32Array(2)).join("-"));
+  const [seen, setSeen] = useState<Trace>({ events: [], skipped: 0, silent: [] });
+  const loaded = usePolled<Trace>(
+    `trace?${new URLSearchParams({ watch, [kind]: name })}`,
+    500,
+    (trace) =>
+      setSeen(({ events, skipped }) => ({
+        ...trace,
+        events: [...trace.events.toReversed(), ...events].slice(0, ROWS_MAX),
+        skipped: skipped + trace.skipped,
+      })),
+  );
+  const rows = seen.events.map(({ time, nodeId, kind, subject, outcome, ms, bytes, text }) => {
+    const [, what = "", id = ""] = /^(\w+):?(.*)$/s.exec(subject) ?? [];
+    return [
+      timeText(time),
+      nodeId,
+      {
+        message: "message to",
+        publication: "publication to",
+        received: "received from",
+        opened: "opened",
+        closed: "closed",
+      }[kind],
+      id ? <Link key="subject" to={`${what}s`} name={id} /> : what,
+      `${outcome ?? ""}${ms === undefined ? "" : `, ${ms.toFixed(1)} ms`}`,
+      text !== undefined ? <Content key="text" text={text} /> : bytes !== undefined && bytesText(bytes),
+    ];
+  });
+  return (
+    <Card title="Trace">
+      <Problem of={loaded} />
+      {seen.skipped > 0 && <p class="faint">{count(seen.skipped)} events came too fast to be shown.</p>}
+      {seen.silent.length > 0 && (
+        <p class="faint">Events of these nodes are missing: {seen.silent.join(", ")}</p>
+      )}
+      <Table
+        head={["Time", "Node", "What", "Whom", "Outcome", "Content"]}
+        rows={loaded.answer && rows}
+        empty="Watching. Nothing has happened yet."
+      />
+    </Card>
+  );
+}

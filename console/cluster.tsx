@@ -1,0 +1,176 @@
+/** The view of the whole cluster. */
+import type { JSX } from "preact";
+import type { NodeOverview, Overview } from "../src/observe/contract.ts";
+import { bytesText, type Rates, ratesOf, stateOf } from "../src/observe/rates.ts";
+import { part } from "./api.ts";
+import { Chart, colourOf } from "./chart.tsx";
+import { Action, Card, count, Table } from "./parts.tsx";
+import { Picture } from "./picture.tsx";
+
+const MOMENTS_MAX = 300;
+const SLOW_LOOP_MS = 500;
+
+export interface Moment {
+  /** In seconds since the Unix epoch. */
+  readonly time: number;
+  readonly nodes: ReadonlyMap<string, NodeOverview & { readonly rates: Rates | undefined }>;
+}
+
+export function withMoment(moments: readonly Moment[], { nodes }: Overview): Moment[] {
+  const before = moments.at(-1)?.nodes;
+  const rated = nodes.map((node) => ({
+    ...node,
+    rates: ratesOf(before?.get(node.nodeId)?.report, node.report),
+  }))
+    .sort((one, other) => one.nodeId.localeCompare(other.nodeId, "en", { numeric: true }));
+  // The links are most of a report, and only the last two are needed.
+  const earlier = moments.slice(1 - MOMENTS_MAX).map((moment, at, all) =>
+    at === all.length - 2 ? withoutLinks(moment) : moment
+  );
+  return [...earlier, { time: Date.now() / 1_000, nodes: new Map(rated.map((node) => [node.nodeId, node])) }];
+}
+
+function withoutLinks({ time, nodes }: Moment): Moment {
+  return {
+    time,
+    nodes: new Map(
+      [...nodes].map(([id, node]) => [id, { ...node, report: node.report && { ...node.report, links: [] } }]),
+    ),
+  };
+}
+
+/** Returns each warning once, with the nodes that it is about. */
+function warningsOf(nodes: readonly NodeOverview[]): [string, string[]][] {
+  const warnings = new Map<string, string[]>();
+  for (const { nodeId, status, report, problem } of nodes) {
+    const own = status === "down"
+      ? ["This node is gone. Start it again; its clients have gone to the others."]
+      : report === null
+      ? [`There are no figures, because ${problem}.`]
+      : [
+        ...report.warnings,
+        ...report.loopDelayMs > SLOW_LOOP_MS
+          ? ["The event loop is blocked. Add nodes, or shorten your handlers."]
+          : [],
+      ];
+    for (const each of own) warnings.set(each, [...warnings.get(each) ?? [], nodeId]);
+  }
+  return [...warnings];
+}
+
+export function ClusterView(
+  { overview, moments }: { overview: Overview; moments: readonly Moment[] },
+): JSX.Element {
+  const nodes = [...moments.at(-1)?.nodes.values() ?? []],
+    sum = (of: (node: typeof nodes[0]) => number | undefined): number =>
+      nodes.reduce((total, node) => total + (of(node) ?? 0), 0);
+  const figures = {
+    nodes: `${sum(({ status }) => Number(status === "up"))} of ${nodes.length}`,
+    connections: count(sum(({ connections }) => connections)),
+    subscriptions: count(sum(({ report }) => report?.subscriptions)),
+    "messages in / s": count(sum(({ rates }) => rates?.messagesIn)),
+    "messages out / s": count(sum(({ rates }) => rates?.messagesOut)),
+    "bytes out / s": bytesText(sum(({ rates }) => rates?.bytesOut)),
+  };
+  const rows = nodes.map(({ report, rates, ...node }, at) => [
+    <>
+      <i class="dot" style={{ background: colourOf(at) }} />
+      <bdi>{node.nodeId}</bdi>
+      {node.nodeId === overview.leaderId && <small>leader</small>}
+    </>,
+    <span key="state" class={`state ${stateOf(node)}`}>{stateOf(node)}</span>,
+    count(node.connections),
+    count(rates?.messagesIn),
+    count(rates?.messagesOut),
+    rates ? `${count(100 * rates.cpu)} %` : "–",
+    report?.residentBytes ? bytesText(report.residentBytes) : "–",
+    report ? `${count(report.loopDelayMs)} ms` : "–",
+    report?.runtime ?? "–",
+    report &&
+    (node.draining
+      ? (
+        <Action
+          key={`resume ${node.nodeId}`}
+          label="Resume"
+          method="DELETE"
+          path={`nodes/${part(node.nodeId)}/drain`}
+        />
+      )
+      : (
+        <Action
+          key={`drain ${node.nodeId}`}
+          label="Drain"
+          method="POST"
+          path={`nodes/${part(node.nodeId)}/drain`}
+          harm={`Move the ${
+            count(node.connections)
+          } clients of ${node.nodeId} to the other nodes? It takes none until you resume it.`}
+        />
+      )),
+  ]);
+  return (
+    <>
+      {warningsOf(nodes).map(([text, ids]) => (
+        <p key={text} role="status" class="warning">
+          <b>
+            <bdi>{ids.join(", ")}</bdi>
+          </b>{" "}
+          {text}
+        </p>
+      ))}
+      {overview.leaderId === null && nodes.some(({ nodeId, report }) =>
+        nodeId === overview.nodeId && report?.warnings.some((each) => each.includes("recover"))
+      ) && (
+        <div class="row">
+          <Action
+            label="Recover"
+            method="POST"
+            path="recover"
+            harm={`Form the cluster anew from what ${overview.nodeId} has? Newer writes on the missing nodes are lost. Do this only if they are gone for good.`}
+          />
+        </div>
+      )}
+      <dl class="figures">
+        {Object.entries(figures).map(([name, value]) => (
+          <div key={name}>
+            <dt>{name}</dt>
+            <dd>{value}</dd>
+          </div>
+        ))}
+      </dl>
+      <div class="top">
+        <Card title="Links">
+          <Picture leaderId={overview.leaderId} now={moments.at(-1)} before={moments.at(-2)} />
+        </Card>
+        <div class="charts">
+          <Chart
+            title="Connections"
+            moments={moments}
+            value={({ connections }) => connections}
+          />
+          <Chart title="Messages out / s" moments={moments} value={({ rates }) => rates?.messagesOut} />
+          <Chart title="Processor, %" moments={moments} value={({ rates }) => rates && 100 * rates.cpu} />
+          <Chart title="Event loop delay, ms" moments={moments} value={({ report }) => report?.loopDelayMs} />
+        </div>
+      </div>
+      <Card title="Nodes">
+        <Table
+          head={[
+            "Node",
+            "State",
+            "Connections",
+            "In / s",
+            "Out / s",
+            "Processor",
+            "Memory",
+            "Delay",
+            "Runtime",
+            "Action",
+          ]}
+          rows={rows}
+          empty=""
+        />
+      </Card>
+    </>
+  );
+}

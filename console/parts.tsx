@@ -1,0 +1,174 @@
+/** What several views use. */
+import { type ComponentChildren, createContext, type JSX } from "preact";
+import { useContext, useRef, useState } from "preact/hooks";
+import type { Overview } from "../src/observe/contract.ts";
+import { bytesText } from "../src/observe/rates.ts";
+import { ask, type Loaded, part, usePolled } from "./api.ts";
+
+export const Right = createContext<Overview["right"]>("read");
+
+const TEXT_MAX = 2_000;
+
+export const count = (value: number | undefined): string =>
+  value === undefined ? "–" : Math.round(value).toLocaleString("en");
+export const timeText = (time: number | undefined): string =>
+  time ? new Date(time).toLocaleTimeString([], { hour12: false }) : "";
+
+export function Link({ to, name }: { to: string; name: string | null | undefined }): JSX.Element {
+  return name
+    ? (
+      <a href={`#${to}/${part(name)}`}>
+        <bdi>{name}</bdi>
+      </a>
+    )
+    : <span class="faint">–</span>;
+}
+
+export function Content({ text, base64 }: { text?: string; base64?: string }): JSX.Element {
+  if (text === undefined) {
+    return <span class="faint">{bytesText(Math.floor((base64?.length ?? 0) * 3 / 4))}, binary</span>;
+  }
+  return (
+    <code>
+      <bdi>{text.slice(0, TEXT_MAX)}</bdi>
+      {text.length > TEXT_MAX && " …"}
+    </code>
+  );
+}
+
+export function Card({ title, children }: { title: string; children: ComponentChildren }): JSX.Element {
+  return (
+    <section aria-label={title}>
+      <h2>{title}</h2>
+      {children}
+    </section>
+  );
+}
+
+export function Problem({ of: { error } }: { of: Loaded<unknown> }): JSX.Element | null {
+  return error ? <p role="alert">{error.message}</p> : null;
+}
+
+export function Table(
+  { head, rows, empty }: { head: string[]; rows: ComponentChildren[][] | undefined; empty: string },
+): JSX.Element {
+  if (!rows?.length) return <p class="faint">{rows ? empty : "…"}</p>;
+  return (
+    <div class="scroll" tabIndex={0}>
+      <table>
+        <thead>
+          <tr>{head.map((each) => <th key={each}>{each}</th>)}</tr>
+        </thead>
+        <tbody>
+          {rows.map((row, at) => <tr key={at}>{row.map((cell, at) => <td key={at}>{cell}</td>)}</tr>)}
+        </tbody>
+      </table>
+    </div>
+  );
+}
+
+/** A list that the API gives in pages, with a search by prefix. */
+export function Listing<Page extends { next: string | null }>(
+  props: {
+    path: string;
+    search: string;
+    head: string[];
+    rows(page: Page): ComponentChildren[][];
+    more?(prefix: string): ComponentChildren;
+  },
+): JSX.Element {
+  const [prefix, setPrefix] = useState(""), [afters, setAfters] = useState([""]);
+  const loaded = usePolled<Page>(
+    `${props.path}?${new URLSearchParams({ prefix, after: afters.at(-1) ?? "", limit: "50" })}`,
+    3_000,
+  );
+  const next = loaded.answer?.next;
+  return (
+    <>
+      <div class="row">
+        <input
+          type="search"
+          aria-label={props.search}
+          placeholder={props.search}
+          onInput={({ currentTarget }) => (setPrefix(currentTarget.value.trim()), setAfters([""]))}
+        />
+        {props.more?.(prefix)}
+      </div>
+      <Problem of={loaded} />
+      <Table head={props.head} rows={loaded.answer && props.rows(loaded.answer)} empty="There are none." />
+      {(next || afters.length > 1) && (
+        <div class="row">
+          <button type="button" disabled={afters.length === 1} onClick={() => setAfters(afters.slice(0, -1))}>
+            Previous
+          </button>
+          <button type="button" disabled={!next} onClick={() => setAfters([...afters, next ?? ""])}>
+            Next
+          </button>
+        </div>
+      )}
+    </>
+  );
+}
+
+/** A button for a request that changes something. With `harm`, it asks first. */
+export function Action(props: { label: string; path: string; method: string; harm?: string }): JSX.Element {
+  const dialog = useRef<HTMLDialogElement>(null),
+    [problem, setProblem] = useState(""),
+    isAllowed = useContext(Right) === "all";
+  const run = (): void => {
+    dialog.current?.close();
+    ask(props.path, props.method).then(() => setProblem(""), ({ message }) => setProblem(message));
+  };
+  return (
+    <>
+      <button
+        type="button"
+        disabled={!isAllowed}
+        title={isAllowed ? undefined : "This token may only read."}
+        onClick={() => props.harm ? dialog.current?.showModal() : run()}
+      >
+        {props.label}
+      </button>
+      {problem && <p role="alert">{problem}</p>}
+      <dialog ref={dialog} aria-label={props.label}>
+        <p>{props.harm}</p>
+        <div class="row">
+          <button type="button" onClick={() => dialog.current?.close()}>Cancel</button>
+          <button type="button" class="harm" onClick={run}>{props.label}</button>
+        </div>
+      </dialog>
+    </>
+  );
+}
+
+/** A line of text that is posted to `path`. With `harm`, it asks first. */
+export function Sender({ label, path, harm }: { label: string; path: string; harm?: string }): JSX.Element {
+  const [text, setText] = useState(""),
+    [result, setResult] = useState(""),
+    isAllowed = useContext(Right) === "all";
+  const submit = (event: Event): void => {
+    event.preventDefault();
+    if (harm !== undefined && !confirm(harm)) return;
+    ask<{ outcome?: string; connections?: number; offset?: string }>(path, "POST", text).then(
+      ({ outcome, connections, offset }) => {
+        setResult(outcome ?? (offset ? "kept in the history" : `${connections} reached`));
+        setText("");
+      },
+      ({ message }) => setResult(message),
+    );
+  };
+  return (
+    <form class="row" onSubmit={submit}>
+      <input
+        aria-label="Text"
+        placeholder={isAllowed ? "Text" : "This token may only read."}
+        required
+        disabled={!isAllowed}
+        value={text}
+        onInput={({ currentTarget }) => setText(currentTarget.value)}
+      />
+      <button type="submit" disabled={!isAllowed}>{label}</button>
+      <output>{result}</output>
+    </form>
+  );
+}

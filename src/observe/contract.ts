@@ -1,0 +1,49 @@
+/** What the HTTP API tells the console and the command about the whole cluster. */
+import type { NodeView } from "../cluster/contract.ts";
+import type { ApiRight } from "../gateway/serving.ts";
+import type { TraceEvent } from "../load/traces.ts";
+import type { Usage } from "../runtime/usage.ts";
+
+/** What a node says about itself. Rates follow from two reports of one incarnation. */
+export interface NodeReport extends Usage {
+  readonly incarnation: string;
+  /** The node's monotonic clock, in ms. */
+  readonly at: number;
+  readonly ready: boolean;
+  readonly warnings: readonly string[];
+  readonly subscriptions: number;
+  readonly messagesIn: number;
+  readonly messagesOut: number;
+  readonly bytesOut: number;
+  readonly refusals: number;
+  /** The longest delay of the event loop in the last two seconds. */
+  readonly loopDelayMs: number;
+  /** `bytesSent` counts from the first report. */
+  readonly links:
+    readonly (Pick<NodeView, "nodeId" | "status" | "latencyMs"> & { readonly bytesSent: number })[];
+}
+
+export interface NodeOverview extends NodeView {
+  readonly report: NodeReport | null;
+  /** Why there is no report. */
+  readonly problem: string | null;
+}
+
+/** `GET /api/overview` */
+export interface Overview {
+  /** The node that has answered. */
+  readonly nodeId: string;
+  readonly leaderId: string | null;
+  /** What the caller's token may do. */
+  readonly right: ApiRight;
+  readonly nodes: readonly NodeOverview[];
+}
+
+/** `GET /api/trace`: what has happened since the last request with the same `watch`. */
+export interface Trace {
+  readonly events: readonly (TraceEvent & { readonly nodeId: string })[];
+  /** How many more events there were. */
+  readonly skipped: number;
+  /** The nodes whose events are missing. */
+  readonly silent: readonly string[];
+}

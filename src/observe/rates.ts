@@ -1,0 +1,29 @@
+/** What the console and the command make of two reports of a node. */
+import type { NodeOverview, NodeReport } from "./contract.ts";
+
+/** Each for one second. `cpu` is the share of one core. */
+export type Rates = Readonly<Record<"messagesIn" | "messagesOut" | "bytesOut" | "refusals" | "cpu", number>>;
+
+/** Returns undefined if a report is missing, or if the node has restarted between them. */
+export function ratesOf(before: NodeReport | null | undefined, now: NodeReport | null): Rates | undefined {
+  if (!before || !now || before.incarnation !== now.incarnation || now.at <= before.at) return undefined;
+  const rate = (name: Exclude<keyof Rates, "cpu"> | "cpuSeconds"): number =>
+    ((now[name] ?? 0) - (before[name] ?? 0)) * 1_000 / (now.at - before.at);
+  return {
+    messagesIn: rate("messagesIn"),
+    messagesOut: rate("messagesOut"),
+    bytesOut: rate("bytesOut"),
+    refusals: rate("refusals"),
+    cpu: rate("cpuSeconds"),
+  };
+}
+
+export function stateOf({ status, draining, connections }: Omit<NodeOverview, "report" | "problem">): string {
+  if (status !== "up") return status === "down" ? "gone" : "silent";
+  return !draining ? "serving" : connections > 0 ? "draining" : "drained";
+}
+
+export function bytesText(bytes: number): string {
+  const step = Math.min(Math.max(Math.floor(Math.log10(bytes) / 3), 0), 4), value = bytes / 1_000 ** step;
+  return `${value.toFixed(step > 0 && value < 10 ? 1 : 0)} ${["B", "kB", "MB", "GB", "TB"][step]}`;
+}

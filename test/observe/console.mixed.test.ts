@@ -1,0 +1,98 @@
+/** The console in Chromium, on three real nodes. The tests build on each other. */
+import { afterAll, beforeAll, describe, expect, test } from "bun:test";
+import { openBrowser, withoutBrowser } from "../support/browser.ts";
+import { until } from "../support/until.ts";
+import { startThree, TOKEN } from "./three_nodes.ts";
+
+const PATIENCE_MS = 90_000;
+const EVIL = '<img src=x onerror="document.title=1">';
+
+describe.skipIf(withoutBrowser)("the console", () => {
+  let three, browser, page, complaints, evil;
+  const requested = [],
+    rowOf = (nodeId) =>
+      page.getByRole("region", { name: "Nodes" }).getByRole("row").filter({
+        has: page.getByText(nodeId, { exact: true }),
+      });
+
+  beforeAll(async () => {
+    [three, browser] = await Promise.all([startThree(), openBrowser()]);
+    evil = await three.client(1, EVIL);
+    await evil.channel(`room:${EVIL}`).subscribe();
+    ({ page, complaints } = await browser.open(`${three.urls[0]}/console`));
+    page.on("request", (request) => requested.push(request.url()));
+  }, PATIENCE_MS);
+  afterAll(() => Promise.all([three, browser].map((each) => each[Symbol.asyncDispose]())));
+
+  test("it asks for a token, and says so if that is wrong", async () => {
+    await page.getByLabel("API token").fill("wrong");
+    await page.keyboard.press("Enter");
+    await page.getByText("The node does not accept this token.").waitFor();
+    await page.getByLabel("API token").fill(` ${TOKEN} `);
+    await page.keyboard.press("Enter");
+    await page.getByText("3 of 3").waitFor();
+    await rowOf("deno").getByText(/^Deno \d/).waitFor();
+  }, PATIENCE_MS);
+
+  test(
+    "a message that it sends arrives and is seen in the trace, and a stranger's names stay text",
+    async () => {
+      const heard = [];
+      evil.on("message", (data) => heard.push(data));
+      await page.getByRole("link", { name: "Connections" }).click();
+      await page.getByRole("link", { name: EVIL }).click();
+      await page.getByRole("link", { name: evil.connectionId }).click();
+      await page.getByText("Nothing has happened yet").waitFor();
+      await page.getByLabel("Text").fill(EVIL);
+      await page.keyboard.press("Enter");
+      await page.getByRole("region", { name: "Trace" }).getByRole("row").filter({ hasText: EVIL }).getByText(
+        /^delivered/,
+      ).waitFor();
+      await until("the message", () => heard[0] === EVIL);
+      await evil.channel(`room:${EVIL}`).publish(EVIL);
+      await page.getByRole("region", { name: "Trace" }).getByRole("link", { name: `room:${EVIL}` }).click();
+      await page.getByRole("region", { name: "History" }).locator("code").getByText(EVIL).waitFor();
+      expect([await page.locator("img").count(), await page.title()]).toEqual([0, "Flotilla"]);
+    },
+    PATIENCE_MS,
+  );
+
+  test("it shows logs and the shared state", async () => {
+    await three.ask(2, "/logs/jobs/1", "PUT", "the first line");
+    await three.ask(2, "/api/state/motto", "PUT", EVIL);
+    for (const [part, name, text] of [["Logs", "jobs/1", "the first line"], ["State", "motto", EVIL]]) {
+      await page.getByRole("link", { name: part, exact: true }).click();
+      await page.getByRole("link", { name }).click();
+      await page.getByText(text).waitFor();
+    }
+  }, PATIENCE_MS);
+
+  test("a drain is confirmed first, and followed to its end", async () => {
+    await page.getByRole("link", { name: "Cluster" }).click();
+    await rowOf("deno").getByRole("button", { name: "Drain" }).click();
+    await page.keyboard.press("Escape");
+    expect(await three.ask(1, "/readyz")).toContain('"ready"');
+    await rowOf("deno").getByRole("button", { name: "Drain" }).click();
+    await page.getByRole("dialog").getByRole("button", { name: "Drain" }).click();
+    await rowOf("deno").getByText("drained").waitFor();
+    expect(evil.nodeId).not.toBe("deno");
+    await rowOf("deno").getByRole("button", { name: "Resume" }).click();
+    await rowOf("deno").getByText("serving").waitFor();
+  }, PATIENCE_MS);
+
+  test("a killed node is shown as gone, with the remedy", async () => {
+    await three.children[2].kill();
+    await rowOf("node").getByText("gone").waitFor();
+    await page.getByText("Start it again").waitFor();
+  }, PATIENCE_MS);
+
+  test("it fits a phone, breaks no rule of its policy, and puts the token in no URL or log", async () => {
+    await page.setViewportSize({ width: 360, height: 740 });
+    await page.waitForFunction(() => document.documentElement.scrollWidth <= 360);
+    expect(complaints.filter((each) => !each.includes("401"))).toEqual([]);
+    expect(
+      [...requested, ...three.children.map(({ output }) => output)].filter((each) => each.includes(TOKEN)),
+    ).toEqual([]);
+    expect(requested.filter((url) => !url.startsWith(`${three.urls[0]}/api/`))).toEqual([]);
+  }, PATIENCE_MS);
+});
