@@ -86,7 +86,7 @@ export const GUARDS: readonly Guard[] = [
   {
     harm: "a caller who may only send messages shuts a node down",
     file: "src/server/api/access.ts",
-    guard: "if (right !== undefined && covers(right, c.req)) return undefined;",
+    guard: "if (right !== undefined && covers(right, c.req)) return grant(c, right);",
     instead: "if (right !== undefined) return undefined;",
     testFile: "test/server/api.test.ts",
     testName: "each token in apiTokens allows only requests within its scope: `read`, `send` or `all`",
