@@ -107,8 +107,8 @@ export const isMixed = (file) => /\.(mixed\.test|verify)\.ts$/.test(file);
 const RUNS_ON_ONE = [
   /^test\/(raft|directory|replica|router|cluster|link|house)\//,
   /^test\/(ai|channel|deprecated|events|react|socket_io)\//,
-  /^test\/log\/(simulation|embedded_store)\./,
-  /^test\/client\/(channels|moving|moving_with_token)\./,
+  /^test\/log\/(simulation|embedded_store|redis\/applications)\./,
+  /^test\/client\/(channels|lossless_move|moving|moving_with_token)\./,
   /^test\/stream\/(bad_clients|faults|flow|limits|many|model)\./,
   /^test\/transports\/brokers\/(redis_raft|redis_refusals|transport)\./,
   /_faults\.test\.ts$/,

@@ -94,14 +94,14 @@ test("subscriptions go on after a reconnect, and say whether they have missed an
   ]]);
 });
 
-test.each([true, false])(
-  "one that may not see the members does not end the others (they came first: %p)",
-  async (wait) => {
+test.each(["first", "together"])(
+  "one that may not see the members does not end the others (they came %s)",
+  async (order) => {
     await using nodes = await LogNodes.start(1, { channels }, {
       authorize: ({ action }) => action !== "presence",
     });
     const client = await nodes.client(nodes.nodes[0]), reader = hold(client, "room");
-    if (wait) await reader.subscription.ready;
+    if (order === "first") await reader.subscription.ready;
     const watchers = [hold(client, "room", { onJoin() {} }), hold(client, "room", { onLeave() {} })];
     await until("the refusal", () => watchers.every(({ errors }) => errors.length > 0));
     await client.channel("room").publish("hi");

@@ -68,7 +68,7 @@ test("each module works when Vite has bundled it for a server", async () => {
 }, TIMEOUT_MS);
 
 test(
-  "the chat of docs/react.md is short, and works in a Vite build that has one copy of the client",
+  "the chat of docs/react.md is short, and works in a Vite build that has one copy of the client and nothing of the server",
   async () => {
     const port = await freePort(), pagePort = await freePort();
     const [server, page] = ["js", "jsx"].map((language) =>
@@ -83,10 +83,11 @@ window.own = (token) => typed(createClient("ws://127.0.0.1:${port}/ws?token=" + 
     await succeed(programOf("node"), [VITE, "build"]);
     const assets = join(project.path, "dist/assets");
     const bundle = readdirSync(assets).map((name) => readFileSync(join(assets, name), "utf8")).join("");
-    expect([bundle.split("the list of URLs is empty").length - 1, /["'`]node:\w/.test(bundle)]).toEqual([
-      1,
-      false,
-    ]);
+    expect([bundle.split("the list of URLs is empty").length - 1, bundle.includes("electionTimeoutMs")])
+      .toEqual([
+        1,
+        false,
+      ]);
 
     await using _node = startChild(...commandFor("node", project.write("server.mjs", server)), {
       cwd: project.path,
