@@ -29,7 +29,9 @@ export async function status(api: Api, options: { json?: boolean }): Promise<num
   ]);
   const lines = table(["NODE", "STATE", "CONNECTIONS", "LATENCY", "URL"], rows);
   await report(options, { ...view, warnings }, ...lines, ...warnings.map((each) => `warning: ${each}`));
-  return warnings.length === 0 && view.nodes.every(({ status }) => status === "up") ? EXIT.done : EXIT.failed;
+  const isWhole = view.nodes.every(({ status }) => status === "up") &&
+    view.nodes.some(({ draining }) => !draining);
+  return warnings.length === 0 && isWhole ? EXIT.done : EXIT.failed;
 }
 
 export async function top(api: Api, options: { json?: boolean; count?: number }): Promise<void> {

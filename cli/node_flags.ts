@@ -40,6 +40,8 @@ export interface NodeSettings {
   readonly publicUrl?: string;
   readonly trustProxy?: readonly string[] | number;
   readonly apiToken?: string;
+  readonly readToken?: string;
+  readonly sendToken?: string;
   readonly bootstrapExpect?: number;
   readonly witness?: string;
   readonly electionTimeoutMs?: number;
@@ -213,6 +215,12 @@ const FLAGS: readonly { readonly [Name in keyof Required<NodeSettings>]: Flag<Na
       kind: word,
       help: "bearer token for /api (default: random, printed at the start)",
     },
+    {
+      name: "readToken",
+      kind: word,
+      help: "bearer token that may only read, for Prometheus and the console",
+    },
+    { name: "sendToken", kind: word, help: "bearer token that may only send, for backends" },
     {
       name: "bootstrapExpect",
       kind: count,

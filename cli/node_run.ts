@@ -43,7 +43,7 @@ async function run(settings: NodeSettings & { readonly id: string }): Promise<vo
   // first.
   const { createCluster, FlotillaError, serve } = await import("../mod.ts");
   try {
-    const { host = "127.0.0.1", port = PORT_DEFAULT, dev = false, noticeMs } = settings;
+    const { host = "127.0.0.1", port = PORT_DEFAULT, dev = false, noticeMs, readToken, sendToken } = settings;
     const apiToken = settings.apiToken ?? (dev ? undefined : crypto.randomUUID());
     const cluster = createCluster(optionsOf(settings, host, port));
     cluster.on("fatal", ({ message }) => fail(1, message));
@@ -77,6 +77,7 @@ async function run(settings: NodeSettings & { readonly id: string }): Promise<vo
       shutdown: leave,
       trustProxy: settings.trustProxy,
       ...apiToken === undefined ? {} : { apiToken },
+      apiTokens: { ...readToken && { [readToken]: "read" }, ...sendToken && { [sendToken]: "send" } },
       ...await accessOf(settings),
     });
     await cluster.start();
@@ -129,15 +130,15 @@ function optionsOf(
 }
 
 /** Only the first pattern that matches a channel applies. So a pattern also gets what the wider ones of the other flag say. */
-function channelsOf({ history = [], presence = [] }: NodeSettings): ClusterOptions["channels"] {
+export function channelsOf({ history = [], presence = [] }: NodeSettings): ClusterOptions["channels"] {
   const covers = (wide: string, pattern: string): boolean => matcherOf(wide)(pattern);
   const patterns = [...new Set([...history.map(({ pattern }) => pattern), ...presence])];
-  // A pattern for presence must come before a wider one for history.
-  const narrow = presence.filter((each) =>
-    history.some(({ pattern }) => pattern !== each && covers(pattern, each))
-  );
-  return Object.fromEntries([...narrow, ...patterns].map((pattern) => {
-    const entries = history.find((each) => covers(each.pattern, pattern))?.entries;
+  // A pattern that is covered by more others is narrower, and must come first.
+  const depthOf = (pattern: string): number => patterns.filter((each) => covers(each, pattern)).length;
+  const narrowFirst = patterns.toSorted((one, other) => depthOf(other) - depthOf(one));
+  const histories = history.toSorted((one, other) => depthOf(other.pattern) - depthOf(one.pattern));
+  return Object.fromEntries(narrowFirst.map((pattern) => {
+    const entries = histories.find((each) => covers(each.pattern, pattern))?.entries;
     return [pattern, {
       presence: presence.some((each) => covers(each, pattern)),
       ...entries && { history: { entries } },

@@ -2,7 +2,7 @@
 import process from "node:process";
 import { createInterface } from "node:readline/promises";
 import { setTimeout as sleep } from "node:timers/promises";
-import type { ClusterView } from "../mod.ts";
+import type { Overview } from "../src/observe/contract.ts";
 import { type Api, part } from "./api.ts";
 import { EXIT, Failure, report } from "./terminal.ts";
 
@@ -15,9 +15,9 @@ export async function drain(
   node: string | undefined,
   options: { json?: boolean; deadlineMs?: number; undo?: boolean },
 ): Promise<number> {
-  const { nodeId: own } = await api.json<ClusterView>("/api/cluster"), nodeId = node ?? own;
-  const path = nodeId === own ? "/api/drain" : `/api/nodes/${part(nodeId)}/drain`,
-    { deadlineMs = DEADLINE_MS_DEFAULT } = options;
+  const nodeId = node ?? (await api.json<Overview>("/api/overview")).nodeId,
+    path = `/api/nodes/${part(nodeId)}/drain`;
+  const { deadlineMs = DEADLINE_MS_DEFAULT } = options;
   if (options.undo) {
     await report(
       options,
@@ -27,21 +27,29 @@ export async function drain(
     return EXIT.done;
   }
   await api.json(path, { method: "POST", type: "application/json", body: JSON.stringify({ deadlineMs }) });
-  for (let told = Infinity, until = Date.now() + deadlineMs + GRACE_MS;; await sleep(250)) {
-    const seen = (await api.json<ClusterView>("/api/cluster")).nodes.find((each) => each.nodeId === nodeId);
-    const connections = seen?.connections ?? 0,
-      isDone = connections === 0 && (seen?.draining !== false || seen.status === "down");
-    if (isDone || Date.now() > until) {
-      await report(
-        options,
-        { nodeId, connections },
-        isDone ? `${nodeId} is drained.` : `${nodeId} still has ${connections} connections.`,
+  for (
+    let told = Infinity, until = Date.now() + deadlineMs + GRACE_MS;
+    Date.now() < until;
+    await sleep(250)
+  ) {
+    const seen = (await api.json<Overview>("/api/overview")).nodes.find((each) => each.nodeId === nodeId);
+    if (seen === undefined || seen.status === "down") {
+      throw new Failure(
+        EXIT.failed,
+        `${nodeId} has stopped before it was drained.`,
       );
-      return isDone ? EXIT.done : EXIT.failed;
     }
-    if (connections !== told && !options.json) console.error(`${connections} left`);
-    told = connections;
+    if (seen.report?.drained) {
+      const { moved, refused, timedOut } = seen.report.drained;
+      const line =
+        `${nodeId} is drained: ${moved} moved, ${refused} found no other node, ${timedOut} did not arrive in time.`;
+      await report(options, { nodeId, ...seen.report.drained }, line);
+      return refused + timedOut === 0 ? EXIT.done : EXIT.failed;
+    }
+    if (seen.connections !== told && !options.json) console.error(`${seen.connections} left`);
+    told = seen.connections;
   }
+  throw new Failure(EXIT.failed, `${nodeId} has not finished its drain in time.`);
 }
 
 export async function recover(api: Api, options: { json?: boolean; yes?: boolean }): Promise<void> {

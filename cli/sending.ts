@@ -45,7 +45,9 @@ async function published(
     { connections, unknown, offset } = result;
   const line = offset !== undefined
     ? `kept at ${offset}`
-    : `sent to ${connections} connections${unknown > 0 ? `; ${unknown} nodes did not confirm` : ""}`;
+    : `connections reached: ${connections}${
+      unknown > 0 ? `; nodes that have not confirmed: ${unknown}` : ""
+    }`;
   await report(options, result, line);
   return result;
 }
@@ -68,8 +70,8 @@ export async function send(
   options: { json?: boolean; user?: boolean },
 ): Promise<number> {
   if (options.user) {
-    const { connections, offset } = await published(api, `/api/users/${part(id)}`, text, options);
-    return connections > 0 || offset !== undefined ? EXIT.done : EXIT.failed;
+    const { connections, unknown, offset } = await published(api, `/api/users/${part(id)}`, text, options);
+    return unknown === 0 && (connections > 0 || offset !== undefined) ? EXIT.done : EXIT.failed;
   }
   const result = await api.json<Delivered>(`/api/messages/${part(id)}`, await messageOf(text));
   await report(options, result, result.outcome);
@@ -171,6 +173,10 @@ export async function log(
           ...isUtf8(bytes) ? { text } : { base64: Buffer.from(bytes).toString("base64") },
         }),
       );
+    } else if (
+      !options.json && headers.get("content-type")?.startsWith("application/json") && bytes.length > 0
+    ) {
+      for (const entry of JSON.parse(text)) await say(JSON.stringify(entry));
     } else if (!options.json) await write(process.stdout.isTTY ? plain(text, true) : bytes);
     if (failure !== null) {
       throw new Failure(EXIT.failed, `The log has failed: ${decodeURIComponent(failure)}`);

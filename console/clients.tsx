@@ -63,7 +63,7 @@ export function Connection({ name }: { name: string }): JSX.Element {
               empty=""
             />
             <p class="row">
-              <span class="faint">{count(channels.length)} channels</span>
+              <span class="faint">Channels: {count(channels.length)}</span>
               {channels.slice(0, ROWS_MAX).map(toChannel)}
             </p>
           </>

@@ -73,11 +73,11 @@ export function ClusterView(
     "bytes out / s": bytesText(sum(({ rates }) => rates?.bytesOut)),
   };
   const rows = nodes.map(({ report, rates, ...node }, at) => [
-    <>
+    <span key="name">
       <i class="dot" style={{ background: colourOf(at) }} />
       <bdi>{node.nodeId}</bdi>
       {node.nodeId === overview.leaderId && <small>leader</small>}
-    </>,
+    </span>,
     <span key="state" class={`state ${stateOf(node)}`}>{stateOf(node)}</span>,
     count(node.connections),
     count(rates?.messagesIn),

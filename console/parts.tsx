@@ -149,13 +149,21 @@ export function Sender({ label, path, harm }: { label: string; path: string; har
   const submit = (event: Event): void => {
     event.preventDefault();
     if (harm !== undefined && !confirm(harm)) return;
-    ask<{ outcome?: string; connections?: number; offset?: string }>(path, "POST", text).then(
-      ({ outcome, connections, offset }) => {
-        setResult(outcome ?? (offset ? "kept in the history" : `${connections} reached`));
-        setText("");
-      },
-      ({ message }) => setResult(message),
-    );
+    ask<{ outcome?: string; connections?: number; unknown?: number; offset?: string }>(path, "POST", text)
+      .then(
+        ({ outcome, connections, unknown, offset }) => {
+          setResult(
+            outcome ??
+              (offset
+                ? "kept in the history"
+                : `${connections} reached${
+                  unknown ? "; it may still reach clients on nodes that have not confirmed" : ""
+                }`),
+          );
+          setText("");
+        },
+        ({ message }) => setResult(message),
+      );
   };
   return (
     <form class="row" onSubmit={submit}>

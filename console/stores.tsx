@@ -33,7 +33,7 @@ export function Log({ name }: { name: string }): JSX.Element {
         {info && (
           <p>
             {info.state}
-            {info.failure && `: ${info.failure}`} · {count(info.entries)} entries · {bytesText(info.bytes)}
+            {info.failure && `: ${info.failure}`} · entries: {count(info.entries)} · {bytesText(info.bytes)}
           </p>
         )}
         <Table

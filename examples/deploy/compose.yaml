@@ -8,6 +8,7 @@ x-settings: &settings
   FLOTILLA_NODES: ws://a:8080,ws://b:8080,ws://c:8080
   FLOTILLA_SECRET: ${SECRET:?set SECRET in .env}
   FLOTILLA_API_TOKEN: ${API_TOKEN:?set API_TOKEN in .env}
+  FLOTILLA_READ_TOKEN: ${READ_TOKEN:-} # for Prometheus and the console
   FLOTILLA_JWT_SECRET: ${JWT_SECRET:?set JWT_SECRET in .env}
   FLOTILLA_ORIGINS: ${ORIGINS:-http://localhost:5173}
   FLOTILLA_PRESENCE: "room:*"

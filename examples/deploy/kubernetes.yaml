@@ -1,6 +1,6 @@
 # Three nodes. Let your ingress forward only /ws to the service "flotilla". First:
 #   kubectl create secret generic flotilla --from-literal FLOTILLA_SECRET=… \
-#     --from-literal FLOTILLA_API_TOKEN=… --from-literal FLOTILLA_JWT_SECRET=…
+#     --from-literal FLOTILLA_API_TOKEN=… --from-literal FLOTILLA_READ_TOKEN=… --from-literal FLOTILLA_JWT_SECRET=…
 apiVersion: v1
 kind: Service
 metadata:

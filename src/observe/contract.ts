@@ -1,5 +1,5 @@
 /** What the HTTP API tells the console and the command about the whole cluster. */
-import type { NodeView } from "../cluster/contract.ts";
+import type { DrainReport, NodeView } from "../cluster/contract.ts";
 import type { ApiRight } from "../gateway/serving.ts";
 import type { TraceEvent } from "../load/traces.ts";
 import type { Usage } from "../runtime/usage.ts";
@@ -18,6 +18,8 @@ export interface NodeReport extends Usage {
   readonly refusals: number;
   /** The longest delay of the event loop in the last two seconds. */
   readonly loopDelayMs: number;
+  /** The result of the latest drain through `/api/nodes`. Null until it has ended. */
+  readonly drained: Pick<DrainReport, "moved" | "refused" | "timedOut"> | null;
   /** `bytesSent` counts from the first report. */
   readonly links:
     readonly (Pick<NodeView, "nodeId" | "status" | "latencyMs"> & { readonly bytesSent: number })[];

@@ -34,6 +34,7 @@ export class Observer {
   readonly #cluster: ServedCluster;
   readonly #loop: LoopDelay;
   readonly #expiries = new Map<string, Timer>();
+  #drained: NodeReport["drained"] = null;
 
   private constructor(cluster: ServedCluster) {
     this.#cluster = cluster;
@@ -160,9 +161,11 @@ export class Observer {
       case "trace":
         return this.#watch(question.watch, question.subjects);
       case "drain":
+        this.#drained = null;
         if (question.options === null) return cluster.undrain();
-        cluster.drain(question.options).catch((thrown) =>
-          logger.error("the drain failed", describeThrown(thrown))
+        cluster.drain(question.options).then(
+          ({ moved, refused, timedOut }) => this.#drained = { moved, refused, timedOut },
+          (thrown) => logger.error("the drain failed", describeThrown(thrown)),
         );
     }
   }
@@ -184,6 +187,7 @@ export class Observer {
       messagesOut,
       bytesOut,
       refusals: Object.values(rejected).reduce((sum, count) => sum + count, 0),
+      drained: this.#drained,
       loopDelayMs: this.#loop.recentMs,
       links: nodes.slice(1).map(({ nodeId, status, latencyMs }) => ({
         nodeId,

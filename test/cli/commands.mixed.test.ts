@@ -48,12 +48,12 @@ test("status, top and connections show the cluster to people and to programs", a
 
 test("send, publish and subscribe carry messages, which stay text in the terminal", async () => {
   expect(await flotilla("send", "--", ann.connectionId, "grüß dich")).toEqual([0, "delivered"]);
-  expect(await flotilla("send", "--user", "ann\u202e", "hello")).toEqual([0, "sent to 1 connections"]);
+  expect(await flotilla("send", "--user", "ann\u202e", "hello")).toEqual([0, "connections reached: 1"]);
   expect(await flotilla("send", "nobody", "hi")).toEqual([1, "not-found"]);
   expect(heard).toEqual(["grüß dich", "hello"]);
   await using subscriber = startChild(...commandOf("subscribe", "room/1", "--count", "1"));
   await subscriber.waitFor(/Listening/, PATIENCE_MS);
-  expect(await flotilla("publish", "room/1", EVIL)).toEqual([0, "sent to 1 connections"]);
+  expect(await flotilla("publish", "room/1", EVIL)).toEqual([0, "connections reached: 1"]);
   expect(await subscriber.ended()).toMatchObject({
     code: 0,
     output: expect.stringContaining("\nevil\\u001b[2J\\u009b\\u202e\n"),
@@ -92,7 +92,10 @@ test("log lists, prints and follows logs, and fails with a failed one", async ()
 }, PATIENCE_MS);
 
 test("drain empties another node and waits for that, and recover asks first", async () => {
-  expect(await flotilla("drain", "b")).toEqual([0, expect.stringMatching(/b is drained\.$/)]);
+  expect(await flotilla("drain", "b")).toEqual([
+    0,
+    expect.stringMatching(/b is drained: 1 moved, 0 found no other node/),
+  ]);
   await until("the move", () => ann.nodeId === "a");
   expect([await flotilla("drain", "b", "--undo"), nodes.clusters[1].ready]).toEqual([[
     0,

@@ -5,7 +5,7 @@ import { startPrometheus } from "../support/prometheus.ts";
 import { ROOT } from "../support/runtimes.ts";
 import { textOf } from "../support/source.ts";
 import { until } from "../support/until.ts";
-import { startThree, TOKEN } from "./three_nodes.ts";
+import { startThree } from "./three_nodes.ts";
 
 const RULES = "examples/monitoring/alerts.yml";
 const panels = JSON.parse(textOf("examples/monitoring/grafana.json")).panels;
@@ -29,7 +29,7 @@ test(
       rule_files: [`${ROOT}/${RULES}`],
       scrape_configs: [{
         job_name: "flotilla",
-        authorization: { credentials: TOKEN },
+        authorization: { credentials: "reader" },
         static_configs: [{ targets: three.urls.map((url) => new URL(url).host) }],
       }],
     });

@@ -12,7 +12,16 @@ const SECRET = "0123456789abcdef0123456789abcdef";
 export async function startThree() {
   const ports = [await freePort(), await freePort(), await freePort()], clients = [];
   const flags = [
-    ...["--secret", "only the nodes know", "--api-token", TOKEN, "--jwt-secret", SECRET],
+    ...[
+      "--secret",
+      "only the nodes know",
+      "--api-token",
+      TOKEN,
+      "--read-token",
+      "reader",
+      "--jwt-secret",
+      SECRET,
+    ],
     ...["--history", "room:*=100", "--nodes", ports.map((port) => `ws://127.0.0.1:${port}`).join()],
   ];
   const children = RUNTIMES.map((runtime, at) =>

@@ -1,5 +1,6 @@
 import { describe, expect, test } from "bun:test";
 import { type NodeSettings, parseFlags } from "../../cli/node_flags.ts";
+import { channelsOf } from "../../cli/node_run.ts";
 
 function settings(args: readonly string[], env: Record<string, string> = {}): NodeSettings {
   const parsed = parseFlags(args, (name) => env[name]);
@@ -97,6 +98,15 @@ describe("the flags of a node", () => {
 
   test("a wrong value in an environment variable causes an error that names the variable", () => {
     expect(complaint([], { PORT: "x" })).toBe('PORT must be a port from 0 to 65535, not "x"');
+  });
+
+  test("a channel gets the history of its narrowest pattern, and the presence of any", () => {
+    const history = [{ pattern: "*", entries: 3 }, { pattern: "room:vip*", entries: 1_000 }];
+    expect(Object.entries(channelsOf({ history, presence: ["room:*"] }))).toEqual([
+      ["room:vip*", { presence: true, history: { entries: 1_000 } }],
+      ["room:*", { presence: true, history: { entries: 3 } }],
+      ["*", { presence: false, history: { entries: 3 } }],
+    ]);
   });
 
   test("--help lists each flag of a node with its environment variable", () => {
