@@ -144,3 +144,12 @@ test("bash completes commands and flags", async () => {
   ]);
   expect(output).toBe("status stream\n--jwks-url\n");
 }, PATIENCE_MS);
+
+test("drain fails if a client has found no other node", async () => {
+  await using lone = await LogNodes.start(1);
+  await lone.client(lone.nodes[0], { reconnect: false });
+  expect(await flotilla("drain", "--url", lone.nodes[0].url)).toEqual([
+    1,
+    expect.stringContaining("0 moved, 1 found no other node"),
+  ]);
+}, PATIENCE_MS);
