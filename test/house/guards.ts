@@ -334,4 +334,29 @@ export const GUARDS: readonly Guard[] = [
     testName:
       "history() needs its own right and the option, and earlier messages need the right to subscribe",
   },
+  {
+    harm: "a client publishes what onPublish has refused",
+    file: "src/gateway/publish_gate.ts",
+    guard: "if (!(verdict instanceof FlotillaError)) return verdict;",
+    instead: "return verdict instanceof FlotillaError ? data : verdict;",
+    testFile: "test/server/on_publish.test.ts",
+    testName: "an onPublish that throws or returns nothing",
+  },
+  {
+    harm: "a token for another service signs a client in",
+    file: "src/jwt/mod.ts",
+    guard: "...audience !== undefined && { audience: [audience].flat() },",
+    instead: "",
+    testFile: "test/jwt/jwt.test.ts",
+    testName: "a token that is for another audience is refused",
+    titlePart: "for another audience",
+  },
+  {
+    harm: "a token that may only read sees the texts of traced messages",
+    file: "src/server/api/observing.ts",
+    guard: 'if (rightOf(c) === "all") return Response.json(trace);',
+    instead: "if (trace) return Response.json(trace);",
+    testFile: "test/observe/api.test.ts",
+    testName: "a trace has what all nodes do for a user",
+  },
 ];
