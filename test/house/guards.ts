@@ -340,7 +340,8 @@ export const GUARDS: readonly Guard[] = [
     guard: "if (!(verdict instanceof FlotillaError)) return verdict;",
     instead: "return verdict instanceof FlotillaError ? data : verdict;",
     testFile: "test/server/on_publish.test.ts",
-    testName: "an onPublish that throws or returns nothing",
+    testName:
+      "an onPublish that throws or returns nothing lets nothing through, and only the server's log says why",
   },
   {
     harm: "a token for another service signs a client in",
@@ -348,7 +349,7 @@ export const GUARDS: readonly Guard[] = [
     guard: "...audience !== undefined && { audience: [audience].flat() },",
     instead: "",
     testFile: "test/jwt/jwt.test.ts",
-    testName: "a token that is for another audience is refused",
+    testName: "a token that is for another audience is refused, with one log line that does not have it",
     titlePart: "for another audience",
   },
   {
@@ -357,6 +358,7 @@ export const GUARDS: readonly Guard[] = [
     guard: 'if (rightOf(c) === "all") return Response.json(trace);',
     instead: "if (trace) return Response.json(trace);",
     testFile: "test/observe/api.test.ts",
-    testName: "a trace has what all nodes do for a user",
+    testName:
+      "a trace has what all nodes do for a user, and nothing else, and shows texts only to the right all",
   },
 ];
