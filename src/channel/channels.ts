@@ -250,7 +250,7 @@ export class Channels {
   /** Returns the channels to which a connection of this node is subscribed. */
   channelsOf(connectionId: string): string[] {
     const outbox = this.#context.directory.localConnection(connectionId)?.outbox;
-    return [...outbox ? this.#audiences.audiencesOf(outbox) : []].filter((each) => each.startsWith("c")).map((
+    return [...outbox ? this.#audiences.audiencesOf(outbox) : []].filter(isChannel).map((
       each,
     ) => each.slice(1));
   }

@@ -16,42 +16,39 @@ export class PublicationCount {
   }
 
   /** Calls `publish`, and returns its promise. */
-  of(
-    { audience, channel, sender }: Address,
-    data: unknown,
-    publish: () => Promise<Published>,
-  ): Promise<Published> {
-    const tally = this.#tally, clock = this.#clock, startedAt = clock.now(), published = publish();
-    const trace = (outcome: string): void => {
-      const user = channel === undefined && audience.startsWith("u") ? audience.slice(1) : undefined;
-      const subject = channel !== undefined
-        ? `channel:${channel}`
-        : user !== undefined
-        ? `user:${user}`
-        : "everybody";
-      const from = sender?.connectionId ?? undefined,
-        also = user !== undefined ? `inbox:${user}` : `connection:${from}`;
-      const content = typeof data === "string" || isBytes(data) ? data : undefined;
-      tally.traces.add(
-        clock.wallTime(),
-        { kind: "publication", subject, from, outcome, ms: clock.now() - startedAt },
-        content,
-        also,
-      );
-    };
-    published.then(({ connections, unknown, offset }) => {
+  of(address: Address, data: unknown, publish: () => Promise<Published>): Promise<Published> {
+    const tally = this.#tally, startedAt = this.#clock.now(), published = publish();
+    published.then((result) => {
       tally.publications++;
-      tally.publicationMs.add(clock.now() - startedAt);
-      if (tally.traces.watches.size === 0) return;
-      trace(
-        offset !== undefined
-          ? "kept in the history"
-          : `${connections} reached${unknown > 0 ? `, ${unknown} unknown` : ""}`,
-      );
+      tally.publicationMs.add(this.#clock.now() - startedAt);
+      if (tally.traces.watches.size > 0) this.#trace(address, data, outcomeOf(result), startedAt);
     }, (thrown: FlotillaError) => {
       tally.failedPublications++;
-      if (tally.traces.watches.size > 0) trace(`failed: ${thrown?.code}`);
+      if (tally.traces.watches.size > 0) this.#trace(address, data, `failed: ${thrown?.code}`, startedAt);
     });
     return published;
   }
+
+  #trace({ audience, channel, sender }: Address, data: unknown, outcome: string, startedAt: number): void {
+    const user = channel === undefined && audience.startsWith("u") ? audience.slice(1) : undefined;
+    const subject = channel !== undefined
+      ? `channel:${channel}`
+      : user !== undefined
+      ? `user:${user}`
+      : "everybody";
+    const from = sender?.connectionId ?? undefined, ms = this.#clock.now() - startedAt;
+    const also = user !== undefined ? `inbox:${user}` : `connection:${from}`;
+    const content = typeof data === "string" || isBytes(data) ? data : undefined;
+    this.#tally.traces.add(
+      this.#clock.wallTime(),
+      { kind: "publication", subject, from, outcome, ms },
+      content,
+      also,
+    );
+  }
+}
+
+function outcomeOf({ connections, unknown, offset }: Published): string {
+  if (offset !== undefined) return "kept in the history";
+  return `${connections} reached${unknown > 0 ? `, ${unknown} unknown` : ""}`;
 }

@@ -2,6 +2,7 @@ import { channelAudience, userAudience } from "../../channel/audiences.ts";
 import { infoOf, type Publication, publicationOf } from "../../channel/history/page.ts";
 import { HISTORY_LAST_DEFAULT } from "../../client_protocol.ts";
 import type { ServedCluster } from "../../gateway/serving.ts";
+import type { Bytes } from "../../lib/bytes.ts";
 import { toBase64 } from "../../lib/codec/base64.ts";
 import { FlotillaError } from "../../lib/errors.ts";
 import { ZERO_OFFSET } from "../../lib/offset.ts";
@@ -62,9 +63,9 @@ async function getHistory(c: HttpContext, cluster: ServedCluster, audience: stri
 }
 
 function jsonOf(publication: Publication): object {
-  const data = dataOf(publication);
-  return {
-    ...typeof data === "string" ? { text: data } : { base64: toBase64(data) },
-    ...infoOf(publication),
-  };
+  return { ...contentOf(dataOf(publication)), ...infoOf(publication) };
+}
+
+export function contentOf(data: string | Bytes): { text: string } | { base64: string } {
+  return typeof data === "string" ? { text: data } : { base64: toBase64(data) };
 }

@@ -1,14 +1,14 @@
 /** The routes that the console and the command need to see into the cluster. */
 import type { ServedCluster } from "../../gateway/serving.ts";
-import { type Bytes, utf8 } from "../../lib/bytes.ts";
+import { utf8 } from "../../lib/bytes.ts";
 import { every } from "../../lib/clock.ts";
-import { toBase64 } from "../../lib/codec/base64.ts";
 import { FlotillaError, shown } from "../../lib/errors.ts";
 import type { Overview } from "../../observe/contract.ts";
 import { Observer } from "../../observe/observer.ts";
 import { errorResponse } from "../../sockets/errors.ts";
 import type { HttpContext } from "../upgrade.ts";
 import { rightOf } from "./access.ts";
+import { contentOf } from "./history.ts";
 import { wholeNumber } from "./input.ts";
 
 const TRACE_KINDS = ["connection", "user", "channel"] as const;
@@ -88,8 +88,4 @@ export async function getLog(c: HttpContext, cluster: ServedCluster): Promise<Re
     info,
     entries: entries.map(({ data, ...rest }) => ({ ...contentOf(data), ...rest })),
   });
-}
-
-function contentOf(data: string | Bytes): { text: string } | { base64: string } {
-  return typeof data === "string" ? { text: data } : { base64: toBase64(data) };
 }
