@@ -1,5 +1,5 @@
 /**
- * All clients of a round, in a process that `trial.ts` starts on Bun as `clients.ts ORDER`. ORDER is a `ClientsOrder`
+ * All clients of a contender, in a process that `trial.ts` starts on Bun as `clients.ts ORDER`. ORDER is a `ClientsOrder`
  * as JSON.
  *
  * The clients parse no frames. They search the bytes from TCP for a mark that each message contains, so that a delivery
@@ -8,6 +8,7 @@
 import { Buffer } from "node:buffer";
 import process from "node:process";
 import { setTimeout as sleep } from "node:timers/promises";
+import { encodePublish, encodeRequest, SENDER_BYTES, SUBPROTOCOL, TOPIC } from "../../src/client_protocol.ts";
 import { until } from "../../test/support/until.ts";
 import { percentile } from "../support/numbers.ts";
 import { clientFrame, openRawSocket, type RawSocket } from "../support/raw_socket.ts";
@@ -39,13 +40,25 @@ const LAST_DELIVERY_MS_MAX = 20_000;
 
 interface Dialect {
   readonly path: string;
+  readonly subprotocol?: string;
   /** The first message of a client, and a text with which the server confirms it. */
   readonly greeting?: { text(room: string): string; readonly answer: string };
-  publication(room: string, message: string): string;
+  publication(room: string, message: string): string | Uint8Array;
 }
+
+const SENDER = crypto.getRandomValues(new Uint8Array(SENDER_BYTES));
+let requests = 0;
 
 const DIALECTS: Readonly<Record<Protocol, Dialect>> = {
   plain: { path: "/ws", publication: (_room, message) => message },
+  sdk: {
+    path: "/ws",
+    subprotocol: SUBPROTOCOL,
+    publication(room, message) {
+      const data = encodePublish(room, message);
+      return encodeRequest({ number: ++requests, ageMs: 0, sender: SENDER, topic: TOPIC.publish, data });
+    },
+  },
   "socket.io": {
     path: "/socket.io/?EIO=4&transport=websocket",
     greeting: { text: () => "40", answer: "40{" },
@@ -63,10 +76,13 @@ interface Room {
   publications: number;
 }
 
-const { protocol, ports, scenario } = JSON.parse(process.argv[2] ?? "{}") as ClientsOrder;
+const { protocol, ports, scenario, first: firstClient = 0 } = JSON.parse(process.argv[2] ?? "{}") as ClientsOrder;
 const dialect = DIALECTS[protocol];
 const roomSize = scenario.clients / scenario.rooms;
 let isPublishing = false;
+/** When the round began, and how many publications were made before it. */
+let began = { at: 0, publications: 0 };
+let pace: ReturnType<typeof setInterval> | undefined;
 let publications = 0;
 let deliveries = 0;
 let latenciesMs: number[] = [];
@@ -98,7 +114,8 @@ class Client {
     url.searchParams.set("room", this.room.name);
     this.#socket = await openRawSocket({
       clientUrl: url.href,
-      id: `c${this.number}`,
+      id: `c${firstClient + this.number}`,
+      ...dialect.subprotocol === undefined ? {} : { protocol: dialect.subprotocol },
       received: (bytes) => this.#receive(bytes as Buffer),
       closed: () => void (this.isClosed = true),
     });
@@ -108,7 +125,7 @@ class Client {
   }
 
   publish(stamp: string): void {
-    const message = `${this.room.name}${MARK}${stamp}`.padEnd(MESSAGE_BYTES, "x");
+    const message = `${this.room.name}${MARK}${stamp}`.padEnd(scenario.messageBytes ?? MESSAGE_BYTES, "x");
     this.#socket?.write(clientFrame(dialect.publication(this.room.name, message)));
   }
 
@@ -131,7 +148,7 @@ class Client {
     }
     const tail = bytes.subarray(Math.max(end, bytes.length - markedBytes + 1));
     this.#rest = tail.includes(MARK.charCodeAt(0)) ? Buffer.from(tail) : undefined;
-    fillWindow();
+    if (scenario.perSecond === undefined) fillWindow();
   }
 
   #count(bytes: Buffer, stampAt: number): void {
@@ -149,7 +166,7 @@ class Client {
 
 const rooms = Array.from(
   { length: scenario.rooms },
-  (_, n): Room => ({ name: roomNamed(n), publications: 0 }),
+  (_, n): Room => ({ name: roomNamed(firstClient / roomSize + n), publications: 0 }),
 );
 const clients = Array.from(
   { length: scenario.clients },
@@ -167,7 +184,7 @@ async function callRoll(): Promise<void> {
   const callers = clients.filter(({ number }) => number % roomSize < ports.length);
   let calledAt = -Infinity;
   await until("every client to get a message from each server", () => {
-    if (clients.every(({ heardServers }) => heardServers.size === ports.length)) return true;
+    if (clients.every(({ heardServers }) => heardServers.size === Math.min(ports.length, roomSize))) return true;
     if (performance.now() - calledAt < ROLL_CALL_INTERVAL_MS) return false;
     calledAt = performance.now();
     for (const caller of callers) {
@@ -178,7 +195,9 @@ async function callRoll(): Promise<void> {
 }
 
 function fillWindow(): void {
-  while (isPublishing && publications - deliveries / roomSize < scenario.window) {
+  const { window, perSecond } = scenario;
+  const due = perSecond === undefined ? Infinity : began.publications + (performance.now() - began.at) * perSecond / 1_000;
+  while (isPublishing && publications < due && publications - deliveries / roomSize < window) {
     const publisher = clients[publications++ * PUBLISHER_STEP % clients.length] as Client;
     publisher.room.publications++;
     publisher.publish(String(Math.round(performance.now() * 1_000)).padStart(STAMP_CHARS, "0"));
@@ -188,6 +207,8 @@ function fillWindow(): void {
 /** Begins to publish, and resolves after `warmUpMs`. */
 async function begin(warmUpMs: number): Promise<void> {
   isPublishing = true;
+  began = { at: performance.now(), publications };
+  if (scenario.perSecond !== undefined) pace = setInterval(fillWindow, 1);
   fillWindow();
   await sleep(warmUpMs);
 }
@@ -206,6 +227,7 @@ async function measure(ms: number): Promise<Received> {
 /** Stops publishing. Rejects unless each client gets as many messages as were published in its room. */
 async function finish(): Promise<void> {
   isPublishing = false;
+  clearInterval(pace);
   const wrong = (): number =>
     clients.filter((client) => client.deliveries !== client.room.publications).length;
   try {

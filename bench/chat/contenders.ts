@@ -22,6 +22,8 @@ export interface Servers {
 
 export interface Contender {
   readonly protocol: Protocol;
+  /** What its clients speak in a scenario with `sdk`. Default: `protocol`. */
+  readonly sdkProtocol?: Protocol;
   /** A program that must be on the PATH. */
   readonly needs?: string;
   /** Starts the servers. They end when `held` is disposed. Flotilla writes CPU profiles to the folder `profiles`. */
@@ -43,6 +45,7 @@ export const CONTENDERS: Readonly<Record<ContenderName, Contender>> = {
 export function flotillaOn(runtime: Runtime, history?: "embedded" | "redis"): Contender {
   return {
     protocol: "plain",
+    sdkProtocol: "sdk",
     async start(held, profiles) {
       const redis = history === "redis" ? held.use(await startRedis()) : undefined;
       const store = redis?.url ?? history;

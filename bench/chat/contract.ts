@@ -6,9 +6,15 @@ export interface Scenario {
   readonly rooms: number;
   /** How many publications are under way at a time. */
   readonly window: number;
+  /** If given, the clients publish this often, instead of as fast as the window allows. */
+  readonly perSecond?: number;
+  /** Default `MESSAGE_BYTES`. */
+  readonly messageBytes?: number;
+  /** Whether Flotilla's clients speak the protocol of the SDK, in which each publication gets a reply. */
+  readonly sdk?: boolean;
 }
 
-export type ScenarioName = "big" | "small" | "calm";
+export type ScenarioName = "big" | "small" | "calm" | "pairs" | "long" | "sdk" | "steady";
 
 export const SCENARIOS: Readonly<Record<ScenarioName, Scenario>> = {
   /** A live event: everybody is in one room. */
@@ -17,6 +23,14 @@ export const SCENARIOS: Readonly<Record<ScenarioName, Scenario>> = {
   small: { clients: 2_000, rooms: 200, window: 512 },
   /** The latency when nothing waits. */
   calm: { clients: 100, rooms: 1, window: 1 },
+  /** Private conversations. */
+  pairs: { clients: 2_000, rooms: 1_000, window: 512 },
+  /** Documents instead of lines. */
+  long: { clients: 1_000, rooms: 10, window: 64, messageBytes: 4_000 },
+  /** `small`, as applications with the SDK run it. */
+  sdk: { clients: 2_000, rooms: 200, window: 512, sdk: true },
+  /** The processor time and the latency at a load that every server can carry. */
+  steady: { clients: 100, rooms: 1, window: 64, perSecond: 400 },
 };
 
 export const HOST = "127.0.0.1";
@@ -33,7 +47,7 @@ export function roomOf(message: string): string {
 }
 
 /** What clients speak inside their WebSockets. */
-export type Protocol = "plain" | "socket.io" | "nats";
+export type Protocol = "plain" | "sdk" | "socket.io" | "nats";
 
 export interface ServerOrder {
   readonly kind: "flotilla" | "socket.io" | "socket.io+streams" | "bun+redis";
@@ -49,6 +63,8 @@ export interface ClientsOrder {
   readonly protocol: Protocol;
   readonly ports: readonly number[];
   readonly scenario: Scenario;
+  /** The number of the first client, if several processes have clients. Default 0. */
+  readonly first?: number;
 }
 
 /** What the clients have received in a period. */

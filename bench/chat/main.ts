@@ -2,11 +2,13 @@
  * `npm run bench -- chat`: measures a chat on two servers from the outside, and compares this library with
  * Socket.IO, Bun's own `publish` and NATS. The contenders take turns. Fails if a delivery is missing. Runs on Node.
  * Options:
- *   --scenarios LIST    big, small or calm (default: all)
+ *   --scenarios LIST    big, small, calm, pairs, long, sdk or steady (default: all)
  *   --contenders LIST   flotilla-bun, flotilla-deno, flotilla-node, socket.io, bun+redis or nats (default: all; a
  *                       partial run saves no results)
- *   --rounds N          rounds of each contender (default: 3)
- *   --seconds N         measured seconds of each round (default: 3; at most 15)
+ *   --rounds N          rounds of each contender (default: 5)
+ *   --seconds N         measured seconds of each round (default: 2)
+ *   --warm-up N         seconds before the first round (default: 10)
+ *   --profile FOLDER    writes CPU profiles of Flotilla's nodes, prints their summaries, and saves no results
  */
 import { loadavg } from "node:os";
 import process from "node:process";
@@ -15,14 +17,13 @@ import { RUNTIMES } from "../../test/support/runtimes.ts";
 import { namesAmong, wholeNumber } from "../support/arguments.ts";
 import { versionOf } from "../support/programs.ts";
 import { provenance, ranOn, readResults, writeResults, writeSection } from "../support/results.ts";
+import { printProfiles } from "../support/start.ts";
 import { type ContenderName, CONTENDERS } from "./contenders.ts";
 import { MESSAGE_BYTES, type ScenarioName, SCENARIOS } from "./contract.ts";
 import { aims, type ScenarioResult, table } from "./summary.ts";
-import { type Plan, type Round, runRound } from "./trial.ts";
+import { type Plan, race } from "./trial.ts";
 
 const NAME = "chat";
-/** The clients answer no pings, so a round must end before a server takes them for dead. */
-const SECONDS_MAX = 15;
 const ALL_SCENARIOS = Object.keys(SCENARIOS) as ScenarioName[];
 const ALL_CONTENDERS = Object.keys(CONTENDERS) as ContenderName[];
 
@@ -30,16 +31,20 @@ const { values } = parseArgs({
   options: {
     scenarios: { type: "string", default: ALL_SCENARIOS.join() },
     contenders: { type: "string", default: ALL_CONTENDERS.join() },
-    rounds: { type: "string", default: "3" },
-    seconds: { type: "string", default: "3" },
+    rounds: { type: "string", default: "5" },
+    seconds: { type: "string", default: "2" },
+    "warm-up": { type: "string", default: "10" },
+    profile: { type: "string" },
   },
 });
 const scenarios = namesAmong("--scenarios", values.scenarios, ALL_SCENARIOS);
 const wanted = namesAmong("--contenders", values.contenders, ALL_CONTENDERS);
-const roundsWanted = wholeNumber("--rounds", values.rounds);
-const seconds = wholeNumber("--seconds", values.seconds);
-if (seconds > SECONDS_MAX) throw new Error(`--seconds ${seconds}: must be at most ${SECONDS_MAX}`);
-const plan: Plan = { warmUpMs: 1_200, ms: seconds * 1_000 };
+const plan: Plan = {
+  warmUpMs: wholeNumber("--warm-up", values["warm-up"]) * 1_000,
+  rounds: wholeNumber("--rounds", values.rounds),
+  ms: wholeNumber("--seconds", values.seconds) * 1_000,
+  profiles: values.profile,
+};
 
 const programs: Record<string, string> = {};
 const contenders = wanted.filter((name) => {
@@ -51,13 +56,15 @@ const contenders = wanted.filter((name) => {
   return version !== undefined;
 });
 
-const isWhole = wanted.length === ALL_CONTENDERS.length;
+const isWhole = wanted.length === ALL_CONTENDERS.length && values.profile === undefined;
 const earlier = (readResults(NAME) ?? []) as ScenarioResult[];
 const saved = new Map(earlier.map((result) => [result.scenario, result]));
 const results: ScenarioResult[] = [];
 for (const scenario of scenarios) {
   const [loadBefore = 0] = loadavg();
-  const result = { scenario, ...provenance(), plan, programs, loadBefore, rounds: await measure(scenario) };
+  say(`\n${scenario}`);
+  const rounds = await race(contenders.map((name) => [name, CONTENDERS[name]]), SCENARIOS[scenario], plan);
+  const result = { scenario, ...provenance(), plan, programs, loadBefore, rounds };
   results.push(result);
   if (!isWhole) continue;
   saved.set(scenario, result);
@@ -66,28 +73,15 @@ for (const scenario of scenarios) {
 }
 say(`\n${table(results)}\n`);
 for (const line of aims(results)) say(line);
-if (!isWhole) say("the results were not saved, because not all contenders were chosen");
-
-async function measure(scenario: ScenarioName): Promise<ScenarioResult["rounds"]> {
-  const rounds: Partial<Record<ContenderName, Round[]>> = {};
-  for (let number = 0; number < roundsWanted; number++) {
-    for (const name of contenders) {
-      const round = await runRound(CONTENDERS[name], SCENARIOS[scenario], plan).catch((cause: unknown) => {
-        throw new Error(`${scenario}, ${name}: the round failed`, { cause });
-      });
-      (rounds[name] ??= []).push(round);
-      say(`${scenario}, ${name}: ${Math.round(round.deliveriesPerSecond)} deliveries/s`);
-    }
-  }
-  return rounds;
-}
+if (values.profile !== undefined) printProfiles(values.profile, "");
+else if (!isWhole) say("the results were not saved, because not all contenders were chosen");
 
 function paper(all: readonly ScenarioResult[]): string {
   const shapes = all.map(({ scenario }) => {
-    const { clients, rooms, window } = SCENARIOS[scenario];
-    return `- *${scenario}* has ${clients} clients in rooms of ${
-      clients / rooms
-    }. Publications under way: ${window}.`;
+    const { clients, rooms, window, perSecond, messageBytes = MESSAGE_BYTES, sdk } = SCENARIOS[scenario];
+    const pace = perSecond === undefined ? `Publications under way: ${window}` : `Publications a second: ${perSecond}`;
+    const protocol = sdk === true ? " Flotilla's clients speak the SDK's protocol, and get a reply to each." : "";
+    return `- *${scenario}* has ${clients} clients in rooms of ${clients / rooms}, and messages of ${messageBytes} bytes. ${pace}.${protocol}`;
   });
   const runs = all.map((result) => {
     const others = Object.entries(result.programs).map(([program, version]) => `${program} ${version}, `);
@@ -96,8 +90,8 @@ function paper(all: readonly ScenarioResult[]): string {
   });
   return `## Chat
 
-A chat on two servers, measured from the outside. Clients on both servers publish ${MESSAGE_BYTES} bytes, and everybody in
-the room receives them. The servers and the clients are separate processes on one machine; the clients run on Bun.
+A chat on two servers, measured from the outside. Clients on both servers publish, and everybody in
+the room receives. The servers and the clients are separate processes on one machine; the clients run on Bun.
 
 ${shapes.join("\n")}
 - *flotilla* runs as in production, with a secret and sealed links. The others do not encrypt.
@@ -105,9 +99,9 @@ ${shapes.join("\n")}
 - *bun+redis* is Bun's own \`publish\`, with Redis between the servers. Nothing handles failures or slow clients.
 - *nats* is a cluster of two NATS servers with WebSocket listeners.
 - *servers µs* is the processor time per delivery of both servers and Redis.
-- *p50* and *p99* are the times from a publication to its arrivals. Only *calm* shows them without queues.
+- *p50* and *p99* are the times from a publication to its arrivals. Only *calm* and *steady* show them without queues.
 
-The contenders take turns. The table shows the median of all rounds; ratios compare rounds that ran one after
+Each contender warms up for ${plan.warmUpMs / 1_000} seconds. Then they take turns, for ${plan.rounds} rounds of ${plan.ms / 1_000} seconds. The table shows the median of all rounds; ratios compare rounds that ran one after
 the other.
 
 ${table(all)}

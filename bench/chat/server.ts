@@ -16,7 +16,7 @@ const start = {
   "socket.io+streams": () => startSocketIo("streams"),
   "bun+redis": startBunWithRedis,
 }[kind];
-// Nothing needs an orderly end: the clients have gone, and each round has new servers.
+// Nothing needs an orderly end: the clients have gone.
 await serveCommands(await start(), { cpuMs }, () => Promise.resolve());
 
 /** Starts a node as in production, with a secret and sealed links. Resolves with its port. */
@@ -34,6 +34,8 @@ async function startFlotilla(): Promise<number> {
     port,
     hostname: HOST,
     concurrency: 100,
+    // The clients answer no pings.
+    heartbeatTimeoutMs: 900_000,
     // All clients have the same address, and the other contenders do not limit rates either.
     limits: {
       messagesPerSecond: 1e6,
@@ -43,7 +45,7 @@ async function startFlotilla(): Promise<number> {
     },
     authenticate({ url }) {
       const query = new URL(url).searchParams;
-      return { connectionId: query.get("id") ?? "", channels: { [query.get("room") ?? ""]: {} } };
+      return { connectionId: query.get("id") ?? "", channels: { [query.get("room") ?? ""]: { publish: true } } };
     },
     onMessage: (_connectionId, text) => cluster.channel(roomOf(text as string)).publish(text),
   });
@@ -74,6 +76,7 @@ async function startBunWithRedis(): Promise<number> {
       return server.upgrade(request, { data }) ? undefined : new Response(null, { status: 400 });
     },
     websocket: {
+      idleTimeout: 0,
       open: (socket) => void socket.subscribe(socket.data),
       message: (_socket, text) => void publisher.publish("all", text as string),
     },

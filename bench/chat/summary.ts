@@ -16,10 +16,28 @@ export interface ScenarioResult extends Provenance {
   readonly rounds: Readonly<Partial<Record<ContenderName, readonly Round[]>>>;
 }
 
-/** The target delivery rates, as multiples of Socket.IO's rate. */
-const SOCKET_IO_AIMS: Readonly<Partial<Record<ScenarioName, number>>> = { big: 4, small: 1.2 };
+interface Aim {
+  readonly scenario: ScenarioName;
+  /** The contenders for which the aim holds begin with this. */
+  readonly who: "flotilla" | "flotilla-bun";
+  readonly beside: ContenderName;
+  /** The least ratio of the deliveries. In `calm`, the highest ratio of the median latencies. */
+  readonly ratio: number;
+}
+
+const AIMS: readonly Aim[] = [
+  { scenario: "big", who: "flotilla-bun", beside: "bun+redis", ratio: 1 },
+  { scenario: "big", who: "flotilla", beside: "nats", ratio: 2 },
+  { scenario: "big", who: "flotilla", beside: "socket.io", ratio: 8 },
+  { scenario: "small", who: "flotilla-bun", beside: "bun+redis", ratio: 0.9 },
+  { scenario: "small", who: "flotilla", beside: "nats", ratio: 1 },
+  { scenario: "small", who: "flotilla", beside: "socket.io", ratio: 2 },
+  { scenario: "calm", who: "flotilla-bun", beside: "nats", ratio: 1 },
+  { scenario: "calm", who: "flotilla", beside: "socket.io", ratio: 0.8 },
+];
 
 const speed = ({ deliveriesPerSecond }: Round): number => deliveriesPerSecond;
+const p50 = ({ latencyMs }: Round): number => latencyMs.p50;
 
 export function table(results: readonly ScenarioResult[]): string {
   const rows = results.flatMap(({ scenario, rounds }) =>
@@ -38,14 +56,13 @@ export function table(results: readonly ScenarioResult[]): string {
 }
 
 export function aims(results: readonly ScenarioResult[]): string[] {
-  return results.flatMap(({ scenario, rounds }) => {
-    const aim = SOCKET_IO_AIMS[scenario];
-    const socketIo = rounds["socket.io"];
-    if (aim === undefined || socketIo === undefined) return [];
-    return Object.entries(rounds).filter(([name]) => name.startsWith("flotilla")).map(([name, own]) => {
-      const ratio = medianRatio(own, socketIo, speed);
-      const verdict = `aim at least ${aim}: ${met(ratio >= aim)}`;
-      return `${scenario}, ${name}: ${shown(ratio)} × the deliveries of Socket.IO, ${verdict}`;
+  return AIMS.flatMap(({ scenario, who, beside, ratio: aim }) => {
+    const rounds = results.find((result) => result.scenario === scenario)?.rounds ?? {}, other = rounds[beside];
+    if (other === undefined) return [];
+    return Object.entries(rounds).filter(([name]) => name.startsWith(who)).map(([name, own]) => {
+      const isLatency = scenario === "calm", ratio = medianRatio(own, other, isLatency ? p50 : speed);
+      const verdict = `aim at ${isLatency ? "most" : "least"} ${aim}: ${met(isLatency ? ratio <= aim : ratio >= aim)}`;
+      return `${scenario}, ${name}: ${shown(ratio)} × the ${isLatency ? "p50" : "deliveries"} of ${beside}, ${verdict}`;
     });
   });
 }

@@ -1,14 +1,20 @@
-/** Runs one round of one contender, with new servers and new clients. */
+/** Lets contenders take turns. Each keeps its servers and clients for all rounds, and is idle in those of the others. */
 import { ROOT } from "../../test/support/runtimes.ts";
-import { startOn } from "../support/start.ts";
+import { startOn, startTogether } from "../support/start.ts";
+import type { Worker } from "../support/worker.ts";
 import type { Contender, Servers } from "./contenders.ts";
 import type { ClientsOrder, Received, Scenario } from "./contract.ts";
 
 const FILE = `${ROOT}/bench/chat/clients.ts`;
+/** How long the clients chat before each measurement, so that the queues have their usual length. */
+const RUN_UP_MS = 300;
+/** More clients than this would need more descriptors than a process usually gets. */
+const PROCESS_CLIENTS_MAX = 10_000;
 
 export interface Plan {
-  /** How long the clients chat before the measurement, so that the JIT compilers warm up. */
+  /** How long the clients chat before the first round. On two busy cores, the JIT compilers need about ten seconds. */
   readonly warmUpMs: number;
+  readonly rounds: number;
   readonly ms: number;
   /** A folder for CPU profiles of Flotilla's nodes. */
   readonly profiles?: string | undefined;
@@ -23,24 +29,94 @@ export interface Round {
   readonly latencyMs: Received["latencyMs"];
 }
 
-/** Rejects if a delivery is missing. */
-export async function runRound(contender: Contender, scenario: Scenario, plan: Plan): Promise<Round> {
+/** Returns the rounds of each contender. Those with the same index are comparable. Rejects if a delivery is missing. */
+export async function race(
+  contenders: readonly (readonly [name: string, Contender])[],
+  scenario: Scenario,
+  plan: Plan,
+): Promise<Record<string, Round[]>> {
   await using held = new AsyncDisposableStack();
-  const servers = await contender.start(held, plan.profiles);
-  const order: ClientsOrder = { protocol: contender.protocol, ports: servers.ports, scenario };
-  const clients = held.use(await startOn({ runtime: "bun", file: FILE, args: [JSON.stringify(order)] }));
-  await clients.ask("begin", plan.warmUpMs);
-  const before = await sample(servers);
-  const { deliveries, ms, latencyMs } = await clients.ask("measure", plan.ms) as Received;
-  const after = await sample(servers);
-  await clients.ask("finish");
-  const deliveriesPerSecond = deliveries * 1_000 / ms;
-  // Busy processes answer late, so the servers' period is longer than the clients'. Rates are comparable.
-  const cores = (after.cpuMs - before.cpuMs) / (after.at - before.at);
-  return { deliveriesPerSecond, cpuUs: cores * 1e6 / deliveriesPerSecond, latencyMs };
+  const rounds: Record<string, Round[]> = {}, chats = new Map<string, Chat>();
+  for (const [name, contender] of contenders) {
+    const chat = await Chat.start(held, contender, scenario, plan.profiles).catch(failureOf(name));
+    await chat.round(plan.warmUpMs).catch(failureOf(name));
+    chats.set(name, chat);
+  }
+  for (let number = 0; number < plan.rounds; number++) {
+    for (const [name, chat] of chats) {
+      const round = await chat.round(plan.ms).catch(failureOf(name));
+      (rounds[name] ??= []).push(round);
+      console.log(`${name}: ${Math.round(round.deliveriesPerSecond)} deliveries/s`);
+    }
+  }
+  return rounds;
 }
 
-async function sample({ cpuClocks }: Servers): Promise<{ cpuMs: number; at: number }> {
+function failureOf(name: string): (cause: unknown) => never {
+  return (cause) => {
+    throw new Error(`${name} has failed`, { cause });
+  };
+}
+
+/** The servers of one contender, and their connected clients. */
+export class Chat {
+  readonly servers: Servers;
+  readonly #clients: readonly Worker[];
+
+  private constructor(servers: Servers, clients: readonly Worker[]) {
+    this.servers = servers;
+    this.#clients = clients;
+  }
+
+  static async start(
+    held: AsyncDisposableStack,
+    contender: Contender,
+    scenario: Scenario,
+    profiles?: string,
+  ): Promise<Chat> {
+    const protocol = scenario.sdk === true ? contender.sdkProtocol ?? contender.protocol : contender.protocol;
+    return await Chat.connect(held, await contender.start(held, profiles), protocol, scenario);
+  }
+
+  static async connect(
+    held: AsyncDisposableStack,
+    servers: Servers,
+    protocol: ClientsOrder["protocol"],
+    whole: Scenario,
+  ): Promise<Chat> {
+    const parts = Math.ceil(whole.clients / PROCESS_CLIENTS_MAX);
+    const scenario: Scenario = {
+      ...whole,
+      clients: whole.clients / parts,
+      rooms: whole.rooms / parts,
+      window: whole.window / parts,
+      ...whole.perSecond === undefined ? {} : { perSecond: whole.perSecond / parts },
+    };
+    const starts = Array.from({ length: parts }, (_, part) => {
+      const order: ClientsOrder = { protocol, ports: servers.ports, scenario, first: part * scenario.clients };
+      return startOn({ runtime: "bun", file: FILE, args: [JSON.stringify(order)] });
+    });
+    return new Chat(servers, await startTogether(held, starts));
+  }
+
+  async round(ms: number): Promise<Round> {
+    await this.#ask("begin", RUN_UP_MS);
+    const before = await sample(this.servers);
+    const received = await this.#ask("measure", ms) as [Received, ...Received[]];
+    const after = await sample(this.servers);
+    await this.#ask("finish");
+    const deliveriesPerSecond = received.reduce((sum, each) => sum + each.deliveries * 1_000 / each.ms, 0);
+    // Busy processes answer late, so the servers' period is longer than the clients'. Rates are comparable.
+    const cores = (after.cpuMs - before.cpuMs) / (after.at - before.at);
+    return { deliveriesPerSecond, cpuUs: cores * 1e6 / deliveriesPerSecond, latencyMs: received[0].latencyMs };
+  }
+
+  #ask(command: string, argument?: number): Promise<unknown[]> {
+    return Promise.all(this.#clients.map((worker) => worker.ask(command, argument)));
+  }
+}
+
+export async function sample({ cpuClocks }: Servers): Promise<{ cpuMs: number; at: number }> {
   const times = await Promise.all(cpuClocks.map((read) => read()));
   return { cpuMs: times.reduce((sum, ms) => sum + ms, 0), at: performance.now() };
 }

@@ -13,7 +13,7 @@ import { parseArgs } from "node:util";
 import { RUNTIMES } from "../../test/support/runtimes.ts";
 import { type Contender, flotillaOn, withRedis } from "../chat/contenders.ts";
 import { type ScenarioName, SCENARIOS } from "../chat/contract.ts";
-import { type Plan, type Round, runRound } from "../chat/trial.ts";
+import { type Plan, race, type Round } from "../chat/trial.ts";
 import { namesAmong, wholeNumber } from "../support/arguments.ts";
 import { markdownTable, medianOf, medianRatio, met } from "../support/numbers.ts";
 import { versionOf } from "../support/programs.ts";
@@ -49,19 +49,13 @@ const { values } = parseArgs({
 const scenarios = namesAmong("--scenarios", values.scenarios, Object.keys(SCENARIOS) as ScenarioName[]);
 const contenders = namesAmong("--contenders", values.contenders, Object.keys(CONTENDERS));
 const roundsWanted = wholeNumber("--rounds", values.rounds);
-const plan: Plan = { warmUpMs: 1_500, ms: 2_000, profiles: values.profile };
+const plan: Plan = { warmUpMs: 10_000, rounds: roundsWanted, ms: 2_000, profiles: values.profile };
 
 const source = provenance(), [loadBefore = 0] = loadavg(), redis = versionOf("redis-server");
 const results: Result[] = [];
 for (const scenario of scenarios) {
-  const rounds: Result["rounds"] = {};
-  for (let number = 0; number < roundsWanted; number++) {
-    for (const name of contenders) {
-      const round = await runRound(CONTENDERS[name] as Contender, SCENARIOS[scenario], plan);
-      (rounds[name] ??= []).push(round);
-      console.log(`${scenario}, ${name}: ${Math.round(round.deliveriesPerSecond)} deliveries/s`);
-    }
-  }
+  const named = contenders.map((name) => [name, CONTENDERS[name] as Contender] as const);
+  const rounds = await race(named, SCENARIOS[scenario], plan);
   results.push({ scenario, rounds });
 }
 

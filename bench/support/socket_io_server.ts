@@ -31,6 +31,8 @@ export async function startSocketIo(
     perMessageDeflate: false,
     httpCompression: false,
     serveClient: false,
+    // The raw clients of the benchmarks answer no pings.
+    pingInterval: 900_000,
   });
   return {
     server,
