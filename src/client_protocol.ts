@@ -524,21 +524,36 @@ export function encodePublicationHead(
   { origin, number, channel, info }: PublicationHead,
   isText: boolean,
 ): Bytes {
-  const texts = [channel, info.connectionId ?? "", info.userId ?? ""].map(utf8);
-  const bytes = texts.reduce((sum, { byteLength }) => sum + 2 + byteLength, PUBLICATION_HEADER_BYTES);
+  const texts = [channel, info.connectionId ?? "", info.userId ?? ""];
+  let bytes = PUBLICATION_HEADER_BYTES;
+  for (const text of texts) bytes += 2 + (text === "" ? 0 : utf8Length(text));
   const frame = headed(KIND.publication, bytes);
-  const view = viewOf(frame);
-  view.setUint8(1, isText ? FORMAT.text : FORMAT.bytes);
+  frame[1] = isText ? FORMAT.text : FORMAT.bytes;
   setUint48(frame, 2, info.time);
   setUint48(frame, 8, origin);
   setUint48(frame, 14, number);
   let at = PUBLICATION_HEADER_BYTES;
   for (const text of texts) {
-    view.setUint16(at, text.byteLength);
-    frame.set(text, at + 2);
-    at += 2 + text.byteLength;
+    const length = writeText(frame, at + 2, text);
+    frame[at] = length >>> 8;
+    frame[at + 1] = length;
+    at += 2 + length;
   }
   return frame;
+}
+
+/** Writes `text` as UTF-8, and returns the number of bytes. For a short name, the loop is faster than an encoder. */
+function writeText(frame: Bytes, start: number, text: string): number {
+  for (let at = 0; at < text.length; at++) {
+    const code = text.charCodeAt(at);
+    if (code > 0x7f) {
+      const encoded = utf8(text);
+      frame.set(encoded, start);
+      return encoded.byteLength;
+    }
+    frame[start + at] = code;
+  }
+  return text.length;
 }
 
 /** Decodes a `publication`, with or without its payload. @throws FlotillaError `malformed` */
@@ -593,7 +608,7 @@ export function encodePublish(channel: string, data: string | Uint8Array): Bytes
 
 /** Decodes the payload of a publish request. @throws FlotillaError `malformed` */
 export function decodePublish(bytes: Bytes): { readonly channel: string; readonly data: string | Bytes } {
-  const at = 2 + viewOf(atLeast(bytes, 2)).getUint8(1);
+  const at = 2 + (atLeast(bytes, 2)[1] as number);
   return { channel: textIn(atLeast(bytes, at).subarray(0, at), 2), data: dataIn(bytes, at, 0) };
 }
 

@@ -223,9 +223,9 @@ export class Audiences {
    * may have subscribers too.
    */
   nodesOf(audience: string): string[] {
-    const nodeIds = new Set(this.knownNodesOf(audience));
-    for (const { synced, owner } of this.#replication.receivers()) if (!synced) nodeIds.add(owner.nodeId);
-    return [...nodeIds];
+    const nodeIds = this.knownNodesOf(audience);
+    for (const { synced, owner } of this.#replication.receivers()) if (!synced) nodeIds.push(owner.nodeId);
+    return nodeIds.length === 1 ? nodeIds : nodeIds.filter((nodeId, at) => nodeIds.indexOf(nodeId) === at);
   }
 
   /** Counts the peers whose latest subscriptions wait for a congested link, other than those in `except`. */

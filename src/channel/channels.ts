@@ -243,7 +243,7 @@ export class Channels {
     return await this.#count.of(
       everyone,
       data,
-      () => this.#publisher.publish(everyone, data, nodesOf, options),
+      () => this.#publisher.publish(everyone, data, { nodesOf: () => [...nodesOf()] }, options),
     );
   }
 

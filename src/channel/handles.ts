@@ -74,7 +74,7 @@ export class Handles {
     const audience = userAudience(userId);
     return {
       userId,
-      publish: async (data, options = {}) => await this.#publish({ audience }, data, options),
+      publish: (data, options = {}) => this.#publish({ audience }, data, options),
       history: (options) => this.#history(audience, options),
       connections: () => this.#parts.memberLists.ofUser(userId),
       close: (code = 1000, reason = "") =>
@@ -84,20 +84,19 @@ export class Handles {
 
   /** See `Channel.publish`. `sender` is the publishing connection. It is omitted when a server publishes.
    * With a `mark`, a history recognizes a repeated publication. */
-  async publish(
+  publish(
     name: string,
     data: string | Uint8Array,
     options: ChannelPublishOptions = {},
     sender?: Sender,
     mark?: ProducerMark,
   ): Promise<Published> {
-    checkChannelName(name);
-    return await this.#publish(
-      { audience: channelAudience(name), channel: name, sender },
-      data,
-      options,
-      mark,
-    );
+    try {
+      checkChannelName(name);
+    } catch (thrown) {
+      return Promise.reject(thrown);
+    }
+    return this.#publish({ audience: channelAudience(name), channel: name, sender }, data, options, mark);
   }
 
   #publish(
@@ -109,45 +108,31 @@ export class Handles {
     return this.#parts.count.of(address, data, () => this.#send(address, data, options, mark));
   }
 
-  async #send(
+  #send(
     address: Address,
     data: string | Uint8Array,
     options: ChannelPublishOptions,
     mark?: ProducerMark,
   ): Promise<Published> {
     checkObject(options);
-    const { except, ...rest } = options;
+    const { except } = options, { audiences, histories, publisher } = this.#parts;
     if (except !== undefined && !isConnectionId(except)) {
       throw new FlotillaError(
         "invalid-option",
         `cannot publish: except must be a connectionId, not ${shown(except)}`,
       );
     }
-    const settings = this.#parts.histories.rules.forPublishing(address.audience);
-    if (settings !== undefined) {
-      const to = { ...address, except };
-      return await this.#parts.histories.publish(to, settings, data, rest, this.#copier(to), mark);
-    }
-    // A peer that is behind may have new subscribers. It gets no copy, because its link is already congested.
-    let behind = 0;
-    const nodesOf = (): string[] => {
-      const nodeIds = this.#parts.audiences.nodesOf(address.audience);
-      behind = this.#parts.audiences.countBehind(nodeIds);
-      return nodeIds;
-    };
-    const { connections, unknown } = await this.#parts.publisher.publish(
-      { ...address, except },
-      data,
-      nodesOf,
-      rest,
-    );
-    return { connections, unknown: unknown + behind };
+    const to = except === undefined ? address : { ...address, except };
+    const settings = histories.rules.forPublishing(address.audience);
+    if (settings === undefined) return publisher.publish(to, data, audiences, options);
+    const { except: _, ...rest } = options;
+    return histories.publish(to, settings, data, rest, this.#copier(to), mark);
   }
 
   #copier(address: Address): SendCopies {
     const { audiences, publisher } = this.#parts;
     return (data, isWanted) =>
-      publisher.publish(address, data, () => audiences.knownNodesOf(address.audience).filter(isWanted));
+      publisher.publish(address, data, { nodesOf: (audience) => audiences.knownNodesOf(audience).filter(isWanted) });
   }
 
   async #history(audience: string, options: HistoryOptions = {}): Promise<HistoryMessage[]> {

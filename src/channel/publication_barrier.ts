@@ -65,7 +65,7 @@ export class PublicationBarrier {
   }
 
   async #mark(nodeId: string): Promise<void> {
-    const { unknown } = await this.#publisher.publish({ audience: NOBODY }, "", () => [nodeId]);
+    const { unknown } = await this.#publisher.publish({ audience: NOBODY }, "", { nodesOf: () => [nodeId] });
     if (unknown === 0) return;
     const why = `node ${shown(nodeId)} is behind; try again later`;
     throw new FlotillaError("timeout", `cannot wait for earlier publications: ${why}`);

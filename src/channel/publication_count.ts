@@ -15,18 +15,21 @@ export class PublicationCount {
     this.#clock = clock;
   }
 
-  /** Calls `publish`, and returns its promise. */
-  of(address: Address, data: unknown, publish: () => Promise<Published>): Promise<Published> {
-    const tally = this.#tally, startedAt = this.#clock.now(), published = publish();
-    published.then((result) => {
+  /** Calls `publish`, and passes on its result. Rejects if it throws. */
+  async of(address: Address, data: unknown, publish: () => Promise<Published>): Promise<Published> {
+    const tally = this.#tally, startedAt = this.#clock.now();
+    try {
+      const result = await publish();
       tally.publications++;
       tally.publicationMs.add(this.#clock.now() - startedAt);
       if (tally.traces.watches.size > 0) this.#trace(address, data, outcomeOf(result), startedAt);
-    }, (thrown: FlotillaError) => {
+      return result;
+    } catch (thrown) {
       tally.failedPublications++;
-      if (tally.traces.watches.size > 0) this.#trace(address, data, `failed: ${thrown?.code}`, startedAt);
-    });
-    return published;
+      const code = (thrown as FlotillaError | undefined)?.code;
+      if (tally.traces.watches.size > 0) this.#trace(address, data, `failed: ${code}`, startedAt);
+      throw thrown;
+    }
   }
 
   #trace({ audience, channel, sender }: Address, data: unknown, outcome: string, startedAt: number): void {

@@ -113,6 +113,9 @@ export class Outbox implements Consumer {
   /** Messages not yet handed to the socket, oldest first. */
   #queue = NOTHING_QUEUED;
   #handedBytes = 0;
+  /** How many bytes the socket has taken by `offer()` since it last reported, and `#handedBytes` after the last. */
+  #offeredBytes = 0;
+  #offeredEnd = 0;
   #queuedBytes = 0;
   /**
    * `#heldBytes` is the memory that the queued messages use now. `#totalHeldBytes` is the total for all
@@ -209,6 +212,42 @@ export class Outbox implements Consumer {
     this.#accept(data, bytes, done, Infinity, true, pace, mayUseReserve);
   }
 
+  /**
+   * The short way for a message that needs no outcome. Returns false, and does nothing, unless the client keeps up.
+   * Never calls back. The message is only counted as queued if the kernel does not take the socket's next write.
+   */
+  offer(data: string | Bytes, bytes: number): boolean {
+    const memory = this.#memory;
+    if (this.#state !== "open" || this.#heldBytes > 0 || memory.used * 2 > memory.bytesMax) return false;
+    if (this.sink.offer?.(data, bytes) !== true) return false;
+    this.#makeQueues();
+    this.#counters.messagesOut++;
+    this.#counters.bytesOut += bytes;
+    this.#offeredBytes += bytes;
+    this.#offeredEnd = this.#handedBytes += bytes;
+    return true;
+  }
+
+  /** Counts the offered bytes that are still in the socket's buffer, as one message. */
+  #countOffered(bufferedBytes: number): void {
+    const end = this.#offeredEnd, bytes = Math.min(end - this.#handedBytes + bufferedBytes, this.#offeredBytes);
+    this.#offeredBytes = 0;
+    if (bytes <= 0 || this.#state === "closed") return;
+    this.#count(bytes, bytes, "burst");
+    this.#handed.pushFront({ data: "", bytes, weight: bytes, done: ignore, expiresAt: Infinity, end });
+  }
+
+  #count(bytes: number, weight: number, pace: Pace): void {
+    const heldBytes = bytes + MESSAGE_MEMORY_BYTES;
+    this.#memory.add(heldBytes);
+    this.#queuedBytes += bytes;
+    this.#counters.queuedBytes += bytes;
+    this.#heldBytes += heldBytes;
+    this.#totalHeldBytes += heldBytes;
+    if (this.#roundEnd === 0 && this.#heldBytes > this.#memory.sparedBytes) this.#tellMemory();
+    if (weight > 0) this.#fill.add(weight, pace);
+  }
+
   #accept(
     data: string | Bytes,
     bytes: number,
@@ -225,15 +264,9 @@ export class Outbox implements Consumer {
     if (bounded && !this.#memory.makeRoom(heldBytes, keepsUp || mayUseReserve)) return done("backpressure");
     // `makeRoom()` evicts slow consumers, so it may have closed this outbox.
     if (this.#state !== state) return done("closed");
-    this.#memory.add(heldBytes);
     const weight = bounded ? bytes + MESSAGE_OVERHEAD_BYTES : 0;
     const entry: Entry = { data, bytes, weight, done, expiresAt: Infinity, end: 0 };
-    this.#queuedBytes += bytes;
-    this.#counters.queuedBytes += bytes;
-    this.#heldBytes += heldBytes;
-    this.#totalHeldBytes += heldBytes;
-    if (this.#roundEnd === 0 && this.#heldBytes > this.#memory.sparedBytes) this.#tellMemory();
-    if (bounded) this.#fill.add(weight, pace);
+    this.#count(bytes, weight, pace);
     // Reads `bufferedBytes` only when necessary: on Deno, the read accounts for a tenth of the delivery time.
     const room = this.#handed.size === 0 || this.#bufferedBytes < this.options.sinkBytesMax;
     // After `finish()`, the message goes straight to the socket even if the socket's buffer is full. The
@@ -369,7 +402,7 @@ export class Outbox implements Consumer {
 
   /** Applies `slowConsumer`, because messages for the client were dropped before it had room for them. */
   overrun(): void {
-    if (this.open) this.#refuse(() => {});
+    if (this.open) this.#refuse(ignore);
   }
 
   #refuse(done: (outcome: SendOutcome) => void): void {
@@ -447,7 +480,10 @@ export class Outbox implements Consumer {
   }
 
   #drained(): void {
-    this.#collect(this.#bufferedBytes);
+    const bufferedBytes = this.#bufferedBytes;
+    if (this.#offeredBytes > 0) this.#countOffered(bufferedBytes);
+    if (this.#heldBytes === 0 && this.#writableListeners === undefined) return;
+    this.#collect(bufferedBytes);
     this.#pump(this.options.sinkBytesMax);
     this.#tellIfWritable();
   }
@@ -505,6 +541,8 @@ export class Outbox implements Consumer {
 export function closeSink(sink: ConnectionSink, code: number, reason: string): void {
   ignoringErrors(() => sink.close(code, reason));
 }
+
+function ignore(): void {}
 
 function ignoringErrors(call: () => void): void {
   try {

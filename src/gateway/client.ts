@@ -154,6 +154,10 @@ export class Client implements ConnectionSink {
     return this.#socket.send(data);
   }
 
+  offer(data: string | Bytes, bytes: number): boolean {
+    return bytes <= LONG_BYTES && this.#socket.offer?.(data, bytes) === true;
+  }
+
   close(code: number, reason: string): void {
     this.#socket.close(code, reason);
     // The backlog of a replaced client is still handled, but `remove()` and `user().close()` no longer find the

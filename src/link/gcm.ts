@@ -14,7 +14,8 @@ const POOL_WAIT_MS = 200;
 
 export interface GcmKey {
   readonly webKey: CryptoKey;
-  readonly raw: Bytes;
+  /** The key for `node:crypto`. With raw bytes, each cipher would take Node four times as long. */
+  readonly nodeKey: object;
 }
 
 interface Cipher {
@@ -27,12 +28,13 @@ interface Cipher {
 
 type CreateCipher = (
   name: "aes-256-gcm",
-  key: Bytes,
+  key: object,
   iv: Bytes,
   options: { authTagLength: number },
 ) => Cipher;
 
 interface NodeCrypto {
+  createSecretKey(raw: Bytes): object;
   readonly createCipheriv: CreateCipher;
   readonly createDecipheriv: CreateCipher;
 }
@@ -46,7 +48,8 @@ let overdue = 0;
 let loaded: NodeCrypto | undefined;
 
 export async function gcmKey(raw: Bytes): Promise<GcmKey> {
-  return { webKey: await crypto.subtle.importKey("raw", raw, "AES-GCM", false, ["encrypt", "decrypt"]), raw };
+  const webKey = await crypto.subtle.importKey("raw", raw, "AES-GCM", false, ["encrypt", "decrypt"]);
+  return { webKey, nodeKey: nodeCrypto()?.createSecretKey(raw) ?? raw };
 }
 
 /** Encrypts `plain`, and appends the authentication tag. */
@@ -55,7 +58,7 @@ export function gcmSeal(key: GcmKey, iv: Bytes, additionalData: Bytes, plain: By
     plain.byteLength,
     () => crypto.subtle.encrypt({ name: "AES-GCM", iv, additionalData }, key.webKey, plain).then(bytesOf),
     (node) => {
-      const cipher = node.createCipheriv("aes-256-gcm", key.raw, iv, { authTagLength: SEAL_BYTES });
+      const cipher = node.createCipheriv("aes-256-gcm", key.nodeKey, iv, { authTagLength: SEAL_BYTES });
       cipher.setAAD(additionalData);
       return concatBytes(cipher.update(plain), cipher.final(), cipher.getAuthTag());
     },
@@ -79,7 +82,7 @@ export function gcmOpen(
         () => undefined,
       ),
     (node) => {
-      const cipher = node.createDecipheriv("aes-256-gcm", key.raw, iv, { authTagLength: SEAL_BYTES });
+      const cipher = node.createDecipheriv("aes-256-gcm", key.nodeKey, iv, { authTagLength: SEAL_BYTES });
       cipher.setAAD(additionalData).setAuthTag(sealed.subarray(-SEAL_BYTES));
       try {
         // GCM holds nothing back, so `final()` only checks the tag.

@@ -2,7 +2,7 @@ import { type Bytes, getUint32, setUint32 } from "../lib/bytes.ts";
 import type { Clock, Timer } from "../lib/clock.ts";
 import { FlotillaError, reasonOf, shown } from "../lib/errors.ts";
 import type { Logger } from "../lib/logger.ts";
-import { Scheduler } from "../load/scheduler.ts";
+import { type Output, Scheduler } from "../load/scheduler.ts";
 import type { ClusterTransport } from "../transport.ts";
 import type { Agreement } from "./agreement.ts";
 import { decodeGreeting, type Greeting } from "./capabilities.ts";
@@ -23,7 +23,7 @@ import type { LinkOptions } from "./options.ts";
 import { fragmentBytesMaxIn, Packer } from "./packer.ts";
 import { decodeItems, isEliciting, type ItemHandler, type PacketPlan, planBytes } from "./packet.ts";
 import type { PacketSpace } from "./packet_space.ts";
-import { GREETING_PORT, LINK_PORT } from "./ports.ts";
+import { GREETING_PORT, LINK_PORT, PUBLISHER_PORT, ROUTER_PORT } from "./ports.ts";
 import type { LinkQuality } from "./quality.ts";
 import { Recovery, type SentPacket } from "./recovery.ts";
 import type { Services } from "./services.ts";
@@ -39,6 +39,9 @@ const END_COPIES_LOSSY = 3;
 const EARLY_BYTES = 65_536;
 /** How many pings `answers()` sends. Several, because the transport may lose one. */
 const PROBE_PINGS = 4;
+
+/** The control frames of these ports can wait for the writes to clients. */
+const ANSWERING_PORTS: readonly number[] = [ROUTER_PORT, PUBLISHER_PORT];
 
 const NO_CAPABILITIES: ReadonlySet<string> = new Set();
 
@@ -97,7 +100,8 @@ export class LinkSession implements Session {
   #recovery: Recovery | undefined;
   #recoveryTimer: Timer | undefined;
   #recoveryAt = 0;
-  #flushScheduled = false;
+  /** The earliest part of this turn's end in which the session is flushed. */
+  #flushesWith: Output | undefined = undefined;
   /** The functions to call when the next ping is acknowledged. */
   #pingListeners: ((rttMs: number) => void)[] = [];
   /** For each pending call of `roundTrip()`, the function that resolves its promise. */
@@ -198,7 +202,7 @@ export class LinkSession implements Session {
     }
     sender.push(port, frame, head);
     if (full !== undefined) full.laterBytes += sender.queuedBytes - queuedBytes;
-    this.#scheduleFlush();
+    this.#scheduleFlush(lane === CONTROL && ANSWERING_PORTS.includes(port) ? "answers" : "links");
     // A long frame gains nothing from waiting, and the peer can work on it meanwhile.
     if (queuedBytes < EARLY_BYTES && sender.queuedBytes >= EARLY_BYTES) queueMicrotask(() => this.#flush());
     return "sent";
@@ -211,7 +215,7 @@ export class LinkSession implements Session {
   }
 
   flush(): void {
-    if (this.#flushScheduled) this.#sendPackets();
+    if (this.#flushesWith !== undefined) this.#sendPackets();
   }
 
   /**
@@ -314,7 +318,7 @@ export class LinkSession implements Session {
       return;
     }
     if (this.#eliciting) this.#packer.ackOwed = true;
-    if (this.#packer.ackOwed || this.#hasWork()) this.#scheduleFlush();
+    if (this.#packer.ackOwed || this.#hasWork()) this.#scheduleFlush(this.#hasBulk ? "links" : "answers");
     else if (this.#recovery !== undefined) this.#armRecovery(this.#recovery);
   }
 
@@ -393,13 +397,20 @@ export class LinkSession implements Session {
   }
 
   /** Sends the frames, datagrams and acknowledgements of this turn together, at its end. */
-  #scheduleFlush(): void {
-    if (this.#flushScheduled || this.#space === undefined) return;
-    this.#flushScheduled = true;
-    Scheduler.of(this.#node.clock).atTurnEnd("links", () => {
-      this.#flushScheduled = false;
-      this.#flush();
-    });
+  #scheduleFlush(output: Output = "links"): void {
+    if (this.#flushesWith === output || this.#flushesWith === "links" || this.#space === undefined) return;
+    this.#flushesWith = output;
+    Scheduler.of(this.#node.clock).atTurnEnd(output, this.#flushAtEnd);
+  }
+
+  readonly #flushAtEnd = (): void => {
+    if (this.#flushesWith === undefined) return;
+    this.#flushesWith = undefined;
+    this.#flush();
+  };
+
+  get #hasBulk(): boolean {
+    return this.#sender(MESSAGES).queuedBytes + this.#sender(STREAMS).queuedBytes > 0;
   }
 
   #flush(isLast = false): void {
@@ -482,6 +493,7 @@ export class LinkSession implements Session {
    */
   #announceRoom(): void {
     const bytesMax = this.#node.options.laneQueueBytes;
+    if (this.#full.size === 0) return;
     // Iterates over a copy, because a service may fill a lane again, which adds the lane back to `#full`.
     for (const [lane, { filledBy, laterBytes }] of [...this.#full]) {
       const { queuedBytes } = this.#sender(lane);

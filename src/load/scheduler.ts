@@ -43,6 +43,12 @@ export type Job = Iterator<number, number | void>;
  */
 export type Owner = object | string;
 
+/**
+ * What leaves at the end of a turn, in this order: packets with data for peers, the writes to clients, and packets
+ * that only answer. So no message waits for an answer, and the answers can say what the writes have achieved.
+ */
+export type Output = "links" | "sockets" | "answers";
+
 interface Waiting {
   readonly job: Job;
   /** Calls a function in the async context of the code that has added the job. */
@@ -76,8 +82,7 @@ export class Scheduler {
     byName: new NameMap(),
     jobs: 0,
   }));
-  /** What leaves at the end of the turn: packets for peers, and then the writes of sockets. */
-  readonly #flushes: Record<"links" | "sockets", (() => void)[]> = { links: [], sockets: [] };
+  readonly #flushes: Record<Output, (() => void)[]> = { links: [], sockets: [], answers: [] };
   /** The number of lanes in all rotations. */
   #lanes = 0;
   #turn = 0;
@@ -209,7 +214,7 @@ export class Scheduler {
   }
 
   /** Calls `flush` once, after the turn's input has been read. So all that a turn produces leaves in one write. */
-  atTurnEnd(what: "links" | "sockets", flush: () => void): void {
+  atTurnEnd(what: Output, flush: () => void): void {
     this.#flushes[what].push(flush);
     this.#begin();
   }
@@ -230,11 +235,14 @@ export class Scheduler {
   }
 
   readonly #end = (): void => {
-    const startedAt = this.#startedAt as number, { links, sockets } = this.#flushes;
+    const startedAt = this.#startedAt as number, { links, sockets, answers } = this.#flushes;
     this.#startedAt = undefined;
     this.#steps = 0;
     this.#turn++;
-    for (const flushes of [links, sockets]) for (const flush of flushes.splice(0)) this.#guarded(flush);
+    this.#flush(links);
+    // Sockets report their writes in microtasks.
+    if (this.#flush(sockets) && answers.length > 0) afterMicrotasks(() => this.#flush(answers));
+    else this.#flush(answers);
     const isWaiting = this.#lanes > 0 || this.#nextTurn !== undefined;
     // Deno also needs a rest after many short turns.
     this.#busyMs = isWaiting || NEEDS_IDLE_TIME ? this.#busyMs + this.#clock.now() - startedAt : 0;
@@ -246,6 +254,13 @@ export class Scheduler {
       this.#plan();
     });
   };
+
+  /** Returns whether there was anything to flush. */
+  #flush(flushes: (() => void)[]): boolean {
+    if (flushes.length === 0) return false;
+    for (const flush of flushes.splice(0)) this.#guarded(flush);
+    return true;
+  }
 
   /** Sets the timers of the next turn's slices. */
   #plan(): void {
@@ -350,6 +365,11 @@ export class Scheduler {
     this.#lanes++;
     this.#begin();
   }
+}
+
+/** Calls `next` after the microtasks that are queued now, and after those that they queue. */
+function afterMicrotasks(next: () => void): void {
+  void Promise.resolve().then().then(next);
 }
 
 function overdrawnMs({ owner }: Lane): number {

@@ -26,6 +26,11 @@ export interface Socket {
    */
   send(data: string | Uint8Array<ArrayBuffer>): boolean;
   /**
+   * Like `send()`, for a short message of `bytes` bytes that may wait a moment for others. Returns false, and sends
+   * nothing, unless the kernel has taken all earlier writes. Calls no handler. `drain` follows the write.
+   */
+  offer?(data: string | Uint8Array<ArrayBuffer>, bytes: number): boolean;
+  /**
    * Starts the closing handshake. Messages that were given to `send()` before are still sent. A `code` that
    * the runtime cannot send is replaced by 4000; clients can send only 1000 and 3000–4999. `reason` is cut to
    * 123 bytes of UTF-8. The socket is terminated if the other side does not answer within 5 s.

@@ -46,6 +46,12 @@ export type Recipient = Pick<LocalConnection, "connectionId" | "outbox">;
  */
 type Attempt = (isBehind: boolean) => { readonly result: Published | undefined; readonly steps: number };
 
+/** How many recipients have taken a message at once, and the others. */
+interface Offered {
+  readonly taken: number;
+  readonly rest: Recipient[] | undefined;
+}
+
 interface Queued {
   readonly attempt: Attempt;
   /** How many bytes the message counts towards `waitingBytesMax`. */
@@ -129,9 +135,15 @@ export class FanOut {
    * Drops the message if too many bytes are already waiting.
    */
   #send(copies: Copies, deadline: number): Published | Promise<Published> {
-    const attempt = this.#attemptFor(copies, deadline);
     const isFirst = this.#queue.size === 0;
+    let offered: Offered | undefined;
     if (isFirst && (this.#turn !== this.#scheduler.turn || this.#turnCopies < TURN_COPIES)) {
+      offered = this.#offer(copies);
+      this.#scheduler.spend(offered.taken);
+      if (offered.rest === undefined) return { connections: offered.taken, unknown: 0 };
+    }
+    const attempt = this.#attemptFor(copies, deadline, offered);
+    if (offered !== undefined) {
       const { result, steps } = attempt(false);
       this.#scheduler.spend(steps);
       if (result !== undefined) return result;
@@ -142,6 +154,23 @@ export class FanOut {
     this.#queue.pushBack({ attempt, bytes, resolve });
     if (isFirst) this.#resume();
     return promise;
+  }
+
+  /**
+   * Gives a message to the recipients that keep up: see `Outbox.offer`. Lists the recipients only once. Otherwise, a
+   * client that reconnects before a retry, or during a socket's `send()`, could get the message twice.
+   */
+  #offer(copies: Copies): Offered {
+    const { audience, except, head } = copies.to;
+    let taken = 0, rest: Recipient[] | undefined;
+    for (const connection of this.#context.recipients(audience)) {
+      if (except !== "" && connection.connectionId === except) continue;
+      const { outbox } = connection, copy = copies.for(outbox.sink);
+      if (outbox.offer(copy, typeof copy === "string" ? copies.bytes : copy.byteLength)) taken++;
+      else (rest ??= []).push(connection);
+    }
+    if (taken > 0) this.#countInTurn(taken, rest === undefined ? copies.bytes + head.byteLength : 0);
+    return { taken, rest };
   }
 
   #resume(): void {
@@ -171,25 +200,25 @@ export class FanOut {
    * The budget can run out even if every client reads fast. Sockets send most messages only when the current
    * turn of the event loop ends, and until then every recipient's copy takes memory.
    */
-  #attemptFor(copies: Copies, deadline: number): Attempt {
-    const { clock, memory, recipients } = this.#context;
-    const { audience, except, head } = copies.to;
+  #attemptFor(copies: Copies, deadline: number, offered: Offered | undefined): Attempt {
+    const { clock, memory } = this.#context;
+    const { head } = copies.to;
     // The memory for one client's copy of the message. This slightly overestimates it for plain WebSocket
     // clients.
     const copyBytes = copies.bytes + head.byteLength + MESSAGE_MEMORY_BYTES;
     const tally = new Tally(this.#share, copyBytes);
-    let remaining: Recipient[] | undefined;
+    let remaining = offered?.rest;
+    tally.accepted = offered?.taken ?? 0;
     return (isBehind) => {
       const isLate = clock.now() >= deadline;
       // Otherwise, a burst in a large channel could delay all later publications for minutes.
       if (isLate && isBehind) return { result: { connections: tally.accepted, unknown: 1 }, steps: 1 };
-      let steps = 0;
+      const { taken, rest = [] } = remaining === undefined ? this.#offer(copies) : { taken: 0, rest: remaining };
+      tally.accepted += taken;
+      let steps = taken;
       let waiting: Recipient[] | undefined;
-      // Lists the recipients only once. Otherwise, a client that reconnects before a retry, or during a socket's
-      // `send()`, could get the message twice.
-      for (const connection of remaining ?? [...recipients(audience)]) {
-        const { connectionId, outbox } = connection;
-        if (connectionId === except) continue;
+      for (const connection of rest) {
+        const { outbox } = connection;
         const mayUseReserve = this.#share.fits(copyBytes);
         if (waiting === undefined && (memory.makeRoom(copyBytes, mayUseReserve) || isLate)) {
           steps++;
@@ -201,7 +230,7 @@ export class FanOut {
           outbox.sendOnce(copy, bytes, tally.done, this.#queue.size > 0 ? "delayed" : "burst", mayUseReserve);
         } else (waiting ??= []).push(connection);
       }
-      if (steps > 0) this.#countInTurn(steps, copies.bytes + head.byteLength);
+      if (steps > taken) this.#countInTurn(steps - taken, copies.bytes + head.byteLength);
       remaining = waiting;
       const result = waiting === undefined
         ? { connections: tally.accepted, unknown: tally.unknown }

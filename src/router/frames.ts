@@ -21,6 +21,7 @@
  */
 import { decodeFromClient, encodeReply, type ReplyData } from "../client_protocol.ts";
 import { type Bytes, fromUtf8, utf8 } from "../lib/bytes.ts";
+import { allocate } from "../lib/slab.ts";
 import { sendableCode } from "../net/close_frame.ts";
 import { FlotillaError } from "../lib/errors.ts";
 import { CLOSE_REASON_BYTES_MAX } from "../lib/limits.ts";
@@ -295,23 +296,3 @@ function take(bytes: Bytes, at: number, width: number): number {
   return value;
 }
 
-const SLAB_BYTES = 65_536;
-/** Frames with more bytes than this get a buffer of their own. */
-const SLICE_BYTES_MAX = 4_096;
-let slab: Bytes = new Uint8Array(0);
-let slabUsed = 0;
-
-/**
- * Returns an array for a new frame. Short arrays share one buffer, since allocating a buffer for each would
- * take ten times as long.
- */
-function allocate(length: number): Bytes {
-  if (length > SLICE_BYTES_MAX) return new Uint8Array(length);
-  if (slabUsed + length > slab.byteLength) {
-    slab = new Uint8Array(SLAB_BYTES);
-    slabUsed = 0;
-  }
-  const bytes = slab.subarray(slabUsed, slabUsed + length);
-  slabUsed += length;
-  return bytes;
-}

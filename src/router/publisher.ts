@@ -13,11 +13,12 @@
  * of `client_protocol.ts`. So only the node that publishes has to encode that frame.
  */
 import { encodePublicationHead, type MessageInfo } from "../client_protocol.ts";
-import { type Bytes, compactBytes, concatBytes, getUint48, unhex } from "../lib/bytes.ts";
+import { type Bytes, compactBytes, getUint48, unhex } from "../lib/bytes.ts";
 import { FlotillaError } from "../lib/errors.ts";
 import { isPromise } from "../lib/is_promise.ts";
 import { CONNECTION_ID_BYTES_MAX } from "../lib/limits.ts";
 import { ByteReader, ByteWriter } from "../lib/codec/varint.ts";
+import { allocate, slabBytes, slabJoin } from "../lib/slab.ts";
 import {
   CONTROL,
   type DownReason,
@@ -27,14 +28,14 @@ import {
   MESSAGES,
   type Session,
 } from "../link/contract.ts";
-import { FrameQueue } from "../link/frame_queue.ts";
+import { type Frame, FrameQueue } from "../link/frame_queue.ts";
 import { PUBLISHER_PORT } from "../link/ports.ts";
-import { Requests } from "../link/requests.ts";
 import { deliveryOf } from "./checks.ts";
 import type { Joined, Published, PublishOptions, RouterOptions } from "./contract.ts";
 import type { Delivery } from "./delivery.ts";
 import { Copies, FanOut, type FanOutContext, type ResolvedAddress, UNCONFIRMED } from "./fan_out.ts";
 import { asText } from "./frames.ts";
+import { answerAll, PendingPublication, PendingPublications, type Unanswered } from "./pending_publications.ts";
 
 /** The audience of a broadcast: all connections of a node. */
 export const EVERYONE = "";
@@ -70,14 +71,25 @@ export interface PublisherContext extends FanOutContext {
   readonly joined: Joined;
 }
 
+/** Says which nodes get a publication. */
+export interface Reach {
+  nodesOf(audience: string): readonly string[];
+  /** Counts the other nodes that may have subscribers. They get no copy, because their links are congested. */
+  countBehind?(except: readonly string[]): number;
+}
+
+interface Peer {
+  readonly frames: FrameQueue;
+  readonly unanswered: Unanswered;
+  /** A publication does not wait for a peer that is suspected to be down. */
+  isSuspect: boolean;
+}
+
 export class Publisher implements LinkService {
   readonly #context: PublisherContext;
-  /** Tracks the publications for which a peer has not yet reported its delivery result. */
-  readonly #answers: Requests<Published>;
+  readonly #pending: PendingPublications;
   /** By nodeId. */
-  readonly #peers = new Map<string, FrameQueue>();
-  /** The sessions of peers that are suspected to be down. A publication does not wait for these peers. */
-  readonly #suspects = new Set<Session>();
+  readonly #peers = new Map<string, Peer>();
   readonly #writer = new ByteWriter();
   readonly #fanOut: FanOut;
   readonly #origin: number;
@@ -89,14 +101,14 @@ export class Publisher implements LinkService {
   /** Registers the publisher with the links. Must run before the links start. */
   constructor(context: PublisherContext) {
     this.#context = context;
-    this.#answers = new Requests(context.clock, UNANSWERED_MAX);
+    this.#pending = new PendingPublications(context.clock);
     this.#fanOut = new FanOut(context);
     this.#origin = getUint48(unhex(context.links.incarnation), 0);
     context.links.register(PUBLISHER_PORT, this);
   }
 
   /**
-   * Sends a message to all connections of an audience on the nodes that `nodesOf` returns. Does not wait until the
+   * Sends a message to all connections of an audience on the nodes that `reach` names. Does not wait until the
    * clients have read it. Publications from this node to one connection arrive in the order of the calls. The
    * application may change `data` after the call.
    *
@@ -105,35 +117,25 @@ export class Publisher implements LinkService {
   async publish(
     address: Address,
     data: string | Uint8Array,
-    nodesOf: () => Iterable<string>,
+    reach: Reach,
     options: PublishOptions = {},
   ): Promise<Published> {
     const message = this.#message(data, options);
     // Copies the payload once for all nodes, because the application may modify `data` after the call.
-    const payload = new Uint8Array(message.payload);
-    const answers: Promise<Published>[] = [];
+    const payload = slabBytes(typeof data === "string" && message.text ? data : message.payload);
     const earlierLosses = this.#losses;
     message.remainingMs = await this.#context.joined(options) ?? message.remainingMs;
     this.#checkWanted(options.signal);
-    // A peer that was lost while this node was joining may have subscribers, but `nodesOf()` no longer names it.
-    const lostPeers = this.#losses - earlierLosses;
-    const head = this.#nextHead(address, message.text);
-    const to = { audience: address.audience, except: address.except ?? "", head };
-    for (const nodeId of nodesOf()) {
-      if (nodeId !== this.#context.links.nodeId) {
-        answers.push(this.#ask(nodeId, to, message, payload, options.signal));
-      } else {
-        const own = message.text ? message.data : payload;
-        const copy = new Copies(own, payload.byteLength, () => concatBytes(head, payload), to);
-        answers.push(Promise.resolve(this.#fanOut.passOn(copy, message.remainingMs)));
-      }
+    const publication = new PendingPublication(++this.#lastNumber), nodeIds = reach.nodesOf(address.audience);
+    // A peer that was lost while this node was joining may have subscribers, but `reach` no longer names it.
+    publication.unknown = this.#losses - earlierLosses + (reach.countBehind?.(nodeIds) ?? 0);
+    if (nodeIds.length > 0) this.#send(publication, address, message, payload, nodeIds);
+    if (publication.open > 0) {
+      await this.#pending.answers(publication, this.#context.clock.now() + message.remainingMs, options.signal);
     }
-    const results = await Promise.all(answers);
-    await this.#fanOut.pause();
-    return {
-      connections: results.reduce((sum, { connections }) => sum + connections, 0),
-      unknown: lostPeers + results.filter(({ unknown }) => unknown > 0).length,
-    };
+    const pause = this.#fanOut.pause();
+    if (pause !== undefined) await pause;
+    return { connections: publication.connections, unknown: publication.unknown };
   }
 
   /**
@@ -141,7 +143,7 @@ export class Publisher implements LinkService {
    */
   stop(): void {
     this.#stopped = true;
-    this.#answers.stop();
+    this.#pending.stop();
     this.#fanOut.stop();
   }
 
@@ -156,9 +158,29 @@ export class Publisher implements LinkService {
     return message;
   }
 
-  #nextHead({ channel = "", sender = SERVER }: Address, isText: boolean): Bytes {
-    const info = { ...sender, time: this.#context.clock.wallTime() };
-    return encodePublicationHead({ origin: this.#origin, number: ++this.#lastNumber, channel, info }, isText);
+  #send(
+    publication: PendingPublication,
+    { audience, except = "", channel = "", sender = SERVER }: Address,
+    message: Delivery,
+    payload: Bytes,
+    nodeIds: readonly string[],
+  ): void {
+    const { links, clock } = this.#context, { number } = publication;
+    const info = { connectionId: sender.connectionId, userId: sender.userId, time: clock.wallTime() };
+    const head = encodePublicationHead({ origin: this.#origin, number, channel, info }, message.text);
+    const to = { audience, except, head };
+    let frame: Frame | undefined, isOwn = false;
+    for (const nodeId of nodeIds) {
+      if (nodeId === links.nodeId) isOwn = true;
+      else this.#ask(nodeId, publication, frame ??= { head: this.#frameHead(number, to, message), payload });
+    }
+    if (!isOwn) return;
+    const own = message.text ? message.data : payload;
+    const copies = new Copies(own, payload.byteLength, () => slabJoin(head, payload), to);
+    const result = this.#fanOut.passOn(copies, message.remainingMs);
+    if (!isPromise(result)) return publication.add(result);
+    publication.open++;
+    void result.then((known) => publication.answered(known));
   }
 
   #checkWanted(signal: AbortSignal | undefined): void {
@@ -168,47 +190,38 @@ export class Publisher implements LinkService {
 
   // --- To other nodes ---
 
+  #frameHead(number: number, { audience, except, head }: ResolvedAddress, { text, remainingMs }: Delivery): Bytes {
+    this.#writer.byte(text ? 1 : 0);
+    this.#writer.varint(number);
+    this.#writer.varint(Math.ceil(remainingMs));
+    this.#writer.text(audience);
+    this.#writer.text(except);
+    this.#writer.bytes(head);
+    return this.#writer.take(allocate);
+  }
+
   /**
-   * Sends a message to a node. Resolves with its answer, or with `UNCONFIRMED` after a timeout. A timeout
-   * does not remove the message from the queue, because the node's clients would never learn that they missed
-   * it.
+   * Sends a publication to a node. A timeout does not remove it from the queue, because the node's clients would
+   * never learn that they missed it.
    */
-  async #ask(
-    nodeId: string,
-    { audience, except, head }: ResolvedAddress,
-    { text, remainingMs }: Delivery,
-    payload: Bytes,
-    signal: AbortSignal | undefined,
-  ): Promise<Published> {
+  #ask(nodeId: string, publication: PendingPublication, frame: Frame): void {
     const peer = this.#peers.get(nodeId);
-    if (peer === undefined) return UNCONFIRMED;
-    // A publication that does not wait for an answer has the number 0, which matches no pending request.
-    const send = (number = 0): void => {
-      this.#writer.byte(text ? 1 : 0);
-      this.#writer.varint(number);
-      this.#writer.varint(Math.ceil(remainingMs));
-      this.#writer.text(audience);
-      this.#writer.text(except);
-      this.#writer.bytes(head);
-      const frame = { head: this.#writer.take(), payload };
-      if (!peer.send(frame)) this.#answers.answered(peer.session, number, UNCONFIRMED);
-    };
-    if (this.#suspects.has(peer.session) || this.#answers.isFull(peer.session)) {
-      send();
-      return UNCONFIRMED;
-    }
-    try {
-      return await this.#answers.ask(peer.session, "send a message", send, remainingMs, signal);
-    } catch {
-      return UNCONFIRMED;
-    }
+    const isSent = peer !== undefined && peer.frames.session.live && peer.frames.send(frame);
+    if (isSent && !peer.isSuspect && peer.unanswered.size < UNANSWERED_MAX) publication.ask(peer.unanswered);
+    else publication.add(UNCONFIRMED);
+  }
+
+  #peerOf(session: Session): Peer | undefined {
+    const peer = this.#peers.get(session.nodeId);
+    return peer?.frames.session === session ? peer : undefined;
   }
 
   // --- The interface `LinkService` ---
 
   up(session: Session): void {
     const { waitingBytesMax } = this.#context.options;
-    this.#peers.set(session.nodeId, new FrameQueue(session, PUBLISHER_PORT, waitingBytesMax));
+    const frames = new FrameQueue(session, PUBLISHER_PORT, waitingBytesMax);
+    this.#peers.set(session.nodeId, { frames, unanswered: new Map(), isSuspect: false });
   }
 
   /** Handles a frame from a peer. Throws `malformed` if the frame is invalid. */
@@ -217,7 +230,9 @@ export class Publisher implements LinkService {
       const reader = new ByteReader(frame, "the answer to a publication");
       const [number, connections, unknown] = [reader.varint(), reader.varint(), reader.varint()];
       reader.end();
-      return this.#answers.answered(session, number, { connections, unknown });
+      const unanswered = this.#peerOf(session)?.unanswered, publication = unanswered?.get(number);
+      unanswered?.delete(number);
+      return publication?.answered({ connections, unknown });
     }
     // `frame` may be a view of a much larger packet. If the publication has to wait, a copy lets that packet
     // be freed.
@@ -229,11 +244,10 @@ export class Publisher implements LinkService {
     const audience = reader.text(AUDIENCE_BYTES_MAX, 0);
     const except = reader.text(CONNECTION_ID_BYTES_MAX, 0);
     const head = reader.bytes(HEAD_BYTES_MAX) as Bytes;
-    const { byteLength } = reader.rest();
-    const bytes = payload.subarray(payload.byteLength - byteLength);
+    const bytes = reader.rest() as Bytes, { byteLength } = bytes;
     const data = form === 1 ? asText(bytes, "a text message") : bytes;
-    const framed = payload.subarray(payload.byteLength - byteLength - head.byteLength);
-    const copies = new Copies(data, byteLength, () => framed, { audience, except, head });
+    const framed = (): Bytes => payload.subarray(payload.byteLength - byteLength - head.byteLength);
+    const copies = new Copies(data, byteLength, framed, { audience, except, head });
     const isTooLong = byteLength > this.#context.options.messageBytesMax;
     this.#answer(session, number, isTooLong ? UNCONFIRMED : this.#fanOut.passOn(copies, remainingMs));
   }
@@ -243,11 +257,11 @@ export class Publisher implements LinkService {
     this.#writer.varint(number);
     this.#writer.varint(result.connections);
     this.#writer.varint(result.unknown);
-    session.send(CONTROL, PUBLISHER_PORT, this.#writer.take());
+    session.send(CONTROL, PUBLISHER_PORT, this.#writer.take(allocate));
   }
 
   writable(session: Session, lane: Lane): void {
-    if (lane === MESSAGES) this.#peers.get(session.nodeId)?.writable();
+    if (lane === MESSAGES) this.#peers.get(session.nodeId)?.frames.writable();
   }
 
   /**
@@ -255,20 +269,21 @@ export class Publisher implements LinkService {
    * publications.
    */
   suspect(session: Session, suspected: boolean): void {
-    if (!suspected) return void this.#suspects.delete(session);
-    this.#suspects.add(session);
-    this.#answers.end(session);
+    const peer = this.#peerOf(session);
+    if (peer === undefined) return;
+    peer.isSuspect = suspected;
+    if (suspected) answerAll(peer.unanswered, UNCONFIRMED);
   }
 
   down(session: Session, reason: DownReason): void {
     if (reason !== "left" && reason !== "restarted") this.#losses++;
-    this.#suspects.delete(session);
-    if (this.#peers.get(session.nodeId)?.session === session) this.#peers.delete(session.nodeId);
+    const peer = this.#peerOf(session);
+    if (peer === undefined) return;
+    this.#peers.delete(session.nodeId);
     // A node closes all its clients before it leaves. So the publications that it has not answered had no
     // recipients there.
     const hasAllAnswers = reason === "left" && !session.cutLanes.includes(CONTROL);
-    if (hasAllAnswers) this.#answers.answered(session, 0, NOBODY, Infinity);
-    else this.#answers.end(session);
+    answerAll(peer.unanswered, hasAllAnswers ? NOBODY : UNCONFIRMED);
   }
 }
 

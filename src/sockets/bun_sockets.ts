@@ -249,6 +249,15 @@ class BunSocket implements RawSocket {
     return true;
   }
 
+  offer(data: string | Uint8Array<ArrayBuffer>, bytes: number): boolean {
+    if (this.#seenBytes > 0 || !this.#corks.takesOffer(bytes, this.#heldBytes)) return false;
+    if (this.#held === undefined) this.#held = [data];
+    else this.#held.push(data);
+    if (this.#held.length === 1) this.#corks.add(this.owner);
+    this.#heldBytes += bytes;
+    return true;
+  }
+
   uncork(): void {
     const held = this.#held;
     if (held === undefined || held.length === 0) return;
@@ -256,6 +265,7 @@ class BunSocket implements RawSocket {
     if (this.#ws.readyState !== WebSocket.OPEN) return this.owner.closing();
     this.#held = held.length > 1 ? [] : undefined;
     this.#heldBytes = 0;
+    if (held.length === 1) return void this.#ws.send(held[0] as string | Uint8Array<ArrayBuffer>);
     this.#ws.cork(() => {
       for (const data of held) this.#ws.send(data);
     });

@@ -55,6 +55,8 @@ export interface RawSocket {
   readonly bufferedBytes: number;
   /** Sends a message. Returns false if the socket is no longer open. If this method throws, the socket is terminated. */
   send(data: string | Uint8Array<ArrayBuffer>): boolean;
+  /** See `Socket.offer`. */
+  offer?(data: string | Bytes, bytes: number): boolean;
   /** Sends the messages that were held back for batching. */
   uncork?(): void;
   /** Starts the closing handshake. `code` and `reason` must be valid on every runtime. */
@@ -179,11 +181,21 @@ export class ServerSocket implements Socket {
     this.#checksSinceSend = 0;
     this.#downloadBytes += data.length;
     try {
-      return this.#raw.send(data);
+      const isSent = this.#raw.send(data);
+      // Links batch by themselves, and their packets must not wait for the writes to clients.
+      if (this.#pace === undefined) this.#raw.uncork?.();
+      return isSent;
     } catch (thrown) {
       this.#refused(thrown);
       return false;
     }
+  }
+
+  offer(data: string | Bytes, bytes: number): boolean {
+    if (this.#state !== "open" || this.#raw.offer?.(data, bytes) !== true) return false;
+    this.#checksSinceSend = 0;
+    this.#downloadBytes += bytes;
+    return true;
   }
 
   /** Does not use `Pace.unhandledMemory`, because clients that never read could keep that budget full. */
@@ -206,7 +218,7 @@ export class ServerSocket implements Socket {
     } catch (thrown) {
       return this.#refused(thrown);
     }
-    if (this.#state === "open") this.#handle((events) => events.drain?.());
+    if (this.#state === "open") this.#handle(callDrain);
   }
 
   close(code: number, reason: string): void {
@@ -356,7 +368,7 @@ export class ServerSocket implements Socket {
     const isEmpty = this.#raw.bufferedBytes === 0;
     if ((!isEmpty || this.#paused) && this.#downloadBytes >= DOWNLOAD_BYTES_MIN) this.#silentChecks = 0;
     if (isEmpty) this.#bufferedPongs = this.#downloadBytes = 0;
-    this.#handle((events) => events.drain?.());
+    this.#handle(callDrain);
   }
 
   /** Called when anything arrives from the client, such as a pong. */
@@ -456,7 +468,10 @@ export class ServerSocket implements Socket {
       const returned: unknown = call(this.#events);
       if (!isPromise(returned)) return;
       this.#countUnhandled(1, bytes);
-      returned.catch((thrown) => this.#failed(thrown)).finally(() => this.#countUnhandled(-1, -bytes));
+      returned.then(() => this.#countUnhandled(-1, -bytes), (thrown) => {
+        this.#failed(thrown);
+        this.#countUnhandled(-1, -bytes);
+      });
     } catch (thrown) {
       this.#failed(thrown);
     }
@@ -474,6 +489,10 @@ export class ServerSocket implements Socket {
     this.#settings.logger.error("closing a socket because its event handler failed", describeThrown(thrown));
     this.close(CLOSE.internal, "a handler failed");
   }
+}
+
+function callDrain(events: SocketEvents): void {
+  return events.drain?.();
 }
 
 /** The close reason for a message that is longer than `bytesMax`. */

@@ -18,6 +18,7 @@ export abstract class WsSocket implements RawSocket {
    * reported together.
    */
   protected drained: () => void = () => {};
+  protected owner: ServerSocket | undefined = undefined;
   protected readonly webSocket: WebSocket;
   protected readonly tcp: TcpSocket;
   /** The number of messages that have not been written to the kernel yet, excluding `#fragments`. */
@@ -43,7 +44,7 @@ export abstract class WsSocket implements RawSocket {
   /** Adds this socket to `sockets`, and starts to report its events. */
   start(sockets: OpenSockets, wanted: WantedUpgrade): void {
     const { webSocket, tcp } = this;
-    const socket = sockets.adopt(this, wanted);
+    const socket = this.owner = sockets.adopt(this, wanted);
     this.drained = () => {
       // A broken connection discards its buffer. Those bytes must not be reported as sent.
       if (!tcp.destroyed && !tcp.errored) socket.drained();
@@ -80,6 +81,17 @@ export abstract class WsSocket implements RawSocket {
     this.#unwritten++;
     this.write(data);
     return true;
+  }
+
+  /** Whether a message would be written at once, behind nothing. */
+  protected get isIdle(): boolean {
+    return this.#fragments === undefined && this.isOpen && this.tcp.writableLength === 0;
+  }
+
+  /** Writes whole frames past the ws package. */
+  protected writeFrames(frames: Bytes): void {
+    this.#unwritten++;
+    this.tcp.write(frames, this.written);
   }
 
   close(code: number, reason: string): void {

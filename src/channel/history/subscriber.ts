@@ -148,6 +148,7 @@ export class Subscriber implements Follower {
   }
 
   #offer(message: string | Bytes, bytes: number): boolean {
+    if (this.#outbox.offer(message, bytes)) return true;
     const fits = this.#context.memory.makeRoom(bytes + MESSAGE_MEMORY_BYTES, false);
     if (fits) this.#send(message, bytes);
     return fits;
