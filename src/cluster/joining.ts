@@ -34,6 +34,10 @@ export class Joining {
     this.#clock = clock;
   }
 
+  get isDone(): boolean {
+    return this.#isDone;
+  }
+
   /**
    * Resolves when this node has synced with the other nodes, has given up waiting for them, or stops. The
    * result is the time that is left of `timeoutMs`: see `Joined`.

@@ -383,6 +383,7 @@ export class ClusterManager implements Cluster, AsyncDisposable {
 
   async #joined(action: string, options?: DeliverOptions): Promise<number | undefined> {
     this.#checkRunning(action);
+    if (this.#joining.isDone) return options?.timeoutMs;
     const remainingMs = await this.#joining.wait(action, options);
     // Checks again, because `wait()` also resolves when this node shuts down.
     this.#checkRunning(action);

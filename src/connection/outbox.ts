@@ -113,8 +113,7 @@ export class Outbox implements Consumer {
   /** Messages not yet handed to the socket, oldest first. */
   #queue = NOTHING_QUEUED;
   #handedBytes = 0;
-  /** How many bytes the socket has taken by `offer()` since it last reported, and `#handedBytes` after the last. */
-  #offeredBytes = 0;
+  /** The value of `#handedBytes` after the last offered message. 0 if its bytes are counted or gone. */
   #offeredEnd = 0;
   #queuedBytes = 0;
   /**
@@ -223,16 +222,15 @@ export class Outbox implements Consumer {
     this.#makeQueues();
     this.#counters.messagesOut++;
     this.#counters.bytesOut += bytes;
-    this.#offeredBytes += bytes;
     this.#offeredEnd = this.#handedBytes += bytes;
     return true;
   }
 
   /** Counts the offered bytes that are still in the socket's buffer, as one message. */
   #countOffered(bufferedBytes: number): void {
-    const end = this.#offeredEnd, bytes = Math.min(end - this.#handedBytes + bufferedBytes, this.#offeredBytes);
-    this.#offeredBytes = 0;
-    if (bytes <= 0 || this.#state === "closed") return;
+    const end = this.#offeredEnd, bytes = Math.min(end - this.#handedBytes + bufferedBytes, end);
+    this.#offeredEnd = 0;
+    if (bytes <= 0 || bufferedBytes === Infinity || this.#state === "closed") return;
     this.#count(bytes, bytes, "burst");
     this.#handed.pushFront({ data: "", bytes, weight: bytes, done: ignore, expiresAt: Infinity, end });
   }
@@ -481,8 +479,7 @@ export class Outbox implements Consumer {
 
   #drained(): void {
     const bufferedBytes = this.#bufferedBytes;
-    if (this.#offeredBytes > 0) this.#countOffered(bufferedBytes);
-    if (this.#heldBytes === 0 && this.#writableListeners === undefined) return;
+    if (this.#offeredEnd > 0) this.#countOffered(bufferedBytes);
     this.#collect(bufferedBytes);
     this.#pump(this.options.sinkBytesMax);
     this.#tellIfWritable();

@@ -27,7 +27,7 @@ export interface Socket {
   send(data: string | Uint8Array<ArrayBuffer>): boolean;
   /**
    * Like `send()`, for a short message of `bytes` bytes that may wait a moment for others. Returns false, and sends
-   * nothing, unless the kernel has taken all earlier writes. Calls no handler. `drain` follows the write.
+   * nothing, unless the kernel has taken all earlier writes. Calls no handler. `drain` follows if the kernel does not take this one.
    */
   offer?(data: string | Uint8Array<ArrayBuffer>, bytes: number): boolean;
   /**

@@ -207,6 +207,8 @@ class BunSocket implements RawSocket {
    */
   #held: (string | Uint8Array<ArrayBuffer>)[] | undefined = undefined;
   #heldBytes = 0;
+  /** Whether `#corks` will send the batch. */
+  #isCorked = false;
   /** The latest event loop turn in which this socket sent a message immediately, without batching. */
   #turn = -1;
   /** The size of the send buffer when it was last read. */
@@ -242,7 +244,8 @@ class BunSocket implements RawSocket {
       return true;
     }
     this.#held ??= [];
-    if (this.#held.push(data) === 1) this.#corks.add(this.owner);
+    this.#held.push(data);
+    this.#cork();
     // Measuring a string's UTF-8 size is slow, so this uses the upper bound of three bytes per UTF-16 unit.
     this.#heldBytes += typeof data === "string" ? data.length * 3 : data.byteLength;
     if (this.#heldBytes >= BATCH_BYTES_MAX) this.uncork();
@@ -250,16 +253,22 @@ class BunSocket implements RawSocket {
   }
 
   offer(data: string | Uint8Array<ArrayBuffer>, bytes: number): boolean {
-    if (this.#seenBytes > 0 || !this.#corks.takesOffer(bytes, this.#heldBytes)) return false;
+    if (this.#seenBytes > 0) return false;
     if (this.#held === undefined) this.#held = [data];
     else this.#held.push(data);
-    if (this.#held.length === 1) this.#corks.add(this.owner);
+    if (this.#corks === microtaskCorks) this.#cork();
     this.#heldBytes += bytes;
     return true;
   }
 
+  #cork(): void {
+    if (!this.#isCorked) this.#corks.add(this.owner);
+    this.#isCorked = true;
+  }
+
   uncork(): void {
     const held = this.#held;
+    this.#isCorked = false;
     if (held === undefined || held.length === 0) return;
     // The application may have closed its own socket during this turn. Bun would then discard the batch silently.
     if (this.#ws.readyState !== WebSocket.OPEN) return this.owner.closing();

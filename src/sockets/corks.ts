@@ -10,12 +10,6 @@ export const BATCH_BYTES_MAX = 131_072;
 /** After this many single writes, a turn counts as busy. Its sockets will probably get further messages. */
 const SINGLE_WRITES_MAX = 32;
 
-/**
- * The limits for offered messages that wait for their write: for one message, for one socket, and for all sockets.
- * Outboxes do not count them until then: see `Outbox.offer`.
- */
-const OFFERED_BYTES_MAX = { message: 16_384, socket: 65_536, all: 16 * 1_048_576 };
-
 /** A socket that buffers outgoing messages until the current turn of the event loop ends. */
 export interface Corked {
   /** Sends the messages that were held back. */
@@ -27,7 +21,6 @@ export class Corks {
   #corked: Corked[] = [];
   #turn = 0;
   #singleWrites = 0;
-  #offeredBytes = 0;
   #isEnding = false;
   readonly #atEnd: (end: () => void) => void;
 
@@ -47,14 +40,6 @@ export class Corks {
     return this.#singleWrites++ < SINGLE_WRITES_MAX;
   }
 
-  /** Whether a socket that holds `heldBytes` may take an offered message. If so, counts the message. */
-  takesOffer(bytes: number, heldBytes: number): boolean {
-    const { message, socket, all } = OFFERED_BYTES_MAX;
-    if (bytes > message || heldBytes + bytes > socket || this.#offeredBytes + bytes > all) return false;
-    this.#offeredBytes += bytes;
-    return true;
-  }
-
   /** Calls `uncork()` of the socket at the end of the turn. */
   add(socket: Corked): void {
     this.#corked.push(socket);
@@ -72,7 +57,7 @@ export class Corks {
     this.#corked = [];
     this.#isEnding = false;
     this.#turn++;
-    this.#singleWrites = this.#offeredBytes = 0;
+    this.#singleWrites = 0;
     for (const each of corked) each.uncork();
   };
 }

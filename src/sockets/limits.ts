@@ -1,6 +1,7 @@
 import { given } from "../lib/given.ts";
 import { checkOptions, type OptionRules, whole } from "../lib/option_rules.ts";
 import { defaultBytes } from "../load/ledger.ts";
+import { WRITE_DELAY_MS_DEFAULT } from "./offered_writes.ts";
 
 /**
  * The limits for the clients of a server: how many may connect, and how much they may send. `false` switches a
@@ -66,6 +67,12 @@ export interface ServerLimits {
    * Default: an eighth of the memory, but at most 512 MiB.
    */
   readonly unhandledBytes?: number | false | undefined;
+  /**
+   * The longest time for which a busy server holds publications back, in ms, to send each client several in one
+   * write. An idle server never waits, and neither do messages to one connection. 0 never waits. At most 1,000;
+   * default 10.
+   */
+  readonly writeDelayMs?: number | undefined;
 }
 
 /** ServerLimits with all defaults applied. A limit that was switched off is Infinity. */
@@ -79,6 +86,7 @@ export interface ResolvedLimits {
   readonly unfinishedBytes: number;
   readonly backlogBytes: number;
   readonly unhandledBytes: number;
+  readonly writeDelayMs: number;
 }
 
 /** The longest message that Deno's own WebSocket client can receive. */
@@ -94,6 +102,7 @@ const DEFAULTS: ResolvedLimits = {
   unfinishedBytes: defaultBytes("unfinished"),
   backlogBytes: defaultBytes("backlog"),
   unhandledBytes: defaultBytes("unhandled"),
+  writeDelayMs: WRITE_DELAY_MS_DEFAULT,
 };
 
 const wholeNumber = whole(1, Number.MAX_SAFE_INTEGER);
@@ -112,6 +121,7 @@ const RULES: OptionRules<ServerLimits> = {
   unfinishedBytes: LIMIT,
   backlogBytes: LIMIT,
   unhandledBytes: LIMIT,
+  writeDelayMs: [whole(0, 1_000), "a whole number from 0 to 1000"],
 };
 
 /**
@@ -125,6 +135,6 @@ export function resolveLimits(limits: ServerLimits = {}): ResolvedLimits {
   return {
     ...DEFAULTS,
     unfinishedBytes,
-    ...Object.fromEntries(entries.map(([name, value]) => [name, value || Infinity])),
+    ...Object.fromEntries(entries.map(([name, value]) => [name, value === false ? Infinity : value])),
   };
 }

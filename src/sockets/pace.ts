@@ -3,6 +3,7 @@ import { type Clock, systemClock } from "../lib/clock.ts";
 import { openAccount } from "../load/ledger.ts";
 import { Scheduler } from "../load/scheduler.ts";
 import type { ResolvedLimits } from "./limits.ts";
+import { OfferedWrites } from "./offered_writes.ts";
 
 /** The burst allowance, in ms. A client may send in one burst what its rate limits allow in this time. */
 const BURST_MS = 250;
@@ -31,8 +32,10 @@ export class Pace {
   readonly unhandledMemory: ByteBudget;
   /** The number of messages in `unhandledMemory`. */
   unhandledMessages = 0;
+  readonly offeredWrites: OfferedWrites;
 
   constructor(clock: Clock, limits: ResolvedLimits) {
+    this.offeredWrites = new OfferedWrites(limits.writeDelayMs);
     this.clock = clock;
     this.scheduler = Scheduler.of(clock);
     this.messagesPerMs = limits.messagesPerSecond / 1_000;

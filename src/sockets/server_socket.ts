@@ -31,6 +31,8 @@ const OWN_UNHANDLED_BYTES = 32_768;
 const UNHANDLED_OVERHEAD_BYTES = 1_024;
 /** The memory that a message in a `Backlog` takes in addition to its length, in bytes. */
 const BACKLOG_OVERHEAD_BYTES = 200;
+/** What an offered message takes in addition to its length, in bytes. */
+const OFFERED_OVERHEAD_BYTES = 16;
 /** When the backlog is full, only clients with at least this many pending messages may be closed. */
 const BURST_MESSAGES = 16;
 const TOO_MANY_WAITING = "too many messages are waiting for the server";
@@ -55,7 +57,7 @@ export interface RawSocket {
   readonly bufferedBytes: number;
   /** Sends a message. Returns false if the socket is no longer open. If this method throws, the socket is terminated. */
   send(data: string | Uint8Array<ArrayBuffer>): boolean;
-  /** See `Socket.offer`. */
+  /** Holds a message until `uncork()`: see `Socket.offer`. */
   offer?(data: string | Bytes, bytes: number): boolean;
   /** Sends the messages that were held back for batching. */
   uncork?(): void;
@@ -128,6 +130,8 @@ export class ServerSocket implements Socket {
   #bufferedPongs = 0;
   /** About how many bytes were sent since the send buffer was last seen empty. */
   #downloadBytes = 0;
+  /** How many bytes of offered messages wait for `uncork()`. */
+  #offeredBytes = 0;
   #paused = false;
   /** Whether the socket was paused at any time since the last check. */
   #wasPaused = false;
@@ -192,7 +196,11 @@ export class ServerSocket implements Socket {
   }
 
   offer(data: string | Bytes, bytes: number): boolean {
-    if (this.#state !== "open" || this.#raw.offer?.(data, bytes) !== true) return false;
+    const writes = this.#pace?.offeredWrites, heldBytes = this.#offeredBytes;
+    if (this.#state !== "open" || writes?.hasRoom(bytes, heldBytes) !== true) return false;
+    if (this.#raw.offer?.(data, bytes) !== true) return false;
+    writes.add(this, bytes + OFFERED_OVERHEAD_BYTES, heldBytes === 0);
+    this.#offeredBytes += bytes + OFFERED_OVERHEAD_BYTES;
     this.#checksSinceSend = 0;
     this.#downloadBytes += bytes;
     return true;
@@ -212,13 +220,24 @@ export class ServerSocket implements Socket {
 
   /** Sends the messages that the adapter has held back. */
   uncork(): void {
-    if (this.#state !== "open") return;
+    if (this.#write()) this.#handle(callDrain);
+  }
+
+  /** Like `uncork()`, but nobody waits to hear of offered messages that have left. */
+  writeOffered(): void {
+    if (this.#write() && this.#raw.bufferedBytes > 0) this.#handle(callDrain);
+  }
+
+  /** Returns whether the socket is still open. */
+  #write(): boolean {
+    if (this.#state !== "open") return false;
+    this.#offeredBytes = 0;
     try {
       this.#raw.uncork?.();
     } catch (thrown) {
-      return this.#refused(thrown);
+      this.#refused(thrown);
     }
-    if (this.#state === "open") this.#handle(callDrain);
+    return this.#state === "open";
   }
 
   close(code: number, reason: string): void {

@@ -18,7 +18,6 @@ export abstract class WsSocket implements RawSocket {
    * reported together.
    */
   protected drained: () => void = () => {};
-  protected owner: ServerSocket | undefined = undefined;
   protected readonly webSocket: WebSocket;
   protected readonly tcp: TcpSocket;
   /** The number of messages that have not been written to the kernel yet, excluding `#fragments`. */
@@ -44,7 +43,7 @@ export abstract class WsSocket implements RawSocket {
   /** Adds this socket to `sockets`, and starts to report its events. */
   start(sockets: OpenSockets, wanted: WantedUpgrade): void {
     const { webSocket, tcp } = this;
-    const socket = this.owner = sockets.adopt(this, wanted);
+    const socket = sockets.adopt(this, wanted);
     this.drained = () => {
       // A broken connection discards its buffer. Those bytes must not be reported as sent.
       if (!tcp.destroyed && !tcp.errored) socket.drained();
@@ -83,15 +82,17 @@ export abstract class WsSocket implements RawSocket {
     return true;
   }
 
-  /** Whether a message would be written at once, behind nothing. */
+  /** Whether the kernel has taken all messages. */
   protected get isIdle(): boolean {
-    return this.#fragments === undefined && this.isOpen && this.tcp.writableLength === 0;
+    return this.#fragments === undefined && this.#unwritten === 0;
   }
 
   /** Writes whole frames past the ws package. */
   protected writeFrames(frames: Bytes): void {
-    this.#unwritten++;
-    this.tcp.write(frames, this.written);
+    // A callback takes a tick of its own, and a plain socket has usually finished the write when it returns.
+    const isLater = "encrypted" in this.tcp || this.tcp.writableCorked > 0;
+    this.tcp.write(frames, isLater ? this.written : undefined);
+    if (isLater || (this.#unwritten === 0 && this.watchControlFrames())) this.#unwritten++;
   }
 
   close(code: number, reason: string): void {

@@ -42,8 +42,6 @@ class TcpWsSocket extends WsSocket {
   /** The frames of offered messages, which the TCP socket has not got yet. */
   #offered: Bytes[] | undefined = undefined;
   #offeredBytes = 0;
-  /** Whether a message was offered since the last `uncork()`. */
-  #hasOffered = false;
 
   constructor(webSocket: WebSocket, tcp: TcpSocket, shared: Shared) {
     super(webSocket, tcp);
@@ -54,17 +52,13 @@ class TcpWsSocket extends WsSocket {
     return super.bufferedBytes + this.#offeredBytes;
   }
 
-  offer(data: string | Bytes, bytes: number): boolean {
-    const { corks, frames } = this.#shared, offered = this.#offered;
-    if ((offered === undefined && !this.isIdle) || !corks.takesOffer(bytes, this.#offeredBytes)) return false;
-    const frame = frames.of(data, false) as Bytes;
+  offer(data: string | Bytes): boolean {
+    const offered = this.#offered;
+    if (offered === undefined && !this.isIdle) return false;
+    const frame = this.#shared.frames.of(data, false) as Bytes;
     this.#offeredBytes += frame.byteLength;
-    if (offered !== undefined) offered.push(frame);
-    else {
-      this.#offered = [frame];
-      this.#hasOffered = true;
-      corks.add(this);
-    }
+    if (offered === undefined) this.#offered = [frame];
+    else offered.push(frame);
     return true;
   }
 
@@ -75,20 +69,12 @@ class TcpWsSocket extends WsSocket {
     const joined = frames.join(offered, this.#offeredBytes);
     this.#offered = undefined;
     this.#offeredBytes = 0;
+    frames.forget();
     this.writeFrames(joined);
   }
 
   override uncork(): void {
-    const hasOffered = this.#hasOffered;
-    this.#hasOffered = false;
     this.#writeOffered();
-    if (hasOffered) this.#shared.frames.forget();
-    this.#uncorkTcp();
-    // The callback of the write comes only when the kernel has taken all of it.
-    if (hasOffered && this.tcp.writableLength > 0) this.owner?.uncork();
-  }
-
-  #uncorkTcp(): void {
     if (!this.#corked) return;
     this.#corked = false;
     this.#shared.frames.forget();
