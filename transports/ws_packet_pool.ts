@@ -1,4 +1,5 @@
 import type { Bytes } from "../src/lib/bytes.ts";
+import { allocate } from "../src/lib/slab.ts";
 
 /** The size of a pooled buffer. The link layer's longest packet fits into it. */
 const BUFFER_BYTES = 69_632;
@@ -13,9 +14,9 @@ export class PacketPool {
   readonly #free: ArrayBuffer[] = [];
   readonly #lent = new WeakSet<Bytes>();
 
-  /** Returns `length` bytes, which may still hold an earlier packet. Short packets get a new buffer. */
+  /** Returns `length` bytes, which may still hold an earlier packet. Short packets are not pooled. */
   take(length: number): Bytes {
-    if (length * 2 < BUFFER_BYTES || length > BUFFER_BYTES) return new Uint8Array(length);
+    if (length * 2 < BUFFER_BYTES || length > BUFFER_BYTES) return allocate(length);
     const packet = new Uint8Array(this.#free.pop() ?? new ArrayBuffer(BUFFER_BYTES), 0, length);
     this.#lent.add(packet);
     return packet;

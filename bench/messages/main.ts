@@ -6,7 +6,7 @@
  *   --contenders LIST   what to measure (default: all; a partial run saves no results)
  *   --rounds N          measured rounds of each contender (default: 5)
  *   --connections N     number of clients (default: 1)
- *   --profile FOLDER    profile sender and owner instead of measuring; write CPU profiles to FOLDER
+ *   --profile FOLDER    profile the first contender instead of measuring; write CPU profiles to FOLDER
  */
 import { loadavg } from "node:os";
 import process from "node:process";
@@ -31,7 +31,7 @@ const PLAN: Plan = {
   pacedIntervalMs: 1,
 };
 /** Rounds that let the JIT compilers warm up. They are not counted. */
-const WARM_UP_ROUNDS = 2;
+const WARM_UP_ROUNDS = 6;
 
 const { values } = parseArgs({
   options: {
@@ -50,7 +50,7 @@ const pairs = values.pairs.split(",").map((pair) => {
 });
 
 if (values.profile === undefined) await measure();
-else for (const pair of pairs) await profile({ ...pair, plan, folder: values.profile });
+else for (const pair of pairs) await profile({ ...pair, contender: values.contenders.split(",")[0] ?? "", plan, folder: values.profile });
 
 async function measure(): Promise<void> {
   await using redis = await startRedis().catch(({ message }: Error) => {

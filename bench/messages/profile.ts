@@ -6,6 +6,7 @@ import { describeProfile } from "../support/cpu_profile.ts";
 import { type Plan, Trial } from "./trial.ts";
 
 export interface ProfileOptions {
+  readonly contender: string;
   readonly sender: Runtime;
   readonly owner: Runtime;
   readonly plan: Plan;
@@ -14,9 +15,9 @@ export interface ProfileOptions {
 }
 
 const PROFILED_MS = 4_000;
-const WARM_UP_ROUNDS = 1;
+const WARM_UP_ROUNDS = 2;
 
-export async function profile({ sender, owner, plan, folder }: ProfileOptions): Promise<void> {
+export async function profile({ contender, sender, owner, plan, folder }: ProfileOptions): Promise<void> {
   mkdirSync(folder, { recursive: true });
   const name = `${sender}-${owner}`;
   const busy: Plan = { ...plan, throughputMs: PROFILED_MS, pacedMessages: 1 };
@@ -27,7 +28,7 @@ export async function profile({ sender, owner, plan, folder }: ProfileOptions): 
   let perSecond = 0;
   {
     await using trial = await Trial.start({
-      contender: "flotilla",
+      contender,
       sender,
       owner,
       plan: busy,

@@ -1,13 +1,13 @@
 /**
  * The benchmark's baseline: a minimal relay between two servers over one WebSocket. The sender puts all
- * messages of one event loop turn into one frame. The receiver answers with the number of delivered messages.
+ * messages of one event loop turn into one frame. The receiver makes one write for each client, and answers with the number of delivered messages.
  * The relay has no failure handling, queue limits or client lookup, so it shows the minimum cost of sending
  * and answering messages on a runtime.
  */
 import { type ClientWebSocket, openClientWebSocket } from "../../src/net/client_websocket.ts";
 import type { Contender } from "./contract.ts";
 import { connectPlainClient } from "./plain_client.ts";
-import { serveBare, type ServerEnd } from "../support/bare_servers.ts";
+import { sendTogether, serveBare, type ServerEnd } from "../support/bare_servers.ts";
 import { decodeBatch, decodeCount, encodeBatches, encodeCount, type Outgoing } from "./relay_wire.ts";
 
 export const relay: Contender = {
@@ -18,7 +18,12 @@ export const relay: Contender = {
         if (id !== null) clients[numberOf(id)] = socket;
       },
       message(peer, frame) {
-        const count = decodeBatch(frame, (connection, payload) => clients[connection]?.send(payload));
+        const batches = new Map<ServerEnd | undefined, Uint8Array<ArrayBuffer>[]>();
+        const count = decodeBatch(frame, (connection, payload) => {
+          const client = clients[connection];
+          if (batches.get(client)?.push(payload) === undefined) batches.set(client, [payload]);
+        });
+        for (const [client, payloads] of batches) if (client !== undefined) sendTogether(client, payloads);
         // Answers immediately, because the answer carries the TCP acknowledgement. A sender on Deno uses
         // Nagle's algorithm, and would hold back its next frame for up to 40 ms until that acknowledgement
         // arrives.

@@ -45,6 +45,19 @@ export function bufferedBytes(socket: ServerEnd): number {
   return "bufferedAmount" in socket ? socket.bufferedAmount : socket.getBufferedAmount();
 }
 
+/** Sends `messages` in one system call. The WebSockets of `Deno.serve` have no way to do that. */
+export function sendTogether(socket: ServerEnd, messages: readonly Uint8Array<ArrayBuffer>[]): void {
+  const { cork, _socket: tcp } = socket as {
+    cork?(send: () => void): void;
+    _socket?: { cork(): void; uncork(): void };
+  };
+  const send = (): void => messages.forEach((message) => socket.send(message));
+  if (cork !== undefined) return cork.call(socket, send);
+  tcp?.cork();
+  send();
+  tcp?.uncork();
+}
+
 function idOf(url: string): string | null {
   return new URL(url, `http://${HOST}`).searchParams.get("id");
 }

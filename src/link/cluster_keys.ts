@@ -1,7 +1,9 @@
-import { type Bytes, concatBytes, utf8 } from "../lib/bytes.ts";
+import { type Bytes, concatBytes, setUint48, utf8 } from "../lib/bytes.ts";
 import { FlotillaError } from "../lib/errors.ts";
+import { allocate } from "../lib/slab.ts";
 import { type GcmKey, gcmKey, gcmOpen, gcmSeal } from "./gcm.ts";
 import { PROTOCOL_VERSION } from "./packet.ts";
+import { SEAL_BYTES } from "./packet.ts";
 
 /** Length of the random values in handshake messages, in bytes. */
 export const NONCE_BYTES = 16;
@@ -80,7 +82,9 @@ export class ClusterKeys {
    * messages for a collision to be likely.
    */
   async sealHandshake(header: Bytes, body: Bytes, nonce: Bytes): Promise<Bytes> {
-    return concatBytes(nonce, await gcmSeal(this.#handshakeKey, nonce, header, body));
+    const packet = concatBytes(header, body, new Uint8Array(SEAL_BYTES));
+    await gcmSeal(this.#handshakeKey, nonce, packet, header.byteLength);
+    return concatBytes(nonce, packet.subarray(header.byteLength));
   }
 
   /**
@@ -161,10 +165,9 @@ export async function packetKey(secret: Bytes): Promise<PacketKey> {
 
 /** Returns a packet's nonce: the key's IV, XORed with the packet number (RFC 9001, 5.3). */
 export function packetNonce(iv: Bytes, number: number): Bytes {
-  const nonce = iv.slice();
-  const view = new DataView(nonce.buffer);
-  view.setUint32(8, view.getUint32(8) ^ (number >>> 0));
-  view.setUint16(6, view.getUint16(6) ^ Math.floor(number / 4_294_967_296));
+  const nonce = allocate(IV_BYTES);
+  setUint48(nonce, IV_BYTES - 6, number);
+  for (let at = 0; at < IV_BYTES; at++) nonce[at] = (nonce[at] as number) ^ (iv[at] as number);
   return nonce;
 }
 

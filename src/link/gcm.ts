@@ -5,10 +5,11 @@
  */
 import { type Bytes, concatBytes } from "../lib/bytes.ts";
 import { systemClock } from "../lib/clock.ts";
+import { isPromise } from "../lib/is_promise.ts";
 import { SEAL_BYTES } from "./packet.ts";
 
 /** Longer data go to the thread pool. Deno's `node:crypto` (2.9.5) is slower than its WebCrypto from here on. */
-const ON_LOOP_BYTES_MAX = "Deno" in globalThis ? 4_096 : Infinity;
+const ON_LOOP_BYTES_MAX = "Deno" in globalThis ? 8_192 : Infinity;
 /** How long an operation may wait for the thread pool, in ms. */
 const POOL_WAIT_MS = 200;
 
@@ -52,17 +53,28 @@ export async function gcmKey(raw: Bytes): Promise<GcmKey> {
   return { webKey, nodeKey: nodeCrypto()?.createSecretKey(raw) ?? raw };
 }
 
-/** Encrypts `plain`, and appends the authentication tag. */
-export function gcmSeal(key: GcmKey, iv: Bytes, additionalData: Bytes, plain: Bytes): Bytes | Promise<Bytes> {
-  return fastest(
+/** Encrypts `packet` from byte `at` on, in place. Its last `SEAL_BYTES` get the tag, which also covers the start. */
+export function gcmSeal(key: GcmKey, iv: Bytes, packet: Bytes, at: number): Bytes | Promise<Bytes> {
+  const additionalData = packet.subarray(0, at), plain = packet.subarray(at, -SEAL_BYTES);
+  const fill = (parts: readonly Bytes[]): Bytes => {
+    for (const part of parts) {
+      packet.set(part, at);
+      at += part.byteLength;
+    }
+    return packet;
+  };
+  const parts = fastest(
     plain.byteLength,
-    () => crypto.subtle.encrypt({ name: "AES-GCM", iv, additionalData }, key.webKey, plain).then(bytesOf),
+    () =>
+      crypto.subtle.encrypt({ name: "AES-GCM", iv, additionalData }, key.webKey, plain)
+        .then((sealed) => [bytesOf(sealed)]),
     (node) => {
       const cipher = node.createCipheriv("aes-256-gcm", key.nodeKey, iv, { authTagLength: SEAL_BYTES });
       cipher.setAAD(additionalData);
-      return concatBytes(cipher.update(plain), cipher.final(), cipher.getAuthTag());
+      return [cipher.update(plain), cipher.final(), cipher.getAuthTag()];
     },
   );
+  return isPromise(parts) ? parts.then(fill) : fill(parts);
 }
 
 /** Decrypts `sealed`. Returns undefined if authentication fails (wrong key or altered data). */

@@ -1,5 +1,4 @@
 import { type Bytes, getUint48 } from "../lib/bytes.ts";
-import { isPromise } from "../lib/is_promise.ts";
 import type { Path } from "../transport.ts";
 import { type PacketKey, packetKey, packetNonce } from "./cluster_keys.ts";
 import { gcmOpen, gcmSeal } from "./gcm.ts";
@@ -116,18 +115,7 @@ function allocate(length: number, path: Path | undefined): Bytes {
 function sealWith(key: PendingKey, number: number, packet: Bytes): Bytes | Promise<Bytes> {
   if (key.known === undefined) return key.promise.then(() => sealWith(key, number, packet));
   const { key: aes, iv } = key.known;
-  const header = packet.subarray(0, DATA_HEADER_BYTES);
-  const sealed = gcmSeal(
-    aes,
-    packetNonce(iv, number),
-    header,
-    packet.subarray(DATA_HEADER_BYTES, -SEAL_BYTES),
-  );
-  const fill = (bytes: Bytes): Bytes => {
-    packet.set(bytes, DATA_HEADER_BYTES);
-    return packet;
-  };
-  return isPromise(sealed) ? sealed.then(fill) : fill(sealed);
+  return gcmSeal(aes, packetNonce(iv, number), packet, DATA_HEADER_BYTES);
 }
 
 function openWith(key: PendingKey, packet: Bytes): Bytes | undefined | Promise<Bytes | undefined> {

@@ -51,8 +51,9 @@ export abstract class WsSocket implements RawSocket {
         this.#unwritten++;
       }
     };
+    const { isNode } = wanted;
     webSocket.on("message", (data: Buffer<ArrayBuffer>, isBinary: boolean) => {
-      socket.received(isBinary ? ownBytes(data) : data.toString());
+      socket.received(!isBinary ? data.toString() : isNode ? plainView(data) : ownBytes(data));
     });
     this.watchInput(socket, wanted);
     let tooLarge = false;
@@ -171,4 +172,9 @@ export abstract class WsSocket implements RawSocket {
       this.drained();
     });
   };
+}
+
+/** Links copy what they keep, so their packets need no buffer of their own. */
+function plainView({ buffer, byteOffset, byteLength }: Buffer<ArrayBuffer>): Bytes {
+  return new Uint8Array(buffer, byteOffset, byteLength);
 }
