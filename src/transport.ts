@@ -55,6 +55,8 @@ export interface Path {
    * overwrite every byte, send the packet only once and only on this path, and not use the bytes afterwards.
    */
   allocate?(length: number): Uint8Array<ArrayBuffer>;
+  /** Called when the link no longer needs a packet that has arrived on this path. Need not be called. */
+  release?(packet: Uint8Array<ArrayBuffer>): void;
   /** Closes the path. `reason` is for the log of the other end. */
   close(reason: string): void;
 }

@@ -2,7 +2,7 @@
  * One socket between two nodes. The first message is a hello. Later text messages are further hellos or
  * `LEAVING`, and binary messages are packets.
  */
-import type { Bytes } from "../src/lib/bytes.ts";
+import { type Bytes, discard } from "../src/lib/bytes.ts";
 import type { Clock, Timer } from "../src/lib/clock.ts";
 import { CLOSE } from "../src/net/close_codes.ts";
 import { reasonOf } from "../src/lib/errors.ts";
@@ -142,6 +142,10 @@ export class WsPath implements Path {
       for (const packet of this.#unwritten.splice(0)) this.#pool.give(packet);
     }
     return this.#pool.take(length);
+  }
+
+  release(packet: Bytes): void {
+    discard(packet);
   }
 
   send(data: string | Bytes): void {

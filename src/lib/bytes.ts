@@ -74,6 +74,14 @@ export function compactBytes(bytes: Bytes): Bytes {
   return bytes.byteLength * 2 < bytes.buffer.byteLength ? new Uint8Array(bytes) : bytes;
 }
 
+/**
+ * Frees a long array that has its buffer to itself, which nobody may use afterwards. V8 would let such buffers pile up
+ * until they cause a full garbage collection.
+ */
+export function discard(bytes: Bytes): void {
+  if (bytes.byteLength > COPIED_BYTES_MAX && bytes.byteLength === bytes.buffer.byteLength) bytes.buffer.transfer?.(0);
+}
+
 /** Like `instanceof Uint8Array`, but also true for an array from another realm, such as an iframe. */
 export function isBytes(value: unknown): value is Uint8Array {
   return value instanceof Uint8Array || (ArrayBuffer.isView(value) && hasTag(value, "Uint8Array"));

@@ -3,7 +3,7 @@
  * WebCrypto's thread pool costs more than encrypting a small packet. The application's password hashes or file reads
  * can also stall that pool for seconds, and the peers would declare this node down. The event loop then takes over.
  */
-import { type Bytes, concatBytes } from "../lib/bytes.ts";
+import { type Bytes, concatBytes, discard } from "../lib/bytes.ts";
 import { systemClock } from "../lib/clock.ts";
 import { isPromise } from "../lib/is_promise.ts";
 import { SEAL_BYTES } from "./packet.ts";
@@ -60,6 +60,7 @@ export function gcmSeal(key: GcmKey, iv: Bytes, packet: Bytes, at: number): Byte
     for (const part of parts) {
       packet.set(part, at);
       at += part.byteLength;
+      discard(part);
     }
     return packet;
   };

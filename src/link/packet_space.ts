@@ -93,6 +93,7 @@ export class PacketSpace {
     if (this.#openingBytes + weight > OPENING_BYTES_MAX) return this.#node.dropped("flood");
     this.#openingBytes += weight;
     const opening = this.#protection.open(packet);
+    if (this.sealed && !isPromise(opening)) this.path?.release?.(packet);
     if (isPromise(opening)) this.#inbound.push(opening.then((items) => ({ number, weight, items })));
     else this.#inbound.push({ number, weight, items: opening });
   }
