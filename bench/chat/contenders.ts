@@ -8,6 +8,7 @@ import { ROOT, type Runtime } from "../../test/support/runtimes.ts";
 import { ServerProcess } from "../../test/support/server_process.ts";
 import { cpuMsOf } from "../support/programs.ts";
 import { startOn, startTogether } from "../support/start.ts";
+import type { Worker } from "../support/worker.ts";
 import { HOST, type Protocol, type ServerOrder } from "./contract.ts";
 
 const FILE = `${ROOT}/bench/chat/server.ts`;
@@ -18,6 +19,10 @@ export interface Servers {
   readonly ports: readonly number[];
   /** For each process, including Redis, a function that returns its processor time in milliseconds. */
   readonly cpuClocks: readonly (() => number | Promise<number>)[];
+}
+
+export interface Nodes extends Servers {
+  readonly workers: readonly Worker[];
 }
 
 export interface Contender {
@@ -49,16 +54,26 @@ export function flotillaOn(runtime: Runtime, history?: "embedded" | "redis"): Co
     async start(held, profiles) {
       const redis = history === "redis" ? held.use(await startRedis()) : undefined;
       const store = redis?.url ?? history;
-      const ports = [await freePort(), await freePort()];
-      const urls = ports.map((port) => `ws://${HOST}:${port}`);
-      const orders = ports.map((port): ServerOrder => ({ kind: "flotilla", port, urls, store }));
-      const { cpuClocks } = await startWorkers(held, runtime, orders, profiles);
+      const { ports, cpuClocks } = await startNodes(held, runtime, 2, { store, profiles });
       return {
         ports,
         cpuClocks: redis === undefined ? cpuClocks : [...cpuClocks, () => cpuMsOf(redis.server)],
       };
     },
   };
+}
+
+export async function startNodes(
+  held: AsyncDisposableStack,
+  runtime: Runtime,
+  count: number,
+  { profiles, ...options }: Pick<ServerOrder, "store" | "compress"> & { readonly profiles?: string | undefined },
+): Promise<Nodes> {
+  const ports: number[] = [];
+  while (ports.length < count) ports.push(await freePort());
+  const urls = ports.map((port) => `ws://${HOST}:${port}`);
+  const orders = ports.map((port): ServerOrder => ({ kind: "flotilla", port, urls, ...options }));
+  return await startWorkers(held, runtime, orders, profiles);
 }
 
 export function withRedis(kind: ServerOrder["kind"], runtime: Runtime, protocol: Protocol): Contender {
@@ -79,7 +94,7 @@ async function startWorkers(
   runtime: Runtime,
   orders: readonly ServerOrder[],
   folder?: string,
-): Promise<Servers> {
+): Promise<Nodes> {
   const workers = await startTogether(
     held,
     orders.map((order) => {
@@ -88,6 +103,7 @@ async function startWorkers(
     }),
   );
   return {
+    workers,
     ports: workers.map(({ ready }) => ready as number),
     cpuClocks: workers.map((worker) => () => worker.ask("cpuMs") as Promise<number>),
   };

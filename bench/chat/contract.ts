@@ -57,6 +57,8 @@ export interface ServerOrder {
   readonly urls: readonly string[];
   /** For Flotilla: if given, the rooms have a history in this `logs.store`. */
   readonly store?: string | undefined;
+  /** For Flotilla: the option `compress`. */
+  readonly compress?: boolean | undefined;
 }
 
 export interface ClientsOrder {

@@ -3,6 +3,7 @@
  * its room in the URL, and the server publishes each message in the room with which the message begins.
  */
 import process from "node:process";
+import { liveMemory } from "../support/live_memory.ts";
 import { cpuMs, serveCommands } from "../support/worker.ts";
 import { HOST, roomOf, type ServerOrder } from "./contract.ts";
 
@@ -17,7 +18,11 @@ const start = {
   "bun+redis": startBunWithRedis,
 }[kind];
 // Nothing needs an orderly end: the clients have gone.
-await serveCommands(await start(), { cpuMs }, () => Promise.resolve());
+await serveCommands(await start(), { cpuMs, residentBytes }, () => Promise.resolve());
+
+async function residentBytes(): Promise<number> {
+  return (await liveMemory()).residentBytes;
+}
 
 /** Starts a node as in production, with a secret and sealed links. Resolves with its port. */
 async function startFlotilla(): Promise<number> {
