@@ -502,6 +502,7 @@ export class RaftNode implements LinkService, RaftPart {
       clock: this.#context.clock,
       tickMs,
       ticksMax: Math.max(1, electionTicks >> 1),
+      mayDoze: () => this.#leader.raftId !== 0 && this.#membership.active?.role === "learner",
       tick: (count) => {
         const { active } = this.#membership;
         if (active === undefined) return;

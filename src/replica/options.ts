@@ -2,6 +2,8 @@
 
 /** Milliseconds between two heartbeats. A heartbeat contains the digest of this node's claims. */
 export const HEARTBEAT_MS = 2_000;
+/** With more peers than this, heartbeats are rarer in proportion, so that they cost a node the same. */
+export const HEARTBEAT_PEERS = 4;
 /** A frame is sealed once it reaches this many bytes. Its last entry may exceed the limit. */
 export const FRAME_BYTES_MAX = 32_768;
 /** A snapshot pauses while the tables have this many bytes queued on the session's control lane. */

@@ -5,7 +5,7 @@ import { Deque } from "../lib/collections/deque.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { Session } from "../link/contract.ts";
 import type { Claims } from "./claims.ts";
-import { BEHIND_POLL_MS, HEARTBEAT_MS } from "./options.ts";
+import { BEHIND_POLL_MS, HEARTBEAT_MS, HEARTBEAT_PEERS } from "./options.ts";
 import { ClaimReceiver } from "./receiver.ts";
 import { ClaimSender } from "./sender.ts";
 import { emptyReplicationStats, type ReplicationStats } from "./stats.ts";
@@ -53,6 +53,8 @@ export class Replication {
   /** The pending confirmations, oldest first. */
   readonly #confirmations = new Deque<Confirmation>();
   #heartbeats: Timer | undefined;
+  /** How many times the timer has fired since the last heartbeat. */
+  #beats = 0;
   #behind: Timer | undefined;
   #flushing = false;
 
@@ -258,6 +260,8 @@ export class Replication {
 
   #heartbeat(): void {
     this.flush();
-    for (const { sender } of this.#peers.values()) if (sender.pump()) sender.heartbeat();
+    const isDue = ++this.#beats >= this.#peers.size / HEARTBEAT_PEERS;
+    if (isDue) this.#beats = 0;
+    for (const { sender } of this.#peers.values()) if (sender.pump() && isDue) sender.heartbeat();
   }
 }

@@ -17,6 +17,8 @@ export interface PulseHost {
    * start an election as soon as it resumes.
    */
   readonly ticksMax: number;
+  /** Whether the member has no election to time. The timer then fires only for each beat. */
+  mayDoze(): boolean;
   tick(count: number): void;
   beat(): void;
 }
@@ -48,9 +50,10 @@ export class Pulse {
   }
 
   #arm(): void {
-    const { clock, tickMs } = this.#host;
-    const dueAt = clock.now() + tickMs;
-    this.#timer = clock.timer(tickMs, () => this.#fire(dueAt));
+    const { clock, tickMs, ticksMax } = this.#host;
+    const delayMs = this.#host.mayDoze() ? tickMs * Math.min(Math.ceil(BEAT_MS / tickMs), ticksMax) : tickMs;
+    const dueAt = clock.now() + delayMs;
+    this.#timer = clock.timer(delayMs, () => this.#fire(dueAt));
   }
 
   #fire(dueAt: number): void {
