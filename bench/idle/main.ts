@@ -9,7 +9,7 @@ import process from "node:process";
 import { parseArgs } from "node:util";
 import type { Runtime } from "../../test/support/runtimes.ts";
 import { runtimesNamed, wholeNumber } from "../support/arguments.ts";
-import { markdownTable } from "../support/numbers.ts";
+import { markdownTable, met } from "../support/numbers.ts";
 import {
   type Provenance,
   provenance,
@@ -21,6 +21,7 @@ import {
 import { type Contender, CONTENDERS, type Idle, measureIdle, type Plan } from "./trial.ts";
 
 const NAME = "idle";
+const BYTES_AIM = 1_500;
 
 interface RuntimeResult extends Provenance {
   readonly runtime: Runtime;
@@ -52,15 +53,22 @@ for (const runtime of runtimesNamed("--runtimes", values.runtimes)) {
 }
 
 function table(all: readonly RuntimeResult[]): string {
-  const head = ["runtime", "server", "resident bytes", "heap bytes", "CPU ms per 10 s"];
+  const head = ["runtime", "server", "resident bytes", "further bytes", "heap bytes", "CPU ms per 10 s"];
   const rows = all.flatMap(({ runtime, idle }) =>
     CONTENDERS.map((name) => {
-      const { residentBytes, heapBytes, cpuMsIn10Seconds } = idle[name];
-      const cells = [residentBytes, heapBytes, cpuMsIn10Seconds].map((value) => `${Math.round(value)}`);
+      const { residentBytes, furtherBytes, heapBytes, cpuMsIn10Seconds } = idle[name];
+      const cells = [residentBytes, furtherBytes, heapBytes, cpuMsIn10Seconds].map((value) => `${Math.round(value)}`);
       return [runtime, name, ...cells];
     })
   );
   return markdownTable(head, rows, 2);
+}
+
+function aimOf({ runtime, idle: { flotilla, bare } }: RuntimeResult): string {
+  const [resident, further, heap] = (["residentBytes", "furtherBytes", "heapBytes"] as const)
+    .map((what) => Math.round(flotilla[what] - bare[what])) as [number, number, number];
+  const verdict = `aim at most ${BYTES_AIM}: ${met(resident <= BYTES_AIM)}`;
+  return `- ${runtime}: ${resident} resident bytes above the bare server, ${verdict}; further bytes ${further}, heap ${heap}`;
 }
 
 function paper(all: readonly RuntimeResult[]): string {
@@ -79,10 +87,14 @@ What ${plan.connections} connected clients cost that neither send nor receive me
 - *resident bytes* and *heap bytes* are how much memory the server needs for each connection, after a garbage
   collection. Resident memory includes memory that was used while clients connected and not returned to the
   system.
+- *further bytes* is the resident memory of each connection in the second half. It leaves out most of what a server
+  needs only once, such as compiled code and room for garbage.
 - *CPU ms per 10 s* is the processor time for all connections, measured over ${seconds} seconds. Both servers
   ping silent clients in that time, except *bare* on Node, which does not ping.
 
 ${table(all)}
+
+${all.map(aimOf).join("\n")}
 
 ${runs.join("\n")}`;
 }

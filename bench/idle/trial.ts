@@ -22,6 +22,8 @@ export interface Idle {
   /** The growth of the server's memory, in bytes per connection. */
   readonly residentBytes: number;
   readonly heapBytes: number;
+  /** Like `residentBytes`, for the second half of the connections. */
+  readonly furtherBytes: number;
   /** The server's processor time for all connections per ten seconds, in milliseconds. */
   readonly cpuMsIn10Seconds: number;
 }
@@ -31,21 +33,24 @@ export async function measureIdle(
   { connections, idleMs }: Plan,
 ): Promise<Record<Contender, Idle>> {
   await using started = new AsyncDisposableStack();
-  const run = async (role: string, on: Runtime, url: string): Promise<Worker> => {
-    const order: Order = { url, connections };
+  const run = async (role: string, on: Runtime, url: string, half = 0): Promise<Worker> => {
+    const order: Order = { url, connections: connections / 2, half };
     return started.use(await startOn({ runtime: on, file: FILE, args: [role, JSON.stringify(order)] }));
   };
   const servers: Worker[] = [];
   const clients: Worker[] = [];
   const before: LiveMemory[] = [];
+  const between: LiveMemory[] = [];
   const after: LiveMemory[] = [];
   for (const contender of CONTENDERS) {
     const server = await run(contender, runtime, "");
     servers.push(server);
     before.push(await server.ask("memory") as LiveMemory);
-    clients.push(await run("clients", "bun", server.ready as string));
-    await pause(SETTLE_MS);
-    after.push(await server.ask("memory") as LiveMemory);
+    for (const [half, memories] of [between, after].entries()) {
+      clients.push(await run("clients", "bun", server.ready as string, half));
+      await pause(SETTLE_MS);
+      memories.push(await server.ask("memory") as LiveMemory);
+    }
   }
   const cpuBefore = await all(servers, "cpuMs") as number[];
   await pause(idleMs);
@@ -53,7 +58,7 @@ export async function measureIdle(
   const connected = await all(servers, "connected") as number[];
   const closed = await all(clients, "closed") as number[];
   const idleOf = (index: number): Idle => {
-    if (connected[index] !== connections || closed[index] !== 0) {
+    if (connected[index] !== connections || closed.some((count) => count !== 0)) {
       throw new Error(
         `${CONTENDERS[index]} on ${runtime} lost clients: ${
           connected[index]
@@ -65,6 +70,7 @@ export async function measureIdle(
     return {
       residentBytes: grown("residentBytes"),
       heapBytes: grown("heapBytes"),
+      furtherBytes: ((after[index]?.residentBytes ?? NaN) - (between[index]?.residentBytes ?? NaN)) * 2 / connections,
       cpuMsIn10Seconds: ((cpuAfter[index] ?? NaN) - (cpuBefore[index] ?? NaN)) * 10_000 / idleMs,
     };
   };

@@ -22,7 +22,9 @@ const NODES = ["3", "20", "30"];
 const CLIENTS = [2_000, 20_000];
 const ROOM_SIZE = 10;
 const PUBLICATIONS_PER_SECOND = 200;
-const SETTLE_MS = 10_000;
+/** In their first minute, nodes often dial each listed address again, to find further nodes behind it. */
+const JOIN_MS = 45_000;
+const SETTLE_MS = 8_000;
 const MEASURE_MS = 8_000;
 /** An idle node among 20 should use at most this percentage of a core. */
 const IDLE_AIM = { nodes: 20, percent: 1.5 };
@@ -67,7 +69,7 @@ The nodes of the [chat race](chat.md) as separate processes on one machine, with
 they are idle. The clients are in rooms of ${ROOM_SIZE}, whose members are on as many nodes as possible. Together they
 publish ${PUBLICATIONS_PER_SECOND} messages a second. Each measurement takes ${MEASURE_MS / 1_000} seconds, after ${
   SETTLE_MS / 1_000
-} seconds of the same load.
+} seconds of the same load; an idle cluster is ${JOIN_MS / 1_000} seconds old.
 
 - *MB a node* is resident memory, after a garbage collection.
 - *µs a delivery* is the processor time of all nodes, including what they use when idle.
@@ -86,7 +88,7 @@ if (process.argv.length === 2) {
 async function* measure(runtime: Runtime, nodes: number): AsyncGenerator<Size> {
   await using held = new AsyncDisposableStack();
   const servers = await startNodes(held, runtime, nodes, { profiles: values.profile });
-  await sleep(SETTLE_MS);
+  await sleep(JOIN_MS);
   const before = await sample(servers);
   await sleep(MEASURE_MS);
   const after = await sample(servers), percent = 100 * (after.cpuMs - before.cpuMs) / (after.at - before.at) / nodes;

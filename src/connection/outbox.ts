@@ -127,7 +127,7 @@ export class Outbox implements Consumer {
    * is due when the total of freed bytes (`#totalHeldBytes - #heldBytes`) reaches this value.
    */
   #roundEnd = 0;
-  readonly #fill: Fill;
+  #ownFill: Fill | undefined = undefined;
   #writableListeners: (() => void)[] | undefined = undefined;
   #closeListeners: Set<() => void> | undefined = undefined;
   /** `finished`: the outbox accepts no more messages, but has not closed the socket. */
@@ -145,7 +145,11 @@ export class Outbox implements Consumer {
     this.#clock = clock;
     this.#counters = counters;
     this.#memory = memory;
-    this.#fill = new Fill(this, clock, memory);
+  }
+
+  /** Created on first use, to save memory. */
+  get #fill(): Fill {
+    return this.#ownFill ??= new Fill(this, this.#clock, this.#memory);
   }
 
   /** How many bytes this outbox has accepted and not yet passed to the kernel. */
@@ -523,7 +527,7 @@ export class Outbox implements Consumer {
   }
 
   #tellIfWritable(): void {
-    if (this.#fill.isHalfEmpty) this.#tellWritable();
+    if (this.#writableListeners !== undefined && this.#fill.isHalfEmpty) this.#tellWritable();
   }
 
   #tellWritable(): void {

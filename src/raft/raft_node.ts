@@ -39,6 +39,7 @@ import { Membership, type MembershipHost } from "./membership/membership.ts";
 import { Roster } from "./membership/roster.ts";
 import { RAFT_NODE_DEFAULTS, type RaftNodeOptions, type Ticks, ticksOf, UNNAMED_WITNESS } from "./options.ts";
 import type { Expectation } from "./peers/identity.ts";
+import { LearnerBeats } from "./peers/learner_beats.ts";
 import { PeerTable } from "./peers/peer_table.ts";
 import { Post } from "./peers/post.ts";
 import { decodeSnapshot } from "./storage/log_codec.ts";
@@ -89,6 +90,7 @@ export class RaftNode implements LinkService, RaftPart {
   readonly #options: RaftNodeOptions;
   readonly #peers: PeerTable;
   readonly #post: Post;
+  readonly #learnerBeats: LearnerBeats;
   readonly #membership: Membership;
   readonly #proposer: Proposer;
   readonly #reads: Reads;
@@ -118,6 +120,7 @@ export class RaftNode implements LinkService, RaftPart {
     const ticks = ticksOf(this.#options);
     this.events = new Emitter(logger);
     const peers = this.#peers = new PeerTable(clock);
+    this.#learnerBeats = new LearnerBeats(this.#options.electionTimeoutMs);
     this.#post = new Post(RAFT_PORT, peers);
     this.#pulse = this.#newPulse(ticks);
     const capabilities = (): string[] => stateCapabilities(links.greeting.capabilities);
@@ -564,6 +567,10 @@ export class RaftNode implements LinkService, RaftPart {
   #send(message: Message): void {
     const { member } = this.#membership;
     if (member === undefined || this.#witness?.takes(member, message) === true) return;
+    if (message.type === "heartbeat" && !member.voters.includes(message.to)) {
+      const { to, commit } = message, isUpToDate = commit === member.storage.lastIndex();
+      if (isUpToDate && !this.#learnerBeats.isDue(to, commit, this.#context.clock.now())) return;
+    }
     this.#post.message(member.state.clusterId, message, member.raw);
   }
 

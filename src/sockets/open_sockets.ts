@@ -24,9 +24,9 @@ export class OpenSockets {
   readonly lingeringBuffers: LingeringBuffers;
   readonly #settings: ClientSettings;
   readonly #limiter: ConnectionLimiter;
-  readonly #sockets = new Set<ServerSocket>();
   /** All sockets, divided into `SHARES` groups. Each tick of the heartbeat timer checks one group. */
   readonly #shares: readonly Set<ServerSocket>[] = Array.from({ length: SHARES }, () => new Set());
+  #size = 0;
   #nextShare = 0;
   #nextChecked = 0;
   /** Runs the heartbeat checks. Undefined while there are no sockets. */
@@ -43,7 +43,7 @@ export class OpenSockets {
   /** Adds a socket that has just opened. The adapter must then call `start()` of the returned socket. */
   adopt(raw: RawSocket, upgrade: WantedUpgrade): ServerSocket {
     const socket = new ServerSocket(raw, upgrade, this.#settings, this.#limiter.pace, this.#onEnd);
-    this.#sockets.add(socket);
+    this.#size++;
     this.#shares[this.#nextShare]?.add(socket);
     this.#nextShare = (this.#nextShare + 1) % SHARES;
     const { clock, heartbeatTimeoutMs } = this.#settings;
@@ -65,13 +65,17 @@ export class OpenSockets {
   async closeAll(): Promise<void> {
     this.#stopped = true;
     for (const socket of this.#sockets) socket.close(CLOSE.leaving, NOWHERE);
-    if (this.#sockets.size === 0) return;
+    if (this.#size === 0) return;
     const empty = new Promise<void>((resolve) => this.#onEmpty = resolve);
     const force = this.#settings.clock.timer(LISTENER_CLOSE_MS, () => {
       for (const socket of this.#sockets) socket.terminate();
     });
     await empty;
     force.cancel();
+  }
+
+  get #sockets(): ServerSocket[] {
+    return this.#shares.flatMap((share) => [...share]);
   }
 
   #checkShare(): void {
@@ -81,13 +85,13 @@ export class OpenSockets {
 
   /** Called when a socket has ended. All sockets share this function to save memory. */
   readonly #onEnd = (ended: ServerSocket): void => {
-    this.#sockets.delete(ended);
+    this.#size--;
     if (ended.visit !== undefined) {
       this.#limiter.leave(ended.visit);
       this.#limiter.closedSockets?.add();
     }
     for (const share of this.#shares) if (share.delete(ended)) break;
-    if (this.#sockets.size === 0) this.#emptied();
+    if (this.#size === 0) this.#emptied();
   };
 
   #emptied(): void {

@@ -46,7 +46,7 @@ export class BunWsSocket extends WsSocket {
     // So this method queues a pong after the messages. Its callback runs when the buffer is empty.
     // Unlike a ping, a pong needs no reply (RFC 6455, 5.5.3). A reply could be stuck behind the client's upload.
     // A Deno client would then stop reading, and a client of the ws package disconnects after 60 stuck replies.
-    webSocket.pong(undefined, false, this.drained);
+    webSocket.pong(undefined, false, () => this.drained());
   }
 
   protected override write(data: string | Bytes): void {

@@ -11,18 +11,29 @@ import { FRAGMENT_BYTES, Fragments } from "./ws_fragments.ts";
 /** The error code of the ws package for a message above its limit. */
 const TOO_BIG = "WS_ERR_UNSUPPORTED_MESSAGE_LENGTH";
 
+const ADAPTER: unique symbol = Symbol("flotilla.adapter");
+
+/** Lets a WebSocket or TCP socket know its adapter. So all sockets can share their listeners, which saves memory. */
+export function adapt<Emitter extends object>(emitter: Emitter, adapter: WsSocket): Emitter {
+  return Object.assign(emitter, { [ADAPTER]: adapter });
+}
+
+export function adapterOf<Adapter extends WsSocket = WsSocket>(emitter: object): Adapter {
+  return (emitter as { [ADAPTER]: Adapter })[ADAPTER];
+}
+
 /** A socket of the ws package. */
 export abstract class WsSocket implements RawSocket {
-  /**
-   * Called when messages have been written to the kernel. Messages that were sent in the same turn are
-   * reported together.
-   */
-  protected drained: () => void = () => {};
+  /** Undefined until `start()`. */
+  protected owner: ServerSocket | undefined = undefined;
   protected readonly webSocket: WebSocket;
   protected readonly tcp: TcpSocket;
   /** The number of messages that have not been written to the kernel yet, excluding `#fragments`. */
   #unwritten = 0;
   #draining = false;
+  #written: (() => void) | undefined = undefined;
+  #isNode = false;
+  #isTooLarge = false;
   /**
    * The long message that is being sent in fragments, and the messages queued behind it. Undefined if no long
    * message is being sent.
@@ -42,31 +53,43 @@ export abstract class WsSocket implements RawSocket {
 
   /** Adds this socket to `sockets`, and starts to report its events. */
   start(sockets: OpenSockets, wanted: WantedUpgrade): void {
-    const { webSocket, tcp } = this;
-    const socket = sockets.adopt(this, wanted);
-    this.drained = () => {
-      // A broken connection discards its buffer. Those bytes must not be reported as sent.
-      if (!tcp.destroyed && !tcp.errored) socket.drained();
-      if (this.#unwritten === 0 && this.#fragments === undefined && this.watchControlFrames()) {
-        this.#unwritten++;
-      }
-    };
-    const { isNode } = wanted;
-    webSocket.on("message", (data: Buffer<ArrayBuffer>, isBinary: boolean) => {
-      socket.received(!isBinary ? data.toString() : isNode ? plainView(data) : ownBytes(data));
-    });
+    const socket = this.owner = sockets.adopt(this, wanted);
+    this.#isNode = wanted.isNode === true;
+    adapt(this.webSocket, this).on("message", WsSocket.#onMessage);
     this.watchInput(socket, wanted);
-    let tooLarge = false;
-    // At this point, the ws package has already begun to close the socket. The code is 1009 for a message above
-    // the limit, and 1002 or 1007 for an invalid one.
-    webSocket.on("error", (error: Error & { code?: string }) => {
-      tooLarge ||= error.code === TOO_BIG;
-      socket.closing();
-    });
-    webSocket.on("close", (code: number, reason: Buffer) => {
-      socket.ended(tooLarge ? CLOSE.tooLarge : code, reason.toString());
-    });
+    this.webSocket.on("error", WsSocket.#onError).on("close", WsSocket.#onClose);
     socket.start();
+  }
+
+  static #onMessage(this: WebSocket, data: Buffer<ArrayBuffer>, isBinary: boolean): void {
+    const adapter = adapterOf(this);
+    adapter.owner?.received(!isBinary ? data.toString() : adapter.#isNode ? plainView(data) : ownBytes(data));
+  }
+
+  /**
+   * At this point, the ws package has already begun to close the socket. The code is 1009 for a message above the
+   * limit, and 1002 or 1007 for an invalid one.
+   */
+  static #onError(this: WebSocket, error: Error & { code?: string }): void {
+    const adapter = adapterOf(this);
+    adapter.#isTooLarge ||= error.code === TOO_BIG;
+    adapter.owner?.closing();
+  }
+
+  static #onClose(this: WebSocket, code: number, reason: Buffer): void {
+    const adapter = adapterOf(this);
+    adapter.ended(adapter.#isTooLarge ? CLOSE.tooLarge : code, reason.toString());
+  }
+
+  protected ended(code: number, reason: string): void {
+    this.owner?.ended(code, reason);
+  }
+
+  /** Called when messages have been written to the kernel. Those of one turn are reported together. */
+  protected drained(): void {
+    // A broken connection discards its buffer. Those bytes must not be reported as sent.
+    if (!this.tcp.destroyed && !this.tcp.errored) this.owner?.drained();
+    if (this.#unwritten === 0 && this.#fragments === undefined && this.watchControlFrames()) this.#unwritten++;
   }
 
   send(data: string | Uint8Array<ArrayBuffer>): boolean {
@@ -162,7 +185,11 @@ export abstract class WsSocket implements RawSocket {
   /**
    * The write callback of each message. Calls `drained()` once for all messages that were written together.
    */
-  protected readonly written = (): void => {
+  protected get written(): () => void {
+    return this.#written ??= () => this.#countWritten();
+  }
+
+  #countWritten(): void {
     this.#unwritten--;
     if (this.#draining) return;
     if (this.#unwritten === 0) return this.drained();
@@ -171,7 +198,7 @@ export abstract class WsSocket implements RawSocket {
       this.#draining = false;
       this.drained();
     });
-  };
+  }
 }
 
 /** Links copy what they keep, so their packets need no buffer of their own. */

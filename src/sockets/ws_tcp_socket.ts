@@ -8,7 +8,7 @@ import { Corks } from "./corks.ts";
 import type { ServerSocket } from "./server_socket.ts";
 import { FrameMeter, UnfinishedMessages } from "./unfinished.ts";
 import { Frames } from "./ws_frames.ts";
-import { WsSocket } from "./ws_socket.ts";
+import { adapt, adapterOf, WsSocket } from "./ws_socket.ts";
 
 /** Each time this many more bytes of a long message arrive, the client's heartbeat timeout is reset. */
 const PROGRESS_BYTES = 16_384;
@@ -42,6 +42,9 @@ class TcpWsSocket extends WsSocket {
   /** The frames of offered messages, which the TCP socket has not got yet. */
   #offered: Bytes[] | undefined = undefined;
   #offeredBytes = 0;
+  #meter: FrameMeter | undefined = undefined;
+  /** How many bytes of the unfinished message had arrived at the last call of `heard()`. */
+  #heardBytes = 0;
 
   constructor(webSocket: WebSocket, tcp: TcpSocket, shared: Shared) {
     super(webSocket, tcp);
@@ -103,31 +106,34 @@ class TcpWsSocket extends WsSocket {
     return true;
   }
 
-  protected override watchInput(socket: ServerSocket, wanted: WantedUpgrade): void {
-    const { webSocket, tcp } = this;
-    const { unfinished } = this.#shared;
-    const meter = new FrameMeter();
-    /** How many bytes of the unfinished message had arrived at the last call of `socket.heard()`. */
-    let heardBytes = 0;
-    if (wanted.isNode !== true) {
-      tcp.on("data", (bytes: Uint8Array) => {
-        socket.arrived(meter.read(bytes), bytes.length);
-        unfinished.update(socket, meter);
-        const { unfinishedBytes } = meter;
-        if (unfinishedBytes < heardBytes) heardBytes = 0;
-        if (unfinishedBytes - heardBytes < PROGRESS_BYTES) return;
-        heardBytes = unfinishedBytes;
-        socket.heard();
-      });
-    }
-    // While a message is only partly received, pings and pongs do not reset the heartbeat timeout. Otherwise a
-    // client could stall in the middle of a message and stay connected forever.
-    const heard = (): void => {
-      if (meter.unfinishedBytes === 0) socket.heard();
-    };
-    webSocket.on("ping", heard);
-    webSocket.on("pong", heard);
-    webSocket.on("close", () => unfinished.delete(socket));
+  protected override watchInput(_socket: ServerSocket, wanted: WantedUpgrade): void {
+    if (wanted.isNode !== true) adapt(this.tcp, this).on("data", TcpWsSocket.#onData);
+    this.webSocket.on("ping", TcpWsSocket.#onControlFrame).on("pong", TcpWsSocket.#onControlFrame);
+  }
+
+  protected override ended(code: number, reason: string): void {
+    this.#shared.unfinished.delete(this.owner as ServerSocket);
+    super.ended(code, reason);
+  }
+
+  static #onData(this: object, bytes: Uint8Array): void {
+    const adapter = adapterOf<TcpWsSocket>(this), socket = adapter.owner as ServerSocket;
+    const meter = adapter.#meter ??= new FrameMeter();
+    socket.arrived(meter.read(bytes), bytes.length);
+    adapter.#shared.unfinished.update(socket, meter);
+    const { unfinishedBytes } = meter;
+    if (unfinishedBytes < adapter.#heardBytes) adapter.#heardBytes = 0;
+    if (unfinishedBytes - adapter.#heardBytes < PROGRESS_BYTES) return;
+    adapter.#heardBytes = unfinishedBytes;
+    socket.heard();
+  }
+
+  /**
+   * While a message is only partly received, pings and pongs do not reset the heartbeat timeout. Otherwise a client
+   * could stall in the middle of a message and stay connected forever.
+   */
+  static #onControlFrame(this: object): void {
+    const adapter = adapterOf<TcpWsSocket>(this);
+    if ((adapter.#meter?.unfinishedBytes ?? 0) === 0) adapter.owner?.heard();
   }
 }
-
