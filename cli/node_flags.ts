@@ -39,6 +39,7 @@ export interface NodeSettings {
   readonly nodeUrl?: string;
   readonly publicUrl?: string;
   readonly trustProxy?: readonly string[] | number;
+  readonly compress?: boolean;
   readonly apiToken?: string;
   readonly readToken?: string;
   readonly sendToken?: string;
@@ -210,6 +211,7 @@ const FLAGS: readonly { readonly [Name in keyof Required<NodeSettings>]: Flag<Na
       kind: proxies,
       help: "addresses or number of the proxies whose X-Forwarded-For is trusted",
     },
+    { name: "compress", kind: onOff, help: "compress the messages to clients (permessage-deflate)" },
     {
       name: "apiToken",
       kind: word,

@@ -76,6 +76,7 @@ async function run(settings: NodeSettings & { readonly id: string }): Promise<vo
       clusterPort: settings.clusterPort,
       shutdown: leave,
       trustProxy: settings.trustProxy,
+      compress: settings.compress,
       ...apiToken === undefined ? {} : { apiToken },
       apiTokens: { ...readToken && { [readToken]: "read" }, ...sendToken && { [sendToken]: "send" } },
       ...await accessOf(settings),

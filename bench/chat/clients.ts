@@ -76,7 +76,9 @@ interface Room {
   publications: number;
 }
 
-const { protocol, ports, scenario, first: firstClient = 0 } = JSON.parse(process.argv[2] ?? "{}") as ClientsOrder;
+const { protocol, ports, scenario, first: firstClient = 0 } = JSON.parse(
+  process.argv[2] ?? "{}",
+) as ClientsOrder;
 const dialect = DIALECTS[protocol];
 const roomSize = scenario.clients / scenario.rooms;
 let isPublishing = false;
@@ -184,7 +186,9 @@ async function callRoll(): Promise<void> {
   const callers = clients.filter(({ number }) => number % roomSize < ports.length);
   let calledAt = -Infinity;
   await until("every client to get a message from each server", () => {
-    if (clients.every(({ heardServers }) => heardServers.size === Math.min(ports.length, roomSize))) return true;
+    if (clients.every(({ heardServers }) => heardServers.size === Math.min(ports.length, roomSize))) {
+      return true;
+    }
     if (performance.now() - calledAt < ROLL_CALL_INTERVAL_MS) return false;
     calledAt = performance.now();
     for (const caller of callers) {
@@ -196,7 +200,9 @@ async function callRoll(): Promise<void> {
 
 function fillWindow(): void {
   const { window, perSecond } = scenario;
-  const due = perSecond === undefined ? Infinity : began.publications + (performance.now() - began.at) * perSecond / 1_000;
+  const due = perSecond === undefined
+    ? Infinity
+    : began.publications + (performance.now() - began.at) * perSecond / 1_000;
   while (isPublishing && publications < due && publications - deliveries / roomSize < window) {
     const publisher = clients[publications++ * PUBLISHER_STEP % clients.length] as Client;
     publisher.room.publications++;

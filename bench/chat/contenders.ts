@@ -67,7 +67,9 @@ export async function startNodes(
   held: AsyncDisposableStack,
   runtime: Runtime,
   count: number,
-  { profiles, ...options }: Pick<ServerOrder, "store" | "compress"> & { readonly profiles?: string | undefined },
+  { profiles, ...options }: Pick<ServerOrder, "store" | "compress"> & {
+    readonly profiles?: string | undefined;
+  },
 ): Promise<Nodes> {
   const ports: number[] = [];
   while (ports.length < count) ports.push(await freePort());

@@ -79,9 +79,15 @@ else if (!isWhole) say("the results were not saved, because not all contenders w
 function paper(all: readonly ScenarioResult[]): string {
   const shapes = all.map(({ scenario }) => {
     const { clients, rooms, window, perSecond, messageBytes = MESSAGE_BYTES, sdk } = SCENARIOS[scenario];
-    const pace = perSecond === undefined ? `Publications under way: ${window}` : `Publications a second: ${perSecond}`;
-    const protocol = sdk === true ? " Flotilla's clients speak the SDK's protocol, and get a reply to each." : "";
-    return `- *${scenario}* has ${clients} clients in rooms of ${clients / rooms}, and messages of ${messageBytes} bytes. ${pace}.${protocol}`;
+    const pace = perSecond === undefined
+      ? `Publications under way: ${window}`
+      : `Publications a second: ${perSecond}`;
+    const protocol = sdk === true
+      ? " Flotilla's clients speak the SDK's protocol, and get a reply to each."
+      : "";
+    return `- *${scenario}* has ${clients} clients in rooms of ${
+      clients / rooms
+    }, and messages of ${messageBytes} bytes. ${pace}.${protocol}`;
   });
   const runs = all.map((result) => {
     const others = Object.entries(result.programs).map(([program, version]) => `${program} ${version}, `);
@@ -101,7 +107,11 @@ ${shapes.join("\n")}
 - *servers µs* is the processor time per delivery of both servers and Redis.
 - *p50* and *p99* are the times from a publication to its arrivals. Only *calm* and *steady* show them without queues.
 
-Each contender warms up for ${plan.warmUpMs / 1_000} seconds. Then they take turns, for ${plan.rounds} rounds of ${plan.ms / 1_000} seconds. The table shows the median of all rounds; ratios compare rounds that ran one after
+Each contender warms up for ${
+    plan.warmUpMs / 1_000
+  } seconds. Then they take turns, for ${plan.rounds} rounds of ${
+    plan.ms / 1_000
+  } seconds. The table shows the median of all rounds; ratios compare rounds that ran one after
 the other.
 
 ${table(all)}

@@ -50,7 +50,10 @@ async function startFlotilla(): Promise<number> {
     },
     authenticate({ url }) {
       const query = new URL(url).searchParams;
-      return { connectionId: query.get("id") ?? "", channels: { [query.get("room") ?? ""]: { publish: true } } };
+      return {
+        connectionId: query.get("id") ?? "",
+        channels: { [query.get("room") ?? ""]: { publish: true } },
+      };
     },
     onMessage: (_connectionId, text) => cluster.channel(roomOf(text as string)).publish(text),
   });

@@ -57,12 +57,17 @@ export function table(results: readonly ScenarioResult[]): string {
 
 export function aims(results: readonly ScenarioResult[]): string[] {
   return AIMS.flatMap(({ scenario, who, beside, ratio: aim }) => {
-    const rounds = results.find((result) => result.scenario === scenario)?.rounds ?? {}, other = rounds[beside];
+    const rounds = results.find((result) => result.scenario === scenario)?.rounds ?? {},
+      other = rounds[beside];
     if (other === undefined) return [];
     return Object.entries(rounds).filter(([name]) => name.startsWith(who)).map(([name, own]) => {
       const isLatency = scenario === "calm", ratio = medianRatio(own, other, isLatency ? p50 : speed);
-      const verdict = `aim at ${isLatency ? "most" : "least"} ${aim}: ${met(isLatency ? ratio <= aim : ratio >= aim)}`;
-      return `${scenario}, ${name}: ${shown(ratio)} × the ${isLatency ? "p50" : "deliveries"} of ${beside}, ${verdict}`;
+      const verdict = `aim at ${isLatency ? "most" : "least"} ${aim}: ${
+        met(isLatency ? ratio <= aim : ratio >= aim)
+      }`;
+      return `${scenario}, ${name}: ${shown(ratio)} × the ${
+        isLatency ? "p50" : "deliveries"
+      } of ${beside}, ${verdict}`;
     });
   });
 }

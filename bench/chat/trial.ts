@@ -93,7 +93,12 @@ export class Chat {
       ...whole.perSecond === undefined ? {} : { perSecond: whole.perSecond / parts },
     };
     const starts = Array.from({ length: parts }, (_, part) => {
-      const order: ClientsOrder = { protocol, ports: servers.ports, scenario, first: part * scenario.clients };
+      const order: ClientsOrder = {
+        protocol,
+        ports: servers.ports,
+        scenario,
+        first: part * scenario.clients,
+      };
       return startOn({ runtime: "bun", file: FILE, args: [JSON.stringify(order)] });
     });
     return new Chat(servers, await startTogether(held, starts));
@@ -108,7 +113,11 @@ export class Chat {
     const deliveriesPerSecond = received.reduce((sum, each) => sum + each.deliveries * 1_000 / each.ms, 0);
     // Busy processes answer late, so the servers' period is longer than the clients'. Rates are comparable.
     const cores = (after.cpuMs - before.cpuMs) / (after.at - before.at);
-    return { deliveriesPerSecond, cpuUs: cores * 1e6 / deliveriesPerSecond, latencyMs: received[0].latencyMs };
+    return {
+      deliveriesPerSecond,
+      cpuUs: cores * 1e6 / deliveriesPerSecond,
+      latencyMs: received[0].latencyMs,
+    };
   }
 
   #ask(command: string, argument?: number): Promise<unknown[]> {

@@ -53,11 +53,13 @@ for (const runtime of runtimesNamed("--runtimes", values.runtimes)) {
 }
 
 function table(all: readonly RuntimeResult[]): string {
-  const head = ["runtime", "server", "resident bytes", "further bytes", "heap bytes", "CPU ms per 10 s"];
+  const head = ["runtime", "server", "resident bytes", "settled bytes", "heap bytes", "CPU ms per 10 s"];
   const rows = all.flatMap(({ runtime, idle }) =>
     CONTENDERS.map((name) => {
-      const { residentBytes, furtherBytes, heapBytes, cpuMsIn10Seconds } = idle[name];
-      const cells = [residentBytes, furtherBytes, heapBytes, cpuMsIn10Seconds].map((value) => `${Math.round(value)}`);
+      const { residentBytes, settledBytes, heapBytes, cpuMsIn10Seconds } = idle[name];
+      const cells = [residentBytes, settledBytes, heapBytes, cpuMsIn10Seconds].map((value) =>
+        `${Math.round(value)}`
+      );
       return [runtime, name, ...cells];
     })
   );
@@ -65,10 +67,10 @@ function table(all: readonly RuntimeResult[]): string {
 }
 
 function aimOf({ runtime, idle: { flotilla, bare } }: RuntimeResult): string {
-  const [resident, further, heap] = (["residentBytes", "furtherBytes", "heapBytes"] as const)
+  const [resident, settled, heap] = (["residentBytes", "settledBytes", "heapBytes"] as const)
     .map((what) => Math.round(flotilla[what] - bare[what])) as [number, number, number];
   const verdict = `aim at most ${BYTES_AIM}: ${met(resident <= BYTES_AIM)}`;
-  return `- ${runtime}: ${resident} resident bytes above the bare server, ${verdict}; further bytes ${further}, heap ${heap}`;
+  return `- ${runtime}: ${resident} resident bytes above the bare server, ${verdict}; settled ${settled}, heap ${heap}`;
 }
 
 function paper(all: readonly RuntimeResult[]): string {
@@ -87,8 +89,7 @@ What ${plan.connections} connected clients cost that neither send nor receive me
 - *resident bytes* and *heap bytes* are how much memory the server needs for each connection, after a garbage
   collection. Resident memory includes memory that was used while clients connected and not returned to the
   system.
-- *further bytes* is the resident memory of each connection in the second half. It leaves out most of what a server
-  needs only once, such as compiled code and room for garbage.
+- *settled bytes* is the resident memory after ${seconds} more seconds.
 - *CPU ms per 10 s* is the processor time for all connections, measured over ${seconds} seconds. Both servers
   ping silent clients in that time, except *bare* on Node, which does not ping.
 

@@ -14,8 +14,6 @@ export interface Order {
   /** The URL to which the clients connect. Empty if this process is a server. */
   readonly url: string;
   readonly connections: number;
-  /** Which of the two processes with clients this is: 0 or 1. */
-  readonly half: number;
 }
 
 /** The default of the option `heartbeatTimeoutMs`: a node disconnects clients that are silent for 25 s. */
@@ -23,7 +21,7 @@ const IDLE_TIMEOUT_S = 25;
 const HOST = "127.0.0.1";
 
 const [role = "", order = "{}"] = process.argv.slice(2);
-const { url, connections, half } = JSON.parse(order) as Order;
+const { url, connections } = JSON.parse(order) as Order;
 
 switch (role) {
   case "flotilla":
@@ -62,6 +60,6 @@ async function beBare(): Promise<void> {
 }
 
 async function beClients(): Promise<void> {
-  const clients = await connectRawClients(url, connectionIdsOf(2 * connections).filter((_, at) => at % 2 === half));
+  const clients = await connectRawClients(url, connectionIdsOf(connections));
   await serveCommands({}, { closed: () => clients.closed }, async () => clients.close());
 }

@@ -22,8 +22,8 @@ export interface Idle {
   /** The growth of the server's memory, in bytes per connection. */
   readonly residentBytes: number;
   readonly heapBytes: number;
-  /** Like `residentBytes`, for the second half of the connections. */
-  readonly furtherBytes: number;
+  /** Like `residentBytes`, at the end of the idle time. */
+  readonly settledBytes: number;
   /** The server's processor time for all connections per ten seconds, in milliseconds. */
   readonly cpuMsIn10Seconds: number;
 }
@@ -33,44 +33,42 @@ export async function measureIdle(
   { connections, idleMs }: Plan,
 ): Promise<Record<Contender, Idle>> {
   await using started = new AsyncDisposableStack();
-  const run = async (role: string, on: Runtime, url: string, half = 0): Promise<Worker> => {
-    const order: Order = { url, connections: connections / 2, half };
+  const run = async (role: string, on: Runtime, url: string): Promise<Worker> => {
+    const order: Order = { url, connections };
     return started.use(await startOn({ runtime: on, file: FILE, args: [role, JSON.stringify(order)] }));
   };
   const servers: Worker[] = [];
   const clients: Worker[] = [];
   const before: LiveMemory[] = [];
-  const between: LiveMemory[] = [];
   const after: LiveMemory[] = [];
   for (const contender of CONTENDERS) {
     const server = await run(contender, runtime, "");
     servers.push(server);
     before.push(await server.ask("memory") as LiveMemory);
-    for (const [half, memories] of [between, after].entries()) {
-      clients.push(await run("clients", "bun", server.ready as string, half));
-      await pause(SETTLE_MS);
-      memories.push(await server.ask("memory") as LiveMemory);
-    }
+    clients.push(await run("clients", "bun", server.ready as string));
+    await pause(SETTLE_MS);
+    after.push(await server.ask("memory") as LiveMemory);
   }
   const cpuBefore = await all(servers, "cpuMs") as number[];
   await pause(idleMs);
   const cpuAfter = await all(servers, "cpuMs") as number[];
+  const settled = await all(servers, "memory") as LiveMemory[];
   const connected = await all(servers, "connected") as number[];
   const closed = await all(clients, "closed") as number[];
   const idleOf = (index: number): Idle => {
-    if (connected[index] !== connections || closed.some((count) => count !== 0)) {
+    if (connected[index] !== connections || closed[index] !== 0) {
       throw new Error(
         `${CONTENDERS[index]} on ${runtime} lost clients: ${
           connected[index]
         } of ${connections} are connected`,
       );
     }
-    const grown = (what: keyof LiveMemory): number =>
-      ((after[index]?.[what] ?? NaN) - (before[index]?.[what] ?? NaN)) / connections;
+    const grown = (what: keyof LiveMemory, to = after): number =>
+      ((to[index]?.[what] ?? NaN) - (before[index]?.[what] ?? NaN)) / connections;
     return {
       residentBytes: grown("residentBytes"),
       heapBytes: grown("heapBytes"),
-      furtherBytes: ((after[index]?.residentBytes ?? NaN) - (between[index]?.residentBytes ?? NaN)) * 2 / connections,
+      settledBytes: grown("residentBytes", settled),
       cpuMsIn10Seconds: ((cpuAfter[index] ?? NaN) - (cpuBefore[index] ?? NaN)) * 10_000 / idleMs,
     };
   };

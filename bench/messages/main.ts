@@ -50,7 +50,14 @@ const pairs = values.pairs.split(",").map((pair) => {
 });
 
 if (values.profile === undefined) await measure();
-else for (const pair of pairs) await profile({ ...pair, contender: values.contenders.split(",")[0] ?? "", plan, folder: values.profile });
+else {for (const pair of pairs) {
+    await profile({
+      ...pair,
+      contender: values.contenders.split(",")[0] ?? "",
+      plan,
+      folder: values.profile,
+    });
+  }}
 
 async function measure(): Promise<void> {
   await using redis = await startRedis().catch(({ message }: Error) => {

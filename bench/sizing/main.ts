@@ -60,16 +60,20 @@ for (const runtime of namesAmong("--runtimes", values.runtimes, RUNTIMES)) {
 
 const head = ["runtime", "nodes", "clients", "MB a node", "% of a core a node", "µs a delivery", "p50 ms"];
 const aims = sizes.filter(({ nodes }) => nodes === IDLE_AIM.nodes).map(({ runtime, nodes, percent }) =>
-  `- ${runtime}: an idle node among ${nodes} uses ${percent.toFixed(2)} % of a core, aim at most ${IDLE_AIM.percent}: ` +
+  `- ${runtime}: an idle node among ${nodes} uses ${
+    percent.toFixed(2)
+  } % of a core, aim at most ${IDLE_AIM.percent}: ` +
   met(percent <= IDLE_AIM.percent)
 );
 const paper = `## Sizing
 
 The nodes of the [chat race](chat.md) as separate processes on one machine, with sealed links. Without clients,
 they are idle. The clients are in rooms of ${ROOM_SIZE}, whose members are on as many nodes as possible. Together they
-publish ${PUBLICATIONS_PER_SECOND} messages a second. Each measurement takes ${MEASURE_MS / 1_000} seconds, after ${
-  SETTLE_MS / 1_000
-} seconds of the same load; an idle cluster is ${JOIN_MS / 1_000} seconds old.
+publish ${PUBLICATIONS_PER_SECOND} messages a second. Each measurement takes ${
+  MEASURE_MS / 1_000
+} seconds, after ${SETTLE_MS / 1_000} seconds of the same load; an idle cluster is ${
+  JOIN_MS / 1_000
+} seconds old.
 
 - *MB a node* is resident memory, after a garbage collection.
 - *µs a delivery* is the processor time of all nodes, including what they use when idle.
@@ -91,7 +95,8 @@ async function* measure(runtime: Runtime, nodes: number): AsyncGenerator<Size> {
   await sleep(JOIN_MS);
   const before = await sample(servers);
   await sleep(MEASURE_MS);
-  const after = await sample(servers), percent = 100 * (after.cpuMs - before.cpuMs) / (after.at - before.at) / nodes;
+  const after = await sample(servers),
+    percent = 100 * (after.cpuMs - before.cpuMs) / (after.at - before.at) / nodes;
   yield { runtime, nodes, clients: 0, residentMb: await residentMbOf(servers), percent };
   for (const clients of nodes === IDLE_AIM.nodes ? [] : CLIENTS) {
     await using connected = new AsyncDisposableStack();
@@ -100,7 +105,15 @@ async function* measure(runtime: Runtime, nodes: number): AsyncGenerator<Size> {
     await chat.round(SETTLE_MS);
     const { cpuUs, deliveriesPerSecond, latencyMs } = await chat.round(MEASURE_MS);
     const percent = cpuUs * deliveriesPerSecond / 10_000 / nodes;
-    yield { runtime, nodes, clients, residentMb: await residentMbOf(servers), percent, cpuUs, p50Ms: latencyMs.p50 };
+    yield {
+      runtime,
+      nodes,
+      clients,
+      residentMb: await residentMbOf(servers),
+      percent,
+      cpuUs,
+      p50Ms: latencyMs.p50,
+    };
   }
 }
 
@@ -111,6 +124,11 @@ async function residentMbOf({ workers }: Nodes): Promise<number> {
 }
 
 function rowOf({ runtime, nodes, clients, residentMb, percent, cpuUs, p50Ms }: Size): string[] {
-  const figures = [residentMb.toFixed(0), percent.toFixed(2), cpuUs?.toFixed(0) ?? "–", p50Ms?.toFixed(1) ?? "–"];
+  const figures = [
+    residentMb.toFixed(0),
+    percent.toFixed(2),
+    cpuUs?.toFixed(0) ?? "–",
+    p50Ms?.toFixed(1) ?? "–",
+  ];
   return [runtime, `${nodes}`, `${clients}`, ...figures];
 }

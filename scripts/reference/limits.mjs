@@ -32,6 +32,8 @@ export const LIMITS = {
     ["`limits.messagesPerSecond`", `${count(server.messagesPerSecond)} for each client`, "the node reads later"],
     ["`limits.bytesPerSecond`", `${bytes(server.bytesPerSecond)} for each client`, "the node reads later"],
     ["`limits.messageBytes`", bytes(server.messageBytes), "closed with 1009"],
+    ["with `compress`, inflated bytes above `limits.bytesPerSecond`", bytes(constant("INFLATED_SURPLUS_BYTES_MAX")), "closed with 1008"],
+    ["`limits.writeDelayMs`", time(server.writeDelayMs), "a busy node writes the publications that it holds"],
     ["unhandled messages of a client", bytes(constant("UNHANDLED_BYTES_MAX")), "the node reads later"],
     ["`heartbeatTimeoutMs`", time(constant("HEARTBEAT_TIMEOUT_MS_DEFAULT")), "the silent connection is dropped"],
     ["reading the last messages after a close", time(constant("CLOSE_TIMEOUT_MS", "server_socket.ts")), "the client sees 1006"],

@@ -132,7 +132,9 @@ export class Handles {
   #copier(address: Address): SendCopies {
     const { audiences, publisher } = this.#parts;
     return (data, isWanted) =>
-      publisher.publish(address, data, { nodesOf: (audience) => audiences.knownNodesOf(audience).filter(isWanted) });
+      publisher.publish(address, data, {
+        nodesOf: (audience) => audiences.knownNodesOf(audience).filter(isWanted),
+      });
   }
 
   async #history(audience: string, options: HistoryOptions = {}): Promise<HistoryMessage[]> {

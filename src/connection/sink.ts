@@ -2,7 +2,8 @@ import type { Bytes } from "../lib/bytes.ts";
 import type { Socket } from "../net/socket.ts";
 
 /** The socket of one connection, as this node's outbox uses it. Two connections cannot share a sink. */
-export interface ConnectionSink extends Pick<Socket, "bufferedBytes" | "replyWaits" | "send" | "offer" | "close"> {
+export interface ConnectionSink
+  extends Pick<Socket, "bufferedBytes" | "replyWaits" | "send" | "offer" | "close"> {
   /** The outbox sets this function. The sink must call it whenever `bufferedBytes` has decreased. */
   onDrain: (() => void) | undefined;
   /**

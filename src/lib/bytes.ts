@@ -79,7 +79,9 @@ export function compactBytes(bytes: Bytes): Bytes {
  * until they cause a full garbage collection.
  */
 export function discard(bytes: Bytes): void {
-  if (bytes.byteLength > COPIED_BYTES_MAX && bytes.byteLength === bytes.buffer.byteLength) bytes.buffer.transfer?.(0);
+  if (bytes.byteLength > COPIED_BYTES_MAX && bytes.byteLength === bytes.buffer.byteLength) {
+    bytes.buffer.transfer?.(0);
+  }
 }
 
 /** Like `instanceof Uint8Array`, but also true for an array from another realm, such as an iframe. */

@@ -69,6 +69,7 @@ type ExtendedWebSocket = new (
   options: {
     headers: Readonly<Record<string, string>>;
     protocols: string[];
+    perMessageDeflate: boolean;
     tls?: Partial<Certificate> & { serverName?: string };
   },
 ) => StandardWebSocket;
@@ -128,6 +129,7 @@ export async function openClientWebSocket(
     ? new (WebSocket as unknown as ExtendedWebSocket)(url, {
       headers: { ...headers },
       protocols,
+      perMessageDeflate: false,
       tls: { ...tls, ...serverName },
     })
     : new WebSocket(url, protocols);

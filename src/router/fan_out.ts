@@ -213,7 +213,9 @@ export class FanOut {
       const isLate = clock.now() >= deadline;
       // Otherwise, a burst in a large channel could delay all later publications for minutes.
       if (isLate && isBehind) return { result: { connections: tally.accepted, unknown: 1 }, steps: 1 };
-      const { taken, rest = [] } = remaining === undefined ? this.#offer(copies) : { taken: 0, rest: remaining };
+      const { taken, rest = [] } = remaining === undefined
+        ? this.#offer(copies)
+        : { taken: 0, rest: remaining };
       tally.accepted += taken;
       let steps = taken;
       let waiting: Recipient[] | undefined;

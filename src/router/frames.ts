@@ -295,4 +295,3 @@ function take(bytes: Bytes, at: number, width: number): number {
   for (let index = at; index < at + width; index++) value = value * 256 + (bytes[index] ?? 0);
   return value;
 }
-

@@ -35,7 +35,12 @@ import type { Joined, Published, PublishOptions, RouterOptions } from "./contrac
 import type { Delivery } from "./delivery.ts";
 import { Copies, FanOut, type FanOutContext, type ResolvedAddress, UNCONFIRMED } from "./fan_out.ts";
 import { asText } from "./frames.ts";
-import { answerAll, PendingPublication, PendingPublications, type Unanswered } from "./pending_publications.ts";
+import {
+  answerAll,
+  PendingPublication,
+  PendingPublications,
+  type Unanswered,
+} from "./pending_publications.ts";
 
 /** The audience of a broadcast: all connections of a node. */
 export const EVERYONE = "";
@@ -131,7 +136,11 @@ export class Publisher implements LinkService {
     publication.unknown = this.#losses - earlierLosses + (reach.countBehind?.(nodeIds) ?? 0);
     if (nodeIds.length > 0) this.#send(publication, address, message, payload, nodeIds);
     if (publication.open > 0) {
-      await this.#pending.answers(publication, this.#context.clock.now() + message.remainingMs, options.signal);
+      await this.#pending.answers(
+        publication,
+        this.#context.clock.now() + message.remainingMs,
+        options.signal,
+      );
     }
     const pause = this.#fanOut.pause();
     if (pause !== undefined) await pause;
@@ -190,7 +199,11 @@ export class Publisher implements LinkService {
 
   // --- To other nodes ---
 
-  #frameHead(number: number, { audience, except, head }: ResolvedAddress, { text, remainingMs }: Delivery): Bytes {
+  #frameHead(
+    number: number,
+    { audience, except, head }: ResolvedAddress,
+    { text, remainingMs }: Delivery,
+  ): Bytes {
     this.#writer.byte(text ? 1 : 0);
     this.#writer.varint(number);
     this.#writer.varint(Math.ceil(remainingMs));

@@ -8,7 +8,7 @@ import type { ExchangeSettings, ServerBindings } from "../sockets/contract.ts";
 import { thrownResponse } from "../sockets/errors.ts";
 import { countAttachment } from "./hosting.ts";
 import { refuseStrangers } from "./nodes.ts";
-import { clientSettings } from "../sockets/listen.ts";
+import { clientSettings, SERVER_RULES } from "../sockets/listen.ts";
 import {
   CLIENT_PATH,
   clientRoutes,
@@ -31,6 +31,8 @@ export interface AttachOptions extends HostedOptions {
    * `/flotilla/readyz`. Default: they are not served.
    */
   readonly apiPath?: string | undefined;
+  /** Compresses messages, like the option of `serve()`. Has no effect on Bun. Default false. */
+  readonly compress?: boolean | undefined;
 }
 
 /** The parts of a server of `node:http` or `node:https` that `attach()` uses. */
@@ -66,7 +68,11 @@ export interface Attachment {
  * @throws FlotillaError `invalid-option`
  */
 export function attach(cluster: ServedCluster, server: HttpServer, options: AttachOptions = {}): Attachment {
-  checkOptions<AttachOptions>(options, { ...HOSTED_RULES, apiPath: HOSTED_RULES.path }, [
+  checkOptions<AttachOptions>(options, {
+    ...HOSTED_RULES,
+    apiPath: HOSTED_RULES.path,
+    compress: SERVER_RULES.compress,
+  }, [
     "apiToken",
     "apiTokens",
   ]);
@@ -75,7 +81,7 @@ export function attach(cluster: ServedCluster, server: HttpServer, options: Atta
     throw new FlotillaError("invalid-option", `cannot attach to ${shown(server)}: ${rule}`);
   }
   const { acceptor, logger } = cluster.serving;
-  const { apiPath, path = CLIENT_PATH, ...routes } = options;
+  const { apiPath, path = CLIENT_PATH, compress: _, ...routes } = options;
   if (interceptors.get(server)?.some((each) => each.wantsUpgrade(path))) {
     const rule = "call attach() only once for each path";
     throw new FlotillaError(

@@ -44,6 +44,7 @@ export async function serve(cluster: ServedCluster, options: ServeOptions): Prom
     heartbeatTimeoutMs,
     limits,
     trustProxy,
+    compress,
     ...routes
   } = current;
   if (dev && !isLoopback(hostname)) {
@@ -62,6 +63,7 @@ export async function serve(cluster: ServedCluster, options: ServeOptions): Prom
     ...common,
     port,
     tls,
+    compress,
     fetch: routesOfPort(cluster, withAllRoutes(routes)).fetch,
     refuse: clusterPort === undefined ? refuse : undefined,
   });

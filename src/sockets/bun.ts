@@ -135,7 +135,7 @@ export function listenOnBun(settings: ListenSettings): AdapterServer {
         maxPayloadLength: settings.messageBytesMax,
         idleTimeout: settings.heartbeatTimeoutMs < IDLE_SECONDS * 1_000 ? IDLE_SECONDS : 0,
         sendPings: false,
-        perMessageDeflate: false,
+        perMessageDeflate: settings.compress,
       }),
     }));
   const accepting = acceptWithRoom(serveOn, settings);

@@ -8,6 +8,7 @@ import { ABNORMAL, CLOSE } from "../net/close_codes.ts";
 import { FlotillaError } from "../lib/errors.ts";
 import { PACKET_BYTES_MAX } from "../transport.ts";
 import type { LingeringBuffers } from "./bun_lingering.ts";
+import { isWorthCompressing } from "./compression.ts";
 import { BATCH_BYTES_MAX, Corks } from "./corks.ts";
 import type { TcpEnd, WantedUpgrade } from "./exchange.ts";
 import type { OpenSockets } from "./open_sockets.ts";
@@ -26,7 +27,7 @@ export interface BunWebSocket {
   readonly data: unknown;
   readonly readyState: number;
   getBufferedAmount(): number;
-  send(data: string | Uint8Array<ArrayBuffer>): number;
+  send(data: string | Uint8Array<ArrayBuffer>, compress?: boolean): number;
   /** Calls `callback`, and combines all of its `send()` calls into one system call. */
   cork(callback: () => void): unknown;
   close(code: number, reason: string): void;
@@ -197,6 +198,7 @@ const microtaskCorks = new Corks(queueMicrotask);
  */
 class BunSocket implements RawSocket {
   readonly owner: ServerSocket;
+  readonly compresses: boolean;
   readonly #ws: BunWebSocket;
   readonly #isNode: boolean;
   readonly #corks: Corks;
@@ -223,6 +225,7 @@ class BunSocket implements RawSocket {
     this.#ws = ws;
     this.#isNode = wanted.isNode === true;
     this.#corks = isAttached(ws.data) ? turnCorks : microtaskCorks;
+    this.compresses = sockets.compress && !this.#isNode;
     this.#lingering = sockets.lingeringBuffers;
     this.owner = sockets.adopt(this, wanted);
   }
@@ -240,7 +243,7 @@ class BunSocket implements RawSocket {
     const turn = this.#corks.turn();
     if (this.#held === undefined && this.#turn !== turn && this.#corks.allowsSingleWrite()) {
       this.#turn = turn;
-      this.#ws.send(data);
+      this.#write(data);
       return true;
     }
     this.#held ??= [];
@@ -274,10 +277,15 @@ class BunSocket implements RawSocket {
     if (this.#ws.readyState !== WebSocket.OPEN) return this.owner.closing();
     this.#held = held.length > 1 ? [] : undefined;
     this.#heldBytes = 0;
-    if (held.length === 1) return void this.#ws.send(held[0] as string | Uint8Array<ArrayBuffer>);
+    if (held.length === 1) return this.#write(held[0] as string | Uint8Array<ArrayBuffer>);
     this.#ws.cork(() => {
-      for (const data of held) this.#ws.send(data);
+      for (const data of held) this.#write(data);
     });
+  }
+
+  #write(data: string | Uint8Array<ArrayBuffer>): void {
+    if (this.compresses && isWorthCompressing(data)) this.#ws.send(data, true);
+    else this.#ws.send(data);
   }
 
   /**

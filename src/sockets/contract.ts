@@ -129,6 +129,11 @@ export interface ListenOptions extends DeprecatedListenOptions {
    * same effect.
    */
   readonly heartbeatTimeoutMs?: number | undefined;
+  /**
+   * Compresses messages for clients that offer `permessage-deflate`, as browsers do. Saves bandwidth, and costs
+   * processor time. The limits for a client's messages apply after inflating. Default false.
+   */
+  readonly compress?: boolean | undefined;
   /** Serves `https:` and `wss:`. Default: no encryption. */
   readonly tls?: TlsFiles | undefined;
 }
@@ -143,6 +148,7 @@ export interface ClientSettings {
   readonly heartbeatTimeoutMs: number;
   readonly limits: ResolvedLimits;
   readonly proxies: Proxies;
+  readonly compress: boolean;
   /** The longest message that any socket accepts, in bytes. Each socket may have a lower limit. */
   readonly messageBytesMax: number;
 }

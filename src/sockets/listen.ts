@@ -14,6 +14,7 @@ import {
   CLOCK_RULE,
   listOf,
   LOGGER_RULE,
+  oneOf,
   type OptionRules,
   text,
   whole,
@@ -76,7 +77,7 @@ async function open(settings: ListenSettings): Promise<AdapterServer> {
 }
 
 /** The options that `listen()` and `serve()` share. */
-export type ServerOptions = ClientOptions & Pick<ListenOptions, "hostname" | "port" | "tls">;
+export type ServerOptions = ClientOptions & Pick<ListenOptions, "hostname" | "port" | "tls" | "compress">;
 
 export const CLIENT_RULES: OptionRules<ClientOptions> = {
   heartbeatTimeoutMs: [whole(500, TIMER_MS_MAX), `a whole number from 500 to ${TIMER_MS_MAX}`],
@@ -92,6 +93,7 @@ export const SERVER_RULES: OptionRules<ServerOptions> = {
   hostname: [(value) => text(value) && !/[\s/]/.test(value as string), "a host name or address"],
   port: [whole(0, 65_535), "a whole number from 0 to 65535"],
   tls: TLS_FILES_RULE,
+  compress: [oneOf(true, false), "true or false"],
 };
 
 type CurrentOptions = Omit<ListenOptions, keyof DeprecatedListenOptions>;
@@ -125,7 +127,7 @@ function resolve(written: ListenOptions): ListenSettings {
 
 /** Applies the defaults. Checks only the `limits`; the caller must have checked all other options. */
 export function clientSettings(
-  options: ClientOptions,
+  options: ClientOptions & Pick<ListenOptions, "compress">,
   { clock = systemClock, logger = consoleLogger }: Pick<ListenOptions, "clock" | "logger">,
 ): ClientSettings {
   const limits = resolveLimits(options.limits);
@@ -133,6 +135,7 @@ export function clientSettings(
     clock,
     logger: briefLogger(logger, clock),
     limits,
+    compress: options.compress === true,
     proxies: new Proxies(options.trustProxy),
     // Higher than `limits.messageBytes`, to leave room for the SDK's framing and for packets from other
     // nodes.

@@ -13,6 +13,7 @@ import type { WebSocket, WebSocketServer } from "ws";
 import { loadNodeServer } from "../runtime/packages/node_server.ts";
 import { readCertificate } from "../net/tls_node.ts";
 import { utf8Length } from "../lib/codec/utf8_length.ts";
+import { allowsSharedFrames } from "./compression.ts";
 import type { AdapterServer, ExchangeSettings, ListenSettings } from "./contract.ts";
 import { errorBody } from "./errors.ts";
 import { serverTls, watchCertificate } from "./certificate.ts";
@@ -75,6 +76,7 @@ export interface NodeHandlers {
 interface RuntimeParts {
   /** The default of `limits.connections`. */
   readonly connectionsDefault: number;
+  readonly canCompress: boolean;
   readonly admitRequest?: typeof admitRequest;
   wrap(webSocket: WebSocket, tcp: TcpSocket): WsSocket;
 }
@@ -83,11 +85,16 @@ function runtimeParts(settings: ExchangeSettings): RuntimeParts {
   if ("Bun" in globalThis) {
     return {
       connectionsDefault: connectionsInMemory(settings),
+      canCompress: false,
       admitRequest,
       wrap: (webSocket, tcp) => new BunWsSocket(webSocket, tcp, settings.logger),
     };
   }
-  return { connectionsDefault: Infinity, wrap: tcpSockets(settings.limits.unfinishedBytes) };
+  return {
+    connectionsDefault: Infinity,
+    canCompress: true,
+    wrap: tcpSockets(settings.limits.unfinishedBytes),
+  };
 }
 
 export async function handlersOn(settings: ExchangeSettings, room: Room = findRoom()): Promise<NodeHandlers> {
@@ -96,7 +103,7 @@ export async function handlersOn(settings: ExchangeSettings, room: Room = findRo
   const { connections = runtime.connectionsDefault } = settings.limits;
   const limiter = new ConnectionLimiter(settings, Math.min(connections, room.clients));
   const sockets = new OpenSockets(settings, limiter);
-  const upgraders = new Map<number, WebSocketServer>();
+  const upgraders = new Map<string, WebSocketServer>();
   const protocols = new WeakMap<IncomingMessage, string>();
   const undecided = new Set<Duplex>();
   /** The number of unanswered requests on each connection. */
@@ -106,17 +113,18 @@ export async function handlersOn(settings: ExchangeSettings, room: Room = findRo
    * Returns the WebSocketServer with this message limit. Each WebSocketServer has a single limit, and the
    * routes use only a few different limits.
    */
-  const upgrader = (messageBytesMax: number): WebSocketServer => {
-    const known = upgraders.get(messageBytesMax);
+  const upgrader = (messageBytesMax: number, compresses: boolean): WebSocketServer => {
+    const key = `${messageBytesMax} ${compresses}`, known = upgraders.get(key);
     if (known !== undefined) return known;
     const made = new WebSocketServer({
       noServer: true,
       clientTracking: false,
-      perMessageDeflate: false,
+      // The package only inflates. `Frames` compresses, once for all sockets.
+      perMessageDeflate: compresses && { serverNoContextTakeover: true, threshold: Infinity },
       maxPayload: messageBytesMax,
       handleProtocols: (_offered, incoming) => protocols.get(incoming) ?? false,
     });
-    upgraders.set(messageBytesMax, made);
+    upgraders.set(key, made);
     return made;
   };
 
@@ -189,7 +197,9 @@ export async function handlersOn(settings: ExchangeSettings, room: Room = findRo
         const { messageBytesMax, protocol } = answer.upgrade;
         if (protocol !== undefined) protocols.set(incoming, protocol);
         let hasOpened = false;
-        upgrader(messageBytesMax).handleUpgrade(incoming, stream, head, (webSocket) => {
+        const compresses = settings.compress && runtime.canCompress && answer.upgrade.isNode !== true &&
+          allowsSharedFrames(incoming.headers["sec-websocket-extensions"]);
+        upgrader(messageBytesMax, compresses).handleUpgrade(incoming, stream, head, (webSocket) => {
           hasOpened = true;
           // Bun keeps the request in memory while the socket is open. Headers with numeric names can make this
           // object take 1 MB.

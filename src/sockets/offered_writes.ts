@@ -45,7 +45,9 @@ export class OfferedWrites {
   add(socket: Holder, bytes: number, isFirst: boolean): void {
     this.#bytes += bytes;
     if (!isFirst) this.#saved++;
-    else if (this.#sockets.push(socket) === 1) Scheduler.of(systemClock).atTurnEnd("sockets", this.#turnEnded);
+    else if (this.#sockets.push(socket) === 1) {
+      Scheduler.of(systemClock).atTurnEnd("sockets", this.#turnEnded);
+    }
   }
 
   readonly #turnEnded = (): void => {
@@ -65,6 +67,8 @@ export class OfferedWrites {
     this.#bytes = 0;
     for (const socket of sockets) socket.writeOffered();
     const now = systemClock.now();
-    this.#dueAt = now < this.#retryAt ? now : now + Math.min((now - startedAt) * WAIT_PER_WORK, this.#delayMs);
+    this.#dueAt = now < this.#retryAt
+      ? now
+      : now + Math.min((now - startedAt) * WAIT_PER_WORK, this.#delayMs);
   };
 }

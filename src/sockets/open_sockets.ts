@@ -22,6 +22,8 @@ const SHARES = 16;
 export class OpenSockets {
   /** Used only by the sockets of `Bun.serve`. */
   readonly lingeringBuffers: LingeringBuffers;
+  /** The option `compress`. */
+  readonly compress: boolean;
   readonly #settings: ClientSettings;
   readonly #limiter: ConnectionLimiter;
   /** All sockets, divided into `SHARES` groups. Each tick of the heartbeat timer checks one group. */
@@ -36,6 +38,7 @@ export class OpenSockets {
 
   constructor(settings: ClientSettings, limiter: ConnectionLimiter) {
     this.lingeringBuffers = new LingeringBuffers(settings.clock);
+    this.compress = settings.compress;
     this.#settings = settings;
     this.#limiter = limiter;
   }

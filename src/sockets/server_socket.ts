@@ -8,7 +8,8 @@ import { NODE_PING_SHARE } from "../net/heartbeat.ts";
 import type { Socket, SocketEvents } from "../net/socket.ts";
 import type { Bytes } from "../lib/bytes.ts";
 import { isPromise } from "../lib/is_promise.ts";
-import { isLonger } from "../lib/codec/utf8_length.ts";
+import { isLonger, utf8Length } from "../lib/codec/utf8_length.ts";
+import { INFLATED_SURPLUS_BYTES_MAX, isWorthCompressing } from "./compression.ts";
 import type { ClientSettings } from "./contract.ts";
 import type { Visit } from "./connection_limiter.ts";
 import type { WantedUpgrade } from "./exchange.ts";
@@ -55,6 +56,8 @@ const CHECKS_UNTIL_PING = Math.round(NODE_PING_SHARE * HEARTBEAT_CHECKS);
 /** An adapter's wrapper around a socket of the runtime. */
 export interface RawSocket {
   readonly bufferedBytes: number;
+  /** Whether messages may be compressed, in both directions. */
+  readonly compresses?: boolean;
   /** Sends a message. Returns false if the socket is no longer open. If this method throws, the socket is terminated. */
   send(data: string | Uint8Array<ArrayBuffer>): boolean;
   /** Holds a message until `uncork()`: see `Socket.offer`. */
@@ -132,6 +135,13 @@ export class ServerSocket implements Socket {
   #downloadBytes = 0;
   /** How many bytes of offered messages wait for `uncork()`. */
   #offeredBytes = 0;
+  /**
+   * The full length of the messages that were compressed since the send buffer was last seen empty. They count as
+   * buffered until it is empty again. Otherwise, the bytes that compression has saved would seem to have left.
+   */
+  #compressedBytes = 0;
+  /** How many bytes of a compressing client have arrived since it was throttled. */
+  #surplusBytes = 0;
   #paused = false;
   /** Whether the socket was paused at any time since the last check. */
   #wasPaused = false;
@@ -173,7 +183,15 @@ export class ServerSocket implements Socket {
   }
 
   get bufferedBytes(): number {
-    return this.#state === "open" ? this.#raw.bufferedBytes : this.#unsentBytes;
+    if (this.#state !== "open") return this.#unsentBytes;
+    const { bufferedBytes } = this.#raw;
+    if (bufferedBytes === 0) this.#compressedBytes = 0;
+    return bufferedBytes + this.#compressedBytes;
+  }
+
+  #countCompressed(data: string | Bytes): void {
+    if (this.#raw.compresses !== true || !isWorthCompressing(data)) return;
+    this.#compressedBytes += typeof data === "string" ? utf8Length(data) : data.byteLength;
   }
 
   get isPaused(): boolean {
@@ -184,6 +202,7 @@ export class ServerSocket implements Socket {
     if (this.#state !== "open") return false;
     this.#checksSinceSend = 0;
     this.#downloadBytes += data.length;
+    this.#countCompressed(data);
     try {
       const isSent = this.#raw.send(data);
       // Links batch by themselves, and their packets must not wait for the writes to clients.
@@ -203,6 +222,7 @@ export class ServerSocket implements Socket {
     this.#offeredBytes += bytes + OFFERED_OVERHEAD_BYTES;
     this.#checksSinceSend = 0;
     this.#downloadBytes += bytes;
+    this.#countCompressed(data);
     return true;
   }
 
@@ -225,7 +245,7 @@ export class ServerSocket implements Socket {
 
   /** Like `uncork()`, but nobody waits to hear of offered messages that have left. */
   writeOffered(): void {
-    if (this.#write() && this.#raw.bufferedBytes > 0) this.#handle(callDrain);
+    if (this.#write() && this.bufferedBytes > 0) this.#handle(callDrain);
   }
 
   /** Returns whether the socket is still open. */
@@ -299,12 +319,19 @@ export class ServerSocket implements Socket {
   /** Counts messages and bytes that have arrived. Pauses reading if the client exceeds its rate limit. */
   arrived(messages: number, bytes: number): void {
     if (this.#pace === undefined || this.#state === "ended") return;
+    if (this.#rest !== undefined && this.#raw.compresses === true) {
+      if (this.#surplusBytes > INFLATED_SURPLUS_BYTES_MAX) {
+        return this.expel(CLOSE.unfinished, TOO_MANY_WAITING);
+      }
+      this.#surplusBytes += bytes;
+    }
     this.#allowance ??= new Allowance(this.#pace);
     const restMs = this.#allowance.use(messages, bytes);
     if (restMs === 0) return;
     this.#rest?.cancel();
     this.#rest = this.#settings.clock.timer(restMs, () => {
       this.#rest = undefined;
+      this.#surplusBytes = 0;
       this.#pauseOrResume();
     });
     this.#pauseOrResume();
@@ -446,7 +473,7 @@ export class ServerSocket implements Socket {
   }
 
   #leave(state: "closing" | "ended"): void {
-    if (this.#state === "open") this.#unsentBytes = this.#raw.bufferedBytes;
+    if (this.#state === "open") this.#unsentBytes = this.bufferedBytes;
     this.#state = state;
     this.#pauseOrResume();
   }

@@ -65,7 +65,7 @@ export class Fragments {
     this.#at += fragment.byteLength;
     this.bytes -= fragment.byteLength;
     const fin = this.#at === first.bytes.byteLength;
-    this.#webSocket.send(fragment, { binary: first.binary, fin }, (error) => {
+    this.#webSocket.send(fragment, { binary: first.binary, fin, compress: false }, (error) => {
       // The ws package passes an error if the socket has closed.
       if (error) return;
       if (fin) {

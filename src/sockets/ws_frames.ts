@@ -1,5 +1,7 @@
 import { Buffer } from "node:buffer";
+import { constants, deflateRawSync } from "node:zlib";
 import { type Bytes, compactBytes } from "../lib/bytes.ts";
+import { isWorthCompressing } from "./compression.ts";
 
 /** Binary messages above this size bypass `Frames`, which would have to copy them. */
 const FRAMED_BYTES_MAX = 16_384;
@@ -7,6 +9,9 @@ const FRAMED_BYTES_MAX = 16_384;
 /** How many messages up to this length `Frames` remembers besides the latest two. */
 const RECENT_MAX = 1_000;
 const RECENT_LENGTH_MAX = 4_096;
+
+/** The first byte of a frame, and its bit for compression. */
+const TEXT = 0x81, BINARY = 0x82, COMPRESSED = 0x40;
 
 interface Framed {
   readonly data: string | Bytes;
@@ -26,6 +31,11 @@ export class Frames {
   /** Maps each long message to the copy that `compact()` has made of it. */
   readonly #copies = new Map<Bytes, Bytes>();
   #joined: { readonly frames: readonly Bytes[]; readonly bytes: Bytes } | undefined = undefined;
+  readonly compresses: boolean;
+
+  constructor(compresses: boolean) {
+    this.compresses = compresses;
+  }
 
   /**
    * Returns the frame of a message. Returns undefined if the ws package should encode it.
@@ -34,7 +44,7 @@ export class Frames {
    * up to 64 KiB in memory.
    */
   of(data: string | Bytes, mayStayQueued: boolean): Bytes | undefined {
-    if (typeof data !== "string" && data.byteLength > FRAMED_BYTES_MAX) return undefined;
+    if (typeof data !== "string" && data.byteLength > FRAMED_BYTES_MAX && !this.compresses) return undefined;
     const framed = this.#framed(data);
     if (mayStayQueued) framed.frame = compactBytes(framed.frame);
     return framed.frame;
@@ -80,19 +90,27 @@ export class Frames {
     if (this.#previous?.data === data) return this.#previous;
     this.#previous = this.#latest;
     const isShort = data.length <= RECENT_LENGTH_MAX, known = isShort ? this.#recent.get(data) : undefined;
-    const framed = this.#latest = known ?? { data, frame: frameOf(data) };
+    const framed = this.#latest = known ?? { data, frame: this.#encode(data) };
     if (isShort && known === undefined && this.#recent.size < RECENT_MAX) this.#recent.set(data, framed);
     return framed;
+  }
+
+  #encode(data: string | Bytes): Bytes {
+    const opcode = typeof data === "string" ? TEXT : BINARY;
+    if (!this.compresses || !isWorthCompressing(data)) return frameOf(data, opcode);
+    // RFC 7692, 7.2.1: a message ends like a flush, without the last four bytes.
+    const deflated = deflateRawSync(data, { finishFlush: constants.Z_SYNC_FLUSH, level: 3 }).subarray(0, -4);
+    return deflated.length < data.length ? frameOf(deflated, opcode | COMPRESSED) : frameOf(data, opcode);
   }
 }
 
 /** Encodes a message as one frame (RFC 6455, 5.2). Servers do not mask frames. */
-function frameOf(data: string | Bytes): Bytes {
+function frameOf(data: string | Uint8Array, firstByte: number): Bytes {
   const isText = typeof data === "string";
   const length = isText ? Buffer.byteLength(data) : data.byteLength;
   const at = length < 126 ? 2 : length < 65_536 ? 4 : 10;
   const frame = Buffer.allocUnsafe(at + length);
-  frame[0] = isText ? 0x81 : 0x82;
+  frame[0] = firstByte;
   frame[1] = at === 2 ? length : at === 4 ? 126 : 127;
   if (at === 4) frame.writeUInt16BE(length, 2);
   if (at === 10) frame.writeBigUInt64BE(BigInt(length), 2);

@@ -89,7 +89,9 @@ export abstract class WsSocket implements RawSocket {
   protected drained(): void {
     // A broken connection discards its buffer. Those bytes must not be reported as sent.
     if (!this.tcp.destroyed && !this.tcp.errored) this.owner?.drained();
-    if (this.#unwritten === 0 && this.#fragments === undefined && this.watchControlFrames()) this.#unwritten++;
+    if (this.#unwritten === 0 && this.#fragments === undefined && this.watchControlFrames()) {
+      this.#unwritten++;
+    }
   }
 
   send(data: string | Uint8Array<ArrayBuffer>): boolean {

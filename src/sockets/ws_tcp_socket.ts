@@ -24,13 +24,14 @@ interface Shared {
 export function tcpSockets(unfinishedBytesMax: number): (webSocket: WebSocket, tcp: TcpSocket) => WsSocket {
   const shared: Shared = {
     corks: new Corks(),
-    frames: new Frames(),
+    frames: new Frames(false),
     unfinished: new UnfinishedMessages<ServerSocket>(
       unfinishedBytesMax,
       (socket) => socket.expel(CLOSE.unfinished, "unfinished messages take too much memory"),
     ),
   };
-  return (webSocket, tcp) => new TcpWsSocket(webSocket, tcp, shared);
+  const compressing: Shared = { ...shared, frames: new Frames(true) };
+  return (webSocket, tcp) => new TcpWsSocket(webSocket, tcp, webSocket.extensions ? compressing : shared);
 }
 
 /** Writes batches of frames directly to the TCP socket, and measures the bytes that arrive on it. */
@@ -49,6 +50,10 @@ class TcpWsSocket extends WsSocket {
   constructor(webSocket: WebSocket, tcp: TcpSocket, shared: Shared) {
     super(webSocket, tcp);
     this.#shared = shared;
+  }
+
+  get compresses(): boolean {
+    return this.#shared.frames.compresses;
   }
 
   override get bufferedBytes(): number {
@@ -106,7 +111,11 @@ class TcpWsSocket extends WsSocket {
     return true;
   }
 
-  protected override watchInput(_socket: ServerSocket, wanted: WantedUpgrade): void {
+  protected override watchInput(socket: ServerSocket, wanted: WantedUpgrade): void {
+    if (this.compresses) {
+      this.#meter = new FrameMeter(wanted.messageBytesMax);
+      this.webSocket.prependListener("message", ({ length }: Uint8Array) => socket.arrived(0, length));
+    }
     if (wanted.isNode !== true) adapt(this.tcp, this).on("data", TcpWsSocket.#onData);
     this.webSocket.on("ping", TcpWsSocket.#onControlFrame).on("pong", TcpWsSocket.#onControlFrame);
   }

@@ -70,7 +70,9 @@ export class ByteWriter {
   /** Returns a copy of everything written and empties the writer. `allocate` suits only short contents. */
   take(allocate?: (length: number) => Bytes): Bytes {
     const taken = allocate?.(this.#length) ?? this.#bytes.slice(0, this.#length);
-    if (allocate !== undefined) { for (let at = 0; at < this.#length; at++) taken[at] = this.#bytes[at] as number; }
+    if (allocate !== undefined) {
+      for (let at = 0; at < this.#length; at++) taken[at] = this.#bytes[at] as number;
+    }
     this.#length = 0;
     return taken;
   }
