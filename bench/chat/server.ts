@@ -9,7 +9,7 @@ import { HOST, roomOf, type ServerOrder } from "./contract.ts";
 
 const SECRET = "the secret of the nodes in the chat race";
 
-const { kind, port, urls, store } = JSON.parse(process.argv[2] ?? "{}") as ServerOrder;
+const { kind, port, urls, store, compress } = JSON.parse(process.argv[2] ?? "{}") as ServerOrder;
 const [redisUrl = ""] = urls;
 const start = {
   flotilla: startFlotilla,
@@ -38,6 +38,7 @@ async function startFlotilla(): Promise<number> {
   await serve(cluster, {
     port,
     hostname: HOST,
+    compress,
     concurrency: 100,
     // The clients answer no pings.
     heartbeatTimeoutMs: 900_000,

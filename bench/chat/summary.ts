@@ -36,6 +36,8 @@ const AIMS: readonly Aim[] = [
   { scenario: "calm", who: "flotilla", beside: "socket.io", ratio: 0.8 },
 ];
 
+const PEERS: readonly ContenderName[] = ["socket.io", "bun+redis", "nats"];
+
 const speed = ({ deliveriesPerSecond }: Round): number => deliveriesPerSecond;
 const p50 = ({ latencyMs }: Round): number => latencyMs.p50;
 
@@ -45,13 +47,25 @@ export function table(results: readonly ScenarioResult[]): string {
       scenario,
       name,
       `${Math.round(medianOf(own, speed) / 100) * 100}`,
-      shown(medianRatio(own, rounds["socket.io"] ?? [], speed)),
+      ...PEERS.map((peer) => shown(medianRatio(own, rounds[peer] ?? [], speed))),
       shown(medianOf(own, ({ cpuUs }) => cpuUs)),
       shown(medianOf(own, ({ latencyMs }) => latencyMs.p50)),
       shown(medianOf(own, ({ latencyMs }) => latencyMs.p99)),
+      shown(medianRatio(own, rounds.nats ?? [], p50)),
     ])
   );
-  const head = ["scenario", "contender", "deliveries/s", "× Socket.IO", "servers µs", "p50 ms", "p99 ms"];
+  const head = [
+    "scenario",
+    "contender",
+    "deliveries/s",
+    "× Socket.IO",
+    "× Bun+Redis",
+    "× NATS",
+    "servers µs",
+    "p50 ms",
+    "p99 ms",
+    "× NATS's p50",
+  ];
   return markdownTable(head, rows, 2);
 }
 

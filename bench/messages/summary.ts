@@ -27,12 +27,17 @@ export const SOCKET_IO_TIMES = 10;
 /** The latency target: the median latency is at most `LATENCY_TIMES` × the relay's median latency. */
 export const LATENCY_TIMES = 1.3;
 
+/** The target throughput with encryption, as a share of that without. */
+const SEALED_SHARE = 0.9;
+const SEALED = "flotilla sealed";
+
 const HEAD = [
   "sender > owner",
   "contender",
   "messages/s",
   "× relay",
   "× Socket.IO",
+  "× unsealed",
   "arrival p50 ms",
   "p99 ms",
   "× relay's p50",
@@ -59,6 +64,7 @@ function row({ pair, rounds }: PairResult, name: string): string[] {
     Math.round(median(own.map(speed)) / 100) * 100 + "",
     show(ratio(own, rounds["relay"], speed), 2),
     show(ratio(own, rounds["socket.io"], speed), 1),
+    show(name === SEALED ? ratio(own, rounds["flotilla"], speed) : NaN, 2),
     middle(arrival, 2),
     middle((round) => round.paced.arrivalMsP99, 2),
     show(ratio(own, rounds["relay"], arrival), 2),
@@ -93,7 +99,15 @@ export function aims(results: readonly PairResult[]): string[] {
     );
     const times = ratio(own, rounds["relay"], (round) => round.paced.arrivalMsP50);
     if (Number.isNaN(ofRelay)) return [];
+    const sealed = rounds[SEALED] ?? [], share = ratio(sealed, own, speed);
+    const sealedTimes = ratio(sealed, rounds["relay"], (round) => round.paced.arrivalMsP50);
     return [
+      `${pair}: sealed throughput ${show(share, 2)} × the unsealed, aim at least ${SEALED_SHARE}: ${
+        met(share >= SEALED_SHARE)
+      }`,
+      `${pair}: sealed median arrival time ${
+        show(sealedTimes, 2)
+      } × the relay's, aim at most ${LATENCY_TIMES}: ${met(sealedTimes <= LATENCY_TIMES)}`,
       `${pair}: throughput ${show(ofRelay, 2)} × the relay's, aim at least ${show(aim, 2)}: ${
         met(ofRelay >= aim)
       }`,

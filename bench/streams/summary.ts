@@ -62,7 +62,7 @@ export interface PairResult extends Provenance {
 }
 
 export const RELAY_SHARE_AIM = 0.85;
-export const SEALED_SHARE_AIM = 0.5;
+export const SEALED_SHARE_AIM = 0.7;
 export const GROWTH_MIB_AIM = 32;
 export const P99_MS_AIM = 20;
 
@@ -75,7 +75,8 @@ export function throughputTable(results: readonly PairResult[]): string {
       const cpu = (role: keyof Round["cpuMs"]): string =>
         shown(medianOf(own, (round) => round.cpuMs[role]), 2);
       const share = medianRatio(own, rounds["relay"] ?? [], speed);
-      const speeds = [shown(medianOf(own, speed), 0), shown(share, 2)];
+      const unsealed = name.endsWith("sealed") ? medianRatio(own, rounds["chunks"] ?? [], speed) : NaN;
+      const speeds = [shown(medianOf(own, speed), 0), shown(share, 2), shown(unsealed, 2)];
       return [pair, name, ...speeds, cpu("source"), cpu("owner"), cpu("clients")];
     })
   );
@@ -84,6 +85,7 @@ export function throughputTable(results: readonly PairResult[]): string {
     "delivery",
     "MiB/s",
     "× relay",
+    "× unsealed",
     "source ms/MiB",
     "owner ms/MiB",
     "client ms/MiB",
@@ -136,11 +138,11 @@ export function aims(results: readonly PairResult[]): string[] {
 function throughputAims({ pair, rounds }: PairResult): string[] {
   const { relay = [], ...others } = rounds;
   return Object.entries(others).map(([name, own]) => {
-    const share = medianRatio(own, relay, speed);
-    const aim = name.endsWith("sealed") ? SEALED_SHARE_AIM : RELAY_SHARE_AIM;
-    return `${pair}: ${name} ${shown(share, 2)} × the relay's speed, aim at least ${aim}: ${
-      met(share >= aim)
-    }`;
+    const isSealed = name.endsWith("sealed"), aim = isSealed ? SEALED_SHARE_AIM : RELAY_SHARE_AIM;
+    const share = medianRatio(own, isSealed ? rounds["chunks"] ?? [] : relay, speed);
+    return `${pair}: ${name} ${shown(share, 2)} × the ${
+      isSealed ? "unsealed" : "relay's"
+    } speed, aim at least ${aim}: ${met(share >= aim)}`;
   });
 }
 

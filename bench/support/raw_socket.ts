@@ -22,6 +22,8 @@ export interface RawSocketOptions {
   readonly id: string;
   /** The subprotocol to offer. */
   readonly protocol?: string;
+  /** The header `Sec-WebSocket-Extensions`. */
+  readonly extensions?: string;
   /** Receives all bytes that follow the HTTP response of the handshake. */
   readonly received: (bytes: Uint8Array, socket: RawSocket) => void;
   readonly closed: () => void;
@@ -29,7 +31,7 @@ export interface RawSocketOptions {
 
 /** Connects to `clientUrl`, with the parameter `id`. Rejects if the server does not accept the WebSocket. */
 export function openRawSocket(
-  { clientUrl, id, protocol, received, closed }: RawSocketOptions,
+  { clientUrl, id, protocol, extensions, received, closed }: RawSocketOptions,
 ): Promise<RawSocket> {
   const url = new URL(clientUrl);
   url.searchParams.set("id", id);
@@ -43,7 +45,9 @@ export function openRawSocket(
       port: Number(port),
       socket: {
         open: (socket) =>
-          void socket.write(handshake(url.pathname + url.search, `${hostname}:${port}`, protocol)),
+          void socket.write(
+            handshake(url.pathname + url.search, `${hostname}:${port}`, protocol, extensions),
+          ),
         data(socket, bytes) {
           if (head === undefined) return received(bytes, socket);
           head += bytes.toString("latin1");
@@ -137,7 +141,7 @@ export class FrameReader {
   }
 }
 
-function handshake(path: string, host: string, protocol: string | undefined): string {
+function handshake(path: string, host: string, protocol?: string, extensions?: string): string {
   return [
     `GET ${path} HTTP/1.1`,
     `Host: ${host}`,
@@ -147,6 +151,7 @@ function handshake(path: string, host: string, protocol: string | undefined): st
     // Any 16 bytes will do, since this client does not check Sec-WebSocket-Accept.
     "Sec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==",
     ...(protocol === undefined ? [] : [`Sec-WebSocket-Protocol: ${protocol}`]),
+    ...(extensions === undefined ? [] : [`Sec-WebSocket-Extensions: ${extensions}`]),
     "\r\n",
   ].join("\r\n");
 }

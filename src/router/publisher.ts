@@ -49,6 +49,8 @@ const AUDIENCE_BYTES_MAX = 512;
 const HEAD_BYTES_MAX = 2_048;
 /** The maximum number of unanswered publications per node. Further ones are sent without waiting for an answer. */
 const UNANSWERED_MAX = 10_000;
+/** Behind so many bytes, a frame may wait for long, so it must not keep its slab in memory. */
+const CONGESTED_BYTES = 262_144;
 const NOBODY: Published = { connections: 0, unknown: 0 };
 
 /** The sender of a publication: a local connection, or this node itself. */
@@ -184,8 +186,8 @@ export class Publisher implements LinkService {
       else this.#ask(nodeId, publication, frame ??= { head: this.#frameHead(number, to, message), payload });
     }
     if (!isOwn) return;
-    const own = message.text ? message.data : payload;
-    const copies = new Copies(own, payload.byteLength, () => slabJoin(head, payload), to);
+    const kept = this.#fanOut.isQueueing ? compactBytes(payload) : payload;
+    const copies = new Copies(message.text ? message.data : kept, kept.byteLength, joiner(head, kept), to);
     const result = this.#fanOut.passOn(copies, message.remainingMs);
     if (!isPromise(result)) return publication.add(result);
     publication.open++;
@@ -219,7 +221,11 @@ export class Publisher implements LinkService {
    */
   #ask(nodeId: string, publication: PendingPublication, frame: Frame): void {
     const peer = this.#peers.get(nodeId);
-    const isSent = peer !== undefined && peer.frames.session.live && peer.frames.send(frame);
+    if (peer === undefined || !peer.frames.session.live) return publication.add(UNCONFIRMED);
+    const isCongested = peer.frames.session.pendingBytes(MESSAGES) > CONGESTED_BYTES;
+    const isSent = peer.frames.send(
+      isCongested ? { head: compactBytes(frame.head), payload: compactBytes(frame.payload) } : frame,
+    );
     if (isSent && !peer.isSuspect && peer.unanswered.size < UNANSWERED_MAX) publication.ask(peer.unanswered);
     else publication.add(UNCONFIRMED);
   }
@@ -298,6 +304,10 @@ export class Publisher implements LinkService {
     const hasAllAnswers = reason === "left" && !session.cutLanes.includes(CONTROL);
     answerAll(peer.unanswered, hasAllAnswers ? NOBODY : UNCONFIRMED);
   }
+}
+
+function joiner(head: Bytes, payload: Bytes): () => Bytes {
+  return () => slabJoin(head, payload);
 }
 
 function refusal(code: "not-running" | "aborted" | "too-large", why: string): FlotillaError {

@@ -4,6 +4,7 @@ import net from "node:net";
 export interface Frame {
   readonly opcode: number;
   readonly payload: Uint8Array;
+  readonly isCompressed?: true;
 }
 
 export const OPCODE = { text: 1, binary: 2, close: 8, ping: 9, pong: 10 } as const;
@@ -177,7 +178,9 @@ export class RawClient {
     if (opcode === OPCODE.ping) {
       this.pings++;
       if (this.answersPings) this.send(OPCODE.pong, payload);
-    } else if (opcode !== OPCODE.pong || this.#hasPinged) this.frames.push({ opcode, payload });
+    } else if (opcode !== OPCODE.pong || this.#hasPinged) {
+      this.frames.push({ opcode, payload, ...((bytes[0] ?? 0) & 0x40) !== 0 && { isCompressed: true } });
+    }
     this.#bytes = bytes.slice(start + length);
     return true;
   }

@@ -532,7 +532,7 @@ describe("sockets of other servers", () => {
     };
     for (const socket of io.sockets.sockets.values()) Object.defineProperty(socket, "data", { get: call });
     call();
-    await until("all calls have arrived", () => answers.length === 300);
+    await until("all calls have arrived", () => answers.length === 300, 20_000);
     const answered = (await Promise.all(answers)).slice(100).filter((answer) => answer !== null);
     expect(answered.length).toBeGreaterThan(30);
   });

@@ -18,7 +18,7 @@ export interface PulseHost {
    */
   readonly ticksMax: number;
   /** Whether the member has no election to time. The timer then fires only for each beat. */
-  mayDoze(): boolean;
+  mayDoze?(): boolean;
   tick(count: number): void;
   beat(): void;
 }
@@ -51,7 +51,9 @@ export class Pulse {
 
   #arm(): void {
     const { clock, tickMs, ticksMax } = this.#host;
-    const delayMs = this.#host.mayDoze() ? tickMs * Math.min(Math.ceil(BEAT_MS / tickMs), ticksMax) : tickMs;
+    const delayMs = this.#host.mayDoze?.() === true
+      ? tickMs * Math.min(Math.ceil(BEAT_MS / tickMs), ticksMax)
+      : tickMs;
     const dueAt = clock.now() + delayMs;
     this.#timer = clock.timer(delayMs, () => this.#fire(dueAt));
   }
