@@ -425,13 +425,13 @@ function decodeExchange(frame: Bytes): RequestFrame | ReplyFrame | undefined {
     return { kind: "reply", number: view.getUint32(1), data };
   }
   if (frame[0] !== KIND.request) return undefined;
-  const view = viewOf(atLeast(frame, REQUEST_HEADER_BYTES));
+  atLeast(frame, REQUEST_HEADER_BYTES);
   return {
     kind: "request",
-    number: view.getUint32(1),
-    ageMs: view.getUint32(5),
+    number: getUint32(frame, 1),
+    ageMs: getUint32(frame, 5),
     sender: frame.subarray(9, 9 + SENDER_BYTES),
-    topic: view.getUint8(21),
+    topic: frame[21] as number,
     data: dataIn(frame, REQUEST_HEADER_BYTES),
   };
 }

@@ -56,6 +56,7 @@ async function startFlotilla(): Promise<number> {
         channels: { [query.get("room") ?? ""]: { publish: true } },
       };
     },
+    authorize: () => true,
     onMessage: (_connectionId, text) => cluster.channel(roomOf(text as string)).publish(text),
   });
   await cluster.start();

@@ -23,10 +23,8 @@ export class Slots {
   async run<Result>(key: string, slots: number, task: () => Promise<Result>): Promise<Result> {
     const tasks = this.#tasks.get(key) ?? { taken: 0, waiting: new Deque() };
     this.#tasks.set(key, tasks);
-    const turn = { ...Promise.withResolvers<void>(), slots };
-    tasks.waiting.pushBack(turn);
-    this.#admit(tasks);
-    await turn.promise;
+    // Awaits in any case, so that this task cannot overtake one that has just been admitted.
+    await this.#take(tasks, slots);
     try {
       return await task();
     } catch (thrown) {
@@ -37,6 +35,13 @@ export class Slots {
       this.#admit(tasks);
       if (tasks.taken === 0) this.#tasks.delete(key);
     }
+  }
+
+  #take(tasks: Tasks, slots: number): Promise<void> | undefined {
+    if (tasks.waiting.size === 0 && tasks.taken + slots <= this.#slotsMax) return void (tasks.taken += slots);
+    const turn = { ...Promise.withResolvers<void>(), slots };
+    tasks.waiting.pushBack(turn);
+    return turn.promise;
   }
 
   #admit(tasks: Tasks): void {

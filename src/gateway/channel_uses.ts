@@ -150,10 +150,12 @@ export class ChannelUses {
    * subscription. Otherwise, a publication could overtake the subscription, and the client would not receive
    * its own message. A publication that shares an older check can still overtake the subscription.
    */
-  #checkPublishing(channel: string): Promise<unknown> {
+  #checkPublishing(channel: string): Promise<unknown> | undefined {
     const checks = this.#publishChecks ??= new OrderedNameMap<PublishCheck>();
-    const pending = checks.get(channel);
+    const pending = checks.size > 0 ? checks.get(channel) : undefined;
     if (pending !== undefined) return pending.share();
+    const decision = this.#client.decisionOn(channel);
+    if (decision === undefined && this.#client.rights.isGranted("publish", channel)) return undefined;
     let publications = 1;
     const start = (): Promise<unknown> =>
       this.#client.rights.check("publish", channel, undefined, () => publications);
@@ -164,7 +166,7 @@ export class ChannelUses {
         this.#client.rights,
         publications * ANSWER_STEPS,
       );
-    const result = this.#client.decisionOn(channel)?.then(pace).then(start) ?? start();
+    const result = decision?.then(pace).then(start) ?? start();
     checks.set(channel, {
       share() {
         publications++;

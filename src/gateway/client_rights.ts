@@ -49,6 +49,7 @@ interface Right {
   readonly grant: Promise<Grant>;
   /** The memory that the right takes. Includes the `info` once `authorize` has answered. */
   bytes: number;
+  isGranted: boolean;
 }
 
 /** A client's permission checks in one channel that wait for an answer. */
@@ -112,6 +113,11 @@ export class ClientRights {
   /** Whether the client's identity lists `channel`, and the application has not removed the client from it. */
   isGiven(channel: string): boolean {
     return this.#given.get(channel) !== undefined;
+  }
+
+  /** Whether `authorize` has allowed `action` in `channel`, and that answer still holds. */
+  isGranted(action: Action, channel: string): boolean {
+    return this.#rights.get(keyOf(action, saltedKey(channel)))?.isGranted === true;
   }
 
   /** Revokes all rights in one channel. */
@@ -183,12 +189,13 @@ export class ClientRights {
       const { revocations } = waiting;
       const renewals = this.#renewals;
       const cached = this.#rights.get(key);
-      const right = cached ?? { grant: this.#ask(action, channel, requests), bytes: RIGHT_BYTES };
+      const right = cached ?? { grant: this.#ask(action, channel, requests), bytes: RIGHT_BYTES, isGranted: false };
       this.#cache(key, right, right.bytes);
       try {
         const granted = await right.grant;
         // A character of a string takes up to two bytes.
         if (this.#rights.get(key) === right) {
+          right.isGranted = true;
           this.#cache(key, right, RIGHT_BYTES + 2 * (granted.info?.length ?? 0));
         }
         // After a revocation or a renewal during the wait, `granted` is stale, so the loop checks again.

@@ -102,10 +102,12 @@ export function viewOf(bytes: Uint8Array): DataView {
   return new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
 }
 
+const HEX: string[] = [];
+
 /** Returns `bytes` in lower-case hexadecimal. */
 export function hex(bytes: Uint8Array): string {
   let out = "";
-  for (const byte of bytes) out += byte.toString(16).padStart(2, "0");
+  for (const byte of bytes) out += HEX[byte] ??= byte.toString(16).padStart(2, "0");
   return out;
 }
 
