@@ -189,7 +189,8 @@ export class ClientRights {
       const { revocations } = waiting;
       const renewals = this.#renewals;
       const cached = this.#rights.get(key);
-      const right = cached ?? { grant: this.#ask(action, channel, requests), bytes: RIGHT_BYTES, isGranted: false };
+      const right = cached ??
+        { grant: this.#ask(action, channel, requests), bytes: RIGHT_BYTES, isGranted: false };
       this.#cache(key, right, right.bytes);
       try {
         const granted = await right.grant;

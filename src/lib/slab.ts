@@ -19,13 +19,7 @@ export function allocate(length: number): Bytes {
   return bytes;
 }
 
-/** Returns a copy of `data`, or its UTF-8. */
-export function slabBytes(data: string | Uint8Array): Bytes {
-  if (typeof data !== "string") {
-    const copy = allocate(data.byteLength);
-    copy.set(data);
-    return copy;
-  }
+export function slabUtf8(data: string): Bytes {
   if (data.length > SLICE_BYTES_MAX) return utf8(data);
   const { written } = encoder.encodeInto(data, free(data.length * 3)), bytes = free(written);
   used += written;

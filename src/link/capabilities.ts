@@ -11,14 +11,16 @@ import { decodeCbor, encodeCbor } from "../lib/codec/cbor.ts";
 import { asList, asText, asTuple } from "../lib/codec/shape.ts";
 
 export const MOVE_CAPABILITY = "move";
+export const PATIENT_LEARNER = "patient-learner";
 
 /**
  * The capabilities of this release. Never rename or remove one. A name that begins with `raft:` must also be
  * enabled by the leader before it is used (raft/membership/capabilities.ts).
  * - `recover`: takes part in forming a cluster anew after its majority was lost.
  * - `move`: takes SDK clients over without loss, and has the ports `MOVES_PORT` and `BARRIER_PORT`.
+ * - `patient-learner`: as a learner, waits twice as long for its leader, so that fewer heartbeats do.
  */
-export const CAPABILITIES: readonly string[] = ["recover", MOVE_CAPABILITY];
+export const CAPABILITIES: readonly string[] = ["recover", MOVE_CAPABILITY, PATIENT_LEARNER];
 
 const NAME_BYTES_MAX = 64;
 

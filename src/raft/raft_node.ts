@@ -9,6 +9,7 @@ import { Emitter } from "../lib/events.ts";
 import { JOIN_MS_MAX, TIMER_MS_MAX } from "../lib/limits.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { Random } from "../lib/random.ts";
+import { PATIENT_LEARNER } from "../link/capabilities.ts";
 import type { Lane, Links, LinkService, Session } from "../link/contract.ts";
 import { RAFT_PORT } from "../link/ports.ts";
 import type { Annex, AnnexDraft, AnnexHost } from "./annex.ts";
@@ -39,7 +40,7 @@ import { Membership, type MembershipHost } from "./membership/membership.ts";
 import { Roster } from "./membership/roster.ts";
 import { RAFT_NODE_DEFAULTS, type RaftNodeOptions, type Ticks, ticksOf, UNNAMED_WITNESS } from "./options.ts";
 import type { Expectation } from "./peers/identity.ts";
-import { LearnerBeats } from "./peers/learner_beats.ts";
+import { LEARNER_PATIENCE, LearnerBeats } from "./peers/learner_beats.ts";
 import { PeerTable } from "./peers/peer_table.ts";
 import { Post } from "./peers/post.ts";
 import { decodeSnapshot } from "./storage/log_codec.ts";
@@ -505,16 +506,21 @@ export class RaftNode implements LinkService, RaftPart {
       clock: this.#context.clock,
       tickMs,
       ticksMax: Math.max(1, electionTicks >> 1),
-      mayDoze: () => this.#leader.raftId !== 0 && this.#membership.active?.role === "learner",
+      mayDoze: () => this.#isLedLearner,
       tick: (count) => {
         const { active } = this.#membership;
         if (active === undefined) return;
-        dueTicks += count / (this.#context.slowdown?.(this.leaderId) ?? 1);
+        dueTicks += count / (this.#context.slowdown?.(this.leaderId) ?? 1) /
+          (this.#isLedLearner ? LEARNER_PATIENCE : 1);
         for (; dueTicks >= 1; dueTicks--) active.raw.tick();
         this.#work();
       },
       beat: () => this.#beat(),
     });
+  }
+
+  get #isLedLearner(): boolean {
+    return this.#leader.raftId !== 0 && this.#membership.active?.role === "learner";
   }
 
   #beat(): void {
@@ -569,7 +575,8 @@ export class RaftNode implements LinkService, RaftPart {
     if (member === undefined || this.#witness?.takes(member, message) === true) return;
     if (message.type === "heartbeat" && !member.voters.includes(message.to)) {
       const { to, commit } = message, isUpToDate = commit === member.storage.lastIndex();
-      if (isUpToDate && !this.#learnerBeats.isDue(to, commit, this.#context.clock.now())) return;
+      const isPatient = this.#peers.byRaftId(to)?.session.capabilities.has(PATIENT_LEARNER) === true;
+      if (isUpToDate && isPatient && !this.#learnerBeats.isDue(to, commit, this.#context.clock.now())) return;
     }
     this.#post.message(member.state.clusterId, message, member.raw);
   }

@@ -18,7 +18,7 @@ import { FlotillaError } from "../lib/errors.ts";
 import { isPromise } from "../lib/is_promise.ts";
 import { CONNECTION_ID_BYTES_MAX } from "../lib/limits.ts";
 import { ByteReader, ByteWriter } from "../lib/codec/varint.ts";
-import { allocate, slabBytes, slabJoin } from "../lib/slab.ts";
+import { allocate, slabJoin, slabUtf8 } from "../lib/slab.ts";
 import {
   CONTROL,
   type DownReason,
@@ -129,7 +129,9 @@ export class Publisher implements LinkService {
   ): Promise<Published> {
     const message = this.#message(data, options);
     // Copies the payload once for all nodes, because the application may modify `data` after the call.
-    const payload = slabBytes(typeof data === "string" && message.text ? data : message.payload);
+    const payload = typeof data === "string" && message.text
+      ? slabUtf8(data)
+      : new Uint8Array(message.payload);
     const earlierLosses = this.#losses;
     message.remainingMs = await this.#context.joined(options) ?? message.remainingMs;
     this.#checkWanted(options.signal);

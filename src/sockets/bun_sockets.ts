@@ -8,7 +8,7 @@ import { ABNORMAL, CLOSE } from "../net/close_codes.ts";
 import { FlotillaError } from "../lib/errors.ts";
 import { PACKET_BYTES_MAX } from "../transport.ts";
 import type { LingeringBuffers } from "./bun_lingering.ts";
-import { isWorthCompressing } from "./compression.ts";
+import { compressing, inflatesTooMuch } from "./compression.ts";
 import { BATCH_BYTES_MAX, Corks } from "./corks.ts";
 import type { TcpEnd, WantedUpgrade } from "./exchange.ts";
 import type { OpenSockets } from "./open_sockets.ts";
@@ -157,8 +157,12 @@ export function bunSockets<Own extends Partial<BunSocketHandlers> & object>(
     backpressureLimit: 0,
     open: (ws) => isAttached(ws.data) ? ws.data.open(ws) : own?.open?.(ws),
     message(ws, data) {
-      const socket = socketOf(ws);
-      if (socket === undefined) return own?.message?.(ws, data);
+      const raw = rawOf(ws);
+      if (raw === undefined) return own?.message?.(ws, data);
+      const socket = raw.owner;
+      if (raw.compresses && inflatesTooMuch(raw, data.length)) {
+        return socket.expel(CLOSE.unfinished, "too many inflated bytes at once; send them more slowly");
+      }
       socket.arrived(1, data.length);
       socket.received(typeof data === "string" ? data : ownBytes(data));
     },
@@ -284,8 +288,8 @@ class BunSocket implements RawSocket {
   }
 
   #write(data: string | Uint8Array<ArrayBuffer>): void {
-    if (this.compresses && isWorthCompressing(data)) this.#ws.send(data, true);
-    else this.#ws.send(data);
+    const status = this.compresses ? compressing(data, () => this.#ws.send(data, true)) : undefined;
+    if (status === undefined) this.#ws.send(data);
   }
 
   /**

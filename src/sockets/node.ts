@@ -93,7 +93,7 @@ function runtimeParts(settings: ExchangeSettings): RuntimeParts {
   return {
     connectionsDefault: Infinity,
     canCompress: true,
-    wrap: tcpSockets(settings.limits.unfinishedBytes),
+    wrap: tcpSockets(settings.limits.unfinishedBytes, settings.logger),
   };
 }
 
@@ -119,8 +119,9 @@ export async function handlersOn(settings: ExchangeSettings, room: Room = findRo
     const made = new WebSocketServer({
       noServer: true,
       clientTracking: false,
-      // The package only inflates. `Frames` compresses, once for all sockets.
-      perMessageDeflate: compresses && { serverNoContextTakeover: true, threshold: Infinity },
+      // The package only negotiates. `Frames` compresses, and `inflateFor()` inflates.
+      perMessageDeflate: compresses &&
+        { serverNoContextTakeover: true, clientNoContextTakeover: true, threshold: Infinity },
       maxPayload: messageBytesMax,
       handleProtocols: (_offered, incoming) => protocols.get(incoming) ?? false,
     });

@@ -9,7 +9,7 @@ import type { Socket, SocketEvents } from "../net/socket.ts";
 import type { Bytes } from "../lib/bytes.ts";
 import { isPromise } from "../lib/is_promise.ts";
 import { isLonger, utf8Length } from "../lib/codec/utf8_length.ts";
-import { INFLATED_SURPLUS_BYTES_MAX, isWorthCompressing } from "./compression.ts";
+import { isWorthCompressing } from "./compression.ts";
 import type { ClientSettings } from "./contract.ts";
 import type { Visit } from "./connection_limiter.ts";
 import type { WantedUpgrade } from "./exchange.ts";
@@ -56,7 +56,7 @@ const CHECKS_UNTIL_PING = Math.round(NODE_PING_SHARE * HEARTBEAT_CHECKS);
 /** An adapter's wrapper around a socket of the runtime. */
 export interface RawSocket {
   readonly bufferedBytes: number;
-  /** Whether messages may be compressed, in both directions. */
+  /** Whether messages may leave compressed. */
   readonly compresses?: boolean;
   /** Sends a message. Returns false if the socket is no longer open. If this method throws, the socket is terminated. */
   send(data: string | Uint8Array<ArrayBuffer>): boolean;
@@ -140,8 +140,6 @@ export class ServerSocket implements Socket {
    * buffered until it is empty again. Otherwise, the bytes that compression has saved would seem to have left.
    */
   #compressedBytes = 0;
-  /** How many bytes of a compressing client have arrived since it was throttled. */
-  #surplusBytes = 0;
   #paused = false;
   /** Whether the socket was paused at any time since the last check. */
   #wasPaused = false;
@@ -319,22 +317,31 @@ export class ServerSocket implements Socket {
   /** Counts messages and bytes that have arrived. Pauses reading if the client exceeds its rate limit. */
   arrived(messages: number, bytes: number): void {
     if (this.#pace === undefined || this.#state === "ended") return;
-    if (this.#rest !== undefined && this.#raw.compresses === true) {
-      if (this.#surplusBytes > INFLATED_SURPLUS_BYTES_MAX) {
-        return this.expel(CLOSE.unfinished, TOO_MANY_WAITING);
-      }
-      this.#surplusBytes += bytes;
-    }
     this.#allowance ??= new Allowance(this.#pace);
     const restMs = this.#allowance.use(messages, bytes);
     if (restMs === 0) return;
     this.#rest?.cancel();
     this.#rest = this.#settings.clock.timer(restMs, () => {
       this.#rest = undefined;
-      this.#surplusBytes = 0;
       this.#pauseOrResume();
     });
     this.#pauseOrResume();
+  }
+
+  /**
+   * Calls `inflate` for a message of the client when its rate limit and the scheduler allow it, and counts the result
+   * as arrived. Resolves with undefined if the socket is no longer open by then.
+   */
+  async inflate<Inflated extends Uint8Array>(inflate: () => Inflated): Promise<Inflated | undefined> {
+    const pace = this.#pace as Pace, restMs = this.#state === "open" ? this.#allowance?.use(0, 0) ?? 0 : 0;
+    if (restMs > 0) await new Promise<void>((end) => pace.clock.timer(restMs, end).unref?.());
+    const inflated = await pace.scheduler.call("request", this, () => ({
+      result: this.#state === "open" ? inflate() : undefined,
+      steps: 1,
+    }));
+    this.heard();
+    this.arrived(0, inflated?.length ?? 0);
+    return inflated;
   }
 
   /** Handles one message. The adapter must not reuse `data` afterwards. */

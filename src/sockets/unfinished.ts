@@ -10,8 +10,6 @@ import { openAccount } from "../load/ledger.ts";
 const OVERHEAD_BYTES = 256;
 const MASK_BYTES = 4;
 const CONTROL = 8;
-/** The bit RSV1 of a frame's first byte. */
-const COMPRESSED = 0x40;
 
 /** Tracks the frame boundaries in one client's byte stream (RFC 6455, 5.2), without decoding payloads. */
 export class FrameMeter {
@@ -24,13 +22,6 @@ export class FrameMeter {
   #headerBytes = 0;
   #headerLength = 2;
   #payloadLeft = 0;
-  readonly #inflatedBytesMax: number;
-  #isCompressed = false;
-
-  /** `inflatedBytesMax` is the longest message, if the client may compress. */
-  constructor(inflatedBytesMax = 0) {
-    this.#inflatedBytesMax = inflatedBytesMax;
-  }
 
   /** Scans the next chunk from the client. Returns the number of frames that start in this chunk. */
   read(bytes: Uint8Array): number {
@@ -70,9 +61,6 @@ export class FrameMeter {
     const isLast = this.#first >= 128;
     this.hasFinished ||= isLast;
     this.unfinishedBytes = isLast ? 0 : this.unfinishedBytes + OVERHEAD_BYTES;
-    this.#isCompressed = !isLast && (this.#isCompressed || (this.#first & COMPRESSED) !== 0);
-    // The fragments are inflated as they arrive, to a length that is not known here.
-    if (this.#isCompressed) this.unfinishedBytes = Math.max(this.unfinishedBytes, this.#inflatedBytesMax);
   }
 }
 

@@ -1,7 +1,7 @@
 import { Buffer } from "node:buffer";
 import { constants, deflateRawSync } from "node:zlib";
 import { type Bytes, compactBytes } from "../lib/bytes.ts";
-import { isWorthCompressing } from "./compression.ts";
+import { compressing } from "./compression.ts";
 
 /** Binary messages above this size bypass `Frames`, which would have to copy them. */
 const FRAMED_BYTES_MAX = 16_384;
@@ -97,11 +97,15 @@ export class Frames {
 
   #encode(data: string | Bytes): Bytes {
     const opcode = typeof data === "string" ? TEXT : BINARY;
-    if (!this.compresses || !isWorthCompressing(data)) return frameOf(data, opcode);
-    // RFC 7692, 7.2.1: a message ends like a flush, without the last four bytes.
-    const deflated = deflateRawSync(data, { finishFlush: constants.Z_SYNC_FLUSH, level: 3 }).subarray(0, -4);
-    return deflated.length < data.length ? frameOf(deflated, opcode | COMPRESSED) : frameOf(data, opcode);
+    const deflated = this.compresses ? compressing(data, () => deflate(data)) : undefined;
+    const isShorter = deflated !== undefined && deflated.length < data.length;
+    return isShorter ? frameOf(deflated, opcode | COMPRESSED) : frameOf(data, opcode);
   }
+}
+
+/** RFC 7692, 7.2.1: a message ends like a flush, without the last four bytes. */
+function deflate(data: string | Bytes): Uint8Array {
+  return deflateRawSync(data, { finishFlush: constants.Z_SYNC_FLUSH, level: 3 }).subarray(0, -4);
 }
 
 /** Encodes a message as one frame (RFC 6455, 5.2). Servers do not mask frames. */

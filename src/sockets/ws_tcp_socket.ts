@@ -2,12 +2,14 @@
 import type { Socket as TcpSocket } from "node:net";
 import type { WebSocket } from "ws";
 import type { Bytes } from "../lib/bytes.ts";
+import { type Logger, silentLogger } from "../lib/logger.ts";
 import { CLOSE } from "../net/close_codes.ts";
 import type { WantedUpgrade } from "./exchange.ts";
 import { Corks } from "./corks.ts";
 import type { ServerSocket } from "./server_socket.ts";
 import { FrameMeter, UnfinishedMessages } from "./unfinished.ts";
 import { Frames } from "./ws_frames.ts";
+import { inflateFor } from "./ws_inflater.ts";
 import { adapt, adapterOf, WsSocket } from "./ws_socket.ts";
 
 /** Each time this many more bytes of a long message arrive, the client's heartbeat timeout is reset. */
@@ -17,14 +19,19 @@ const PROGRESS_BYTES = 16_384;
 interface Shared {
   readonly corks: Corks;
   readonly frames: Frames;
+  readonly logger: Logger;
   readonly unfinished: UnfinishedMessages<ServerSocket>;
 }
 
 /** Returns a function that wraps the sockets of one listener. */
-export function tcpSockets(unfinishedBytesMax: number): (webSocket: WebSocket, tcp: TcpSocket) => WsSocket {
+export function tcpSockets(
+  unfinishedBytesMax: number,
+  logger: Logger = silentLogger,
+): (webSocket: WebSocket, tcp: TcpSocket) => WsSocket {
   const shared: Shared = {
     corks: new Corks(),
     frames: new Frames(false),
+    logger,
     unfinished: new UnfinishedMessages<ServerSocket>(
       unfinishedBytesMax,
       (socket) => socket.expel(CLOSE.unfinished, "unfinished messages take too much memory"),
@@ -77,15 +84,14 @@ class TcpWsSocket extends WsSocket {
     const joined = frames.join(offered, this.#offeredBytes);
     this.#offered = undefined;
     this.#offeredBytes = 0;
-    frames.forget();
     this.writeFrames(joined);
   }
 
   override uncork(): void {
+    this.#shared.frames.forget();
     this.#writeOffered();
     if (!this.#corked) return;
     this.#corked = false;
-    this.#shared.frames.forget();
     this.tcp.uncork();
   }
 
@@ -112,10 +118,7 @@ class TcpWsSocket extends WsSocket {
   }
 
   protected override watchInput(socket: ServerSocket, wanted: WantedUpgrade): void {
-    if (this.compresses) {
-      this.#meter = new FrameMeter(wanted.messageBytesMax);
-      this.webSocket.prependListener("message", ({ length }: Uint8Array) => socket.arrived(0, length));
-    }
+    if (this.compresses) inflateFor(socket, this.webSocket, wanted.messageBytesMax, this.#shared.logger);
     if (wanted.isNode !== true) adapt(this.tcp, this).on("data", TcpWsSocket.#onData);
     this.webSocket.on("ping", TcpWsSocket.#onControlFrame).on("pong", TcpWsSocket.#onControlFrame);
   }

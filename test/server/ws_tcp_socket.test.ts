@@ -39,3 +39,14 @@ test("a long binary message that waits in sockets is copied out of its packet, o
   for (let count = 0; count < 3; count++) wrap(webSocket, tcp).send(message);
   expect([...kept].map(({ byteLength }) => byteLength)).toEqual([20_000]);
 });
+
+test("a long publication behind a short one is still framed once for all sockets", () => {
+  const long = "x".repeat(50_000), frames = new Set<Uint8Array>();
+  const write = (frame: Uint8Array) => frame.length > long.length && frames.add(frame);
+  const tcp = { cork() {}, uncork() {}, write, writableCorked: 1 } as unknown as TcpSocket;
+  const wrap = tcpSockets(Infinity);
+  const sockets = [1, 2, 3].map(() => wrap({ readyState: 1, OPEN: 1 } as WebSocket, tcp));
+  expect(sockets.map((socket) => socket.offer("hi", 2))).toEqual([true, true, true]);
+  for (const socket of sockets) socket.send(long);
+  expect(frames.size).toBe(1);
+});

@@ -1,5 +1,7 @@
 import type { RaftId } from "../core/types.ts";
 
+/** A learner waits for its leader this many times as long as a voter. */
+export const LEARNER_PATIENCE = 2;
 /** A learner that is up to date gets a heartbeat after this share of the election timeout. */
 const TIMEOUT_SHARE = 0.6;
 
