@@ -6,8 +6,8 @@ import type { Contender, Servers } from "./contenders.ts";
 import type { ClientsOrder, Received, Scenario } from "./contract.ts";
 
 const FILE = `${ROOT}/bench/chat/clients.ts`;
-/** How long the clients chat before each measurement, so that the queues have their usual length. */
-const RUN_UP_MS = 300;
+/** How long the clients chat before each measurement, since an idle runtime shrinks its heap. */
+const RUN_UP_MS = 1_500;
 /** More clients than this would need more descriptors than a process usually gets. */
 const PROCESS_CLIENTS_MAX = 10_000;
 

@@ -97,6 +97,7 @@ interface Backlog {
 export class ServerSocket implements Socket {
   readonly visit: Visit | undefined;
   readonly #raw: RawSocket;
+  readonly #compresses: boolean;
   readonly #messageBytesMax: number;
   /**
    * The `open` handler. Cleared when it is called, because the handler references the upgrade request and
@@ -159,6 +160,7 @@ export class ServerSocket implements Socket {
     this.visit = upgrade.visit;
     this.#pace = upgrade.isNode === true ? undefined : pace;
     this.#raw = raw;
+    this.#compresses = raw.compresses === true;
     this.#messageBytesMax = upgrade.messageBytesMax;
     this.#heartbeat = upgrade.heartbeat;
     this.#open = upgrade.open;
@@ -188,7 +190,7 @@ export class ServerSocket implements Socket {
   }
 
   #countCompressed(data: string | Bytes): void {
-    if (this.#raw.compresses !== true || !isWorthCompressing(data)) return;
+    if (!this.#compresses || !isWorthCompressing(data)) return;
     this.#compressedBytes += typeof data === "string" ? utf8Length(data) : data.byteLength;
   }
 
