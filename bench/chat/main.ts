@@ -92,7 +92,9 @@ function paper(all: readonly ScenarioResult[]): string {
   const runs = all.map((result) => {
     const others = Object.entries(result.programs).map(([program, version]) => `${program} ${version}, `);
     const load = `load before ${result.loadBefore.toFixed(1)}`;
-    return `- ${result.scenario}: ${others.join("")}${ranOn(result, RUNTIMES)}; ${load}`;
+    const { warmUpMs, rounds, ms } = result.plan;
+    const times = `${warmUpMs / 1_000} s of warm-up, ${rounds} rounds of ${ms / 1_000} s; `;
+    return `- ${result.scenario}: ${times}${others.join("")}${ranOn(result, RUNTIMES)}; ${load}`;
   });
   return `## Chat
 
@@ -107,11 +109,7 @@ ${shapes.join("\n")}
 - *servers µs* is the processor time per delivery of both servers and Redis.
 - *p50* and *p99* are the times from a publication to its arrivals. Only *calm* and *steady* show them without queues.
 
-Each contender warms up for ${
-    plan.warmUpMs / 1_000
-  } seconds. Then they take turns, for ${plan.rounds} rounds of ${
-    plan.ms / 1_000
-  } seconds. The table shows the median of all rounds; ratios compare rounds that ran one after
+The contenders warm up, and then take turns. The table shows the median of all rounds; ratios compare rounds that ran one after
 the other.
 
 ${table(all)}

@@ -71,7 +71,7 @@ The nodes of the [chat race](chat.md) as separate processes on one machine, with
 they are idle. The clients are in rooms of ${ROOM_SIZE}, whose members are on as many nodes as possible. Together they
 publish ${PUBLICATIONS_PER_SECOND} messages a second. Each measurement takes ${
   MEASURE_MS / 1_000
-} seconds, after ${SETTLE_MS / 1_000} seconds of the same load; an idle cluster is ${
+} seconds, after ${SETTLE_MS / 1_000} seconds of the same load; a large idle cluster is ${
   JOIN_MS / 1_000
 } seconds old.
 
@@ -92,7 +92,7 @@ if (process.argv.length === 2) {
 async function* measure(runtime: Runtime, nodes: number): AsyncGenerator<Size> {
   await using held = new AsyncDisposableStack();
   const servers = await startNodes(held, runtime, nodes, { profiles: values.profile });
-  await sleep(JOIN_MS);
+  await sleep(nodes > 3 ? JOIN_MS : 2 * SETTLE_MS);
   const before = await sample(servers);
   await sleep(MEASURE_MS);
   const after = await sample(servers),
