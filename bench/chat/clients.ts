@@ -189,9 +189,11 @@ async function callRoll(): Promise<void> {
     if (clients.every(({ heardServers }) => heardServers.size === Math.min(ports.length, roomSize))) {
       return true;
     }
-    if (performance.now() - calledAt < ROLL_CALL_INTERVAL_MS) return false;
+    if (performance.now() - calledAt < Math.max(ROLL_CALL_INTERVAL_MS, callers.length)) return false;
     calledAt = performance.now();
-    for (const caller of callers) {
+    const deaf = clients.filter(({ heardServers }) => heardServers.size < Math.min(ports.length, roomSize));
+    const open = new Set(deaf.map(({ room }) => room));
+    for (const caller of callers.filter(({ room }) => open.has(room))) {
       caller.publish(ROLL_CALL + String(caller.server).padStart(STAMP_CHARS - 1, "0"));
     }
     return false;

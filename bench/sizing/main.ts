@@ -19,9 +19,10 @@ import { provenance, ranOn, writeResults, writeSection } from "../support/result
 
 const NAME = "sizing";
 const NODES = ["3", "20", "30"];
-const CLIENTS = [2_000, 20_000];
+/** By the number of nodes. On two cores, 20,000 clients need more than a minute to connect to 30 nodes. */
+const CLIENTS: Readonly<Record<number, readonly number[]>> = { 3: [2_000, 20_000], 30: [2_000] };
 const ROOM_SIZE = 10;
-const PUBLICATIONS_PER_SECOND = 200;
+const PUBLICATIONS_PER_SECOND = 40;
 /** In their first minute, nodes often dial each listed address again, to find further nodes behind it. */
 const JOIN_MS = 45_000;
 const SETTLE_MS = 8_000;
@@ -98,7 +99,7 @@ async function* measure(runtime: Runtime, nodes: number): AsyncGenerator<Size> {
   const after = await sample(servers),
     percent = 100 * (after.cpuMs - before.cpuMs) / (after.at - before.at) / nodes;
   yield { runtime, nodes, clients: 0, residentMb: await residentMbOf(servers), percent };
-  for (const clients of nodes === IDLE_AIM.nodes ? [] : CLIENTS) {
+  for (const clients of CLIENTS[nodes] ?? []) {
     await using connected = new AsyncDisposableStack();
     const scenario = { clients, rooms: clients / ROOM_SIZE, window: 512, perSecond: PUBLICATIONS_PER_SECOND };
     const chat = await Chat.connect(connected, servers, "plain", scenario);

@@ -84,6 +84,8 @@ export class StreamClient {
   /** Handles a complete frame. */
   #frame({ opcode, length, kept }: RawFrame): void {
     if (opcode === OPCODE.ping) return this.#send(0x8a, new Uint8Array(0));
+    // Node and Deno send a long message in fragments.
+    if (opcode === OPCODE.continuation) this.bytes += length;
     if (opcode !== OPCODE.binary) return;
     if (this.#options.sdk) this.#sdkMessage(kept.slice(), length);
     else if (length === SMALL_BYTES) this.#options.small(kept.slice());

@@ -5,7 +5,7 @@
 import { Buffer } from "node:buffer";
 import type { Bytes } from "../../src/lib/bytes.ts";
 
-export const OPCODE = { text: 1, binary: 2, close: 8, ping: 9 } as const;
+export const OPCODE = { continuation: 0, text: 1, binary: 2, close: 8, ping: 9 } as const;
 /** An empty pong frame, masked with zeros: clients must mask their frames. */
 export const PONG: Bytes = Uint8Array.of(0x8a, 0x80, 0, 0, 0, 0);
 const HEAD_END = "\r\n\r\n";

@@ -34,9 +34,9 @@ test("an idle learner gets fewer packets than an idle voter, and a write at once
   await sim.clock.advance(20_000);
   const [ofLearner, ofVoter] = packets().map((count, at) => count - before[at]);
   expect(ofLearner).toBeLessThan(ofVoter * 0.7);
-  const earlier = learner.raft.view().revision;
+  const earlier = learner.raft.view().commitIndex;
   await sim.settle(leader.map.set("key", "value"));
   await sim.clock.advance(50);
-  expect(learner.raft.view().revision).toBeGreaterThan(earlier);
+  expect(learner.raft.view().commitIndex).toBeGreaterThan(earlier);
   await sim.stop();
 });
