@@ -225,7 +225,7 @@ export class Audiences {
   nodesOf(audience: string): string[] {
     const nodeIds = this.knownNodesOf(audience);
     for (const { synced, owner } of this.#replication.receivers()) if (!synced) nodeIds.push(owner.nodeId);
-    return nodeIds.length === 1 ? nodeIds : nodeIds.filter((nodeId, at) => nodeIds.indexOf(nodeId) === at);
+    return nodeIds.length === 1 ? nodeIds : [...new Set(nodeIds)];
   }
 
   /** Counts the peers whose latest subscriptions wait for a congested link, other than those in `except`. */

@@ -165,7 +165,7 @@ export async function packetKey(secret: Bytes): Promise<PacketKey> {
 
 /** Returns a packet's nonce: the key's IV, XORed with the packet number (RFC 9001, 5.3). */
 export function packetNonce(iv: Bytes, number: number): Bytes {
-  const nonce = allocate(IV_BYTES);
+  const nonce = allocate(IV_BYTES).fill(0);
   setUint48(nonce, IV_BYTES - 6, number);
   for (let at = 0; at < IV_BYTES; at++) nonce[at] = (nonce[at] as number) ^ (iv[at] as number);
   return nonce;
