@@ -53,6 +53,21 @@ function step(name, command, args) {
   return { name, isGood: done.status === 0 };
 }
 
+/** Fails if git tracks a file that .gitignore names. Bun, for one, would load a committed `entry/index.js`. */
+function ignoredFiles() {
+  const name = "ignored files";
+  const args = ["ls-files", "--cached", "--ignored", "--exclude-per-directory=.gitignore"];
+  // Outside a repository, git prints no files.
+  const files = (spawnSync("git", args, { cwd: root, encoding: "utf8" }).stdout ?? "").split("\n").filter(
+    Boolean,
+  );
+  process.stdout.write(`${name}\n`);
+  for (const file of files) {
+    process.stdout.write(`${file} is ignored but tracked: remove it with git rm --cached\n`);
+  }
+  return { name, isGood: files.length === 0 };
+}
+
 await run(() => {
   install();
   const deno = tool("deno");
@@ -65,12 +80,14 @@ await run(() => {
     step("types", tool("tsc"), []),
     step("types of pages", tool("tsc"), ["-p", "examples/react_chat/page"]),
     step("types of the console", tool("tsc"), ["-p", "console"]),
+    step("types of the docs", tool("node"), ["scripts/docs_types.ts"]),
     step("console", tool("node"), [CONSOLE, "--check"]),
     step("lint", deno, ["lint", "--quiet", ...existing(PLACES)]),
     step("format", deno, ["fmt", "--check", "--quiet", ...existing([...PLACES, ...DOCUMENTS])]),
     step("publishing", deno, ["publish", "--dry-run", "--allow-dirty", "--quiet"]),
     step("reference", tool("node"), [REFERENCE, "--check"]),
     step("rules", tool("bun"), ["test", `--timeout=${TEST_TIMEOUT_MS}`, ...RULES]),
+    ignoredFiles(),
   ];
   const failed = done.filter(({ isGood }) => !isGood).map(({ name }) => name);
   process.stdout.write(failed.length === 0 ? "all checks passed\n" : `failed checks: ${failed.join(", ")}\n`);

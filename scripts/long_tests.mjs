@@ -9,7 +9,6 @@ export const LONG_TESTS = {
   // --- Installing and starting ---
   "test/house/getting.mixed.test.ts": [
     "delivers a message between two nodes",
-    "all examples in the documentation pass the type check",
     "are compile errors",
     "in an empty project on node",
   ],

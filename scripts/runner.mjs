@@ -7,9 +7,9 @@
  * each file gets its own process.
  */
 import { spawn } from "node:child_process";
-import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
+import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { availableParallelism, tmpdir } from "node:os";
-import { join } from "node:path";
+import { dirname, join, resolve } from "node:path";
 import process from "node:process";
 import { root, runtimes } from "./install.mjs";
 import { readJunit } from "./junit.mjs";
@@ -18,7 +18,7 @@ import { readJunit } from "./junit.mjs";
  * How many test processes a pool runs at once. A full test run uses one pool. A reduced run (the default)
  * uses two: one starts with the `isMixed` files, the other with the ordinary files.
  */
-const JOBS = Math.min(2, availableParallelism());
+const JOBS = Math.max(Math.min(2, availableParallelism()), Math.floor(availableParallelism() * 2 / 3));
 /** Maximum number of files that one process runs. */
 const FILES_PER_PROCESS_MAX = 8;
 /**
@@ -38,6 +38,8 @@ const MIXED_TIMEOUT_MS = { reduced: 180_000, full: 4_200_000 };
  * file. That would take a quarter of the processor time.
  */
 const COMPILE_CACHE = join(root, "node_modules", ".cache", "node");
+/** How many milliseconds each test file took when it last ran. */
+const DURATIONS = join(root, ".cache", "test_durations.json");
 /** Only this many characters at the end of a process's output are kept. */
 const OUTPUT_CHARS_MAX = 64_000;
 /** How long to wait until the pipes of a killed process have closed. */
@@ -97,23 +99,21 @@ export function testFiles() {
 export const isMixed = (file) => /\.(mixed\.test|verify)\.ts$/.test(file);
 
 /**
- * To save time, `npm test` runs these test files on only one of the three runtimes:
- * - simulations
- * - tests that restart a broker, which takes ten seconds
- * - slow tests of code that is the same on all runtimes, such as the Socket.IO adapter
- *
- * `npm run verify -- runtimes` runs them on all three.
+ * The test files whose subject differs between the runtimes: sockets, HTTP servers, TLS, DNS, timers and codecs.
+ * `npm test` runs these on all three runtimes, and each other file on one. `npm run verify -- runtimes` runs the
+ * other files on all three.
  */
-const RUNS_ON_ONE = [
-  /^test\/(raft|directory|replica|router|cluster|link|house)\//,
-  /^test\/(ai|channel|deprecated|events|react|socket_io)\//,
-  /^test\/log\/(simulation|embedded_store|redis\/applications)\./,
-  /^test\/client\/(channels|lossless_move|moving|moving_with_token)\./,
-  /^test\/stream\/(bad_clients|faults|flow|limits|many|model)\./,
-  /^test\/transports\/brokers\/(redis_raft|redis_refusals|transport)\./,
-  /_faults\.test\.ts$/,
+const RUNS_ON_ALL = [
+  /^test\/lib\/(cbor|checksum|clock|codec|dial|dns|runtime|standard_socket)\./,
+  /^test\/client\/(connect|realms|sockets)\./,
+  /^test\/connection\/(foreign_socket|slow_consumer)\./,
+  /^test\/server\/(acceptor|adapter_ends|adapters|api_backup|api_streams|attach|bodies|compress|limits|tls)\./,
+  /^test\/server\/(idle_connections|message_limits|private_parts|server_close|unread_replies)\./,
+  /^test\/server\/(bun_\w+|deno_\w+|ws_\w+|\w+_sockets|\w+_writes)\./,
+  /^test\/stream\/source\./,
+  /^test\/transports\/(ws_sockets|brokers\/(broker_tls|tls))\./,
 ];
-export const runsOnOne = (file) => RUNS_ON_ONE.some((pattern) => pattern.test(file)) && !isMixed(file);
+export const runsOnOne = (file) => !isMixed(file) && !RUNS_ON_ALL.some((pattern) => pattern.test(file));
 
 /**
  * Returns the runtimes on which to run `file`. If one runtime is enough, a hash of the file's path picks it
@@ -264,6 +264,17 @@ function split(files, max) {
   return Array.from({ length: count }, (_, list) => files.filter((_, index) => index % count === list));
 }
 
+function readDurations() {
+  try {
+    return JSON.parse(readFileSync(DURATIONS, "utf8"));
+  } catch {
+    return {};
+  }
+}
+
+/** Estimates the duration of a file that has never run here from its length. */
+const guessedMs = (file) => statSync(resolve(root, file)).size / 3;
+
 /**
  * Runs `files` on the runtimes `names`. The options are:
  * - `onFile`: called with the result of each file.
@@ -282,9 +293,12 @@ export async function runFiles(files, names, options = {}) {
     const max = full || runtime === "bun" ? 1 : FILES_PER_PROCESS_MAX;
     return split(own.filter((file) => !isMixed(file)), max).map((files) => ({ files, runtime }));
   });
-  // Starts the processes with the most test files first. Otherwise one of them could be left running at the
-  // end while the other CPUs are idle.
-  units.sort((a, b) => b.files.length - a.files.length);
+  // Starts the longest processes first. Otherwise one of them could be left running at the end while the other
+  // CPUs are idle.
+  const durations = readDurations();
+  const msOf = ({ files }) => files.reduce((sum, file) => sum + (durations[file] ?? guessedMs(file)), 0);
+  const longestFirst = (a, b) => msOf(b) - msOf(a);
+  units.sort(longestFirst);
   /** Runs files until all `queues` are empty. Prefers the first queue. */
   const drain = async (...queues) => {
     const take = () => queues.find((queue) => queue.length > 0)?.shift();
@@ -296,13 +310,16 @@ export async function runFiles(files, names, options = {}) {
       if (remaining.length > 0) units.unshift({ ...next, files: remaining });
     }
   };
-  const mixed = files.filter(isMixed).map((file) => ({ files: [file], runtime: "node" }));
+  const mixed = files.filter(isMixed).map((file) => ({ files: [file], runtime: "node" })).sort(longestFirst);
   const jobs = Array.from({ length: JOBS });
   if (full) {
     await Promise.all(jobs.map(() => drain(units)));
     await drain(mixed);
   } else {
     await Promise.all(jobs.flatMap(() => [drain(mixed, units), drain(units, mixed)]));
+    for (const { file, ms } of results) durations[file] = ms;
+    mkdirSync(dirname(DURATIONS), { recursive: true });
+    writeFileSync(DURATIONS, JSON.stringify(durations));
   }
   return results;
 }

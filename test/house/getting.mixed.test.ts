@@ -18,10 +18,9 @@ import {
   ALL_FUNCTIONS,
   emptyFolder,
   type Folder,
-  freshClone,
+  packedTarball,
   programImporting,
   programImportingAll,
-  shareNodeModules,
 } from "../support/getting.ts";
 import { freePort } from "../support/free_port.ts";
 import { commandFor, programOf, ROOT, RUNTIMES } from "../support/runtimes.ts";
@@ -71,8 +70,7 @@ describe("the npm package", () => {
 
   beforeAll(async () => {
     project = emptyFolder();
-    await using repository = freshClone();
-    tarball = pack(repository, project);
+    tarball = await packedTarball();
     project.write("package.json", JSON.stringify({ name: "project", private: true, type: "module" }));
     const packages = [tarball, "oldest-hono@npm:hono@4.8.0"];
     const installed = await runChild("npm", [...npm, ...packages], {
@@ -538,21 +536,6 @@ new Hono<ServerBindings>().route("/", flotillaRoutes(createCluster({ nodeId: "a"
 const manifest = JSON.parse(readFileSync(join(ROOT, "package.json"), "utf8")) as {
   engines: { node: string };
 };
-
-/**
- * Runs `npm pack` in `repository` and writes the tarball to the folder `into`. Returns the tarball's path.
- */
-function pack(repository: Folder, into: Folder): string {
-  shareNodeModules(repository);
-  const printed = execFileSync("npm", ["pack", "--json", "--pack-destination", into.path], {
-    cwd: repository.path,
-    encoding: "utf8",
-    stdio: ["ignore", "pipe", "pipe"],
-  });
-  const name = /"filename":\s*"([^"]+)"/.exec(printed)?.[1];
-  if (name === undefined) throw new Error(`npm pack printed no filename: ${printed}`);
-  return join(into.path, name);
-}
 
 /** Links this repository's Socket.IO into `project`, as if the project had installed it. */
 function shareSocketIo(project: Folder): void {

@@ -3,11 +3,14 @@
  * and sample programs.
  */
 import { execFileSync, spawn } from "node:child_process";
+import { createHash } from "node:crypto";
 import {
+  cpSync,
   existsSync,
   mkdirSync,
   mkdtempSync,
   readFileSync,
+  renameSync,
   rmSync,
   symlinkSync,
   writeFileSync,
@@ -59,6 +62,35 @@ export function freshClone(): Folder {
 /** Links this repository's node_modules into a clone, so that `npm ci` need not run there. */
 export function shareNodeModules(clone: Folder): void {
   symlinkSync(join(ROOT, "node_modules"), join(clone.path, "node_modules"));
+}
+
+/** What the code of the npm package is built from. */
+const PACKAGE_SOURCES = [
+  "mod.ts",
+  "src",
+  "transports",
+  "cli",
+  "entry",
+  "scripts",
+  "package.json",
+  "package-lock.json",
+  "tsconfig.json",
+];
+
+/** Returns the path of the last commit's npm package. Builds it only if its sources have changed. */
+export async function packedTarball(): Promise<string> {
+  const sources = execFileSync("git", ["ls-tree", "HEAD", ...PACKAGE_SOURCES], { cwd: ROOT });
+  const cache = join(ROOT, ".cache", "package");
+  const tarball = join(cache, `${createHash("sha1").update(sources).digest("hex")}.tgz`);
+  if (existsSync(tarball)) return tarball;
+  rmSync(cache, { recursive: true, force: true });
+  await using clone = freshClone();
+  shareNodeModules(clone);
+  const printed = execFileSync("npm", ["pack", "--silent"], { cwd: clone.path, encoding: "utf8" });
+  const partial = `${tarball}.${process.pid}`;
+  cpSync(join(clone.path, printed.trim().split("\n").at(-1) ?? ""), partial);
+  renameSync(partial, tarball);
+  return tarball;
 }
 
 /** A program that runs in a pseudo-terminal. Its permission prompts are automatically answered with yes. */

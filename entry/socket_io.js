@@ -1,1 +1,0 @@
-export * from "../dist/socket_io.js";
