@@ -31,6 +31,7 @@ import type { Expectation } from "./raft/peers/identity.ts";
 import { RaftNode } from "./raft/raft_node.ts";
 import { RecordTable } from "./raft/witness/record_table.ts";
 import { RedisRecords } from "./raft/witness/redis_records.ts";
+import { claimFile, type FileClaim } from "./raft/storage/sqlite_folder.ts";
 import { MemoryRaftStorage, type RaftStorage } from "./raft/storage/storage.ts";
 import { WitnessNode } from "./raft/witness/witness_node.ts";
 import { ClusterRouter } from "./router/router.ts";
@@ -53,7 +54,24 @@ export function createCluster(options: ClusterOptions): ServableCluster {
 
 /** Like `createCluster()`. `isUnnamedWitness`: see raft/witness/unnamed.ts. */
 export function createNode(options: ClusterOptions, isUnnamedWitness: boolean): ServableCluster {
-  const resolved = resolveOptions(options);
+  const resolved = resolveOptions(options), { dataDir, raft, guest } = resolved;
+  const isRemembered = options.nodeId === undefined && dataDir !== undefined && raft && !guest;
+  const claim = isRemembered ? claimFile(dataDir) : undefined;
+  try {
+    const nodeId = claim?.nodeId ?? resolved.nodeId;
+    return assemble(options, Object.freeze({ ...resolved, nodeId }), isUnnamedWitness, claim);
+  } catch (thrown) {
+    claim?.take()?.close();
+    throw thrown;
+  }
+}
+
+function assemble(
+  options: ClusterOptions,
+  resolved: ResolvedOptions,
+  isUnnamedWitness: boolean,
+  claim: FileClaim | undefined,
+): ServableCluster {
   const { nodeId, clock, random, logger } = resolved;
   const context = { nodeId, clock, random, logger };
   const outdated = outdatedRuntime();
@@ -61,7 +79,9 @@ export function createNode(options: ClusterOptions, isUnnamedWitness: boolean): 
     logger.warn("this runtime is too old, so connections may fail: upgrade it", outdated);
   }
   const address = new OwnAddress(resolved);
-  const transport = createTransport({ ...resolved, advertise: () => address.url }, context);
+  // Others may list a node that lists nobody. After a restart, it must not begin histories of its own beside theirs.
+  const isListed = resolved.nodes.length > 0 || hasEmbeddedHistory(resolved);
+  const transport = createTransport({ ...resolved, isListed, advertise: () => address.url }, context);
   const isSlow = wantsSlowHeartbeats(transport, options);
   const paced = isSlow ? withSlowHeartbeats(resolved, options) : resolved;
   const links = new ClusterLinks(transport, linkOptionsOf(paced), context);
@@ -79,15 +99,22 @@ export function createNode(options: ClusterOptions, isUnnamedWitness: boolean): 
   // A node that lists others knows whom it must wait for. Other nodes cannot know this until they have joined.
   const mayOverlookNodes = (): boolean =>
     usesBroker || resolved.bootstrapExpect !== undefined ||
-    (resolved.nodes.length > 0 && isLister(transport) && transport.listed().length === 0);
+    (isListed && isLister(transport) && transport.listed().length === 0);
   const raft = !resolved.raft || resolved.guest
     ? undefined
     : resolved.witness === nodeId
     ? witnessNode(links, resolved)
-    : raftNode(links, transport, resolved, () => directory.joining && mayOverlookNodes());
+    : raftNode(links, transport, resolved, () => directory.joining && mayOverlookNodes(), claim);
   const parts = { links, directory, router, outboxes, raft, options: paced };
   const cluster = resolved.guest ? new Guest(parts) : new ClusterManager(parts);
   return servable(cluster, transport, resolved, address);
+}
+
+function hasEmbeddedHistory(
+  { raft, logs: { store = "embedded" }, users, channels }: ResolvedOptions,
+): boolean {
+  return raft && store === "embedded" &&
+    [users, ...Object.values(channels)].some(({ history }) => history !== undefined);
 }
 
 /**
@@ -99,6 +126,7 @@ export function raftNode(
   transport: ClusterTransport,
   options: ResolvedOptions,
   isDiscovering?: () => boolean,
+  claim?: FileClaim,
 ): RaftNode {
   const { nodeId, clock, random, logger, dataDir, witness } = options;
   const isRedisWitness = witness?.includes("//") === true;
@@ -108,7 +136,7 @@ export function raftNode(
     if (isRedisWitness) await Promise.all([loadRedis(), checkBrokerTlsFiles(options.redisTls)]);
     if (dataDir === undefined) return new MemoryRaftStorage(random);
     const { openSqliteStorage } = await import("./raft/storage/sqlite.ts");
-    return await openSqliteStorage({ dataDir, nodeId, random, logger, hasFailed });
+    return await openSqliteStorage({ dataDir, nodeId, random, logger, hasFailed, claim });
   };
   return new RaftNode({
     links,
@@ -117,6 +145,7 @@ export function raftNode(
     logger,
     options: raftOptionsOf(options),
     openStorage,
+    stopped: () => claim?.take()?.close(),
     expected: () => expectedNodes(transport, options),
     isDiscovering,
     slowdown: links.greeting.capabilities.has(SLOW_HEARTBEATS)

@@ -2,9 +2,9 @@
 import type { ClusterOptions as CurrentOptions } from "./cluster/options.ts";
 import { createNode, type ServableCluster } from "./create.ts";
 import { currentClusterOptions, type DeprecatedClusterOptions, trustingIds } from "./deprecated/options.ts";
-import { replaceAfterReload } from "./server/hot_reload.ts";
+import { nodeIdBeforeReload, replaceAfterReload } from "./server/hot_reload.ts";
 
-/** The options of `createCluster()`. All but `nodeId` have defaults. */
+/** The options of `createCluster()`. All have defaults. */
 export interface ClusterOptions extends Omit<CurrentOptions, "witness">, DeprecatedClusterOptions {
   /**
    * Gives a cluster of two nodes a third vote. The value is the nodeId of a third node, or the URL of a Redis.
@@ -23,7 +23,8 @@ export interface ClusterOptions extends Omit<CurrentOptions, "witness">, Depreca
  */
 export function createCluster(options: ClusterOptions): ServableCluster {
   const current = currentClusterOptions<CurrentOptions>(options);
-  const cluster = trustingIds(createNode(current, options.witness === true), options);
+  const nodeId = current.nodeId === undefined ? nodeIdBeforeReload() : current.nodeId;
+  const cluster = trustingIds(createNode({ ...current, nodeId }, options.witness === true), options);
   replaceAfterReload(cluster);
   return cluster;
 }

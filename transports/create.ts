@@ -19,6 +19,8 @@ import { WsTransport } from "./ws.ts";
 export interface TransportSettings {
   readonly transportType: TransportName | ClusterTransport;
   readonly nodes: readonly string[];
+  /** For `ws` only; see `WsTransportOptions.isListed`. Default: whether `nodes` has an entry. */
+  readonly isListed?: boolean;
   readonly channelName: string;
   /** The secret of the cluster, if it has one. */
   readonly secret?: Secret | undefined;
@@ -56,7 +58,7 @@ export function createTransport(settings: TransportSettings, context: TransportC
         channelName,
       });
       const { secret, nodeTls: tls } = settings;
-      const isListed = (settings.nodes?.length ?? 0) > 0;
+      const isListed = settings.isListed ?? (settings.nodes?.length ?? 0) > 0;
       return new WsTransport({ nodes, isListed, channelName, advertise, secret, tls }, context);
     }
     case "redis":

@@ -1,3 +1,4 @@
+import { hex } from "../lib/bytes.ts";
 import {
   type ChannelOptions,
   CHANNELS_DEFAULTS,
@@ -51,13 +52,14 @@ import {
 } from "../stream/contract.ts";
 import { type ClusterTransport, TRANSPORT_NAMES, type TransportName } from "../transport.ts";
 
-/** The options of `createCluster()`. All but `nodeId` have defaults. */
+/** The options of `createCluster()`. All have defaults. */
 export interface ClusterOptions extends DeprecatedClusterOptions {
   /**
    * Identifies this node in the cluster. 1 to 128 bytes, no control characters. Two running nodes must not share an id.
-   * It should stay the same across restarts, and must do so if the node has a `dataDir` or other nodes list the id.
+   * Default: the id of the node that has left its data in `dataDir`, or else a random one. Set it if other nodes list
+   * the id, and for a witness.
    */
-  readonly nodeId: string;
+  readonly nodeId?: string | undefined;
   /**
    * The host name or address at which other nodes reach this node. Default `127.0.0.1`. With this default,
    * only nodes on the same machine can connect.
@@ -488,10 +490,11 @@ export function resolveOptions(written: ClusterOptions): ResolvedOptions {
   const options = currentClusterOptions<CurrentOptions>(written);
   checkOptions<CurrentOptions>(options, RULES, SECRET_OPTIONS);
   const all = { ...DEFAULTS, ...given(options) } as ResolvedOptions;
-  const resolved: ResolvedOptions = Object.freeze({ ...all, logger: briefLogger(all.logger, all.clock) });
-  if (!isNodeId(resolved.nodeId)) {
-    throw new FlotillaError("invalid-option", `nodeId must be ${RULES.nodeId[1]}`);
-  }
+  const resolved: ResolvedOptions = Object.freeze({
+    ...all,
+    nodeId: options.nodeId ?? `node-${hex(all.random.bytes(5))}`,
+    logger: briefLogger(all.logger, all.clock),
+  });
   const { pingIntervalMs, peerTimeoutMs, seal, dev, guest, transportType, nodes } = resolved;
   if (guest && transportType === "ws" && nodes.every((entry) => entry.trim() === "")) {
     throw new FlotillaError(

@@ -2,6 +2,7 @@
  * Translates the options of earlier releases into today's, so that no other module has to handle them. If a
  * program gives both an old option and its successor, the successor applies. docs/upgrading.md lists them.
  */
+import { FlotillaError } from "../lib/errors.ts";
 import type { Logger } from "../lib/logger.ts";
 import { checkObject, checkOptions, oneOf, whole } from "../lib/option_rules.ts";
 import type { Secret } from "../lib/secret.ts";
@@ -60,7 +61,7 @@ export function trustingIds<Cluster extends { readonly serving: { readonly logge
 }
 
 interface ClusterSuccessors {
-  readonly nodeId: string;
+  readonly nodeId?: string | undefined;
   readonly secret?: Secret | undefined;
   readonly seal?: string | undefined;
   readonly clientBytesMax?: number | undefined;
@@ -77,6 +78,9 @@ export function currentClusterOptions<Options extends ClusterSuccessors>(
   checkOptions<Pick<DeprecatedClusterOptions, "nodeStreamBytesMax">>({ nodeStreamBytesMax }, {
     nodeStreamBytesMax: [whole(131_072, Number.MAX_SAFE_INTEGER), "bytes from 131072"],
   });
+  if (witness === true && options.nodeId === undefined) {
+    throw new FlotillaError("invalid-option", "a node with witness: true needs a nodeId");
+  }
   const current: ClusterSuccessors = {
     ...rest,
     nodeId: options.nodeId,

@@ -63,6 +63,8 @@ export interface RaftNodeContext {
    * to true.
    */
   readonly openStorage: (hasFailed: boolean) => RaftStorage | Promise<RaftStorage>;
+  /** Called when Raft stops, even if it has never opened its storage. */
+  readonly stopped?: (() => void) | undefined;
   /**
    * Returns the nodes with which this node may form a cluster. Called repeatedly, because the list may
    * change.
@@ -286,6 +288,7 @@ export class RaftNode implements LinkService, RaftPart {
     this.#watches.stop();
     this.#witness?.close();
     this.#membership.close();
+    this.#context.stopped?.();
   }
 
   // --- View ---

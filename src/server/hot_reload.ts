@@ -20,6 +20,12 @@ interface RuntimeGlobals {
 
 const globals = globalThis as RuntimeGlobals;
 const ownRun: Run = { clusters: [] };
+const earlierIds: readonly string[] = globals[LATEST_RUN]?.clusters.map(({ nodeId }) => nodeId) ?? [];
+
+/** Under `bun --hot`, returns the id of the node that the next one replaces. That node still holds its file. */
+export function nodeIdBeforeReload(): string | undefined {
+  return earlierIds[ownRun.clusters.length];
+}
 
 /**
  * Under `bun --hot`, shuts down the nodes of the earlier run, so that their clients reconnect, and makes

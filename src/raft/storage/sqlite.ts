@@ -1,7 +1,6 @@
 /**
  * Opens a member's storage on disk: an SQLite file, accessed with the built-in `node:sqlite` of Deno, Bun or
- * Node. Only one process at a time can open the file. The file must never be restored from a backup, because
- * the member could then vote twice in a term.
+ * Node. Only one process at a time can open the file.
  */
 import { basename, dirname } from "node:path";
 import type { DatabaseSync } from "node:sqlite";
@@ -11,10 +10,12 @@ import { isNodeId } from "../../lib/ids.ts";
 import type { Logger } from "../../lib/logger.ts";
 import type { Random } from "../../lib/random.ts";
 import { demandDatabase, demandNoOrphan, demandRoom, fileNameOf, preparedPath } from "./sqlite_file.ts";
-import { type Connect, SqliteKeeper } from "./sqlite_keeper.ts";
+import { type FileClaim, isBusy } from "./sqlite_folder.ts";
+import type { Connect } from "./sqlite_keeper.ts";
 import { migrate } from "./sqlite_migration.ts";
 import { APPLICATION_ID, createMember, readMember, SHELF_FORMAT } from "./sqlite_tables.ts";
-import { MirroredStorage, type RaftStorage } from "./storage.ts";
+import { type OpenSqlite, SqliteStorage } from "./sqlite_storage.ts";
+import type { RaftStorage } from "./storage.ts";
 import { drawRaftId, memberWith, type StoredMember } from "./stored_member.ts";
 
 export type SqliteOptions =
@@ -30,6 +31,8 @@ export type SqliteOptions =
      * missing or the disk has fewer than `ROOM_BYTES_MIN` bytes free.
      */
     readonly hasFailed?: boolean;
+    /** Given if the nodeId comes from the folder. */
+    readonly claim?: FileClaim | undefined;
   }
   & (
     /** The data folder, created if missing. The file name is derived from the nodeId. */
@@ -53,28 +56,15 @@ const ROOM_BYTES_MIN = 4 * 1_048_576;
 
 /** Primary result codes of SQLite (sqlite.org/rescode.html). */
 const ERROR = 1;
-const BUSY = 5;
-const LOCKED = 6;
 const IO_ERROR = 10;
 const CORRUPT = 11;
 const FULL = 13;
 const NOT_A_DATABASE = 26;
 
-/** An open, locked database file and the member data read from it. */
-export interface OpenSqlite {
-  readonly path: string;
-  readonly db: DatabaseSync;
-  readonly connect: Connect;
-  readonly member: StoredMember;
-}
-
 /** Opens the storage of a member. Rejects in the same cases as `openSqlite()`. */
 export async function openSqliteStorage(options: SqliteOptions): Promise<RaftStorage> {
   const { random, logger } = options;
-  return await openSqlite(options, ({ path, db, connect, member }) => {
-    const keeper = new SqliteKeeper(path, db, member.hardState, connect, logger);
-    return new MirroredStorage(member, random, keeper);
-  });
+  return await openSqlite(options, (file) => new SqliteStorage(file, random, logger));
 }
 
 /**
@@ -113,7 +103,7 @@ export async function openSqlite<Used>(
   for (const from = systemClock.now();;) {
     let db: DatabaseSync | undefined;
     try {
-      db = connect(path);
+      db = options.claim?.take() ?? connect(path);
       const member = openMember(db, nodeId, random);
       // After a failed sync, the write-ahead log may exist only in the page cache, and a second sync may
       // report success without writing it. The checkpoint makes the data durable: it copies the log into the
@@ -227,11 +217,6 @@ function refusal(path: string, thrown: unknown, isOpen: boolean): FlotillaError 
     isFailure ? "storage-failed" : "invalid-option",
     `it cannot be read or written: ${reasonOf(thrown)}`,
   );
-}
-
-function isBusy(thrown: unknown): boolean {
-  const result = resultOf(thrown);
-  return result === BUSY || result === LOCKED;
 }
 
 /** Returns SQLite's primary result code from an error of `node:sqlite`. */

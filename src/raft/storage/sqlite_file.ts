@@ -88,7 +88,7 @@ export function demandNoOrphan(path: string): void {
     "malformed",
     `cannot open Raft's storage ${JSON.stringify(path)}: it is empty or missing, but ${
       JSON.stringify(log)
-    } exists: move its files away to begin with an empty storage; never restore a backup`,
+    } exists: move its files away to begin with an empty storage`,
   );
 }
 
@@ -133,6 +133,16 @@ export function demandRoom(path: string, bytes: number): void {
 export function asidePath(path: string, clusterId: string): string {
   const stem = path.endsWith(ENDING) ? path.slice(0, -ENDING.length) : path;
   return `${stem}~${clusterId}.old${ENDING}`;
+}
+
+/** Renames the closed database `path`, which belongs to `clusterId`. Returns its new path. */
+export function moveAside(path: string, clusterId: string): string {
+  let aside = asidePath(path, clusterId);
+  for (let number = 2; existsSync(aside); number++) aside = asidePath(path, `${clusterId}-${number}`);
+  renameSync(path, aside);
+  if (existsSync(`${path}-wal`)) renameSync(`${path}-wal`, `${aside}-wal`);
+  syncFolder(dirname(path));
+  return aside;
 }
 
 /**

@@ -56,6 +56,8 @@ export interface RaftStorage extends Storage {
    * forgotten its vote could vote twice in a term. The change is atomic and durable.
    */
   reset(): void;
+  /** Closes the storage and keeps its whole content under another name, so that it is empty when it is opened again. */
+  setAside?(): void;
   /**
    * Stores `snapshot`, unless the stored one is at least as new. Drops all entries up to and including
    * `through`, which must not be above the snapshot's index. The change is atomic and durable.

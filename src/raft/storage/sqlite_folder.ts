@@ -1,0 +1,184 @@
+/**
+ * Finds the file in `dataDir` that a node without a nodeId continues. The file of a running node is locked and cannot
+ * be read, so the folder has an _index_: a small database that names the cluster that has used the folder last. Its
+ * lock also makes nodes that start together choose one after the other.
+ *
+ * `createCluster()` needs the nodeId at once, and also runs where there are no files. So this module is synchronous,
+ * and loads the runtime's modules only when it is used.
+ */
+import type { DatabaseSync } from "node:sqlite";
+import { FlotillaError, reasonOf } from "../../lib/errors.ts";
+
+const INDEX = "flotilla.index";
+const INDEX_FORMAT = 1;
+const INDEX_BUSY_MS = 10_000;
+/** Primary result codes of SQLite for a file that is in use. */
+const BUSY_RESULTS = [5, 6];
+
+interface BuiltIns {
+  readonly "node:fs": typeof import("node:fs");
+  readonly "node:path": typeof import("node:path");
+  readonly "node:sqlite": typeof import("node:sqlite");
+}
+
+/** The file of a node, as far as it can be read. */
+export interface NodeFile {
+  readonly path: string;
+  readonly nodeId: string;
+  readonly state: "free" | "busy" | "unreadable";
+  readonly clusterId: string | undefined;
+  /** How far the member has come: its term and its commit index. */
+  readonly term: number;
+  readonly commit: number;
+}
+
+/** Keeps other nodes from choosing a file until its node has opened it. */
+export interface FileClaim {
+  readonly nodeId: string;
+  /** Returns the locked database at the first call. The caller must close it. */
+  take(): DatabaseSync | undefined;
+}
+
+/** Claims the file to continue. Returns undefined if there is none. Throws `invalid-option`. */
+export function claimFile(dataDir: string): FileClaim | undefined {
+  try {
+    if (pathsIn(dataDir).length === 0) return undefined;
+    return withIndex(dataDir, (index) => {
+      const file = choose(filesIn(dataDir), lastClusterIn(index));
+      if (file === undefined) return undefined;
+      if (file.clusterId !== undefined) setLastCluster(index, file.clusterId);
+      // `start()` says what is wrong with an unreadable file.
+      const held = file.state === "free" ? [locked(file.path)] : [];
+      return { nodeId: file.nodeId, take: () => held.pop() };
+    });
+  } catch (cause) {
+    const why = `${reasonOf(cause)}; make it a folder that this process can read and write`;
+    throw new FlotillaError("invalid-option", `cannot use dataDir ${JSON.stringify(dataDir)}: ${why}`, {
+      cause,
+    });
+  }
+}
+
+/** Returns the file that a node without a nodeId would continue, apart from `ownPath`. */
+export function abandonedFile(dataDir: string, ownPath: string): NodeFile | undefined {
+  if (pathsIn(dataDir, ownPath).length === 0) return undefined;
+  return withIndex(dataDir, (index) => choose(filesIn(dataDir, ownPath), lastClusterIn(index)));
+}
+
+/** Notes that `clusterId` uses the folder. If another cluster did before, returns the files that others are using. */
+export function noteCluster(dataDir: string, ownPath: string, clusterId: string): NodeFile[] {
+  return withIndex(dataDir, (index) => {
+    const before = lastClusterIn(index);
+    if (before === clusterId) return [];
+    setLastCluster(index, clusterId);
+    return before === undefined ? [] : filesIn(dataDir, ownPath).filter(({ state }) => state === "busy");
+  });
+}
+
+export function isBusy(thrown: unknown): boolean {
+  return thrown instanceof Error && "errcode" in thrown &&
+    BUSY_RESULTS.includes(Number(thrown.errcode) & 0xff);
+}
+
+/** `files` are ordered by the time of their last change, newest first. A copy of the folder may lack these times. */
+function choose(files: readonly NodeFile[], lastCluster: string | undefined): NodeFile | undefined {
+  const furthestOf = (wanted: string | undefined): NodeFile | undefined =>
+    files.filter(({ clusterId }) => clusterId !== undefined && clusterId === wanted)
+      .sort((a, b) => b.term - a.term || b.commit - a.commit)[0];
+  const indexed = furthestOf(lastCluster);
+  if (indexed !== undefined || files.some(({ state }) => state === "busy")) return indexed;
+  const newest = files.find(({ state, clusterId }) => state === "unreadable" || clusterId !== undefined);
+  return furthestOf(newest?.clusterId) ?? newest;
+}
+
+/** Leaves out the files that were set aside. */
+function pathsIn(dataDir: string, except?: string): string[] {
+  const { existsSync, readdirSync } = builtIn("node:fs"), { resolve } = builtIn("node:path");
+  return (existsSync(dataDir) ? readdirSync(dataDir) : [])
+    .filter((name) => /^raft-[a-z0-9._-]+(~[0-9a-f]{16})?\.db$/.test(name))
+    .map((name) => resolve(dataDir, name))
+    .filter((path) => path !== except);
+}
+
+function filesIn(dataDir: string, except?: string): NodeFile[] {
+  const timeOf = (path: string): number =>
+    builtIn("node:fs").statSync(path, { throwIfNoEntry: false })?.mtimeMs ?? 0;
+  return pathsIn(dataDir, except)
+    .map((path) => ({ path, time: Math.max(timeOf(path), timeOf(`${path}-wal`)) }))
+    .sort((a, b) => b.time - a.time)
+    .flatMap(({ path }) => inspect(path) ?? []);
+}
+
+/** Returns undefined for a copy that somebody has put beside the original. */
+function inspect(path: string): NodeFile | undefined {
+  const stem = builtIn("node:path").basename(path, ".db").slice("raft-".length);
+  const unknown = { path, nodeId: stem, clusterId: undefined, term: 0, commit: 0 };
+  let db: DatabaseSync | undefined;
+  try {
+    // Opening an empty file would delete its write-ahead log.
+    if (builtIn("node:fs").statSync(path).size <= 1) return undefined;
+    db = locked(path);
+    const row = db.prepare("SELECT node_id, cluster_id, term, commit_index FROM member").get() ?? {};
+    const nodeId = String(row["node_id"]), clusterId = row["cluster_id"]?.toString();
+    if (nodeId !== stem && !stem.includes("~")) return undefined;
+    return {
+      path,
+      nodeId,
+      state: "free",
+      clusterId,
+      term: Number(row["term"]),
+      commit: Number(row["commit_index"]),
+    };
+  } catch (thrown) {
+    return { ...unknown, state: isBusy(thrown) ? "busy" : "unreadable" };
+  } finally {
+    db?.close();
+  }
+}
+
+/** Opens a member's database, which stays locked until it is closed. */
+function locked(path: string): DatabaseSync {
+  const db = new (builtIn("node:sqlite").DatabaseSync)(path);
+  try {
+    db.exec("PRAGMA busy_timeout = 0; PRAGMA locking_mode = EXCLUSIVE");
+    // Errors of `exec` have no result code on Deno.
+    db.prepare("BEGIN EXCLUSIVE").run();
+    db.exec("ROLLBACK");
+    return db;
+  } catch (thrown) {
+    db.close();
+    throw thrown;
+  }
+}
+
+function withIndex<Result>(dataDir: string, use: (index: DatabaseSync) => Result): Result {
+  const index = new (builtIn("node:sqlite").DatabaseSync)(builtIn("node:path").resolve(dataDir, INDEX));
+  try {
+    index.exec(`PRAGMA busy_timeout = ${INDEX_BUSY_MS}; BEGIN EXCLUSIVE`);
+    if (index.prepare("PRAGMA user_version").get()?.["user_version"] === 0) {
+      index.exec(
+        `CREATE TABLE last (id INTEGER PRIMARY KEY, cluster_id TEXT); PRAGMA user_version = ${INDEX_FORMAT}`,
+      );
+    }
+    const result = use(index);
+    index.exec("COMMIT");
+    return result;
+  } finally {
+    index.close();
+  }
+}
+
+function lastClusterIn(index: DatabaseSync): string | undefined {
+  return index.prepare("SELECT cluster_id FROM last").get()?.["cluster_id"]?.toString();
+}
+
+function setLastCluster(index: DatabaseSync, clusterId: string): void {
+  if (lastClusterIn(index) !== clusterId) index.prepare("REPLACE INTO last VALUES (1, ?)").run(clusterId);
+}
+
+function builtIn<Name extends keyof BuiltIns>(name: Name): BuiltIns[Name] {
+  const { process } = globalThis as { process?: { getBuiltinModule?(name: string): unknown } };
+  const module = process?.getBuiltinModule?.(name);
+  if (module === undefined) throw new FlotillaError("unsupported", `this runtime has no ${name}`);
+  return module as BuiltIns[Name];
+}
