@@ -113,3 +113,4 @@ export type { Socket, SocketEvents } from "./src/net/socket.ts";
 
 export * from "./src/deprecated/moved.ts";
 export * from "./src/deprecated/replaced.ts";
+export { VERSION } from "./src/lib/version.ts";

@@ -3,7 +3,7 @@ import process from "node:process";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { ClusterView, ConnectionInfo } from "../mod.ts";
 import type { Overview } from "../src/observe/contract.ts";
-import { bytesText, ratesOf, stateOf } from "../src/observe/rates.ts";
+import { bytesText, ratesOf, stateOf, versionOf } from "../src/observe/rates.ts";
 import { type Api, part } from "./api.ts";
 import { EXIT, report, table, write } from "./terminal.ts";
 
@@ -12,13 +12,18 @@ const CLEAR_SCREEN = "\x1b[H\x1b[2J";
 
 export async function status(api: Api, options: { json?: boolean }): Promise<number> {
   const view = await api.json<ClusterView>("/api/cluster");
+  const overview = await api.json<Overview>("/api/overview").catch(() => undefined);
   // A node of an older version can tell only its own warnings.
-  const warnings = await api.json<Overview>("/api/overview").then(
-    ({ nodes }) =>
-      nodes.flatMap(({ nodeId, report }) => report?.warnings.map((each) => `${nodeId}: ${each}`) ?? []),
-    async () => (await api.json<{ warnings?: string[] }>("/healthz")).warnings ?? [],
-  );
-  const rows = view.nodes.map((node) => [
+  const warnings =
+    overview?.nodes.flatMap(({ nodeId, report }) =>
+      report?.warnings.map((each) => `${nodeId}: ${each}`) ?? []
+    ) ??
+      (await api.json<{ warnings?: string[] }>("/healthz")).warnings ?? [];
+  const nodes = view.nodes.map((node) => ({
+    ...node,
+    version: versionOf(overview?.nodes.find(({ nodeId }) => nodeId === node.nodeId)?.report) ?? null,
+  }));
+  const rows = nodes.map((node) => [
     node.nodeId,
     stateOf(node) + (node.nodeId === view.leaderId ? ", leader" : ""),
     node.connections,
@@ -26,9 +31,15 @@ export async function status(api: Api, options: { json?: boolean }): Promise<num
       ? null
       : `${node.latencyMs.toFixed(1)} ms`,
     node.publicUrl,
+    node.version,
   ]);
-  const lines = table(["NODE", "STATE", "CONNECTIONS", "LATENCY", "URL"], rows);
-  await report(options, { ...view, warnings }, ...lines, ...warnings.map((each) => `warning: ${each}`));
+  const lines = table(["NODE", "STATE", "CONNECTIONS", "LATENCY", "URL", "VERSION"], rows);
+  await report(
+    options,
+    { ...view, nodes, warnings },
+    ...lines,
+    ...warnings.map((each) => `warning: ${each}`),
+  );
   const isWhole = view.nodes.every(({ status }) => status === "up") &&
     view.nodes.some(({ draining }) => !draining);
   return warnings.length === 0 && isWhole ? EXIT.done : EXIT.failed;

@@ -1,11 +1,12 @@
 /** The command `flotilla`. */
 import process from "node:process";
 import { Command, InvalidArgumentError, Option } from "commander";
+import { VERSION } from "../src/lib/version.ts";
 import { Api } from "./api.ts";
 import { completionFor, SHELLS } from "./completion.ts";
 import { connections, status, top } from "./looking.ts";
 import { runNode } from "./node_run.ts";
-import { drain, recover } from "./operating.ts";
+import { drain, recover, removeNode } from "./operating.ts";
 import { log, publish, send, stream, subscribe } from "./sending.ts";
 import { EXIT, Failure, plain } from "./terminal.ts";
 
@@ -16,6 +17,9 @@ function whole(text: string): number {
 
 const program = new Command("flotilla")
   .description("Runs a node of a Flotilla cluster, or talks to one.")
+  .version(VERSION)
+  // Otherwise `--to -Vx` would ask for the version.
+  .enablePositionalOptions()
   .addHelpText(
     "after",
     `\nExit codes: ${Object.entries(EXIT).map(([name, code]) => `${code} ${name}`).join(", ")}.`,
@@ -72,6 +76,7 @@ talking("drain [node]", "move a node's clients to the others, and wait for that"
   );
 talking("recover", "form the cluster anew from this node, after the loss of a majority", recover)
   .option("--yes", "do not ask");
+talking("remove-node <id>", "take a node that is gone for good out of the members", removeNode);
 program.command("completion <shell>").description(`print the completion script for ${SHELLS.join(", ")}`)
   .action((shell: string) => void process.stdout.write(completionFor(shell, program)));
 

@@ -4,6 +4,8 @@
  */
 import type { TransportName } from "../mod.ts";
 import { shown } from "../src/lib/errors.ts";
+import { VERSION } from "../src/lib/version.ts";
+import { cleanValue, type Warn } from "./node_values.ts";
 
 /** How many messages each channel keeps whose name matches `pattern`. */
 export interface HistorySetting {
@@ -13,6 +15,8 @@ export interface HistorySetting {
 
 /** The settings of a node. Those that were not given are undefined. */
 export interface NodeSettings {
+  readonly config?: string;
+  readonly check?: boolean;
   readonly id?: string;
   readonly host?: string;
   readonly port?: number;
@@ -41,6 +45,7 @@ export interface NodeSettings {
   readonly trustProxy?: readonly string[] | number;
   readonly compress?: boolean;
   readonly apiToken?: string;
+  readonly monitorToken?: string;
   readonly readToken?: string;
   readonly sendToken?: string;
   readonly bootstrapExpect?: number;
@@ -132,7 +137,17 @@ const onOff: Kind<boolean> = {
 
 const FLAGS: readonly { readonly [Name in keyof Required<NodeSettings>]: Flag<Name> }[keyof NodeSettings][] =
   [
-    { name: "id", kind: text, help: "id of this node; keep it across restarts (default: random)" },
+    {
+      name: "config",
+      kind: { ...word, placeholder: "FILE" },
+      help: "JSON file with any options; flags and variables win over it",
+    },
+    { name: "check", kind: onOff, help: "check the settings, print them without secrets, and exit" },
+    {
+      name: "id",
+      kind: text,
+      help: "id of this node (default: the one that --data-dir remembers, or random)",
+    },
     { name: "host", kind: word, help: "address to listen on (default: 127.0.0.1)" },
     {
       name: "port",
@@ -199,12 +214,12 @@ const FLAGS: readonly { readonly [Name in keyof Required<NodeSettings>]: Flag<Na
     {
       name: "nodeUrl",
       kind: url,
-      help: "URL at which other nodes reach this one, if it is behind a proxy",
+      help: "URL at which other nodes reach this one (default: from its host name)",
     },
     {
       name: "publicUrl",
       kind: url,
-      help: "URL at which clients reach this node: ws://host:port or wss://host",
+      help: "URL at which clients reach this node or its balancer: wss://host",
     },
     {
       name: "trustProxy",
@@ -217,10 +232,11 @@ const FLAGS: readonly { readonly [Name in keyof Required<NodeSettings>]: Flag<Na
       kind: word,
       help: "bearer token for /api (default: random, printed at the start)",
     },
+    { name: "monitorToken", kind: word, help: "bearer token that sees no content, for Prometheus" },
     {
       name: "readToken",
       kind: word,
-      help: "bearer token that may only read, for Prometheus and the console",
+      help: "bearer token that may only read, also histories and inboxes",
     },
     { name: "sendToken", kind: word, help: "bearer token that may only send, for backends" },
     {
@@ -266,23 +282,52 @@ const FLAGS: readonly { readonly [Name in keyof Required<NodeSettings>]: Flag<Na
   ];
 
 export const FLAG_NAMES: readonly string[] = FLAGS.map(({ name }) => flagOf(name));
+export const VARIABLE_NAMES: readonly string[] = FLAGS.map(({ name }) => variableOf(name));
+
+/**
+ * The settings that keep quotes and comments. Running nodes, backends or files may know the value with them, so that
+ * cleaning it would cut this node off.
+ */
+const VERBATIM: readonly (keyof NodeSettings)[] = [
+  "id",
+  "clusterName",
+  "secret",
+  "dataDir",
+  "witness",
+  "jwtSecret",
+  "apiToken",
+  "monitorToken",
+  "readToken",
+  "sendToken",
+];
 
 /**
  * Parses the command line. A flag that is not given falls back to its environment variable. An empty variable
  * counts as unset.
  */
-export function parseFlags(args: readonly string[], env: (name: string) => string | undefined): ParsedFlags {
+export function parseFlags(
+  args: readonly string[],
+  env: (name: string) => string | undefined,
+  warn: Warn = () => {},
+): ParsedFlags {
   const said = new Map<string, unknown>();
   let previous = "";
   for (let index = 0; index < args.length; index++) {
     const arg = args[index] ?? "";
     if (arg === "--help" || arg === "-h") return { kind: "help", text: helpText() };
+    if (arg === "--version") return { kind: "help", text: VERSION };
     const [, written = "", inline] = /^(--[^=]*)(?:=(.*))?$/s.exec(arg) ?? [];
     const flag = FLAGS.find(({ name }) => flagOf(name) === written);
     if (written === "" && previous !== "") {
       // Does not show the argument, which may be the rest of a secret.
       const remedy = `write ${previous}=VALUE, and quote a value that has spaces`;
       return wrong(`the argument after ${previous} is no flag and belongs to none: ${remedy}`);
+    }
+    if (/\s/.test(written)) {
+      const [name] = written.split(/\s/);
+      return wrong(
+        `${shown(name)} and its value have arrived as one argument: join them with = instead of a space`,
+      );
     }
     if (flag === undefined) return wrong(`there is no flag ${shown(written || arg)} (see --help)`);
     previous = written;
@@ -294,7 +339,7 @@ export function parseFlags(args: readonly string[], env: (name: string) => strin
         return wrong(`${written} needs a value: ${flag.kind.must}`);
       }
     }
-    const read = flag.kind.read(value);
+    const read = flag.kind.read(cleanValue(written, value, VERBATIM.includes(flag.name), warn));
     if (read === undefined) {
       return wrong(`${written} must be ${flag.kind.must}, not ${shown(value)}`);
     }
@@ -306,7 +351,9 @@ export function parseFlags(args: readonly string[], env: (name: string) => strin
   for (const flag of FLAGS) {
     if (said.has(flag.name)) continue;
     for (const variable of [variableOf(flag.name), flag.alsoEnv ?? ""]) {
-      const value = variable === "" ? "" : env(variable) ?? "";
+      const value = variable === ""
+        ? ""
+        : cleanValue(variable, env(variable) ?? "", VERBATIM.includes(flag.name), warn);
       if (value.trim() === "") continue;
       const read = flag.kind.read(value);
       if (read === undefined) {
@@ -320,12 +367,12 @@ export function parseFlags(args: readonly string[], env: (name: string) => strin
 }
 
 /** `clusterName` → `--cluster-name` */
-function flagOf(name: string): string {
+export function flagOf(name: string): string {
   return `--${name.replace(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`)}`;
 }
 
 /** `clusterName` → `FLOTILLA_CLUSTER_NAME` */
-function variableOf(name: string): string {
+export function variableOf(name: string): string {
   return `FLOTILLA_${name.replace(/[A-Z]/g, (letter) => `_${letter}`).toUpperCase()}`;
 }
 
@@ -335,9 +382,10 @@ function helpText(): string {
     right: `${help} [${[variableOf(name), ...alsoEnv === undefined ? [] : [alsoEnv]].join(", ")}]`,
   }));
   const width = Math.max(...rows.map(({ left }) => left.length)) + 2;
-  const table = [...rows, { left: "  --help", right: "print this help" }].map(({ left, right }) =>
-    left.padEnd(width) + right
-  );
+  const table = [...rows, { left: "  --version", right: "print the version" }, {
+    left: "  --help",
+    right: "print this help",
+  }].map(({ left, right }) => left.padEnd(width) + right);
   return [
     "Runs one node of a Flotilla cluster. Each flag can also be set by the environment variable in brackets.",
     "",

@@ -1,10 +1,8 @@
-/** The commands `drain` and `recover`. */
-import process from "node:process";
-import { createInterface } from "node:readline/promises";
+/** The commands `drain`, `recover` and `remove-node`. */
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Overview } from "../src/observe/contract.ts";
 import { type Api, part } from "./api.ts";
-import { EXIT, Failure, report } from "./terminal.ts";
+import { confirm, EXIT, Failure, report } from "./terminal.ts";
 
 const DEADLINE_MS_DEFAULT = 30_000;
 /** How long after its deadline a node may take to close its last sockets, in ms. */
@@ -55,12 +53,11 @@ export async function drain(
 export async function recover(api: Api, options: { json?: boolean; yes?: boolean }): Promise<void> {
   const risk =
     "This forms the cluster anew from what this node has. Newer writes on the missing nodes are lost.";
-  if (!options.yes) {
-    if (!process.stdin.isTTY) throw new Failure(EXIT.usage, `${risk} Confirm that with --yes.`);
-    const lines = createInterface({ input: process.stdin, output: process.stderr });
-    const answer = await lines.question(`${risk}\nAre those nodes gone for good? [y/N] `).catch(() => "");
-    lines.close();
-    if (!/^y(es)?$/i.test(answer.trim())) throw new Failure(EXIT.failed, "Nothing was changed.");
-  }
+  await confirm(options, risk, "Are those nodes gone for good?");
   await report(options, await api.json("/api/recover", { method: "POST" }), "The cluster is formed anew.");
+}
+
+export async function removeNode(api: Api, nodeId: string, options: { json?: boolean }): Promise<void> {
+  const answer = await api.json(`/api/nodes/${part(nodeId)}`, { method: "DELETE" });
+  await report(options, answer, `${nodeId} is no longer a member.`);
 }

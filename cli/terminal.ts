@@ -1,5 +1,6 @@
 /** What the commands print. Names and messages come from strangers, so nothing reaches the terminal unescaped. */
 import process from "node:process";
+import { createInterface } from "node:readline/promises";
 
 export const EXIT = { done: 0, failed: 1, usage: 2, unreachable: 3, unauthorized: 4 } as const;
 
@@ -45,4 +46,18 @@ export function table(head: readonly string[], rows: readonly (readonly unknown[
   const cells = [head, ...rows].map((row) => row.map((cell) => plain(String(cell ?? "-"))));
   const widths = head.map((_, at) => cells.reduce((width, row) => Math.max(width, row[at]?.length ?? 0), 0));
   return cells.map((row) => row.map((cell, at) => cell.padEnd(widths[at] ?? 0)).join("  ").trimEnd());
+}
+
+/** Rejects unless the user accepts `risk`, with `--yes` or at the terminal. */
+export async function confirm(
+  { yes }: { readonly yes?: boolean },
+  risk: string,
+  question: string,
+): Promise<void> {
+  if (yes) return;
+  if (!process.stdin.isTTY) throw new Failure(EXIT.usage, `${risk} Confirm that with --yes.`);
+  const lines = createInterface({ input: process.stdin, output: process.stderr });
+  const answer = await lines.question(`${plain(risk)}\n${question} [y/N] `).catch(() => "");
+  lines.close();
+  if (!/^y(es)?$/i.test(answer.trim())) throw new Failure(EXIT.failed, "Nothing was changed.");
 }

@@ -16,6 +16,14 @@ const VIEWS: Record<string, [() => JSX.Element, (props: { name: string }) => JSX
   state: [State, StateValue],
 };
 
+/** The parts that each right can use. */
+const PARTS: Record<Overview["right"], string[]> = {
+  send: [],
+  monitor: ["Cluster"],
+  read: ["Cluster", "Connections", "Channels", "Logs", "State"],
+  all: ["Cluster", "Connections", "Channels", "Logs", "State"],
+};
+
 function routeOf(hash: string): [string, string] {
   const [view = "", name = ""] = hash.slice(1).split("/");
   try {
@@ -61,7 +69,7 @@ function Console({ signIn }: { signIn(token: string): void }): JSX.Element {
       <header>
         <h1>Flotilla</h1>
         <nav>
-          {["Cluster", "Connections", "Channels", "Logs", "State"].map((each) => (
+          {PARTS[answer?.right ?? "monitor"].map((each) => (
             <a
               key={each}
               href={`#${each.toLowerCase()}`}

@@ -1,7 +1,7 @@
 /** The view of the whole cluster. */
 import type { JSX } from "preact";
 import type { NodeOverview, Overview } from "../src/observe/contract.ts";
-import { bytesText, type Rates, ratesOf, stateOf } from "../src/observe/rates.ts";
+import { bytesText, type Rates, ratesOf, stateOf, versionOf } from "../src/observe/rates.ts";
 import { part } from "./api.ts";
 import { Chart, colourOf } from "./chart.tsx";
 import { Action, Card, count, Table } from "./parts.tsx";
@@ -86,6 +86,7 @@ export function ClusterView(
     report?.residentBytes ? bytesText(report.residentBytes) : "–",
     report ? `${count(report.loopDelayMs)} ms` : "–",
     report?.runtime ?? "–",
+    versionOf(report) ?? "–",
     report &&
     (node.draining
       ? (
@@ -165,6 +166,7 @@ export function ClusterView(
             "Memory",
             "Delay",
             "Runtime",
+            "Version",
             "Action",
           ]}
           rows={rows}

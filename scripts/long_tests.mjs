@@ -19,6 +19,7 @@ export const LONG_TESTS = {
     "a node prints its address, serves clients",
     "nodes on different runtimes deliver messages",
   ],
+  "test/cli/deploy.mixed.test.ts": ["Dockerfile", "flotilla.service"],
   "test/server/hot_reload.mixed.test.ts": [],
   "test/processes/ends_by_itself.mixed.test.ts": ["the process of a node on bun"],
 

@@ -113,6 +113,8 @@ export interface ClusterTransport extends AsyncDisposable {
    * refuses the node, also if nobody answers at all. A starting node is not ready while this is set.
    */
   readonly refusal?: string | undefined;
+  /** A sentence for operators while the broker is out of reach. Other nodes then seem gone, although they may run. */
+  readonly outage?: string | undefined;
   /** Length of the longest packet that `send()` accepts, in bytes. At least 1,200. */
   readonly packetBytesMax: number;
   /**

@@ -12,11 +12,11 @@ const REMEMBERED_MS = 20_000;
 const REMEDIES: readonly (readonly [RegExp, string])[] = [
   [
     new RegExp(`socket: ${CLOSE.unauthorized}\\b|: 40[13]$`),
-    "set the option secret to the same text on all nodes",
+    "set the option secret to the same text on all nodes (--secret)",
   ],
-  [/wrong-cluster/, "set the option clusterName to the same text on all nodes"],
-  [/certificate|UnknownIssuer|\balert\b/i, "check the certificates and the option nodeTls"],
-  [/wrong.version.number/i, "it does not use TLS there, so write ws:// in the option nodes"],
+  [/wrong-cluster/, "set the option clusterName to the same text on all nodes (--cluster-name)"],
+  [/certificate|UnknownIssuer|\balert\b/i, "check the certificates and the option nodeTls (--config)"],
+  [/wrong.version.number/i, "it does not use TLS there, so write ws:// in the option nodes (--nodes)"],
 ];
 
 export class Refusals {

@@ -1,6 +1,7 @@
 # Three nodes. Put SECRET, API_TOKEN and JWT_SECRET into .env, each from: openssl rand -hex 32
 x-node: &node
-  build: .
+  build: { context: ../.., dockerfile: examples/deploy/Dockerfile }
+  configs: [{ source: flotilla, target: /etc/flotilla.jsonc }]
   restart: unless-stopped
   stop_grace_period: 45s # a node may take 34 s to hand its clients over
 
@@ -8,11 +9,14 @@ x-settings: &settings
   FLOTILLA_NODES: ws://a:8080,ws://b:8080,ws://c:8080
   FLOTILLA_SECRET: ${SECRET:?set SECRET in .env}
   FLOTILLA_API_TOKEN: ${API_TOKEN:?set API_TOKEN in .env}
-  FLOTILLA_READ_TOKEN: ${READ_TOKEN:-} # for Prometheus and the console
+  FLOTILLA_MONITOR_TOKEN: ${MONITOR_TOKEN:-} # for Prometheus
+  FLOTILLA_READ_TOKEN: ${READ_TOKEN:-} # also reads histories and inboxes
   FLOTILLA_JWT_SECRET: ${JWT_SECRET:?set JWT_SECRET in .env}
   FLOTILLA_ORIGINS: ${ORIGINS:-http://localhost:5173}
-  FLOTILLA_PRESENCE: "room:*"
-  FLOTILLA_HISTORY: "room:*=1000"
+  FLOTILLA_CONFIG: /etc/flotilla.jsonc
+
+configs:
+  flotilla: { file: flotilla.jsonc }
 
 services:
   a:

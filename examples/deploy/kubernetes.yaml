@@ -1,6 +1,7 @@
 # Three nodes. Let your ingress forward only /ws to the service "flotilla". First:
 #   kubectl create secret generic flotilla --from-literal FLOTILLA_SECRET=… \
-#     --from-literal FLOTILLA_API_TOKEN=… --from-literal FLOTILLA_READ_TOKEN=… --from-literal FLOTILLA_JWT_SECRET=…
+#     --from-literal FLOTILLA_API_TOKEN=… --from-literal FLOTILLA_MONITOR_TOKEN=… --from-literal FLOTILLA_JWT_SECRET=…
+#   kubectl create configmap flotilla --from-file flotilla.jsonc
 apiVersion: v1
 kind: Service
 metadata:
@@ -45,7 +46,7 @@ spec:
       labels: { app: flotilla }
     spec:
       terminationGracePeriodSeconds: 50 # 8 s of notice, 30 s to move the clients, and 4 s to hand over leadership
-      enableServiceLinks: false # they would set FLOTILLA_PORT to a URL
+      enableServiceLinks: false
       securityContext: { runAsNonRoot: true, runAsUser: 1000, fsGroup: 1000 }
       topologySpreadConstraints:
         - maxSkew: 1
@@ -66,8 +67,7 @@ spec:
             - { name: FLOTILLA_PUBLIC_URL, value: "wss://chat.example.com" }
             - { name: FLOTILLA_TRUST_PROXY, value: "10.0.0.0/8" }
             - { name: FLOTILLA_NOTICE_MS, value: "8000" }
-            - { name: FLOTILLA_PRESENCE, value: "room:*" }
-            - { name: FLOTILLA_HISTORY, value: "room:*=1000" }
+            - { name: FLOTILLA_CONFIG, value: /etc/flotilla/flotilla.jsonc }
           readinessProbe:
             httpGet: { path: /readyz, port: http }
             periodSeconds: 2
@@ -78,7 +78,8 @@ spec:
           resources:
             requests: { cpu: 500m, memory: 1Gi }
             limits: { memory: 1Gi } # the node's own limits follow from this one
-          volumeMounts: [{ name: data, mountPath: /data }]
+          volumeMounts: [{ name: data, mountPath: /data }, { name: config, mountPath: /etc/flotilla }]
+      volumes: [{ name: config, configMap: { name: flotilla } }]
   volumeClaimTemplates:
     - metadata:
         name: data

@@ -241,8 +241,8 @@ export class ClusterManager implements Cluster, AsyncDisposable {
 
   get warnings(): readonly string[] {
     const { links, raft } = this.#parts;
-    const warnings = [links.refusal, raft?.warning, this.#logs.health.warning];
-    return this.running ? warnings.filter((warning) => warning !== undefined) : [];
+    const warnings = [links.refusal ?? links.outage, raft?.warning, this.#logs.health.warning];
+    return this.running ? [...new Set(warnings)].filter((warning) => warning !== undefined) : [];
   }
 
   /**

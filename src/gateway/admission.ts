@@ -78,7 +78,7 @@ export function isOrigin(text: string): boolean {
 /** Says how to admit a page that `originAllowed` has refused. */
 export function remedyForOrigin(origin: string): string {
   return !hasLongHost(origin) && isOrigin(origin)
-    ? "list its origin in the option origins"
+    ? "list its origin in the option origins (--origins)"
     : 'serve it from a web server, because only origins: "*" admits pages without an origin of their own';
 }
 
@@ -217,7 +217,7 @@ export async function identify(
   if (authenticate === undefined) {
     if (wished === null) return admitted(randomId(serving.random), false, copyIdentity({}));
     if (serving.dev || serving.trustsIds) return admitted(wished, true, copyIdentity({}));
-    const rule = "set the option authenticate, or dev for development";
+    const rule = "set the option authenticate, or dev for development (--jwt-secret, --dev)";
     return refused("unauthorized", CLOSE.unauthorized, `?id= needs authentication on this server: ${rule}`);
   }
   const admission = await withDeadline(serving.clock, () => authenticate(request, remote))

@@ -57,7 +57,7 @@ export class ClientLogs {
       );
     }
     if (!logs.clients) {
-      const rule = "the server must set the option logs: { clients: true }";
+      const rule = "the server must set the option logs: { clients: true } (--client-logs)";
       throw new FlotillaError("unsupported", `cannot use the log ${shown(name)}: ${rule}`);
     }
     switch (topic) {

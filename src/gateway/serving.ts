@@ -224,10 +224,10 @@ export interface ClientPublication {
 export type PublishVerdict = boolean | string | Uint8Array | { readonly refuse: string };
 
 /**
- * The scope of an HTTP API token. `read` allows all GET requests, `send` allows only sending messages and
- * streams, and `all` allows every request.
+ * The scope of an HTTP API token. `monitor` allows only the metrics and the state of the nodes. `read` allows reading
+ * content too, including inboxes. `send` allows only sending messages and streams, and `all` allows every request.
  */
-export type ApiRight = "read" | "send" | "all";
+export type ApiRight = "monitor" | "read" | "send" | "all";
 
 /** The options of `flotillaRoutes()`. */
 export interface RouteOptions {
@@ -239,7 +239,7 @@ export interface RouteOptions {
    */
   readonly logsPath?: string | false | undefined;
   /**
-   * Whether to serve `/metrics` for Prometheus, which needs a token with the right `read`. Default: true for `serve()` and
+   * Whether to serve `/metrics` for Prometheus, which needs a token with the right `monitor`. Default: true for `serve()` and
    * below the `apiPath` of `attach()`, and false for `flotillaRoutes()`.
    */
   readonly metrics?: boolean | undefined;

@@ -75,6 +75,11 @@ export class ClusterLinks implements Links {
     return this.#node.transport.refusal;
   }
 
+  /** See `ClusterTransport.outage`. */
+  get outage(): string | undefined {
+    return this.#node.transport.outage;
+  }
+
   /** Whether this node has had a session with any peer. */
   get hasMetPeer(): boolean {
     return this.#node.stats.sessionsStarted > 0;

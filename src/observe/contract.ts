@@ -6,6 +6,8 @@ import type { Usage } from "../runtime/usage.ts";
 
 /** What a node says about itself. Rates follow from two reports of one incarnation. */
 export interface NodeReport extends Usage {
+  /** The release of Flotilla. Nodes of 0.3 do not report it. */
+  readonly version?: string;
   readonly incarnation: string;
   /** The node's monotonic clock, in ms. */
   readonly at: number;

@@ -7,6 +7,13 @@ type Collected = ReadonlyMap<Metric, readonly Sample[]>;
 /** Where all copies of `@opentelemetry/api` in a process keep what the application has registered. */
 const OPEN_TELEMETRY = Symbol.for("opentelemetry.js.api.1");
 
+const INSTRUMENTS = {
+  gauge: "createObservableGauge",
+  counter: "createObservableCounter",
+  // Exporters for Prometheus would append `_total` to the name of a counter that only rises.
+  histogram: "createObservableUpDownCounter",
+} as const;
+
 /** Uses a registry of its own, so that the application's metrics and other nodes of the process are not touched. */
 export async function prometheusResponse(collected: Collected): Promise<Response> {
   const { Registry } = await (await import("../runtime/packages/prometheus.ts")).loadPrometheus();
@@ -38,7 +45,7 @@ export function reportToOpenTelemetry(nodeId: string, collect: () => Collected |
     ) {
       instruments.set(
         each,
-        meter[type === "gauge" ? "createObservableGauge" : "createObservableCounter"](each, { description }),
+        meter[INSTRUMENTS[type]](each, { description }),
       );
     }
   }

@@ -1,6 +1,7 @@
 /** The table of all metrics. No label is a connection, a user or a channel. */
 import type { ClusterStats, ClusterView } from "../cluster/contract.ts";
 import type { ServedCluster } from "../gateway/serving.ts";
+import { VERSION } from "../lib/version.ts";
 import { accountLimits } from "../load/ledger.ts";
 import { Scheduler } from "../load/scheduler.ts";
 import { BOUNDS_MS, type Histogram, type Tally } from "../load/tally.ts";
@@ -50,6 +51,7 @@ const peersOf = ({ view }: Sources): ClusterView["nodes"] => view.nodes.slice(1)
 
 // deno-fmt-ignore
 export const METRICS: readonly Metric[] = [
+  metric("build_info{version}", "Always 1; the label is the release of Flotilla", () => ({ [VERSION]: 1 })),
   metric("ready", "1 while this node accepts clients", ({ cluster }) => cluster.ready),
   metric("warnings", "Problems that need an operator; /healthz names them", ({ cluster }) => cluster.warnings.length),
   metric("connections", "Connections of this node", ({ view }) => view.connections.local),

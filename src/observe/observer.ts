@@ -3,6 +3,7 @@ import type { DrainOptions } from "../cluster/contract.ts";
 import type { ServedCluster } from "../gateway/serving.ts";
 import type { Timer } from "../lib/clock.ts";
 import { describeThrown, FlotillaError, shown } from "../lib/errors.ts";
+import { VERSION } from "../lib/version.ts";
 import type { Watch } from "../load/traces.ts";
 import { usage } from "../runtime/usage.ts";
 import type { NodeOverview, NodeReport, Trace } from "./contract.ts";
@@ -178,6 +179,7 @@ export class Observer {
     this.#loop.start();
     return {
       ...usage(),
+      version: VERSION,
       incarnation,
       at: clock.now(),
       ready: cluster.ready,

@@ -34,7 +34,7 @@ import { demandReadable, openAnnex, type RaftMember } from "./member/member.ts";
 import { Pulse } from "./member/pulse.ts";
 import { patienceOf } from "./member/score.ts";
 import { membersWithout, needsUpgrade, stateCapabilities } from "./membership/capabilities.ts";
-import { Majority, MAJORITY_WARNING } from "./membership/majority.ts";
+import { Majority } from "./membership/majority.ts";
 import { MemberRequests } from "./membership/member_requests.ts";
 import { Membership, type MembershipHost } from "./membership/membership.ts";
 import { Roster } from "./membership/roster.ts";
@@ -316,7 +316,7 @@ export class RaftNode implements LinkService, RaftPart {
   get warning(): string | undefined {
     if (this.#reopening.fault !== null) return DISK_WARNING;
     if (this.#membership.isSuspended) return "this node takes no part in the shared state; its log says why";
-    return this.#majority.isLost ? MAJORITY_WARNING : undefined;
+    return this.#majority.isLost ? this.#majority.warning : undefined;
   }
 
   view(): RaftView {
@@ -598,7 +598,7 @@ export class RaftNode implements LinkService, RaftPart {
     const obstacle = this.#membership.obstacle() ??
       (this.#leader.raftId === 0 ? this.#roster.whyNoLeader() : undefined);
     if (obstacle === undefined || !this.#majority.isLost) return obstacle;
-    return `${obstacle}; ${MAJORITY_WARNING}`;
+    return `${obstacle}; ${this.#majority.warning}`;
   }
 
   #isStopped(): boolean {

@@ -8,7 +8,7 @@ export function metricsRoute(
   cluster: ServedCluster,
   options: RouteOptions,
 ): (c: HttpContext) => Promise<Response> {
-  const refusalOf = accessCheck(cluster.serving, options);
+  const refusalOf = accessCheck(cluster.serving, options, (right) => right !== "send");
   return async (c) => await refusalOf(c) ?? await Observer.of(cluster).metrics();
 }
 

@@ -72,8 +72,10 @@ export const ROUTE_RULES: OptionRules<RouteOptions> = {
   apiTokens: [
     (value) =>
       typeof value === "object" && value !== null &&
-      Object.entries(value).every(([token, right]) => isToken(token) && oneOf("read", "send", "all")(right)),
-    'an object whose keys are tokens (ASCII text without spaces) and whose values are "read", "send" or "all"',
+      Object.entries(value).every(([token, right]) =>
+        isToken(token) && oneOf("monitor", "read", "send", "all")(right)
+      ),
+    'an object whose keys are tokens (ASCII text without spaces) and whose values are "monitor", "read", "send" or "all"',
   ],
   shutdown: [callable, "a function"],
 };

@@ -4,6 +4,7 @@ import { isLoopback } from "../net/loopback.ts";
 import type { Listener } from "../sockets/contract.ts";
 import { checkOptions } from "../lib/option_rules.ts";
 import { HOSTNAME_DEFAULT, listen, SERVER_RULES, type ServerOptions } from "../sockets/listen.ts";
+import { resolveLimits } from "../sockets/limits.ts";
 import { refuseStrangers } from "./nodes.ts";
 import { flotillaRoutes, nodeRoutes, publicRoutes, ROUTE_RULES, withAllRoutes } from "./routes.ts";
 import type { RouteOptions, ServedCluster } from "../gateway/serving.ts";
@@ -32,10 +33,8 @@ export interface NodeListener extends Listener {
  * - if the cluster has the option `dev` and other machines can reach the address
  */
 export async function serve(cluster: ServedCluster, options: ServeOptions): Promise<NodeListener> {
-  const current = currentServerOptions(options);
-  const rules = { ...ROUTE_RULES, ...SERVER_RULES, clusterPort: SERVER_RULES.port };
-  checkOptions<typeof current>(current, rules, ["apiToken", "apiTokens"]);
-  const { dev, acceptor, clock, logger } = cluster.serving;
+  const current = checkServeOptions(cluster, options);
+  const { clock, logger } = cluster.serving;
   const {
     hostname = HOSTNAME_DEFAULT,
     port,
@@ -47,15 +46,6 @@ export async function serve(cluster: ServedCluster, options: ServeOptions): Prom
     compress,
     ...routes
   } = current;
-  if (dev && !isLoopback(hostname)) {
-    const rule = "other machines reach this address, and a node with the option dev trusts every request; " +
-      "listen on 127.0.0.1 or leave out dev";
-    throw new FlotillaError("invalid-option", `cannot serve on ${shown(hostname)}: ${rule}`);
-  }
-  if (clusterPort !== undefined && acceptor === null) {
-    const rule = "the nodes communicate through a broker and do not connect to each other; leave it out";
-    throw new FlotillaError("invalid-option", `cannot use clusterPort ${clusterPort}: ${rule}`);
-  }
   const common = { hostname, clock, logger, heartbeatTimeoutMs, limits, trustProxy };
   const routesOfPort = clusterPort === undefined ? flotillaRoutes : publicRoutes;
   const refuse = refuseStrangers(cluster);
@@ -90,4 +80,26 @@ export async function serve(cluster: ServedCluster, options: ServeOptions): Prom
     clusterPort: forNodes.port,
     close: async () => void await Promise.all([listener.close(), forNodes.close()]),
   };
+}
+
+/** Returns `options` without deprecated names. Throws `invalid-option` if `serve()` cannot use them. */
+export function checkServeOptions(
+  cluster: ServedCluster,
+  options: ServeOptions,
+): Omit<ServeOptions, keyof DeprecatedServerOptions> {
+  const current = currentServerOptions(options);
+  const rules = { ...ROUTE_RULES, ...SERVER_RULES, clusterPort: SERVER_RULES.port };
+  checkOptions<typeof current>(current, rules, ["apiToken", "apiTokens"]);
+  const { dev, acceptor } = cluster.serving, { hostname = HOSTNAME_DEFAULT, clusterPort } = current;
+  if (dev && !isLoopback(hostname)) {
+    const rule = "other machines reach this address, and a node with the option dev trusts every request; " +
+      "listen on 127.0.0.1 or leave out dev";
+    throw new FlotillaError("invalid-option", `cannot serve on ${shown(hostname)}: ${rule}`);
+  }
+  if (clusterPort !== undefined && acceptor === null) {
+    const rule = "the nodes communicate through a broker and do not connect to each other; leave it out";
+    throw new FlotillaError("invalid-option", `cannot use clusterPort ${clusterPort}: ${rule}`);
+  }
+  resolveLimits(current.limits);
+  return current;
 }

@@ -2,12 +2,14 @@
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { execFileSync } from "node:child_process";
 import { once } from "node:events";
+import { cpSync, readdirSync } from "node:fs";
 import { join } from "node:path";
 import { runChild, startChild } from "../support/child.ts";
 import { freePort } from "../support/free_port.ts";
 import { emptyFolder, freshClone, programImporting, shareNodeModules } from "../support/getting.ts";
 import { commandFor, programOf, ROOT, RUNTIMES } from "../support/runtimes.ts";
 import { readmeSnippet } from "../support/snippets.ts";
+import { textOf } from "../support/source.ts";
 import { until } from "../support/until.ts";
 
 const TIMEOUT_MS = 600_000;
@@ -53,7 +55,7 @@ describe("installed from a git URL", () => {
   beforeAll(() => {
     repository = freshClone();
     const identity = ["-c", "user.name=test", "-c", "user.email=test@example.com"];
-    for (const args of [["init"], ["add", "-A"], [...identity, "commit", "-m", "test"]]) {
+    for (const args of [["init"], ["add", "-A", "--force"], [...identity, "commit", "-m", "test"]]) {
       execFileSync("git", args, { cwd: repository.path, stdio: "ignore" });
     }
     url = `git+file://${repository.path}`;
@@ -144,3 +146,41 @@ test("the SDK loads", () => expect(typeof require("flotilla/client").connect).to
     expect(output).not.toContain("flotilla:");
   }, TIMEOUT_MS);
 });
+
+test(
+  "the steps of the Dockerfile install the command from the checkout, with the clients of the brokers",
+  async () => {
+    await using clone = freshClone();
+    await using image = emptyFolder();
+    const dockerfile = textOf("examples/deploy/Dockerfile").replaceAll("\\\n", "");
+    const [build, install] = [...dockerfile.matchAll(/^RUN (npm .*)/gm)].map(([, line]) => line);
+    const sent = [...textOf(".dockerignore").matchAll(/^!(.*)/gm)].map(([, name]) => name);
+    for (const name of sent) cpSync(join(clone.path, name), join(image.path, name), { recursive: true });
+    await succeed(image, "sh", ["-c", build]);
+    await using prefix = emptyFolder();
+    const tarball = readdirSync(image.path).find((name) => name.endsWith(".tgz"));
+    cpSync(join(image.path, tarball), join(prefix.path, "flotilla.tgz"));
+    await succeed(prefix, "env", [
+      `npm_config_prefix=${prefix.path}`,
+      "sh",
+      "-c",
+      install.replaceAll("/tmp/", `${prefix.path}/`),
+    ]);
+    const nobody = `127.0.0.1:${await freePort()}`;
+    for (const redis of [`redis://${nobody}`, `http://:token@${nobody}`]) {
+      const flags = [
+        "--dev",
+        "--port=0",
+        "--transport=hybrid",
+        `--redis=${redis}`,
+        `--rabbitmq=amqp://${nobody}`,
+      ];
+      await using node = startChild(join(prefix.path, "bin/flotilla"), ["serve", ...flags], {
+        cwd: prefix.path,
+      });
+      await node.waitFor(/listening on/);
+      await node.waitFor(/cannot connect to the broker/);
+    }
+  },
+  TIMEOUT_MS,
+);

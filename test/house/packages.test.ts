@@ -4,6 +4,7 @@
  */
 import { describe, expect, test } from "bun:test";
 import { execFileSync } from "node:child_process";
+import { VERSION } from "../../src/lib/version.ts";
 import { programOf, ROOT } from "../support/runtimes.ts";
 import { exists, filesUnder, textOf } from "../support/source.ts";
 
@@ -29,7 +30,16 @@ const { imports } = deno;
 /** The package versions that this repository installs. */
 const versions = new Map(Object.entries({ ...manifest.devDependencies, ...manifest.dependencies }));
 
+const OF_THE_COMMAND = ["commander", "fastest-levenshtein", "jsonc-parser"];
+
 describe("packages", () => {
+  test("the library and the changelog have the version of package.json", () => {
+    expect([VERSION, /^## (\S+)/m.exec(textOf("CHANGELOG.md"))?.[1]]).toEqual([
+      manifest.version,
+      manifest.version,
+    ]);
+  });
+
   test("package.json names an exact version for every development package", () => {
     expect(Object.values(manifest.devDependencies).filter((version) => !/^\d+\.\d+\.\d+$/.test(version)))
       .toEqual([]);
@@ -70,7 +80,7 @@ describe("packages", () => {
         .map(([, name = "", version = ""]) => ({ file, name, version }))
     );
     expect(new Set(found.map(({ name }) => name))).toEqual(
-      new Set(Object.keys(allowed).filter((name) => name !== "react" && name !== "commander")),
+      new Set(Object.keys(allowed).filter((name) => name !== "react" && !OF_THE_COMMAND.includes(name))),
     );
     // package.json may allow several version ranges (`a || b`). Deno rejects that syntax in an import, so
     // each import must use just one of the ranges.

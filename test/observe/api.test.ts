@@ -1,4 +1,5 @@
 import { expect, test } from "bun:test";
+import { VERSION } from "../../mod.ts";
 import { LogNodes } from "../support/log_nodes.ts";
 import { until } from "../support/until.ts";
 
@@ -85,4 +86,33 @@ test("the keys of the state come in pages, and a log with its newest entries", a
     info: { entries: 3 },
     entries: [{ text: "new" }, { base64: "AQ==" }],
   });
+});
+
+test("the right monitor shows metrics and nodes, but no content and no names, and changes nothing", async () => {
+  await using all = await LogNodes.start(1, { users: { history: { entries: 9 } } }, {
+    apiTokens: { m: "monitor" },
+  });
+  const [{ cluster, listener }] = all.nodes;
+  await (await all.client(all.nodes[0], {}, "private")).channel("private").subscribe();
+  await Promise.all([
+    cluster.user("ann").publish("private"),
+    cluster.state.set("metrics", "private"),
+    cluster.log("api/stats").append("private"),
+  ]);
+  const ask = async (path, method = "GET") => {
+    const response = await fetch(listener.url + path, { method, headers: { authorization: "Bearer m" } });
+    return { path, status: response.status, text: await response.text() };
+  };
+  for (const path of ["/metrics", "/api/cluster", "/api/overview", "/api/stats"]) {
+    expect(await ask(path)).toEqual({ path, status: 200, text: expect.not.stringContaining("private") });
+  }
+  expect((await ask("/metrics")).text).toContain(`flotilla_build_info{version="${VERSION}"} 1`);
+  const closed =
+    "users/ann/history state/metrics logs/api%2Fstats channels connections trace?user=ann&watch=w";
+  for (const path of [...closed.split(" ").map((each) => `/api/${each}`), "/logs/api/stats"]) {
+    expect(await ask(path)).toMatchObject({ path, status: 403 });
+  }
+  for (const path of ["/logs/api/stats", "/api/broadcast", "/api/drain"]) {
+    expect(await ask(path, "POST")).toMatchObject({ path, status: 403 });
+  }
 });

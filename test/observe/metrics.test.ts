@@ -114,6 +114,11 @@ test("an application that uses OpenTelemetry gets the metrics there", async () =
       descriptor.name === "flotilla_publications_total"
     );
     expect(dataPoints).toMatchObject([{ value: 1, attributes: { node: "a" } }]);
+    // Exporters for Prometheus rename each monotonic sum whose name lacks this suffix.
+    expect(
+      metrics.filter(({ isMonotonic, descriptor }) => isMonotonic && !descriptor.name.endsWith("_total")),
+    ).toEqual([]);
+    expect(metrics.map(({ descriptor }) => descriptor.name)).toContain("flotilla_delivery_seconds_bucket");
   } finally {
     openTelemetry.disable();
   }

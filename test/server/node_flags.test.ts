@@ -1,6 +1,6 @@
 import { describe, expect, test } from "bun:test";
 import { type NodeSettings, parseFlags } from "../../cli/node_flags.ts";
-import { channelsOf } from "../../cli/node_run.ts";
+import { channelsOf } from "../../cli/node_options.ts";
 
 function settings(args: readonly string[], env: Record<string, string> = {}): NodeSettings {
   const parsed = parseFlags(args, (name) => env[name]);

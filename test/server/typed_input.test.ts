@@ -72,7 +72,7 @@ describe("options", () => {
       await (await fetch(`${node.listener.url}/ws`, { headers: { origin } })).text();
     }
     expect(lines).toEqual([
-      expect.stringMatching(/list its origin in the option origins "http:\/\/localhost:5173"/),
+      expect.stringMatching(/list its origin in the option origins \(--origins\) "http:\/\/localhost:5173"/),
       expect.stringMatching(/serve it from a web server.* "null"/),
     ]);
   });

@@ -34,6 +34,8 @@ const LOGGED_REASONS_MAX = 8;
  * because a broker that refuses sometimes closes the connection before it says why.
  */
 const REFUSAL_MS = 10_000;
+/** A shorter loss of the broker needs no operator. */
+const OUTAGE_MS = 2_000;
 /** How long `stop()` waits for the broker to accept the last messages. */
 const FLUSH_MS_MAX = 1_000;
 /** How long `stop()` waits for connections to close. */
@@ -102,6 +104,7 @@ export class PersistentConnection {
   /** Why the broker last rejected a message on the current connection. */
   #lastRefusal: string | undefined;
   #refusal: { readonly text: string; readonly until: number } | undefined;
+  #failingSince = Infinity;
   #impairmentLogged = false;
   /** When the last stable connection was lost, in `Clock.now()` milliseconds. */
   #lostAt = -Infinity;
@@ -157,6 +160,12 @@ export class PersistentConnection {
     return refusal !== undefined && this.#options.context.clock.now() < refusal.until
       ? refusal.text
       : undefined;
+  }
+
+  /** See `ClusterTransport.outage`. */
+  get outage(): string | undefined {
+    if (this.#options.context.clock.now() - this.#failingSince < OUTAGE_MS) return undefined;
+    return "cannot reach the broker: start it, or check its URL and the network; the log has the reason";
   }
 
   /** Returns the bytes queued for `channel` and not yet accepted by the broker. */
@@ -301,6 +310,7 @@ export class PersistentConnection {
   }
 
   #recovered(): void {
+    this.#failingSince = Infinity;
     // A node that may not publish still receives the messages of other nodes.
     if (this.#lastRefusal === undefined) this.#refusal = undefined;
     if (this.#loggedReasons.size === 0) return;
@@ -314,6 +324,7 @@ export class PersistentConnection {
     const now = this.#options.context.clock.now();
     this.#end(attempt);
     if (this.#stopped) return;
+    this.#failingSince = Math.min(this.#failingSince, now);
     const whole = this.#lastRefusal === undefined ? reason : `${reason}; ${this.#lastRefusal}`;
     this.#logFailure(whole, this.#noteRefusal(whole), attempt.connection !== undefined);
     this.#lastRefusal = undefined;

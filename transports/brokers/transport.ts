@@ -279,6 +279,10 @@ export class BrokerTransport implements ClusterTransport {
     return this.#carrying?.refusal ?? this.#discovering?.refusal;
   }
 
+  get outage(): string | undefined {
+    return this.#carrying?.outage;
+  }
+
   /** Returns the bytes queued for `nodeId` and not yet accepted by the broker, including message headers. */
   queuedBytes(nodeId: string): number {
     const channel = this.#peers.channelOf(nodeId);

@@ -195,7 +195,9 @@ export class Histories {
     const option = isChannel(audience)
       ? 'channels: { "…": { history: { entries: 1_000 } } }'
       : "users: { history: { … } }";
-    const rule = `set the option ${option} of createCluster()`;
+    const rule = `set the option ${option} of createCluster() (${
+      isChannel(audience) ? "--history" : "--inbox"
+    })`;
     throw new FlotillaError("unsupported", `cannot read the history of ${describe(audience)}: ${rule}`);
   }
 

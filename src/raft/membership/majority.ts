@@ -23,9 +23,8 @@ const RECOVER_AFTER_MS_MIN = 6_000;
 const RECOVER_MS = 30_000;
 const CALLS_MAX = 256;
 
-export const MAJORITY_WARNING: string =
-  "the shared state has lost its majority: start the missing nodes again " +
-  "or, if they are gone for good, call cluster.recover() or POST /api/recover";
+const MAJORITY_WARNING: string = "the shared state has lost its majority: start the missing nodes again " +
+  "or, if they are gone for good, call cluster.recover() or POST /api/recover, or run flotilla recover";
 
 export interface MajorityContext {
   readonly clock: Clock;
@@ -33,7 +32,7 @@ export interface MajorityContext {
   readonly calls: CallContext;
   readonly recoverAfterMs: number | undefined;
   /** A node that its peers or its broker refuse cannot tell whether the majority is lost. */
-  readonly links: { readonly refusal?: string | undefined };
+  readonly links: { readonly refusal?: string | undefined; readonly outage?: string | undefined };
   readonly peers: PeerTable;
   readonly post: Pick<Post, "frame">;
   readonly reads: Pick<Reads, "barrier">;
@@ -58,6 +57,11 @@ export class Majority {
     return this.#isLost;
   }
 
+  /** What to do about a lost majority. While the broker is away, a recovery would split a healthy cluster. */
+  get warning(): string {
+    return this.#context.links.outage ?? MAJORITY_WARNING;
+  }
+
   /** Must be called every `BEAT_MS`. */
   beat(): void {
     const { clock, logger, links, roster, calls, recoverAfterMs = Infinity } = this.#context;
@@ -65,7 +69,7 @@ export class Majority {
     this.#missingSince = isMissing ? this.#missingSince ?? clock.now() : undefined;
     const missingMs = clock.now() - (this.#missingSince ?? Infinity);
     const isLost = missingMs >= LOST_AFTER_MS;
-    if (isLost && !this.#isLost) logger.error(MAJORITY_WARNING, { reason: calls.obstacle() });
+    if (isLost && !this.#isLost) logger.error(this.warning, { reason: calls.obstacle() });
     if (this.#isLost && !isLost && links.refusal === undefined) {
       logger.info("the shared state has a majority again");
     }

@@ -11,7 +11,12 @@ const grantedRights = new WeakMap<HttpContext, ApiRight>();
 
 /** Returns the right of a request that has passed the check. */
 export function rightOf(c: HttpContext): ApiRight {
-  return grantedRights.get(c) ?? "read";
+  return grantedRights.get(c) ?? "monitor";
+}
+
+function tooWeak(right: ApiRight): Response {
+  const remedy = "use one with more rights, from the option apiTokens or --api-token";
+  return errorResponse(403, "unauthorized", `this token may only ${right}: ${remedy}`);
 }
 
 function grant(c: HttpContext, right: ApiRight): undefined {
@@ -52,7 +57,7 @@ function withTokens(
     if (right !== undefined && covers(right, c.req)) return grant(c, right);
     serving.countRejection("unauthorized");
     if (right !== undefined) {
-      return errorResponse(403, "unauthorized", `this token may only ${right}: see the option apiTokens`);
+      return tooWeak(right);
     }
     return errorResponse(401, "unauthorized", "the API needs its bearer token", {
       "www-authenticate": "Bearer",
@@ -62,7 +67,9 @@ function withTokens(
 
 function coversApi(right: ApiRight, { method, path }: HttpContext["req"]): boolean {
   if (right === "all") return true;
-  if (right === "read") return method === "GET" || method === "HEAD";
+  const isReading = method === "GET" || method === "HEAD";
+  if (right === "read") return isReading;
+  if (right === "monitor") return isReading && /\/api\/(cluster|overview|stats)$/.test(path);
   return (method === "POST" || method === "PUT") &&
     /\/api\/(broadcast|channels|messages|streams|users)(\/[^/]*)?$/.test(path);
 }

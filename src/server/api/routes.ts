@@ -92,6 +92,10 @@ export function apiRoutes(cluster: ServedCluster, options: RouteOptions): HonoAp
     await Observer.of(cluster).drain(c.req.param("flotillaId"), null);
     return c.json({ status: "serving" });
   });
+  app.delete("/nodes/:flotillaId", async (c) => {
+    await cluster.removeNode(c.req.param("flotillaId"));
+    return c.json({ removed: true });
+  });
   app.post("/recover", async (c) => c.json(await cluster.recover()));
   const shutdown = options.shutdown ?? ((how) => cluster.shutdown(how));
   app.post("/shutdown", (c) => leave(c, cluster, "leaving", shutdown));

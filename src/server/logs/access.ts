@@ -83,5 +83,6 @@ export class LogAccess {
 }
 
 function covers(right: ApiRight, { method }: HttpContext["req"]): boolean {
+  if (right === "monitor") return false;
   return right === "all" || (right === "read" ? ["GET", "HEAD"] : ["PUT", "POST"]).includes(method);
 }

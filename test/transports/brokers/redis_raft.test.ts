@@ -3,7 +3,7 @@ import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { utf8 } from "../../../src/lib/bytes.ts";
 import type { ClusterOptions } from "../../../src/cluster/options.ts";
 import { BrokerCluster } from "./broker_cluster.ts";
-import { type SomeBroker, someRedis, withoutBrokers } from "../../support/redis.ts";
+import { type SomeBroker, someRedis, startRedis, withoutBrokers } from "../../support/redis.ts";
 import { until } from "../../support/until.ts";
 
 const START_MS = 60_000;
@@ -16,6 +16,35 @@ describe.skipIf(withoutBrokers)("three nodes over Redis", () => {
   afterAll(async () => {
     await redis?.[Symbol.asyncDispose]();
   });
+
+  test("nodes that have lost their broker name the broker, and do not suggest a recovery", async () => {
+    await using own = await startRedis();
+    await using cluster = new BrokerCluster();
+    const options = {
+      transportType: "redis",
+      redisConnectionString: own.url,
+      raft: true,
+      bootstrapExpect: 2,
+      pingIntervalMs: 200,
+      peerTimeoutMs: 1_000,
+    } as const;
+    const { cluster: a } = await cluster.add("a", options);
+    await cluster.add("b", options);
+    await a.state.set("key", "value");
+    await own[Symbol.asyncDispose]();
+    await until(
+      "a write names the broker",
+      () =>
+        a.state.set("key", "", { timeoutMs: 200 }).then(
+          () => false,
+          ({ message }) => message.includes("broker"),
+        ),
+      20_000,
+    );
+    expect(a.warnings.filter((each) => /broker|recover/.test(each))).toEqual([
+      expect.stringMatching(/^cannot reach the broker/),
+    ]);
+  }, START_MS);
 
   const ways: [string, Partial<ClusterOptions>][] = [
     ["bootstrapExpect is 3", { bootstrapExpect: 3 }],

@@ -1,0 +1,140 @@
+/** Turns the flags of a node and its file into the options of the library. */
+import type { ClusterOptions, ServeOptions } from "../mod.ts";
+import type { JwtOptions } from "../src/jwt/mod.ts";
+import { matcherOf } from "../src/lib/pattern.ts";
+import type { NodeSettings } from "./node_flags.ts";
+
+const SERVE_DEFAULTS = { hostname: "127.0.0.1", port: 8080 };
+const HIDDEN = "***";
+
+export interface NodeOptions {
+  readonly cluster: Partial<ClusterOptions>;
+  readonly serve: ServeOptions;
+  /** Undefined if clients need no token. */
+  readonly jwt?: JwtOptions | undefined;
+}
+
+export type FileOptions = { readonly [Section in keyof NodeOptions]?: Partial<NodeOptions[Section]> };
+
+/** The settings that are simply an option, each with its path in the file. */
+export const OPTION_PATHS: {
+  readonly [Name in keyof NodeSettings]:
+    | `cluster.${keyof ClusterOptions}${"" | `.${string}`}`
+    | `serve.${keyof ServeOptions}`
+    | `jwt.${keyof JwtOptions}`;
+} = {
+  id: "cluster.nodeId",
+  nodes: "cluster.nodes",
+  transport: "cluster.transportType",
+  channel: "cluster.channelName",
+  clusterName: "cluster.clusterName",
+  secret: "cluster.secret",
+  redis: "cluster.redisConnectionString",
+  rabbitmq: "cluster.rabbitMQConnectionString",
+  dataDir: "cluster.dataDir",
+  inbox: "cluster.users.history.entries",
+  logs: "cluster.logs.store",
+  clientLogs: "cluster.logs.clients",
+  nodeUrl: "cluster.nodeUrl",
+  publicUrl: "cluster.publicUrl",
+  bootstrapExpect: "cluster.bootstrapExpect",
+  witness: "cluster.witness",
+  electionTimeoutMs: "cluster.electionTimeoutMs",
+  heartbeatMs: "cluster.heartbeatMs",
+  rebalance: "cluster.rebalance",
+  dev: "cluster.dev",
+  allowInsecure: "cluster.allowInsecure",
+  host: "serve.hostname",
+  port: "serve.port",
+  clusterPort: "serve.clusterPort",
+  origins: "serve.origins",
+  trustProxy: "serve.trustProxy",
+  compress: "serve.compress",
+  apiToken: "serve.apiToken",
+  jwtSecret: "jwt.secret",
+  jwtPublicKey: "jwt.publicKey",
+  jwksUrl: "jwt.jwksUrl",
+  jwtIssuer: "jwt.issuer",
+  jwtAudience: "jwt.audience",
+};
+
+/** Settings win over the file. Options that neither gives are left out, so that the library's defaults apply. */
+export function optionsOf(settings: NodeSettings, file: FileOptions = {}): NodeOptions {
+  let options: NodeOptions = { cluster: { ...file.cluster }, serve: { ...SERVE_DEFAULTS, ...file.serve } };
+  const set = (path: readonly string[], value: unknown): void => {
+    if (value !== undefined) options = withValue(options, path, value) as NodeOptions;
+  };
+  // There can be only one key, so a flag replaces the file's key of any kind.
+  const hasKey = (settings.jwtSecret ?? settings.jwtPublicKey ?? settings.jwksUrl) !== undefined;
+  for (const [name, value] of Object.entries(file.jwt ?? {})) {
+    if (!hasKey || !["secret", "publicKey", "jwksUrl"].includes(name)) set(["jwt", name], value);
+  }
+  for (const [name, path] of Object.entries(OPTION_PATHS)) {
+    set(path.split("."), settings[name as keyof NodeSettings]);
+  }
+  for (const right of ["monitor", "read", "send"] as const) {
+    const token = settings[`${right}Token`];
+    if (token !== undefined) set(["serve", "apiTokens", token], right);
+  }
+  if (settings.history ?? settings.presence) {
+    set(["cluster", "channels"], channelsOf(settings, file.cluster?.channels));
+  }
+  if ([options.serve.origins].flat().includes("*")) set(["serve", "origins"], "*");
+  return options;
+}
+
+function withValue(target: unknown, [first, ...rest]: readonly string[], value: unknown): unknown {
+  if (first === undefined) return value;
+  // What should be an object and is none stays, so that the library refuses it.
+  if (target !== undefined && typeof target !== "object") return target;
+  const object: Record<string, unknown> = { ...target };
+  return { ...object, [first]: withValue(object[first], rest, value) };
+}
+
+/**
+ * Only the first pattern that matches a channel applies. So a pattern also gets what the wider ones of the other flag
+ * and of the file say.
+ */
+export function channelsOf(
+  { history = [], presence = [] }: NodeSettings,
+  ofFile?: ClusterOptions["channels"],
+): ClusterOptions["channels"] {
+  const covers = (wide: string, pattern: string): boolean => matcherOf(wide)(pattern);
+  const written = Object.entries(ofFile ?? {});
+  if (!written.every(([, options]) => typeof options === "object")) return ofFile;
+  const patterns = [
+    ...new Set([
+      ...history.map(({ pattern }) => pattern),
+      ...presence,
+      ...written.map(([pattern]) => pattern),
+    ]),
+  ];
+  // A pattern that is covered by more others is narrower, and must come first.
+  const depthOf = (pattern: string): number => patterns.filter((each) => covers(each, pattern)).length;
+  const narrowFirst = patterns.toSorted((one, other) => depthOf(other) - depthOf(one));
+  const histories = history.toSorted((one, other) => depthOf(other.pattern) - depthOf(one.pattern));
+  return Object.fromEntries(narrowFirst.map((pattern) => {
+    const entries = histories.find((each) => covers(each.pattern, pattern))?.entries;
+    const base = written.find(([wide]) => covers(wide, pattern))?.[1];
+    return [pattern, {
+      ...base,
+      presence: presence.some((each) => covers(each, pattern)) || (base?.presence ?? false),
+      ...entries && { history: { ...base?.history, entries } },
+    }];
+  }));
+}
+
+/** Returns `options` as JSON, without secrets, tokens, keys and the credentials in URLs. */
+export function withoutSecrets(options: object): string {
+  return JSON.stringify(options, (key: string, value: unknown): unknown => {
+    if (["secret", "apiToken", "publicKey"].includes(key)) return HIDDEN;
+    if (key === "apiTokens") {
+      return Object.fromEntries(Object.values(value ?? {}).map((right, at) => [`${HIDDEN}${at + 1}`, right]));
+    }
+    if (typeof value !== "string") return value;
+    if (!value.includes("://")) return key.endsWith("ConnectionString") ? HIDDEN : value;
+    // A password before the host may have a question mark, and one in the query an at sign.
+    if (/\?.*@/s.test(value)) return HIDDEN;
+    return value.replace(/:\/\/.*@/s, `://${HIDDEN}@`).replace(/\?.*/s, `?${HIDDEN}`);
+  }, 2);
+}

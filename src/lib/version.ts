@@ -1,0 +1,2 @@
+/** The version of this release. A test compares it with package.json. */
+export const VERSION: string = "0.4.0";

@@ -1,0 +1,54 @@
+/** `flotilla serve` as a process. */
+import { expect, test } from "bun:test";
+import { chmodSync, readdirSync } from "node:fs";
+import { runChild, startChild } from "../support/child.ts";
+import { emptyFolder } from "../support/getting.ts";
+import { CLEAN_ENV } from "../support/node_process.ts";
+import { commandFor, programOf, ROOT, RUNTIMES } from "../support/runtimes.ts";
+
+const MAIN = `${ROOT}/cli/main.ts`;
+const PATIENCE_MS = 60_000;
+
+test.each(RUNTIMES)(
+  "--check shows that flags win over variables, and those over the file, on %s",
+  async (runtime) => {
+    await using folder = emptyFolder();
+    folder.write("my.jsonc", '{ "cluster": { "nodeId": "file", "clusterName": "file", "dataDir": "file" } }');
+    const { code, output } = await runChild(
+      ...commandFor(runtime, MAIN, ["serve", "--check", "--config", "my.jsonc", "--id=flag"]),
+      {
+        cwd: folder.path,
+        env: {
+          ...CLEAN_ENV,
+          FLOTILLA_ID: "variable",
+          FLOTILLA_CLUSTER_NAME: "variable",
+          FLOTILLA_JWT_KEY: "x",
+        },
+      },
+    );
+    expect(output).toMatch(/unknown variable.*FLOTILLA_JWT_KEY.*anybody can connect/s);
+    expect(JSON.parse(output.replace(/^\{"time.*/gm, "")).cluster).toMatchObject({
+      nodeId: "flag",
+      clusterName: "variable",
+      dataDir: "file",
+    });
+    expect([code, readdirSync(folder.path)]).toEqual([0, ["my.jsonc"]]);
+  },
+  PATIENCE_MS,
+);
+
+test("a node leaves in good order when the npm that has started it gets SIGTERM", async () => {
+  await using folder = emptyFolder();
+  folder.write("package.json", '{ "scripts": { "start": "flotilla serve --port 0" } }');
+  chmodSync(
+    folder.write("node_modules/.bin/flotilla", `#!/bin/sh\nexec "${programOf("node")}" "${MAIN}" "$@"\n`),
+    0o755,
+  );
+  await using npm = startChild("npm", ["start", "--no-update-notifier"], {
+    cwd: folder.path,
+    env: CLEAN_ENV,
+  });
+  await npm.waitFor(/listening on/);
+  npm.signal("SIGTERM");
+  expect((await npm.ended()).output).toContain("left after");
+}, PATIENCE_MS);
