@@ -6,6 +6,10 @@
  * (`outer > inner`). Only `*.mixed.test.ts` files can have examples.
  */
 export const LONG_TESTS = {
+  // --- `npm run check` runs these. ---
+  "test/house/imports.test.ts": [],
+  "test/house/source.test.ts": [],
+
   // --- Installing and starting ---
   "test/house/getting.mixed.test.ts": [
     "delivers a message between two nodes",
@@ -17,20 +21,19 @@ export const LONG_TESTS = {
   "test/processes/by_hand.mixed.test.ts": [],
   "test/server/node.mixed.test.ts": [
     "a node prints its address, serves clients",
-    "nodes on different runtimes deliver messages",
   ],
-  "test/cli/deploy.mixed.test.ts": ["Dockerfile", "flotilla.service"],
+  "test/cli/deploy.mixed.test.ts": ["Dockerfile"],
   "test/server/hot_reload.mixed.test.ts": [],
   "test/processes/ends_by_itself.mixed.test.ts": ["the process of a node on bun"],
 
   // --- Browsers ---
   "test/channel/chat_faults.mixed.test.ts": [],
-  "test/channel/chat_page.mixed.test.ts": ["a page shows who joins, who is typing"],
+  "test/channel/chat_page.mixed.test.ts": [],
   "test/react/example.mixed.test.ts": [],
   "test/observe/console.mixed.test.ts": [],
   "test/cli/commands.mixed.test.ts": ["status, top and connections", "send, publish and subscribe"],
   "test/socket_io/recovery.mixed.test.ts": [],
-  "test/client/browser.mixed.test.ts": [],
+  "test/client/browser.mixed.test.ts": ["a web page receives messages from another node"],
   "test/client/moving_page.mixed.test.ts": [],
   "test/client/stream_page.mixed.test.ts": [],
 
@@ -41,7 +44,9 @@ export const LONG_TESTS = {
   "test/processes/vanishing.mixed.test.ts": [],
   "test/server/bodies.mixed.test.ts": [],
 
-  // --- Nodes that fail or leave. `npm test` runs faults.mixed.test.ts and rolling.mixed.test.ts. ---
+  // --- Nodes that fail or leave. `npm test` runs rolling.mixed.test.ts. ---
+  "test/processes/faults.mixed.test.ts": ["a killed node on bun"],
+  "test/socket_io/chat.mixed.test.ts": [],
   "test/processes/adversity.mixed.test.ts": [],
   "test/processes/leaving/at_once.mixed.test.ts": [],
   "test/processes/leaving/killed.mixed.test.ts": [],
@@ -53,7 +58,8 @@ export const LONG_TESTS = {
   "test/raft/processes/witness.mixed.test.ts": [],
   "test/raft/storage/storage.mixed.test.ts": [],
 
-  // --- Streams between processes. `npm test` runs across.mixed.test.ts. ---
+  // --- Streams between processes ---
+  "test/stream/processes/across.mixed.test.ts": ["from a node on bun to a node on deno"],
   "test/stream/processes/cuts.mixed.test.ts": [],
   "test/stream/processes/examples.mixed.test.ts": [],
   "test/stream/processes/upload.mixed.test.ts": [],

@@ -13,6 +13,7 @@ import { UNFINISHED_SNAPSHOTS_MAX } from "../../src/replica/options.ts";
 import { encodeFrame, type ReplicaFrame } from "../../src/replica/wire.ts";
 import { codeOf } from "../support/code_of.ts";
 import { SimClock } from "../support/sim_clock.ts";
+import { longTest } from "../support/long_test.ts";
 
 /** Returns the parts of node a. Its only peer, node b, has claimed `audience`, and answers nothing. */
 function world(audience: string) {
@@ -76,15 +77,18 @@ test("a peer keeps getting publications while its snapshot keeps restarting", ()
   expect(audiences.nodesOf("cnews")).toEqual(["b"]);
 });
 
-test("closing 10,000 offline users does not prevent closing a user of a peer that is sending a snapshot", async () => {
-  const { clock, close, receive, sent } = world("ueve");
-  receive({ kind: "snapshot-begin", number: 1 });
-  await fillRequests((index) => close(`${index}`));
-  void close("eve");
-  await clock.advance(1);
-  const decoder = new TextDecoder();
-  expect(sent.filter((frame) => decoder.decode(frame).includes('"eve"')).length).toBe(1);
-});
+longTest(
+  "closing 10,000 offline users does not prevent closing a user of a peer that is sending a snapshot",
+  async () => {
+    const { clock, close, receive, sent } = world("ueve");
+    receive({ kind: "snapshot-begin", number: 1 });
+    await fillRequests((index) => close(`${index}`));
+    void close("eve");
+    await clock.advance(1);
+    const decoder = new TextDecoder();
+    expect(sent.filter((frame) => decoder.decode(frame).includes('"eve"')).length).toBe(1);
+  },
+);
 
 test("user().close() waits longer than 500 ms for a peer that is sending a snapshot, but not for other peers", async () => {
   const { clock, close, receive } = world("ueve");
@@ -108,17 +112,23 @@ test("a burst of 10,000 closes of offline users takes 100 requests to a peer", a
   expect(closes).toEqual(Array(100).fill(100));
 });
 
-test("user().close() rejects with `backpressure` if it cannot send its request to the user's node", async () => {
-  const { close } = world("ueve");
-  for (let count = 0; count < 10_000; count++) void close("eve");
-  expect(await codeOf(close("eve"))).toBe("backpressure");
-});
+longTest(
+  "user().close() rejects with `backpressure` if it cannot send its request to the user's node",
+  async () => {
+    const { close } = world("ueve");
+    for (let count = 0; count < 10_000; count++) void close("eve");
+    expect(await codeOf(close("eve"))).toBe("backpressure");
+  },
+);
 
-test("user().close() rejects with `backpressure` if it cannot tell a node that may be in a handshake with the user", async () => {
-  const { close } = world("ueve");
-  await fillRequests((index) => close(`${index}`));
-  expect(await codeOf(close("ann"))).toBe("backpressure");
-});
+longTest(
+  "user().close() rejects with `backpressure` if it cannot tell a node that may be in a handshake with the user",
+  async () => {
+    const { close } = world("ueve");
+    await fillRequests((index) => close(`${index}`));
+    expect(await codeOf(close("ann"))).toBe("backpressure");
+  },
+);
 
 test("a node remembers a user's second close after it has forgotten the first", () => {
   const closes = new RecentCloses();

@@ -565,31 +565,34 @@ describe("a client", () => {
     await sim.stop();
   });
 
-  test("a slow member stays connected while another client joins and leaves the channel 10,000 times a second", async () => {
-    const sim = new SimCluster(3);
-    const node = await sim.node("a", { channels: { room: { presence: true } } });
-    const { serving } = node.cluster;
-    const alice = node.connect("alice", 125); // reads 1 Mbit/s
-    await sim.settle(
-      new ClientChannels(serving, undefined, "alice", alice, copyIdentity({})).subscribe("room", true),
-    );
-    const mallory = new ClientChannels(
-      serving,
-      undefined,
-      "mallory",
-      node.connect("mallory"),
-      copyIdentity({}),
-    );
-    for (let round = 0; round < 5_000; round++) {
-      void mallory.subscribe("room");
-      await sim.clock.advance(round % 5 === 0 ? 1 : 0);
-      await mallory.answer(request(TOPIC.unsubscribe, "room"));
-    }
-    expect(alice.closedWith?.code).toBeUndefined();
-    await sim.settle(mallory.subscribe("room"));
-    expect((await node.cluster.channel("room").members()).length).toBe(2);
-    await sim.stop();
-  });
+  longTest(
+    "a slow member stays connected while another client joins and leaves the channel 10,000 times a second",
+    async () => {
+      const sim = new SimCluster(3);
+      const node = await sim.node("a", { channels: { room: { presence: true } } });
+      const { serving } = node.cluster;
+      const alice = node.connect("alice", 125); // reads 1 Mbit/s
+      await sim.settle(
+        new ClientChannels(serving, undefined, "alice", alice, copyIdentity({})).subscribe("room", true),
+      );
+      const mallory = new ClientChannels(
+        serving,
+        undefined,
+        "mallory",
+        node.connect("mallory"),
+        copyIdentity({}),
+      );
+      for (let round = 0; round < 5_000; round++) {
+        void mallory.subscribe("room");
+        await sim.clock.advance(round % 5 === 0 ? 1 : 0);
+        await mallory.answer(request(TOPIC.unsubscribe, "room"));
+      }
+      expect(alice.closedWith?.code).toBeUndefined();
+      await sim.settle(mallory.subscribe("room"));
+      expect((await node.cluster.channel("room").members()).length).toBe(2);
+      await sim.stop();
+    },
+  );
 
   test("a node refuses the members() calls of a client without rights at once, instead of queuing them", async () => {
     const sim = new SimCluster(3);
@@ -647,7 +650,7 @@ describe("a client", () => {
     await sim.stop();
   });
 
-  test("member lists that a node spreads over several turns do not close a client as slow", async () => {
+  longTest("member lists that a node spreads over several turns do not close a client as slow", async () => {
     const sim = new SimCluster(3);
     const node = await sim.node("a", { channels: { "*": { presence: true } } });
     const rooms = ["1", "2", "3", "4"];
@@ -723,7 +726,7 @@ describe("a client", () => {
     await sim.stop();
   });
 
-  test.each(["a", "b"])(
+  longTest.each(["a", "b"])(
     "a node spreads a burst of publications in a large channel over several turns, in order (publisher on %s)",
     async (nodeId) => {
       const sim = new SimCluster(3);
@@ -744,20 +747,23 @@ describe("a client", () => {
     },
   );
 
-  test("a burst of publications that a node spreads over several turns does not close subscribers as slow", async () => {
-    const sim = new SimCluster(3);
-    const node = await sim.node("a", { outboxBytesMax: 10_000 });
-    const ids = Array.from({ length: 1_000 }, (_, index) => `client-${index}`);
-    const [distant] = ids.map((id, index) => node.connect(id, index === 0 ? 0 : Infinity)) as [FakeSink];
-    const room = node.cluster.channel("room");
-    await sim.settle(Promise.all(ids.map((id) => room.add(id))));
-    await useUpBurst(sim, node, "client-0", 10_000);
-    distant.bytesPerMs = 100;
-    await sim.settle(Promise.all(Array.from({ length: 200 }, () => room.publish("x".repeat(100)))));
-    await sim.clock.advance(400);
-    expect([distant.closedWith, distant.received.length]).toEqual([undefined, 1 + 200]);
-    await sim.stop();
-  });
+  longTest(
+    "a burst of publications that a node spreads over several turns does not close subscribers as slow",
+    async () => {
+      const sim = new SimCluster(3);
+      const node = await sim.node("a", { outboxBytesMax: 10_000 });
+      const ids = Array.from({ length: 1_000 }, (_, index) => `client-${index}`);
+      const [distant] = ids.map((id, index) => node.connect(id, index === 0 ? 0 : Infinity)) as [FakeSink];
+      const room = node.cluster.channel("room");
+      await sim.settle(Promise.all(ids.map((id) => room.add(id))));
+      await useUpBurst(sim, node, "client-0", 10_000);
+      distant.bytesPerMs = 100;
+      await sim.settle(Promise.all(Array.from({ length: 200 }, () => room.publish("x".repeat(100)))));
+      await sim.clock.advance(400);
+      expect([distant.closedWith, distant.received.length]).toEqual([undefined, 1 + 200]);
+      await sim.stop();
+    },
+  );
 
   test("leave events that a node spreads over several turns do not close a watcher as slow", async () => {
     const sim = new SimCluster(3);
@@ -917,7 +923,7 @@ describe("a node on which too many channel requests wait", () => {
     return { sim, node, client, finish };
   }
 
-  test.each(TOPICS)(
+  longTest.each(TOPICS)(
     "an overloaded node refuses the %s requests of a client that floods it",
     async (topic) => {
       const { sim, node, client, finish } = await overloaded();
@@ -967,11 +973,11 @@ describe("a node on which too many channel requests wait", () => {
     return refusals.length;
   }
 
-  test("a node keeps accepting subscriptions while earlier ones wait for a crashed peer", async () => {
+  longTest("a node keeps accepting subscriptions while earlier ones wait for a crashed peer", async () => {
     expect(await refusalsAfterCrash(32_000, 300, names(50))).toBe(0);
   });
 
-  test("a node limits repeated subscribe requests that wait for a crashed peer", async () => {
+  longTest("a node limits repeated subscribe requests that wait for a crashed peer", async () => {
     expect(await refusalsAfterCrash(1_000, 600, names(50).fill("room"))).toBeGreaterThan(0);
   });
 
@@ -1098,7 +1104,7 @@ describe("a node on which too many channel requests wait", () => {
     await sim.stop();
   });
 
-  test("the channels in a URL count as requests", async () => {
+  longTest("the channels in a URL count as requests", async () => {
     const { sim, client, finish } = await overloaded();
     const eve = client("eve");
     eve.channels.subscribeInitially([], names(1_200));
@@ -1108,7 +1114,7 @@ describe("a node on which too many channel requests wait", () => {
     await sim.stop();
   });
 
-  test("the checks after a renewal of credentials count as requests", async () => {
+  longTest("the checks after a renewal of credentials count as requests", async () => {
     const { sim, client, finish } = await overloaded();
     const eve = client("eve");
     for (const name of names(400)) void eve.ask("subscribe", 1, PAYLOADS.subscribe(name));
@@ -1150,22 +1156,25 @@ describe("a client that reads more slowly than members join and leave", () => {
     };
   }
 
-  test.each([1, 300])("a slow watcher of %i channels stays connected and gets all events", async (count) => {
-    const rooms = Array.from({ length: count }, (_, index) => `${index}`);
-    await using it = await watching(rooms);
-    for (let visits = 0; visits < 1_800; visits++) {
-      await it.visit(rooms[visits % count] as string);
-      await it.clock.advance(2);
-    }
-    expect(await it.cluster.channel("0").publish("hi")).toEqual({ connections: 1, unknown: 0 });
-    await it.clock.advance(20_000);
-    expect(it.alice.closedWith).toBeUndefined();
-    const events = it.frames().flatMap((frame) => frame.kind === "presence" ? frame : []);
-    const visits = Array.from({ length: 1_800 / count }, () => ["join", "leave"] as const).flat();
-    for (const room of rooms) {
-      expect(events.filter(({ channel }) => channel === room).map(({ event }) => event)).toEqual(visits);
-    }
-  });
+  longTest.each([1, 300])(
+    "a slow watcher of %i channels stays connected and gets all events",
+    async (count) => {
+      const rooms = Array.from({ length: count }, (_, index) => `${index}`);
+      await using it = await watching(rooms);
+      for (let visits = 0; visits < 1_800; visits++) {
+        await it.visit(rooms[visits % count] as string);
+        await it.clock.advance(2);
+      }
+      expect(await it.cluster.channel("0").publish("hi")).toEqual({ connections: 1, unknown: 0 });
+      await it.clock.advance(20_000);
+      expect(it.alice.closedWith).toBeUndefined();
+      const events = it.frames().flatMap((frame) => frame.kind === "presence" ? frame : []);
+      const visits = Array.from({ length: 1_800 / count }, () => ["join", "leave"] as const).flat();
+      for (const room of rooms) {
+        expect(events.filter(({ channel }) => channel === room).map(({ event }) => event)).toEqual(visits);
+      }
+    },
+  );
 
   test("publications and the events of a quiet channel do not wait for a slow watcher's backlog", async () => {
     await using it = await watching(["busy", "quiet"]);
@@ -1377,7 +1386,7 @@ test("the waiting presence events of all channels share one limit, and a watcher
   expect(received.lastIndexOf("missed")).toBe(0);
 });
 
-test("the presence events of a quiet channel do not wait for the backlog of a busy channel", async () => {
+longTest("the presence events of a quiet channel do not wait for the backlog of a busy channel", async () => {
   const clock = new SimClock();
   const frames = { busy: 0, quiet: 0 };
   const feeds = new Feeds(Scheduler.of(clock), { used: 0, bytesMax: Infinity }, Infinity);

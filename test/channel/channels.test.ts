@@ -172,7 +172,7 @@ describe("channels", () => {
     },
   );
 
-  test("add() does not wait until a peer has received the later changes of other members", async () => {
+  longTest("add() does not wait until a peer has received the later changes of other members", async () => {
     const sim = new SimCluster(1);
     const [a, b] = [await sim.node("a", ROOMS), await sim.node("b", ROOMS)];
     await sim.clock.runUntil(() => a.cluster.ready && b.cluster.ready);
@@ -332,22 +332,25 @@ describe("channels", () => {
     expect(bob.received.at(-1)?.[0]).toBe(KIND.removed);
   });
 
-  test("publish() counts a node as `unknown` if the node drops the publication because too many publications are waiting for memory", async () => {
-    await using it = await world({ clientBytesMax: 262_144 });
-    const { sim, a, b } = it;
-    const names = Array.from({ length: 4 }, (_, index) => `client-${index}`);
-    for (const name of names) b.connect(name, 10_000);
-    await sim.settle(Promise.all(names.map((name) => b.cluster.channel("news").add(name))));
-    for (const { cluster } of [a, b]) {
-      const startedAt = sim.clock.now();
-      const published = Array.from(
-        { length: 120 },
-        () => cluster.channel("news").publish("x".repeat(100_000)),
-      );
-      expect((await sim.settle(Promise.all(published))).at(-1)).toEqual({ connections: 0, unknown: 1 });
-      expect(sim.clock.now() - startedAt).toBeLessThan(5_000);
-    }
-  });
+  longTest(
+    "publish() counts a node as `unknown` if the node drops the publication because too many publications are waiting for memory",
+    async () => {
+      await using it = await world({ clientBytesMax: 262_144 });
+      const { sim, a, b } = it;
+      const names = Array.from({ length: 4 }, (_, index) => `client-${index}`);
+      for (const name of names) b.connect(name, 10_000);
+      await sim.settle(Promise.all(names.map((name) => b.cluster.channel("news").add(name))));
+      for (const { cluster } of [a, b]) {
+        const startedAt = sim.clock.now();
+        const published = Array.from(
+          { length: 120 },
+          () => cluster.channel("news").publish("x".repeat(100_000)),
+        );
+        expect((await sim.settle(Promise.all(published))).at(-1)).toEqual({ connections: 0, unknown: 1 });
+        expect(sim.clock.now() - startedAt).toBeLessThan(5_000);
+      }
+    },
+  );
 
   test("even empty publications count towards the size limit of the publication queue", async () => {
     await using it = await world({ clientBytesMax: 262_144 });
@@ -757,7 +760,7 @@ describe("members", () => {
     return rooms;
   }
 
-  test.each([["fast", Infinity], ["slow", 2_000_000]])(
+  longTest.each([["fast", Infinity], ["slow", 2_000_000]])(
     "concurrent members() calls for many large channels all return the complete list over a %s link",
     async (_, bytesPerSecond) => {
       await using it = await world();
@@ -856,7 +859,7 @@ describe("members", () => {
     expect(await codeOf(listForClient(members))).toBe("too-large");
   });
 
-  test("a client's member list of exactly 64 MB is sent, and one more byte is refused", async () => {
+  longTest("a client's member list of exactly 64 MB is sent, and one more byte is refused", async () => {
     // `listJson()` encodes 1,000 members at a time. It must not stop early after the first 1,000, which nearly fill
     // the list.
     const list = (info: string) => listForClient([memberWith(info), ...Array(1_000).fill(memberWith(null))]);
@@ -1051,35 +1054,41 @@ describe("members", () => {
     await sim.clock.advance(10);
   }
 
-  test("publish() in a `join` listener reports `unknown` if the member's subscription has not arrived yet", async () => {
-    await using it = await world(ROOMS);
-    const { sim, a, b } = it;
-    const room = b.cluster.channel("room:1");
-    const results: unknown[] = [];
-    room.on("join", () => void room.publish("welcome").then((result) => results.push(result)));
-    await queueSubscriptions(it);
-    a.connect("tab");
-    const added = a.cluster.channel("room:1").add("tab");
-    await sim.clock.advance(2_000);
-    expect(results).toEqual([{ connections: 0, unknown: 1 }]);
-    await sim.settle(added);
-  });
+  longTest(
+    "publish() in a `join` listener reports `unknown` if the member's subscription has not arrived yet",
+    async () => {
+      await using it = await world(ROOMS);
+      const { sim, a, b } = it;
+      const room = b.cluster.channel("room:1");
+      const results: unknown[] = [];
+      room.on("join", () => void room.publish("welcome").then((result) => results.push(result)));
+      await queueSubscriptions(it);
+      a.connect("tab");
+      const added = a.cluster.channel("room:1").add("tab");
+      await sim.clock.advance(2_000);
+      expect(results).toEqual([{ connections: 0, unknown: 1 }]);
+      await sim.settle(added);
+    },
+  );
 
-  test("while a new user's subscription is queued, a publication reports the node as unknown", async () => {
-    await using it = await world(ROOMS);
-    const { sim, a, b } = it;
-    const publishTo = (userId: string): Promise<unknown> =>
-      sim.settle(b.cluster.user(userId).publish("hello"));
-    a.connect("old", undefined, { userId: "bob" });
-    await queueSubscriptions(it);
-    a.connect("new", undefined, { userId: "ann" });
-    await sim.clock.advance(2_000);
-    expect(await publishTo("ann")).toEqual({ connections: 0, unknown: 1 });
-    expect(await publishTo("bob")).toEqual({ connections: 1, unknown: 0 });
-    await sim.clock.advance(10_000);
-    expect(await publishTo("ann")).toEqual({ connections: 1, unknown: 0 });
-    expect(await publishTo("nobody")).toEqual({ connections: 0, unknown: 0 });
-  });
+  longTest(
+    "while a new user's subscription is queued, a publication reports the node as unknown",
+    async () => {
+      await using it = await world(ROOMS);
+      const { sim, a, b } = it;
+      const publishTo = (userId: string): Promise<unknown> =>
+        sim.settle(b.cluster.user(userId).publish("hello"));
+      a.connect("old", undefined, { userId: "bob" });
+      await queueSubscriptions(it);
+      a.connect("new", undefined, { userId: "ann" });
+      await sim.clock.advance(2_000);
+      expect(await publishTo("ann")).toEqual({ connections: 0, unknown: 1 });
+      expect(await publishTo("bob")).toEqual({ connections: 1, unknown: 0 });
+      await sim.clock.advance(10_000);
+      expect(await publishTo("ann")).toEqual({ connections: 1, unknown: 0 });
+      expect(await publishTo("nobody")).toEqual({ connections: 0, unknown: 0 });
+    },
+  );
 
   test("a member that reconnects to another node within 5 s is reported neither as leaving nor as joining", async () => {
     await using it = await world(ROOMS);
@@ -1715,7 +1724,7 @@ describe("users", () => {
     expect(await sim.settle(cluster.user("ann").close())).toBe(1);
   });
 
-  test("a flood of members() calls does not prevent remove() or user().close()", async () => {
+  longTest("a flood of members() calls does not prevent remove() or user().close()", async () => {
     await using it = await world();
     const { sim, a, b } = it;
     b.connect("1", Infinity, { userId: "eve" });
@@ -2073,14 +2082,17 @@ describe("a node that does not answer", () => {
     expect(a.events).not.toContain("down g timeout");
   });
 
-  test("remove() rejects with `backpressure` if too many unknown connections are being searched for", async () => {
-    await using it = await world();
-    const { sim, a } = it;
-    const news = a.cluster.channel("news");
-    const calls = Array.from({ length: QUESTIONS_MAX }, (_, index) => news.remove(`unknown-${index}`));
-    expect(await sim.settle(codeOf(news.remove("bob")))).toBe("backpressure");
-    await sim.settle(Promise.all(calls));
-  });
+  longTest(
+    "remove() rejects with `backpressure` if too many unknown connections are being searched for",
+    async () => {
+      await using it = await world();
+      const { sim, a } = it;
+      const news = a.cluster.channel("news");
+      const calls = Array.from({ length: QUESTIONS_MAX }, (_, index) => news.remove(`unknown-${index}`));
+      expect(await sim.settle(codeOf(news.remove("bob")))).toBe("backpressure");
+      await sim.settle(Promise.all(calls));
+    },
+  );
 
   test.each([["news", 10], ["room:1", 3_600]])(
     "a second subscriber of %s on the same node waits less than %d ms for a silent node",

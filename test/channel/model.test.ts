@@ -195,7 +195,7 @@ class World {
 }
 
 test("channels keep their guarantees through partitions, crashes and changing members", async () => {
-  const rounds = scale(12, 1_000);
+  const rounds = scale(5, 1_000);
   const seed = firstSeed(1);
   let published = 0;
   for (let round = 0; round < rounds; round++) {

@@ -320,7 +320,7 @@ class World {
 
 test("SDK clients keep correct lists of users while tabs and nodes come and go", async () => {
   const first = firstSeed(1);
-  const rounds = scale(12, 1_000);
+  const rounds = scale(5, 1_000);
   // Reports the seed first, so that a run that times out can be repeated.
   report("presence", { seed: first, rounds });
   for (let seed = first; seed < first + rounds; seed++) {

@@ -14,6 +14,7 @@ import type { OpenSocket } from "../../src/sockets/contract.ts";
 import { FakeSink } from "../support/fake_sink.ts";
 import { openClient } from "../support/open_client.ts";
 import { SimCluster, type SimClusterNode } from "../support/sim_cluster.ts";
+import { longTest } from "../support/long_test.ts";
 
 interface World extends AsyncDisposable {
   readonly sim: SimCluster;
@@ -181,25 +182,28 @@ describe("remove()", () => {
   });
 });
 
-test("if authenticate answers 1,000 renewals at once, a node applies them over several turns", async () => {
-  await using it = await world();
-  const { sim, a } = it;
-  const database = Promise.withResolvers<void>();
-  const ids = Array.from({ length: 1_000 }, (_, index) => `${index}`);
-  const clients = [];
-  for (const connectionId of ids) {
-    const renewed = database.promise.then(() => ({ connectionId, channels: { news: {} } }));
-    clients.push((await handshake(a, { connectionId, expiresAt: a.clock.wallTime() + 1_000 }, renewed))());
-  }
-  await sim.clock.advance(600);
-  for (const { events } of clients) events.message(encodeRenewal({}));
-  const subscribers = (): number =>
-    ids.filter((id) => a.cluster.serving.channels.isSubscribed(id, "news")).length;
-  const inFirstTurn = new Promise((resolve) => a.clock.timer(0, () => resolve(subscribers())));
-  database.resolve();
-  expect(await sim.settle(inFirstTurn)).toBeLessThan(700);
-  await sim.clock.runUntil(() => subscribers() === 1_000);
-});
+longTest(
+  "if authenticate answers 1,000 renewals at once, a node applies them over several turns",
+  async () => {
+    await using it = await world();
+    const { sim, a } = it;
+    const database = Promise.withResolvers<void>();
+    const ids = Array.from({ length: 1_000 }, (_, index) => `${index}`);
+    const clients = [];
+    for (const connectionId of ids) {
+      const renewed = database.promise.then(() => ({ connectionId, channels: { news: {} } }));
+      clients.push((await handshake(a, { connectionId, expiresAt: a.clock.wallTime() + 1_000 }, renewed))());
+    }
+    await sim.clock.advance(600);
+    for (const { events } of clients) events.message(encodeRenewal({}));
+    const subscribers = (): number =>
+      ids.filter((id) => a.cluster.serving.channels.isSubscribed(id, "news")).length;
+    const inFirstTurn = new Promise((resolve) => a.clock.timer(0, () => resolve(subscribers())));
+    database.resolve();
+    expect(await sim.settle(inFirstTurn)).toBeLessThan(700);
+    await sim.clock.runUntil(() => subscribers() === 1_000);
+  },
+);
 
 test("an identity whose getter throws is refused, in a handshake and in a renewal", async () => {
   await using it = await world();

@@ -18,6 +18,7 @@ import { codeOf } from "../support/code_of.ts";
 import { FakeSink } from "../support/fake_sink.ts";
 import { SimClock } from "../support/sim_clock.ts";
 import { SimCluster, type SimClusterNode } from "../support/sim_cluster.ts";
+import { longTest } from "../support/long_test.ts";
 
 interface World extends AsyncDisposable {
   readonly sim: SimCluster;
@@ -260,19 +261,22 @@ describe("a client", () => {
     expect(await it.members("room:1")).toEqual([]);
   });
 
-  test("a node answers all concurrent requests of a client, even if the cache of `authorize` results overflows", async () => {
-    const asked: string[] = [];
-    await using it = await world(async ({ name }) => {
-      asked.push(name);
-      await sleep(it.node.clock, 10);
-      return true;
-    });
-    const frames = Array.from({ length: 5_000 }, (_, index) => it.request(TOPIC.members, `${index}`));
-    let answered = 0;
-    for (const each of frames) void each.then(() => void answered++);
-    await it.sim.clock.advance(5_000);
-    expect([answered, asked.length]).toEqual([5_000, 5_000]);
-  });
+  longTest(
+    "a node answers all concurrent requests of a client, even if the cache of `authorize` results overflows",
+    async () => {
+      const asked: string[] = [];
+      await using it = await world(async ({ name }) => {
+        asked.push(name);
+        await sleep(it.node.clock, 10);
+        return true;
+      });
+      const frames = Array.from({ length: 5_000 }, (_, index) => it.request(TOPIC.members, `${index}`));
+      let answered = 0;
+      for (const each of frames) void each.then(() => void answered++);
+      await it.sim.clock.advance(5_000);
+      expect([answered, asked.length]).toEqual([5_000, 5_000]);
+    },
+  );
 
   test("removals from another channel do not fail a client's requests if the cache of `authorize` results overflows", async () => {
     let calls = 0;

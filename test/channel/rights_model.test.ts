@@ -345,7 +345,7 @@ test(
   "a client's subscriptions stay consistent with its credentials under random actions",
   async () => {
     const first = firstSeed(1);
-    const rounds = scale(150, 10_000);
+    const rounds = scale(60, 10_000);
     for (let seed = first; seed < first + rounds; seed++) {
       const sim = new SimCluster(seed);
       const node = await sim.node("a", { channels: { "*": { presence: true, leaveDelayMs: 0 } } });

@@ -9,6 +9,7 @@ import type { Bytes } from "../../src/lib/bytes.ts";
 import { until } from "../support/until.ts";
 import { HEAD, joined, pattern } from "./fake_node.ts";
 import { RealNode } from "./real_node.ts";
+import { longTest } from "../support/long_test.ts";
 
 /** Returns the response of a server that accepts the WebSocket handshake, but names no subprotocol. */
 function acceptance(head: string): string {
@@ -87,7 +88,7 @@ describe("a client with a real socket", () => {
     expect(node.latest.aheadBytesMax).toBeLessThan(1_048_577);
   });
 
-  test("the sender of an unread stream is blocked until the client cancels the stream", async () => {
+  longTest("the sender of an unread stream is blocked until the client cancels the stream", async () => {
     await using client = await connect(node.urlOf());
     const streams: IncomingStream[] = [];
     client.on("stream", (stream) => void streams.push(stream));

@@ -844,7 +844,7 @@ describe("a leaving node with members of presence channels", () => {
     await sim.stop();
   });
 
-  test("members of many channels move in smaller batches, even if they load no list", async () => {
+  longTest("members of many channels move in smaller batches, even if they load no list", async () => {
     const roomsOf = (id: string) => [`room-${id}`, ..."abcdefghi"];
     const { sim, a } = await crowded({ roomsOf, loads: () => false });
     expect((await leave(sim, a)).batches).toMatchObject([{ size: 500 }, { size: 500 }]);
@@ -885,11 +885,14 @@ describe("a leaving node with members of presence channels", () => {
     await sim.stop();
   });
 
-  test("batches of clients that load a long member list stay large enough to meet the deadline", async () => {
-    const { sim, a } = await crowded({ admitMs: 0, latencyMs: 1_400 });
-    expect(await leave(sim, a, 5_000)).toMatchObject({ moved: 1_000, timedOut: 0 });
-    await sim.stop();
-  });
+  longTest(
+    "batches of clients that load a long member list stay large enough to meet the deadline",
+    async () => {
+      const { sim, a } = await crowded({ admitMs: 0, latencyMs: 1_400 });
+      expect(await leave(sim, a, 5_000)).toMatchObject({ moved: 1_000, timedOut: 0 });
+      await sim.stop();
+    },
+  );
 
   longTest(
     "clients that load a long member list move in batches of the usual size if the deadline is near",

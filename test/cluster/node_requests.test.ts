@@ -2,6 +2,7 @@ import { describe, expect, test } from "bun:test";
 import { type Cluster, type DeliverOptions, FlotillaError } from "../../mod.ts";
 import { codeOf } from "../support/code_of.ts";
 import { SimCluster, type SimClusterNode } from "../support/sim_cluster.ts";
+import { longTest } from "../support/long_test.ts";
 
 async function three(): Promise<
   { sim: SimCluster; a: SimClusterNode; b: SimClusterNode; c: SimClusterNode }
@@ -223,7 +224,7 @@ describe("requests between nodes", () => {
     await sim.stop();
   });
 
-  test.each(["requests", "replies"])(
+  longTest.each(["requests", "replies"])(
     "long %s share one limit, except those of an isolated name",
     async (kind) => {
       const { sim, a, b } = await three();

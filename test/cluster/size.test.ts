@@ -5,9 +5,10 @@ import { LinkSession } from "../../src/link/session.ts";
 import { report } from "../support/measure.ts";
 import { scale } from "../support/scale.ts";
 import { SimCluster } from "../support/sim_cluster.ts";
+import { longTest } from "../support/long_test.ts";
 
 describe("a large cluster", () => {
-  test(
+  longTest(
     "a cluster of fifty nodes routes messages between all nodes and detects a crashed node",
     async () => {
       const nodes = scale(14, 50);

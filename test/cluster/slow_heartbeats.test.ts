@@ -8,6 +8,7 @@ import { BrokerTransport } from "../../transports/brokers/transport.ts";
 import { pendingCrypto } from "../support/pending_crypto.ts";
 import { SimClock } from "../support/sim_clock.ts";
 import { FakeBroker } from "../transports/brokers/fake_broker.ts";
+import { longTest } from "../support/long_test.ts";
 
 const IDLE_SECONDS = 30;
 
@@ -62,7 +63,7 @@ test(
   30_000,
 );
 
-test.each([0, 1, 2])(
+longTest.each([0, 1, 2])(
   "the leader stays when only node %d has the usual heartbeats and timeouts",
   async (usual) => {
     await started(...[0, 1, 2].map((index) => index === usual ? { electionTimeoutMs: 500 } : {}));

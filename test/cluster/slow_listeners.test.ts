@@ -5,6 +5,7 @@ import { copyIdentity } from "../../src/gateway/admission.ts";
 import { ClientChannels } from "../../src/gateway/client_channels.ts";
 import { codeOf } from "../support/code_of.ts";
 import { SimCluster, type SimClusterNode } from "../support/sim_cluster.ts";
+import { longTest } from "../support/long_test.ts";
 
 /** Records the calls of a listener or handler, and makes each of them take `callMs` on its node's clock. */
 class SlowCode {
@@ -79,17 +80,22 @@ describe("a slow `message` listener", () => {
     expect(Math.max(...slowCallsBefore)).toBeLessThan(15);
   });
 
-  test("does not cause message loss in another channel, even with 10,000 unanswered publications", async () => {
-    await using it = await world();
-    const { sim, a, b } = it;
-    const ann = b.connect("ann");
-    await sim.settle(b.cluster.channel("other").add("ann"));
-    const burst = numbers(10_000).map((each) => a.cluster.channel("slow").publish(each, { timeoutMs: 100 }));
-    const other = a.cluster.channel("other").publish("hi");
-    await sim.settle(Promise.all(burst));
-    await sim.clock.advance(1_000);
-    expect([await other, ann.received]).toEqual([{ connections: 0, unknown: 1 }, ["hi"]]);
-  });
+  longTest(
+    "does not cause message loss in another channel, even with 10,000 unanswered publications",
+    async () => {
+      await using it = await world();
+      const { sim, a, b } = it;
+      const ann = b.connect("ann");
+      await sim.settle(b.cluster.channel("other").add("ann"));
+      const burst = numbers(10_000).map((each) =>
+        a.cluster.channel("slow").publish(each, { timeoutMs: 100 })
+      );
+      const other = a.cluster.channel("other").publish("hi");
+      await sim.settle(Promise.all(burst));
+      await sim.clock.advance(1_000);
+      expect([await other, ann.received]).toEqual([{ connections: 0, unknown: 1 }, ["hi"]]);
+    },
+  );
 
   test("slows down a loop that awaits its publications, and misses none of them", async () => {
     await using it = await world();

@@ -6,6 +6,7 @@ import { CONTROL } from "../../src/link/contract.ts";
 import { randomBelow, seededRandom } from "../../src/lib/random.ts";
 import type { FakeSession } from "../support/fake_links.ts";
 import { agree, type Node, type World, world } from "./nodes.ts";
+import { longTest } from "../support/long_test.ts";
 
 /** Returns the session that node `from` uses to send to node `to`. */
 function way(from: Node, to: Node): FakeSession {
@@ -142,27 +143,30 @@ describe("falling behind", () => {
     expect(a.directory.stats().snapshotsSent).toBe(2);
   });
 
-  test("a peer that received nothing for a long time gets one snapshot, and the sender's queue stays bounded", async () => {
-    const it = world([0, 0, 0]);
-    const [a, b, c] = it.nodes as [Node, Node, Node];
-    it.network.joinAll();
-    await it.clock.advance(10);
-    way(a, b).hold();
-    const name = "a-long-name-fills-the-log-with-few-changes".repeat(5);
-    for (let round = 0; round * 1_000 * name.length < 1.25 * LOG_BYTES_MAX; round++) {
-      for (let index = 0; index < 1_000; index++) {
-        if (index % 5 === 0) a.directory.unregister(`${name}-${(round + index) % 1_500}`);
-        else a.register(`${name}-${(round * 700 + index) % 1_500}`);
+  longTest(
+    "a peer that received nothing for a long time gets one snapshot, and the sender's queue stays bounded",
+    async () => {
+      const it = world([0, 0, 0]);
+      const [a, b, c] = it.nodes as [Node, Node, Node];
+      it.network.joinAll();
+      await it.clock.advance(10);
+      way(a, b).hold();
+      const name = "a-long-name-fills-the-log-with-few-changes".repeat(5);
+      for (let round = 0; round * 1_000 * name.length < 1.25 * LOG_BYTES_MAX; round++) {
+        for (let index = 0; index < 1_000; index++) {
+          if (index % 5 === 0) a.directory.unregister(`${name}-${(round + index) % 1_500}`);
+          else a.register(`${name}-${(round * 700 + index) % 1_500}`);
+        }
+        await it.clock.advance(25);
       }
-      await it.clock.advance(25);
-    }
-    expect(way(a, b).mostPendingBytes).toBeLessThan(LANE_PENDING_BYTES_MAX + 40_000);
-    expect(c.directory.digestOf("a")).toEqual(a.directory.ownState().digest);
-    way(a, b).release();
-    await it.clock.runUntil(() => agree(it));
-    expect(a.directory.stats().snapshotsSent).toBe(3);
-    expect(b.directory.stats().repairs).toBe(0);
-  });
+      expect(way(a, b).mostPendingBytes).toBeLessThan(LANE_PENDING_BYTES_MAX + 40_000);
+      expect(c.directory.digestOf("a")).toEqual(a.directory.ownState().digest);
+      way(a, b).release();
+      await it.clock.runUntil(() => agree(it));
+      expect(a.directory.stats().snapshotsSent).toBe(3);
+      expect(b.directory.stats().repairs).toBe(0);
+    },
+  );
 });
 
 describe("repairing wrong routes", () => {

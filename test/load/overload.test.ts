@@ -13,6 +13,7 @@ import { FakeSink } from "../support/fake_sink.ts";
 import { serveNode } from "../support/served_node.ts";
 import { SimCluster } from "../support/sim_cluster.ts";
 import { until } from "../support/until.ts";
+import { longTest } from "../support/long_test.ts";
 
 const MIB = 1_048_576;
 /** The default of `clientBytesMax` in a process with 512 MiB. */
@@ -67,7 +68,7 @@ async function world({ members = 0, info = null, ...options } = {}) {
 }
 
 describe("a greedy client waits, and others do not, if it keeps", () => {
-  test("asking for the members of a large room", async () => {
+  longTest("asking for the members of a large room", async () => {
     await using it = await world({ members: 5_000 });
     const eve = it.client("eve");
     const lists = await it.loop(() => eve.members("room"));
@@ -85,7 +86,7 @@ describe("a greedy client waits, and others do not, if it keeps", () => {
     expect(watchers.filter(({ sink }) => sink.closedWith !== undefined)).toEqual([]);
   }, 30_000);
 
-  test("publishing to a large room", async () => {
+  longTest("publishing to a large room", async () => {
     await using it = await world({ members: 600 });
     const eve = it.client("eve"), sent = () => it.node.cluster.stats().messagesOut / 600;
     const flood = Promise.all(numbers(2_000).map((text) => eve.publish("room", text)));
@@ -96,7 +97,7 @@ describe("a greedy client waits, and others do not, if it keeps", () => {
     expect(new Set(results)).toEqual(new Set([600]));
   }, 30_000);
 
-  test("renewing its credentials in many channels", async () => {
+  longTest("renewing its credentials in many channels", async () => {
     await using it = await world();
     const eve = it.client("eve");
     await it.sim.settle(Promise.all(numbers(1_000).map((name) => eve.subscribe(name))));
@@ -138,7 +139,7 @@ describe("memory stays within the ledger", () => {
     expect(it.node.cluster.serving.channels.requestBudget.used).toBe(0);
   }, 30_000);
 
-  test("with a long leaveDelayMs, members of endless reconnects leave at once", async () => {
+  longTest("with a long leaveDelayMs, members of endless reconnects leave at once", async () => {
     const channels = { room: { presence: true, leaveDelayMs: 3_600_000 } };
     await using it = await world({ channels, clientBytesMax: 16 * MIB });
     const info = "x".repeat(1_000);
@@ -215,7 +216,7 @@ test("a client whose authorize has to wait is checked in its own AsyncLocalStora
   expect([...seen].sort()).toEqual(["ann as ann", "bob as bob", "cat as cat"]);
 });
 
-test("no node is declared down during a long burst of publications", async () => {
+longTest("no node is declared down during a long burst of publications", async () => {
   await using it = await world({ members: 2_000 });
   const { sim, node, room } = it, peer = await sim.node("b");
   await sim.whole();

@@ -167,7 +167,7 @@ describe("the router under random faults", () => {
     "under random faults, the router delivers messages once and in order, reports accurate outcomes by the deadline, and releases all memory",
     async () => {
       const seed = firstSeed(20_261_122);
-      const numRuns = scale(300, 5_000);
+      const numRuns = scale(120, 5_000);
       await fc.assert(fc.asyncProperty(world, check), { numRuns, seed });
       report("router model", { seed, worlds: numRuns });
     },

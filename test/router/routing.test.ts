@@ -3,6 +3,7 @@ import { utf8 } from "../../src/lib/bytes.ts";
 import { CONTROL, MESSAGES } from "../../src/link/contract.ts";
 import { codeOf } from "../support/code_of.ts";
 import { FakeCluster } from "./fake_cluster.ts";
+import { longTest } from "../support/long_test.ts";
 
 describe("a message to one connection", () => {
   test("a message to a local connection is delivered synchronously, without sending a frame to other nodes", async () => {
@@ -201,7 +202,7 @@ describe("a message to many connections", () => {
     expect(cluster.idle).toBe(true);
   });
 
-  test("a message to more than 65,536 connections on one node needs a second frame", async () => {
+  longTest("a message to more than 65,536 connections on one node needs a second frame", async () => {
     const cluster = new FakeCluster(2);
     const [a, b] = [cluster.node(0), cluster.node(1)];
     b.connect("bob");

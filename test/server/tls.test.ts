@@ -20,6 +20,7 @@ import { codeOf } from "../support/code_of.ts";
 import { SimClock } from "../support/sim_clock.ts";
 import { until } from "../support/until.ts";
 import { Served } from "./adapter_fixture.ts";
+import { longTest } from "../support/long_test.ts";
 
 /** A second certificate, with the common name `renewed`. Valid until 2126. */
 const RENEWED = `-----BEGIN CERTIFICATE-----
@@ -157,7 +158,7 @@ test("a silent client is terminated even if the server keeps sending it batches 
   expect(codes).toEqual([1006]);
 });
 
-test(
+longTest(
   "the server stops reading from a TLS client while its handler is busy, and continues afterwards",
   async () => {
     write(CERTIFICATE, PRIVATE_KEY);

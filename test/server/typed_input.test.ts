@@ -10,6 +10,7 @@ import { Proxies } from "../../src/sockets/client_address.ts";
 import { FakeCluster } from "../support/fake_cluster.ts";
 import { serveNode } from "../support/served_node.ts";
 import { ask, connected } from "./api_fixture.ts";
+import { longTest } from "../support/long_test.ts";
 
 const cluster = () => createCluster({ nodeId: "a", logger: silentLogger });
 
@@ -150,7 +151,7 @@ describe("request bodies", () => {
     expect(jsonFault(text)).toBe(`unexpected ${place}`);
   });
 
-  test("no fault is found within valid JSON", () => {
+  longTest("no fault is found within valid JSON", () => {
     fc.assert(
       fc.property(fc.json({ stringUnit: "binary" }), (json) => {
         expect(jsonFault(`${json}\n?`)).toBe('unexpected "?" at line 2, column 1');

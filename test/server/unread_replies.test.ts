@@ -8,6 +8,7 @@ import { resolveLimits } from "../../src/sockets/limits.ts";
 import { Pace } from "../../src/sockets/pace.ts";
 import { HEARTBEAT_CHECKS, ServerSocket } from "../../src/sockets/server_socket.ts";
 import { SimCluster } from "../support/sim_cluster.ts";
+import { longTest } from "../support/long_test.ts";
 
 /** Connects a client that sends 18,000 requests and reads none of the replies. */
 async function clientWithUnreadReplies() {
@@ -68,7 +69,7 @@ test("a client that is paused for its unread replies times out, unless it keeps 
   await sim.stop();
 });
 
-test("a paused client counts as alive while it reads its backlog", async () => {
+longTest("a paused client counts as alive while it reads its backlog", async () => {
   const { sim, socket, raw } = await clientWithUnreadReplies();
   // Node and Deno report no progress until a whole batch is written. The outbox then refills the buffer.
   raw.send = () => (raw.bufferedBytes = Infinity, true);

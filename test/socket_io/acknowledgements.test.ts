@@ -6,6 +6,7 @@ import { silentLogger } from "../../src/lib/logger.ts";
 import { Acknowledgements } from "../../src/socket_io/acknowledgements.ts";
 import type { AdapterCluster } from "../../src/socket_io/local_servers.ts";
 import { SimCluster } from "../support/sim_cluster.ts";
+import { longTest } from "../support/long_test.ts";
 
 const NO_EVENTS = { sendBatch: () => Promise.resolve(), caughtUpWith: () => Promise.resolve() };
 
@@ -98,12 +99,15 @@ test("if the node's queue refuses a request, a warning is logged, and later ackn
   expect(warnings).toEqual(["acknowledgements for another Socket.IO server were lost"]);
 });
 
-test("acknowledgements are dropped with a warning while 64 MiB of them wait for the same node", async () => {
-  const { sender, send, finish, received, warnings } = await twoNodes();
-  const long = Buffer.alloc(34_000_000);
-  for (let count = 0; count < 2; count++) sender.send("gone", "event", long);
-  expect(warnings).toEqual(["acknowledgements for another Socket.IO server were lost"]);
-  send(1);
-  await finish();
-  expect(received).toEqual([1]);
-});
+longTest(
+  "acknowledgements are dropped with a warning while 64 MiB of them wait for the same node",
+  async () => {
+    const { sender, send, finish, received, warnings } = await twoNodes();
+    const long = Buffer.alloc(34_000_000);
+    for (let count = 0; count < 2; count++) sender.send("gone", "event", long);
+    expect(warnings).toEqual(["acknowledgements for another Socket.IO server were lost"]);
+    send(1);
+    await finish();
+    expect(received).toEqual([1]);
+  },
+);

@@ -11,6 +11,7 @@ import { encodeValue } from "../../src/socket_io/values.ts";
 import { fasterClock } from "../server/adapter_fixture.ts";
 import { until } from "../support/until.ts";
 import { connectTo, heardBy, startServer, type TestServer, TestServers } from "./servers.ts";
+import { longTest } from "../support/long_test.ts";
 
 /**
  * The timeout in tests where one answer never arrives. Long enough for the other answers on a busy machine.
@@ -170,14 +171,21 @@ describe("events for clients", () => {
     expect(heard).toEqual([numbers, numbers, numbers.filter((number) => number % ways.length !== 2)]);
   });
 
-  test("no event is lost when a loop emits more than 10,000 events, with an await after each", async () => {
-    await using servers = await three();
-    const [a] = servers.all;
-    const heard = heardBy(servers.all, "news");
-    for (let user = 0; user < 10_100; user++) await Promise.resolve(a.io.to(`user ${user}`).emit("news", 0));
-    a.io.emit("news", 1);
-    await until("all clients have the last event", () => heard.flat().length === 3);
-  });
+  longTest(
+    "no event is lost when a loop emits more than 10,000 events, with an await after each",
+    async () => {
+      await using servers = await three();
+      const [a] = servers.all;
+      const heard = heardBy(servers.all, "news");
+      for (let user = 0; user < 10_100; user++) {
+        await Promise.resolve(
+          a.io.to(`user ${user}`).emit("news", 0),
+        );
+      }
+      a.io.emit("news", 1);
+      await until("all clients have the last event", () => heard.flat().length === 3);
+    },
+  );
 
   test("an event from another server counts towards the budget of a turn with the number of its clients", async () => {
     await using servers = await three();
@@ -317,29 +325,32 @@ describe("acknowledgements of clients", () => {
     20_000,
   );
 
-  test("a burst of long acknowledgements on a blocked link loses neither them nor the server's events", async () => {
-    await using servers = await three({ logger: silentLogger });
-    const [a, b] = servers.all;
-    const heard = heardBy([a], "news");
-    const callbacks: ((value: string) => void)[] = [];
-    b.client.on("report", (callback: (value: string) => void) => void callbacks.push(callback));
-    const reports = Array.from(
-      { length: 20 },
-      () => a.io.to(b.socket.id).timeout(18_000).emitWithAck("report"),
-    );
-    await until("the client has all events", () => callbacks.length === 20);
-    servers.hub.block("b", "a");
-    for (const callback of callbacks) callback("x".repeat(900_000));
-    await new Promise((resolve) => {
-      b.socket.once("done", resolve);
-      b.client.emit("done");
-    });
-    b.io.to(a.socket.id).emit("news", "x".repeat(1_000_000));
-    servers.hub.heal();
-    await b.io.timeout(18_000).emitWithAck("settled");
-    expect(heard[0]?.length).toBe(1);
-    expect((await Promise.all(reports)).flat()).toHaveLength(20);
-  });
+  longTest(
+    "a burst of long acknowledgements on a blocked link loses neither them nor the server's events",
+    async () => {
+      await using servers = await three({ logger: silentLogger });
+      const [a, b] = servers.all;
+      const heard = heardBy([a], "news");
+      const callbacks: ((value: string) => void)[] = [];
+      b.client.on("report", (callback: (value: string) => void) => void callbacks.push(callback));
+      const reports = Array.from(
+        { length: 20 },
+        () => a.io.to(b.socket.id).timeout(18_000).emitWithAck("report"),
+      );
+      await until("the client has all events", () => callbacks.length === 20);
+      servers.hub.block("b", "a");
+      for (const callback of callbacks) callback("x".repeat(900_000));
+      await new Promise((resolve) => {
+        b.socket.once("done", resolve);
+        b.client.emit("done");
+      });
+      b.io.to(a.socket.id).emit("news", "x".repeat(1_000_000));
+      servers.hub.heal();
+      await b.io.timeout(18_000).emitWithAck("settled");
+      expect(heard[0]?.length).toBe(1);
+      expect((await Promise.all(reports)).flat()).toHaveLength(20);
+    },
+  );
 
   test("neither a very long acknowledgement nor long requests of the application crowd out events", async () => {
     await using servers = await three({ logger: silentLogger });
@@ -446,7 +457,7 @@ describe("sockets of other servers", () => {
     expect([found.get(b.socket.id), found.get(c.socket.id)]).toEqual([auth(256), {}]);
   });
 
-  test("a server stops encoding its sockets for fetchSockets() once they exceed 32 MiB", async () => {
+  longTest("a server stops encoding its sockets for fetchSockets() once they exceed 32 MiB", async () => {
     const warnings: unknown[] = [];
     await using servers = await three({
       logger: { ...silentLogger, warn: (_, fields) => void warnings.push(fields?.reason) },
@@ -464,7 +475,7 @@ describe("sockets of other servers", () => {
     expect(warnings).toContain("the sockets of a server take more than 33554432 bytes");
   });
 
-  test("a higher messageBytesMax lets fetchSockets() list sockets of more than 32 MiB", async () => {
+  longTest("a higher messageBytesMax lets fetchSockets() list sockets of more than 32 MiB", async () => {
     await using servers = await three({ messageBytesMax: 40_000_000 });
     const [a, b] = servers.all;
     b.socket.data = "x".repeat(33 * 1_048_576);
@@ -921,30 +932,33 @@ describe("nodes", () => {
     expect((await pending).sort()).toEqual([0, 1, 2]);
   });
 
-  test("the queue of events for a slow node is limited, and other nodes still get every event", async () => {
-    const warnings: unknown[] = [];
-    const logger: Logger = { ...silentLogger, warn: (message) => void warnings.push(message) };
-    // The long peer timeout keeps node c in the cluster during the partition below, even on a busy machine.
-    await using servers = await three({ logger, peerTimeoutMs: 60_000 });
-    const [a, b, c] = servers.all;
-    const heard = [b, c].map(({ client }) => {
-      const events: unknown[] = [];
-      client.on("news", (number: number) => void events.push(number));
-      return events;
-    });
-    servers.hub.partition([["a", "b"], ["c"]]);
-    const count = 150;
-    for (let number = 0; number < count; number++) {
-      a.io.emit("news", number, "x".repeat(100_000));
-      await new Promise((resolve) => setImmediate(resolve));
-    }
-    await until("the other node has everything", () => heard[0]?.length === count, 15_000);
-    expect(warnings).toContain("other Socket.IO servers may have missed events");
-    servers.hub.heal();
-    await until("the slow node gets what has waited", () => (heard[1]?.length ?? 0) > 0, 15_000);
-  });
+  longTest(
+    "the queue of events for a slow node is limited, and other nodes still get every event",
+    async () => {
+      const warnings: unknown[] = [];
+      const logger: Logger = { ...silentLogger, warn: (message) => void warnings.push(message) };
+      // The long peer timeout keeps node c in the cluster during the partition below, even on a busy machine.
+      await using servers = await three({ logger, peerTimeoutMs: 60_000 });
+      const [a, b, c] = servers.all;
+      const heard = [b, c].map(({ client }) => {
+        const events: unknown[] = [];
+        client.on("news", (number: number) => void events.push(number));
+        return events;
+      });
+      servers.hub.partition([["a", "b"], ["c"]]);
+      const count = 150;
+      for (let number = 0; number < count; number++) {
+        a.io.emit("news", number, "x".repeat(100_000));
+        await new Promise((resolve) => setImmediate(resolve));
+      }
+      await until("the other node has everything", () => heard[0]?.length === count, 15_000);
+      expect(warnings).toContain("other Socket.IO servers may have missed events");
+      servers.hub.heal();
+      await until("the slow node gets what has waited", () => (heard[1]?.length ?? 0) > 0, 15_000);
+    },
+  );
 
-  test(
+  longTest(
     "long server-side events that wait for a slow listener do not make their sender drop other events",
     async () => {
       await using servers = new TestServers();

@@ -15,6 +15,7 @@ import { decodeValue, encodeValue } from "../../src/socket_io/values.ts";
 import { codeOf } from "../support/code_of.ts";
 import { SimClock } from "../support/sim_clock.ts";
 import { SimCluster } from "../support/sim_cluster.ts";
+import { longTest } from "../support/long_test.ts";
 
 /** Returns a fake cluster that records outgoing batches in `batches` instead of sending them. */
 function recorder(): { cluster: AdapterCluster; batches: unknown[][] } {
@@ -137,25 +138,28 @@ test("a namespace's name counts towards the size of a batch, because a client ca
   expect(batches).toEqual([["1", "2"], ["3"]]);
 });
 
-test("a node that pauses for less than a long peerTimeoutMs misses none of a steady stream of short messages", async () => {
-  const sim = new SimCluster(1);
-  const options = { peerTimeoutMs: 30_000 };
-  const [a, b] = [await sim.node("a", options), await sim.node("b", options)];
-  await sim.whole();
-  let received = 0;
-  new LocalServers<number>(b.cluster).join({ namespace: "/", receive: () => void received++ });
-  const servers = new LocalServers<number>(a.cluster);
-  const id = servers.join({ namespace: "/", receive: () => undefined });
-  b.clock.pause();
-  for (let number = 0; number < 10_100; number++) {
-    servers.tell(id, "/", number);
-    await sim.clock.advance(1);
-  }
-  b.clock.resume();
-  await sim.clock.advance(1_000);
-  await sim.stop();
-  expect(received).toBe(10_100);
-});
+longTest(
+  "a node that pauses for less than a long peerTimeoutMs misses none of a steady stream of short messages",
+  async () => {
+    const sim = new SimCluster(1);
+    const options = { peerTimeoutMs: 30_000 };
+    const [a, b] = [await sim.node("a", options), await sim.node("b", options)];
+    await sim.whole();
+    let received = 0;
+    new LocalServers<number>(b.cluster).join({ namespace: "/", receive: () => void received++ });
+    const servers = new LocalServers<number>(a.cluster);
+    const id = servers.join({ namespace: "/", receive: () => undefined });
+    b.clock.pause();
+    for (let number = 0; number < 10_100; number++) {
+      servers.tell(id, "/", number);
+      await sim.clock.advance(1);
+    }
+    b.clock.resume();
+    await sim.clock.advance(1_000);
+    await sim.stop();
+    expect(received).toBe(10_100);
+  },
+);
 
 test("a burst of events for many clients is handled over several turns of the event loop, in order", async () => {
   const sim = new SimCluster(1);

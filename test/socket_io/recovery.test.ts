@@ -6,6 +6,7 @@ import { io as connect } from "socket.io-client";
 import { createAdapter } from "../../src/socket_io/mod.ts";
 import { failureOf, LogNodes } from "../support/log_nodes.ts";
 import { until } from "../support/until.ts";
+import { longTest } from "../support/long_test.ts";
 
 const pause = (ms) => new Promise((done) => setTimeout(done, ms));
 
@@ -77,7 +78,7 @@ test("a client that returns to another server has its id, rooms and data, and ex
     .toEqual(["before", "all", [1], "own", "its server", "after"]);
 });
 
-test(
+longTest(
   "while all servers keep emitting, a client that changes servers gets each event once, also through slow middleware",
   async () => {
     await using all = await start(3, { skipMiddlewares: false });

@@ -14,6 +14,7 @@ import {
   StreamWorld,
   zeros,
 } from "../support/stream_world.ts";
+import { longTest } from "../support/long_test.ts";
 
 const MIB = 1_048_576;
 /**
@@ -134,7 +135,7 @@ describe.each(PLACES)("a stream to a slow client %s", (_, nodes) => {
     await world.expectNothingLeft();
   });
 
-  test(
+  longTest(
     "a stream never causes a slow client to be closed as a slow consumer, even with chunks of one byte",
     async () => {
       const world = await StreamWorld.of(nodes);
@@ -179,34 +180,40 @@ describe("streams that were aborted", () => {
 });
 
 describe("streams to a client that does not read", () => {
-  test("streams to a client that does not read do not delay other streams and messages on the same link", async () => {
-    const world = await StreamWorld.of(2);
-    world.b.connect("stopped", 0);
-    const fast = world.b.connect("fast");
-    const sdk = world.b.connectSdk("sdk");
-    await world.ready();
-    const stopped = Array.from({ length: 10 }, (_, index) => {
-      const source = new Source(zeros(100));
-      const to = index === 0 ? "chunks" : "message";
-      return world.a.cluster.routeStream("stopped", source.readable, { delivery: to, stallTimeoutMs: 2_000 });
-    });
-    await world.sim.clock.advance(10);
-    const began = world.sim.clock.now();
-    const [one, two] = [pattern(3 * MIB), pattern(3 * MIB, 1)];
-    const calls = [
-      world.a.cluster.routeStream("fast", new Source(parts(one, 50_000)).readable, { delivery: "chunks" }),
-      world.a.cluster.routeStream("sdk", new Source(parts(two, 50_000)).readable),
-      world.a.cluster.routeMessage("fast", "!"),
-    ];
-    expect(await world.run(Promise.all(calls))).toEqual([true, true, true]);
-    expect(world.sim.clock.now() - began).toBeLessThan(100);
-    expectBytes(received(fast.received.filter((each) => each !== "!")), one);
-    expect(sdk.streams[0]?.verified).toBe(true);
-    expect(new Set(await world.run(Promise.all(stopped)))).toEqual(new Set([false]));
-    const { cluster } = world.b;
-    cluster.unregisterConnection("stopped");
-    await world.expectNothingLeft();
-  });
+  longTest(
+    "streams to a client that does not read do not delay other streams and messages on the same link",
+    async () => {
+      const world = await StreamWorld.of(2);
+      world.b.connect("stopped", 0);
+      const fast = world.b.connect("fast");
+      const sdk = world.b.connectSdk("sdk");
+      await world.ready();
+      const stopped = Array.from({ length: 10 }, (_, index) => {
+        const source = new Source(zeros(100));
+        const to = index === 0 ? "chunks" : "message";
+        return world.a.cluster.routeStream("stopped", source.readable, {
+          delivery: to,
+          stallTimeoutMs: 2_000,
+        });
+      });
+      await world.sim.clock.advance(10);
+      const began = world.sim.clock.now();
+      const [one, two] = [pattern(3 * MIB), pattern(3 * MIB, 1)];
+      const calls = [
+        world.a.cluster.routeStream("fast", new Source(parts(one, 50_000)).readable, { delivery: "chunks" }),
+        world.a.cluster.routeStream("sdk", new Source(parts(two, 50_000)).readable),
+        world.a.cluster.routeMessage("fast", "!"),
+      ];
+      expect(await world.run(Promise.all(calls))).toEqual([true, true, true]);
+      expect(world.sim.clock.now() - began).toBeLessThan(100);
+      expectBytes(received(fast.received.filter((each) => each !== "!")), one);
+      expect(sdk.streams[0]?.verified).toBe(true);
+      expect(new Set(await world.run(Promise.all(stopped)))).toEqual(new Set([false]));
+      const { cluster } = world.b;
+      cluster.unregisterConnection("stopped");
+      await world.expectNothingLeft();
+    },
+  );
 });
 
 describe("a stream beside messages", () => {

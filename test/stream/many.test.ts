@@ -11,6 +11,7 @@ import {
   StreamWorld,
   zeros,
 } from "../support/stream_world.ts";
+import { longTest } from "../support/long_test.ts";
 
 const MIB = 1_048_576;
 
@@ -205,7 +206,7 @@ describe("a stream to many connections", () => {
     await world.expectNothingLeft(10_000);
   });
 
-  test(
+  longTest(
     "a stream to 3,000 slow clients of one node takes no longer than a stream to one slow client",
     async () => {
       const world = await StreamWorld.of(2, { connectionStreamBytesMax: MIB });

@@ -279,7 +279,7 @@ describe("streams under random faults", () => {
     "under random faults, streams arrive in order and unchanged, end once with an accurate outcome, and release all their resources",
     async () => {
       const seed = firstSeed(20_270_119);
-      const numRuns = scale(40, 3_000);
+      const numRuns = scale(15, 3_000);
       await fc.assert(fc.asyncProperty(worlds, check), { numRuns, seed });
       report("stream model", { seed, worlds: numRuns });
     },

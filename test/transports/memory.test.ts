@@ -8,6 +8,7 @@ import { transportConformance } from "../support/conformance.ts";
 import { SimClock } from "../support/sim_clock.ts";
 import { simWorld } from "../support/sim_world.ts";
 import { until } from "../support/until.ts";
+import { longTest } from "../support/long_test.ts";
 
 function conformance(name: string, options: Partial<MemoryHubOptions>, lossless: boolean): void {
   transportConformance(name, {
@@ -319,14 +320,17 @@ describe("MemoryHub", () => {
     expect(recorder.take()).toEqual(["a: one", "a: two"]);
   });
 
-  test("a MemoryHub uses a single timer to deliver a hundred thousand packets that were sent in one turn", async () => {
-    const { clock, a, atB } = await pair();
-    const packet = utf8("x");
-    for (let count = 0; count < 100_000; count++) a.send("b", packet);
-    expect(clock.timers).toBe(1);
-    await clock.advance(0);
-    expect(atB.take().length).toBe(100_000);
-  });
+  longTest(
+    "a MemoryHub uses a single timer to deliver a hundred thousand packets that were sent in one turn",
+    async () => {
+      const { clock, a, atB } = await pair();
+      const packet = utf8("x");
+      for (let count = 0; count < 100_000; count++) a.send("b", packet);
+      expect(clock.timers).toBe(1);
+      await clock.advance(0);
+      expect(atB.take().length).toBe(100_000);
+    },
+  );
 
   test.each(
     [

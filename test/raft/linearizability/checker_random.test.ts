@@ -7,6 +7,7 @@ import { bruteForce } from "./brute_force.ts";
 import { checkLinearizable, type Operation } from "./checker.ts";
 import { randomHistory, type Shape, withAnotherAnswer, withoutRevisions } from "./random_history.ts";
 import { SPOILERS, spoilt } from "./spoil.ts";
+import { longTest } from "../../support/long_test.ts";
 
 const LARGE: Shape = { operations: 20_000, clients: 20, keys: 10, unknown: 0.04, refused: 0.02 };
 const SMALL: Shape = { ...LARGE, operations: 300, keys: 3 };
@@ -95,7 +96,7 @@ describe("checking random histories", () => {
     expect(spoiled).toBeGreaterThan(SMALL_SEEDS / 4);
   });
 
-  test("checking 20,000 operations of 20 clients on 10 keys takes only a few seconds", () => {
+  longTest("checking 20,000 operations of 20 clients on 10 keys takes only a few seconds", () => {
     const random = seededRandom(1);
     const history = randomHistory(random, LARGE);
     const bad = spoilt("a read of a value that had been replaced before its call", random, history) ?? [];

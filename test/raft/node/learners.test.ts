@@ -1,5 +1,6 @@
 import { expect, test } from "bun:test";
 import { SimRaft } from "../../support/sim_raft.ts";
+import { longTest } from "../../support/long_test.ts";
 
 async function seven(seed: number) {
   const sim = new SimRaft(seed), nodes = await sim.listed(["a", "b", "c", "d", "e", "f", "g"]);
@@ -10,7 +11,7 @@ async function seven(seed: number) {
   return { sim, leader, learners };
 }
 
-test.each([31, 33, 34, 35])(
+longTest.each([31, 33, 34, 35])(
   "learners keep their leader through pauses that the voters bear, seed %i",
   async (seed) => {
     const { sim, leader, learners } = await seven(seed), changes: unknown[] = [];

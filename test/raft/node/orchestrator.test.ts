@@ -1,6 +1,7 @@
 import { describe, expect, test } from "bun:test";
 import { fromUtf8 } from "../../../src/lib/bytes.ts";
 import { SimRaft } from "../../support/sim_raft.ts";
+import { longTest } from "../../support/long_test.ts";
 
 const read = async (sim, node, key = "k") => {
   const stored = await sim.settle(node.map.get(key));
@@ -17,7 +18,7 @@ async function started(seed, nodeIds, more = {}) {
 }
 
 describe("nodes that are replaced under new names", () => {
-  test.each([
+  longTest.each([
     ["killed, then replaced", 3, false, false],
     ["replaced, then killed", 3, false, true],
     ["stopped with a disk, then replaced", 3, true, false],

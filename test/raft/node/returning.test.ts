@@ -9,6 +9,7 @@ import { encodeMessage } from "../../../src/raft/peers/message_codec.ts";
 import { MirroredStorage } from "../../../src/raft/storage/storage.ts";
 import { memberWith } from "../../../src/raft/storage/stored_member.ts";
 import { SimRaft, type SimRaftNode } from "../../support/sim_raft.ts";
+import { longTest } from "../../support/long_test.ts";
 
 /**
  * A large frame addressed to another cluster, so Raft drops it. A test sends many copies to simulate streams
@@ -61,30 +62,37 @@ describe("a voter whose disk fails", () => {
 });
 
 describe("a node that returns", () => {
-  test("a restarted node receives a large snapshot even while streams use the whole bandwidth", async () => {
-    const faults = { latencyMs: 2, bytesPerSecond: 50_000_000 };
-    const sim = new SimRaft(63, { features: ["lossless"], faults });
-    const nodes = await sim.listed(["a", "b", "c"]);
-    const leader = await sim.led();
-    const [returning] = nodes.filter((node) => node !== leader) as [SimRaftNode];
-    // Together these values do not fit into the send queue to a peer.
-    for (let key = 0; key < 6; key++) await sim.settle(leader.map.set(`k${key}`, new Uint8Array(1_000_000)));
-    await returning.kill();
-    const stream = (): void => {
-      const session = leader.links.session(returning.nodeId);
-      while (session !== undefined && session.live && session.pendingBytes(STREAMS) < 3_000_000) {
-        if (session.send(STREAMS, RAFT_PORT, ELSEWHERE) !== "sent") break;
+  longTest(
+    "a restarted node receives a large snapshot even while streams use the whole bandwidth",
+    async () => {
+      const faults = { latencyMs: 2, bytesPerSecond: 50_000_000 };
+      const sim = new SimRaft(63, { features: ["lossless"], faults });
+      const nodes = await sim.listed(["a", "b", "c"]);
+      const leader = await sim.led();
+      const [returning] = nodes.filter((node) => node !== leader) as [SimRaftNode];
+      // Together these values do not fit into the send queue to a peer.
+      for (let key = 0; key < 6; key++) {
+        await sim.settle(
+          leader.map.set(`k${key}`, new Uint8Array(1_000_000)),
+        );
       }
-      if (leader.runs) leader.clock.timer(1, stream);
-    };
-    stream();
-    await returning.start();
-    await sim.clock.runUntil(
-      () => returning.raft.view().role === "follower" && returning.map.revision === 6,
-      10_000,
-    );
-    await sim.stop();
-  });
+      await returning.kill();
+      const stream = (): void => {
+        const session = leader.links.session(returning.nodeId);
+        while (session !== undefined && session.live && session.pendingBytes(STREAMS) < 3_000_000) {
+          if (session.send(STREAMS, RAFT_PORT, ELSEWHERE) !== "sent") break;
+        }
+        if (leader.runs) leader.clock.timer(1, stream);
+      };
+      stream();
+      await returning.start();
+      await sim.clock.runUntil(
+        () => returning.raft.view().role === "follower" && returning.map.revision === 6,
+        10_000,
+      );
+      await sim.stop();
+    },
+  );
 
   test("if a joining node is stopped at any moment, it can still join after a restart", async () => {
     for (let moment = 20; moment < 400; moment += 40) {

@@ -6,6 +6,7 @@ import { scale } from "../../support/scale.ts";
 import { SimRaft, type SimRaftNode, type SimRaftOptions } from "../../support/sim_raft.ts";
 import { SimRedis } from "../../support/sim_redis.ts";
 import { survive } from "./two_disturbed.ts";
+import { longTest } from "../../support/long_test.ts";
 
 type Two = [SimRaftNode, SimRaftNode];
 
@@ -52,27 +53,30 @@ describe("a witness in Redis", () => {
     ["only the follower accepts writes if only the follower reaches Redis", ["a"], "b"],
     ["none accepts writes if none reaches Redis", ["a", "b"], "none"],
   ];
-  test.each(cuts)("in a partitioned two-node cluster with a witness in Redis, %s", async (_, away, who) => {
-    const { sim, redis, nodes: [a, b] } = await recorded(52, { disk: true });
-    await leadAt(sim, a);
-    const leaders = new Leaders(sim, [a, b]);
-    sim.hub.partition([["a"], ["b"]]);
-    for (const nodeId of away) redis.cut.add(nodeId);
-    await sim.clock.advance(10_000);
-    for (let round = 0; round < 5; round++) {
-      const found = [];
-      for (const node of [a, b]) if (await written(sim, node) === "written") found.push(node.nodeId);
-      expect(found).toHaveLength(who === "none" ? 0 : 1);
-      if (who === "a" || who === "b") expect(found).toEqual([who]);
-      await sim.clock.advance(6_000);
-    }
-    redis.cut.clear();
-    sim.hub.heal();
-    await sim.led();
-    for (const node of [a, b]) expect(await written(sim, node)).toBe("written");
-    expect(leaders.fault).toBeUndefined();
-    await sim.stop();
-  });
+  longTest.each(cuts)(
+    "in a partitioned two-node cluster with a witness in Redis, %s",
+    async (_, away, who) => {
+      const { sim, redis, nodes: [a, b] } = await recorded(52, { disk: true });
+      await leadAt(sim, a);
+      const leaders = new Leaders(sim, [a, b]);
+      sim.hub.partition([["a"], ["b"]]);
+      for (const nodeId of away) redis.cut.add(nodeId);
+      await sim.clock.advance(10_000);
+      for (let round = 0; round < 5; round++) {
+        const found = [];
+        for (const node of [a, b]) if (await written(sim, node) === "written") found.push(node.nodeId);
+        expect(found).toHaveLength(who === "none" ? 0 : 1);
+        if (who === "a" || who === "b") expect(found).toEqual([who]);
+        await sim.clock.advance(6_000);
+      }
+      redis.cut.clear();
+      sim.hub.heal();
+      await sim.led();
+      for (const node of [a, b]) expect(await written(sim, node)).toBe("written");
+      expect(leaders.fault).toBeUndefined();
+      await sim.stop();
+    },
+  );
 
   test.each([["flushed", (redis: SimRedis) => redis.flush()], [
     "restarted",

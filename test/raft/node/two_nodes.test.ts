@@ -3,6 +3,7 @@ import { Leaders, written } from "../../support/leaders.ts";
 import { report } from "../../support/measure.ts";
 import { scale } from "../../support/scale.ts";
 import { SimRaft, type SimRaftNode } from "../../support/sim_raft.ts";
+import { longTest } from "../../support/long_test.ts";
 
 const IDS = ["a", "b"];
 /** The process of the slow node alternately stops for `STILL_MS` and runs for `GOING_MS`. */
@@ -34,7 +35,7 @@ async function elect(sim: SimRaft): Promise<SimRaftNode> {
 }
 
 describe("two nodes", () => {
-  test(
+  longTest(
     "if one of two nodes is slow, at least 90% of the elections end with the faster node as leader",
     async () => {
       let elected = 0, leads = 0;

@@ -8,6 +8,7 @@ import { report } from "../../support/measure.ts";
 import { scale } from "../../support/scale.ts";
 import { SimRaft, type SimRaftNode, type SimRaftOptions } from "../../support/sim_raft.ts";
 import { survive } from "./two_disturbed.ts";
+import { longTest } from "../../support/long_test.ts";
 
 type Three = [SimRaftNode, SimRaftNode, SimRaftNode];
 
@@ -299,7 +300,7 @@ async function disturb(sim: SimRaft, [a, b, w]: Three, random: Random): Promise<
   }
 }
 
-test(
+longTest(
   "under random faults of nodes, network and witness process, no term has two leaders and no acknowledged write is lost",
   async () => {
     let terms = 0, writes = 0;

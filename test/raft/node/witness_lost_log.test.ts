@@ -9,6 +9,7 @@ import { report } from "../../support/measure.ts";
 import { scale } from "../../support/scale.ts";
 import { SimRaft, type SimRaftNode, type SimRaftOptions } from "../../support/sim_raft.ts";
 import { SimRedis } from "../../support/sim_redis.ts";
+import { longTest } from "../../support/long_test.ts";
 
 type Two = [SimRaftNode, SimRaftNode];
 const LED_AGAIN_MS = 20_000;
@@ -88,7 +89,7 @@ describe.each(["process", "redis"])("two nodes with a witness (%s)", (kind) => {
     await sim.stop();
   });
 
-  test.each([["has its record", false], ["has lost its record", true]])(
+  longTest.each([["has its record", false], ["has lost its record", true]])(
     "if the witness %s, two nodes wait for a third node that joined while one of them was away",
     async (_, losesRecord) => {
       const { sim, nodes, options } = await witnessed(kind, 63, { disk: true });

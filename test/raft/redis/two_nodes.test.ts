@@ -11,6 +11,7 @@ import { MemoryRaftStorage } from "../../../src/raft/storage/storage.ts";
 import { MemoryHub } from "../../../transports/memory.ts";
 import { type Redis, startRedis, withoutBrokers } from "../../support/redis.ts";
 import { until } from "../../support/until.ts";
+import { longTest } from "../../support/long_test.ts";
 
 const PATIENCE_MS = 80_000;
 const NODES = ["a", "b"];
@@ -160,7 +161,7 @@ describe.skipIf(withoutBrokers)("two nodes with a witness in Redis", () => {
     PATIENCE_MS,
   );
 
-  test.each([
+  longTest.each([
     ["flushed", async () => void await ask(["FLUSHALL"])],
     ["restarted", async () => await redis.server.restart()],
   ])(

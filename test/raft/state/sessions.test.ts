@@ -10,6 +10,7 @@ import {
 import type { Result } from "../../../src/raft/state/results.ts";
 import { Sessions } from "../../../src/raft/state/sessions.ts";
 import { Replica } from "./replica.ts";
+import { longTest } from "../../support/long_test.ts";
 
 const set = (key: string, value = "1"): Command => ({ kind: "set", key, value: utf8(value) });
 const open = (session: number): Command => ({ kind: "open-session", session });
@@ -138,7 +139,7 @@ describe("limits of sessions", () => {
     expect(session.results.size).toBe(0);
   });
 
-  test("when there are more than 10,000 sessions, the least recently used session is removed", () => {
+  longTest("when there are more than 10,000 sessions, the least recently used session is removed", () => {
     const replica = opened(...Array.from({ length: SESSIONS_MAX }, (_, place) => place + 1));
     replica.apply(set("a"), 1, 1);
     replica.apply(set("a"), 1, 1);
