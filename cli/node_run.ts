@@ -65,7 +65,6 @@ async function run(options: NodeOptions, noticeMs: number | undefined, env: Envi
   const access = options.jwt && (await import("../src/jwt/mod.ts")).jwt({ ...options.jwt, logger: log });
   const apiToken = options.serve.apiToken ?? (options.cluster.dev ? undefined : crypto.randomUUID());
   const cluster = createCluster({
-    nodeId: `node-${crypto.randomUUID().slice(0, 8)}`,
     ...options.cluster,
     logger: log,
   });
