@@ -220,8 +220,9 @@ export class ClusterManager implements Cluster, AsyncDisposable {
 
   /** Whether this node is still connecting to the nodes that were running when it started. */
   protected get isDiscovering(): boolean {
-    const { links } = this.#parts;
-    return links.isDiscovering || (links.findsPeersByBroadcast && !this.hasMetAll);
+    const { links, raft } = this.#parts;
+    return links.isDiscovering || raft?.isDiscovering === true ||
+      (links.findsPeersByBroadcast && !this.hasMetAll);
   }
 
   /** See `NodeStatuses.hasMetHost`. */
@@ -236,7 +237,7 @@ export class ClusterManager implements Cluster, AsyncDisposable {
 
   get ready(): boolean {
     return this.running && !this.#statuses.own.draining && !this.#parts.directory.joining &&
-      !this.#admittance.check();
+      !this.#admittance.check() && this.#parts.raft?.isCatchingUp !== true;
   }
 
   get warnings(): readonly string[] {
@@ -621,6 +622,7 @@ export class ClusterManager implements Cluster, AsyncDisposable {
   async #shutdown(settings: DrainSettings): Promise<DrainReport> {
     const { links, directory, router, raft } = this.#parts;
     if (this.#state === "running") this.#state = "leaving";
+    if (!settings.force) raft?.beginToStop?.();
     const report = await this.#drain.run(settings, true);
     if (!this.#logs.leave()) await this.#drain.awaitCondition(() => this.#logs.leave());
     this.#state = "stopped";

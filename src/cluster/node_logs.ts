@@ -1,3 +1,4 @@
+import { ERA_FLOOR } from "../link/capabilities.ts";
 import type { Links } from "../link/contract.ts";
 import { EmbeddedLogStore } from "../log/embedded/store.ts";
 import { StoreHealth } from "../log/health.ts";
@@ -27,6 +28,7 @@ export class NodeLogs extends Logs {
     const embedded = new EmbeddedLogStore({ links, raft, clock, random, capacity, timeoutMs });
     const health = new StoreHealth(logStoreOf(logs, options) ?? embedded, clock, options.logger);
     super({ ...logs, clock, random, store: health.store });
+    links.greeting.capabilities.add(ERA_FLOOR);
     this.health = health;
     this.#embedded = embedded;
     this.#usesEmbedded = logs.store === "embedded";

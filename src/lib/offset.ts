@@ -1,7 +1,7 @@
 /**
  * An offset is a position in a log: an _era_ and a count of entries, 16 digits each, joined by an underscore. The count
  * runs through the whole life of a log. A log begins a new era when it is created, and with its first entry after its
- * store may have lost writes. Eras grow and are never repeated, so no two entries get the same offset.
+ * store may have lost writes, or could not tell. Eras grow and are never repeated, so no two entries get the same offset.
  *
  * An era is about the Unix time in milliseconds times `ERAS_PER_MS`. A position has the era of the entry before it,
  * and the position 0 has the log's first era.

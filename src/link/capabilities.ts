@@ -12,6 +12,8 @@ import { asList, asText, asTuple } from "../lib/codec/shape.ts";
 
 export const MOVE_CAPABILITY = "move";
 export const PATIENT_LEARNER = "patient-learner";
+/** Has a store of logs that understands `Slice.eraFloor`. */
+export const ERA_FLOOR = "era-floor";
 
 /**
  * The capabilities of this release. Never rename or remove one. A name that begins with `raft:` must also be

@@ -213,6 +213,8 @@ export interface Slice {
   readonly isCompacted: boolean;
   /** A whole number below 10^15 that is equal on all nodes, and changes whenever this log may have lost writes. */
   readonly generation: number;
+  /** No era from this one on is known to have lost its last entries. Default: each era that has ended may have. */
+  readonly eraFloor?: number;
 }
 
 export interface ListQuery {

@@ -25,7 +25,7 @@ export interface Shelf {
   commit(): void;
 }
 
-/** A command of the annex, with the index of its entry. */
+/** A command of the annex, with the index of its entry. Without data, it says that a leader has begun its term. */
 export interface AnnexCommand {
   readonly index: number;
   readonly data: Uint8Array;
@@ -80,6 +80,6 @@ export interface AnnexHost {
   barrier(): Promise<void>;
   /** The encoded snapshot that belongs to the annex's present content; undefined if there is none. */
   snapshot(): { readonly index: number; readonly bytes: Bytes } | undefined;
-  /** Whether a connected node is still joining, while this node has content that would end with its process. */
+  /** Whether a connected node is still getting the content, and may depend on this node for it. */
   isNeeded(): boolean;
 }

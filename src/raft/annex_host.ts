@@ -3,6 +3,7 @@ import type { Proposer } from "./map/proposer.ts";
 import type { Reads } from "./map/reads.ts";
 import { mayEnable } from "./membership/capabilities.ts";
 import type { Membership } from "./membership/membership.ts";
+import { stays } from "./peers/identity.ts";
 import type { PeerTable } from "./peers/peer_table.ts";
 import { encodeSnapshot } from "./storage/log_codec.ts";
 
@@ -14,6 +15,7 @@ interface Parts {
   readonly proposer: Proposer;
   readonly reads: Reads;
   isRunning(): boolean;
+  lacksMajority(): boolean;
   obstacle(): string | undefined;
   demandCapability(capability: string, action: string): void;
 }
@@ -24,7 +26,9 @@ export function annexHost(parts: Parts): AnnexHost {
   const isIntact = (): boolean => parts.isRunning() && !membership.isSuspended;
   return {
     get clusterId() {
-      return isIntact() && !membership.fetch.isRunning ? membership.member?.state.clusterId : undefined;
+      return isIntact() && !membership.fetch.isRunning && !membership.isLeftBehind
+        ? membership.member?.state.clusterId
+        : undefined;
     },
     obstacle: () => membership.fetch.isRunning ? "this node is still copying the logs" : parts.obstacle(),
     async propose(data) {
@@ -54,9 +58,10 @@ export function annexHost(parts: Parts): AnnexHost {
     },
     isNeeded() {
       const { active } = membership;
-      if (active === undefined || active.storage.durable || active.state.annexIndex === 0) return false;
-      return [...peers.identities().values()].some(({ clusterId, hasData, inactive, leaving }) =>
-        clusterId !== active.state.clusterId && !hasData && !inactive && !leaving
+      if (active === undefined || active.state.annexIndex === 0) return false;
+      if (active.storage.durable && parts.lacksMajority()) return false;
+      return [...peers.identities().values()].filter(stays).some(({ clusterId, hasData, standing }) =>
+        standing?.isCatchingUp === true || (clusterId !== active.state.clusterId && !hasData)
       );
     },
   };

@@ -44,12 +44,18 @@ export interface RaftPart {
   readonly leaderId: string | null;
   /** The current term; 0 while this node belongs to no cluster. */
   readonly term: number;
-  /** What keeps the shared state from working on this node, without any names; undefined if nothing does. */
+  /** What keeps the shared state from working on this node, or soon may; undefined if nothing does. */
   readonly warning: string | undefined;
+  /** Whether a connected peer has not said yet which cluster it belongs to. */
+  readonly isDiscovering?: boolean;
+  /** Whether this node is still getting the data of a running cluster. */
+  readonly isCatchingUp?: boolean;
   view(): RaftView;
   /** Makes Raft replicate `annex`, too. Must be called before `start()`. A witness has no annex. */
   attach?(annex: Annex): AnnexHost;
   start(): Promise<void>;
+  /** Tells the cluster not to count on this node any more. `leave()` follows later. */
+  beginToStop?(): void;
   /** Hands over this node's duties before it stops. Never rejects. */
   leave(): Promise<void>;
   stop(): void;

@@ -3,6 +3,7 @@
  * leases and hands over to a node that is more suitable as leader.
  */
 import type { Clock } from "../lib/clock.ts";
+import { type Random, randomBelow } from "../lib/random.ts";
 import { PROPOSALS_PER_MESSAGE_MAX } from "./core/message_check.ts";
 import { NO_ID } from "./core/types.ts";
 import { LeaseKeeper } from "./lease_keeper.ts";
@@ -12,11 +13,14 @@ import { mayEnable } from "./membership/capabilities.ts";
 import type { Membership } from "./membership/membership.ts";
 import type { Roster } from "./membership/roster.ts";
 import { type Errands, errandsOf } from "./membership/steward.ts";
+import { stays } from "./peers/identity.ts";
 import type { PeerTable } from "./peers/peer_table.ts";
 import { type Command, encodeEnvelope } from "./state/commands.ts";
+import { MARK_IDS, MARKS_CAPABILITY } from "./state/marks.ts";
 
 export interface LeaderDutiesContext {
   readonly clock: Clock;
+  readonly random: Random;
   readonly peers: PeerTable;
   readonly voterReplaceAfterMs: number;
   /** The capabilities of the replicated state that this node enables as soon as it can. */
@@ -66,7 +70,7 @@ export class LeaderDuties {
       // proposed by later calls of `attend()`.
       const first = commands.slice(0, PROPOSALS_PER_MESSAGE_MAX);
       raw.proposeAll(
-        first.map((command) => encodeEnvelope({ session: 0, sequence: 0, doneBelow: 0, command })),
+        first.map(encoded),
       );
     }
     if (errands.change !== undefined) raw.proposeConfChange(errands.change);
@@ -74,13 +78,29 @@ export class LeaderDuties {
     else this.#considerHandover(member);
   }
 
+  /** Returns the mark with which `member` begins its term, if the cluster uses marks or can do so now. */
+  firstEntry(member: RaftMember, term: number): Uint8Array | undefined {
+    const isDue = member.marks.length > 0 || this.#toEnable(member).includes(MARKS_CAPABILITY);
+    return isDue ? encoded(this.#mark(term)) : undefined;
+  }
+
   #enablings(member: RaftMember): Command[] {
+    return this.#toEnable(member).map((capability) =>
+      capability === MARKS_CAPABILITY ? this.#mark(member.raw.status().term) : { kind: "enable", capability }
+    );
+  }
+
+  #toEnable(member: RaftMember): string[] {
     const { capabilities, peers, voterReplaceAfterMs } = this.#context;
-    return capabilities()
-      .filter((name) =>
-        !member.state.capabilities.has(name) && mayEnable(name, member, peers, voterReplaceAfterMs)
-      )
-      .map((capability) => ({ kind: "enable", capability }));
+    return capabilities().filter((name) =>
+      !member.state.capabilities.has(name) && (name !== MARKS_CAPABILITY || member.storage.durable) &&
+      mayEnable(name, member, peers, voterReplaceAfterMs)
+    );
+  }
+
+  #mark(term: number): Command {
+    const { clock, random } = this.#context;
+    return { kind: "mark", term, time: Math.floor(clock.wallTime()), id: randomBelow(random, MARK_IDS) };
   }
 
   #errands(member: RaftMember): Errands {
@@ -112,7 +132,7 @@ export class LeaderDuties {
     const { clock, peers, roster } = this.#context;
     const others = member.dataVoters.filter((raftId) => raftId !== member.raftId);
     const [raftId = NO_ID] = others, identity = peers.byRaftId(raftId)?.identity;
-    if (others.length !== 1 || identity === undefined) return this.#handover.reset();
+    if (others.length !== 1 || identity === undefined || !stays(identity)) return this.#handover.reset();
     if (!this.#handover.isDue(roster.score(), identity.score, clock.now())) return;
     // Delays the leadership transfer until the successor has all committed entries. This keeps the transfer
     // short, which matters because the leader accepts no writes during a transfer.
@@ -120,4 +140,8 @@ export class LeaderDuties {
     this.#handover.reset();
     member.raw.transferLeader(raftId);
   }
+}
+
+function encoded(command: Command): Uint8Array {
+  return encodeEnvelope({ session: 0, sequence: 0, doneBelow: 0, command });
 }

@@ -34,15 +34,19 @@ import { demandReadable, openAnnex, type RaftMember } from "./member/member.ts";
 import { Pulse } from "./member/pulse.ts";
 import { patienceOf } from "./member/score.ts";
 import { membersWithout, needsUpgrade, stateCapabilities } from "./membership/capabilities.ts";
+import { CatchingUp } from "./membership/catching_up.ts";
+import { FORK_WARNING } from "./membership/forks.ts";
 import { Majority } from "./membership/majority.ts";
 import { MemberRequests } from "./membership/member_requests.ts";
 import { Membership, type MembershipHost } from "./membership/membership.ts";
+import { PairRisk } from "./membership/pair_risk.ts";
 import { Roster } from "./membership/roster.ts";
 import { RAFT_NODE_DEFAULTS, type RaftNodeOptions, type Ticks, ticksOf, UNNAMED_WITNESS } from "./options.ts";
 import type { Expectation } from "./peers/identity.ts";
 import { LEARNER_PATIENCE, LearnerBeats } from "./peers/learner_beats.ts";
 import { PeerTable } from "./peers/peer_table.ts";
 import { Post } from "./peers/post.ts";
+import { MARKS_CAPABILITY } from "./state/marks.ts";
 import { decodeSnapshot } from "./storage/log_codec.ts";
 import { DISK_WARNING, Reopening } from "./storage/reopening.ts";
 import type { RaftStorage } from "./storage/storage.ts";
@@ -103,6 +107,8 @@ export class RaftNode implements LinkService, RaftPart {
   readonly #duties: LeaderDuties;
   readonly #requests: MemberRequests;
   readonly #majority: Majority;
+  readonly #catchingUp: CatchingUp;
+  readonly #pairRisk: PairRisk;
   readonly #reopening: Reopening<RaftStorage>;
   #annex: Annex | undefined;
   #witness: SharedWitness | undefined;
@@ -113,6 +119,8 @@ export class RaftNode implements LinkService, RaftPart {
   #turn: Timer | undefined;
   /** The leader reported by the latest `leaderchange` event; `raftId` is 0 if there was no leader. */
   #leader = { raftId: 0, term: 0 };
+  /** A new leader's first message, if it has overtaken the announcement of the leader's mark. */
+  #early: [session: Session, clusterId: string, message: Message] | undefined;
 
   /** Registers this node with the links. Throws `invalid-option` if an option is invalid. */
   constructor(context: RaftNodeContext) {
@@ -126,6 +134,7 @@ export class RaftNode implements LinkService, RaftPart {
     this.#learnerBeats = new LearnerBeats(this.#options.electionTimeoutMs);
     this.#post = new Post(RAFT_PORT, peers);
     this.#pulse = this.#newPulse(ticks);
+    links.greeting.capabilities.add(MARKS_CAPABILITY);
     const capabilities = (): string[] => stateCapabilities(links.greeting.capabilities);
     const membership = this.#membership = new Membership({
       capabilities,
@@ -155,6 +164,7 @@ export class RaftNode implements LinkService, RaftPart {
     const { voterReplaceAfterMs, proposalTimeoutMs, recoverAfterMs } = this.#options;
     this.#duties = new LeaderDuties({
       clock,
+      random,
       peers,
       voterReplaceAfterMs,
       capabilities: () => capabilities().filter((name) => name !== this.#annex?.capability),
@@ -192,6 +202,8 @@ export class RaftNode implements LinkService, RaftPart {
       roster,
       membership,
     });
+    this.#catchingUp = new CatchingUp(peers, membership, this.#majority);
+    this.#pairRisk = new PairRisk({ clock, logger, peers, voterReplaceAfterMs });
     this.map = new NodeReplicatedMap({
       leaseHolder: `${this.nodeId}/${links.incarnation}`,
       proposer: this.#proposer,
@@ -253,6 +265,7 @@ export class RaftNode implements LinkService, RaftPart {
       proposer: this.#proposer,
       reads: this.#reads,
       isRunning: () => this.#state === "running" && this.#annex === annex,
+      lacksMajority: () => this.#roster.lacksMajority(),
       obstacle: () => this.#obstacle(),
       demandCapability: (capability, action) => this.demandCapability(capability, action),
     });
@@ -315,8 +328,17 @@ export class RaftNode implements LinkService, RaftPart {
 
   get warning(): string | undefined {
     if (this.#reopening.fault !== null) return DISK_WARNING;
+    if (this.#membership.isLeftBehind) return FORK_WARNING;
     if (this.#membership.isSuspended) return "this node takes no part in the shared state; its log says why";
-    return this.#majority.isLost ? this.#majority.warning : undefined;
+    return this.#majority.isLost ? this.#majority.warning : this.#pairRisk.warning;
+  }
+
+  get isDiscovering(): boolean {
+    return this.#membership.awaitsIdentity;
+  }
+
+  get isCatchingUp(): boolean {
+    return this.#catchingUp.check();
   }
 
   view(): RaftView {
@@ -370,12 +392,18 @@ export class RaftNode implements LinkService, RaftPart {
     throw needsUpgrade(action, member === undefined ? [] : membersWithout(capability, member, this.#peers));
   }
 
+  beginToStop(): void {
+    this.#membership.beginToStop();
+  }
+
   /**
    * Prepares the cluster for this node's shutdown by handing over leadership. A node without disk storage is
    * also removed from the cluster, because it will return as a new member. The last voter is never removed.
+   * A node with a disk gives up its vote if the nodes that stay would otherwise have no majority.
    * Takes at most four seconds and never rejects.
    */
   async leave(): Promise<void> {
+    this.beginToStop();
     await this.#requests.leave();
   }
 
@@ -387,7 +415,9 @@ export class RaftNode implements LinkService, RaftPart {
     this.#schedule();
   }
 
-  greeted({ nodeId, capabilities }: Session): void {
+  greeted(session: Session): void {
+    const { nodeId, capabilities } = session;
+    if (this.#membership.sharesMarks(session)) this.#membership.introduce(session);
     if (this.#witness !== undefined || !capabilities.has(UNNAMED_WITNESS)) return;
     this.#unnamedWitness = nodeId;
     this.#useWitness(nodeId);
@@ -409,6 +439,11 @@ export class RaftNode implements LinkService, RaftPart {
       this.#post.snapshotTaken(session, frame.raftId, this.#membership.member?.raw);
     } else if (frame.kind === "record") this.#witness?.link?.answered(session.nodeId, frame);
     else this.#membership.frame(session, frame);
+    const early = this.#early;
+    if (frame.kind === "identity" && early?.[0] === session) {
+      this.#early = undefined;
+      this.#message(...early);
+    }
     this.#schedule();
   }
 
@@ -427,7 +462,7 @@ export class RaftNode implements LinkService, RaftPart {
     const { active } = this.#membership;
     // Although peers are authenticated, a message is accepted only if `from` is the peer's own raftId.
     const isGenuine = this.#peers.identity(session)?.raftId === message.from;
-    if (isGenuine && active?.state.clusterId === clusterId) {
+    if (isGenuine && active?.state.clusterId === clusterId && this.#isOfSameCopy(session, active, message)) {
       if (
         message.type === "snapshot" && this.#annex !== undefined && active.needsAnnexFor(message.snapshot)
       ) {
@@ -442,6 +477,18 @@ export class RaftNode implements LinkService, RaftPart {
     // Installs the snapshot now, before any further message is handled.
     this.#work();
     this.#snapshotTaken(session, message);
+  }
+
+  /** Whether the sender is known not to have diverged (membership/forks.ts). For a leader, that takes its latest mark. */
+  #isOfSameCopy(session: Session, { state }: RaftMember, message: Message): boolean {
+    const peer = this.#peers.get(session.nodeId), { type, term } = message;
+    if (peer?.hasDiverged === true) return false;
+    if (state.marks.length === 0 || (type !== "append" && type !== "heartbeat" && type !== "snapshot")) {
+      return true;
+    }
+    if ((peer?.identity?.standing?.marks.at(-1)?.term ?? 0) >= term) return true;
+    if (type === "append") this.#early = [session, state.clusterId, message];
+    return false;
   }
 
   /** Installs the snapshot of a fetched annex, in place of the older one in `message`. Returns whether it did. */
@@ -533,6 +580,7 @@ export class RaftNode implements LinkService, RaftPart {
     this.#proposer.retry(electionTimeoutMs);
     this.#reads.retry(electionTimeoutMs);
     const { active } = this.#membership;
+    this.#pairRisk.beat(this.#roster.hasWitness ? undefined : active);
     if (active?.leads === true) this.#duties.attend(active);
     this.#annex?.beat(active?.leads === true);
     this.#schedule();
@@ -554,7 +602,8 @@ export class RaftNode implements LinkService, RaftPart {
       applied: (applied) => {
         this.#proposer.applied(applied);
         if (applied.change !== undefined) this.#watches.changed(applied.change);
-        if (applied.envelope?.command.kind === "enable") this.#requireCapabilities();
+        const kind = applied.envelope?.command.kind;
+        if (kind === "enable" || kind === "mark") this.#requireCapabilities();
       },
       restored,
       readable: (context, index) => this.#reads.readable(context, index),
@@ -563,10 +612,25 @@ export class RaftNode implements LinkService, RaftPart {
       score: () => this.#roster.score(),
       nodesToReform: (member, hadLeader) => this.#witness?.nodesToReform(member, hadLeader) ?? 0,
       lacksMajority: () => this.#roster.lacksMajority(),
+      awaited: () => this.#roster.awaited(),
+      isCatchingUp: () => this.isCatchingUp,
+      firstEntry: (term) => this.#duties.firstEntry(this.#membership.member as RaftMember, term),
+      marked: () => this.#membership.announce(),
+      storageSetAside: () => void this.#openAnew(),
       left: (reason) => this.#left(reason),
       storageFailed: (reason) => this.#reopening.start(reason),
       schedule: () => this.#schedule(),
     };
+  }
+
+  async #openAnew(): Promise<void> {
+    try {
+      const storage = await this.#context.openStorage(false);
+      if (this.#isStopped()) storage.close();
+      else this.#membership.open(this.#checked(storage));
+    } catch (thrown) {
+      this.#membership.storageFailed(thrown);
+    }
   }
 
   #requireCapabilities(): void {

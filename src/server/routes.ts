@@ -203,7 +203,7 @@ function readiness(c: HttpContext, cluster: ServedCluster): Response {
   } else if (!cluster.ready) {
     reasons.push(
       ...warningsOf(cluster).warnings ?? [],
-      "the node does not know the connections of the other nodes yet",
+      "the node does not know the connections of the other nodes yet, or is still copying their logs",
     );
   }
   const problem = hostingProblem(c, cluster);

@@ -91,7 +91,8 @@ export class Positions {
     if (!isEmpty) {
       // An acknowledged publication may have been lost after the offset, although nobody here has seen it.
       const reached = (limit === 0 ? info?.lastOffset : slice.entries.at(-1)?.offset) ?? offset;
-      const mayHaveLost = eraOf(reached) !== eraOf(offset) ||
+      const era = eraOf(offset);
+      const mayHaveLost = (eraOf(reached) !== era && era < (slice.eraFloor ?? Infinity)) ||
         (watched ?? slice).generation !== slice.generation;
       const hasExpired = info === undefined && watched?.tail === offset;
       const isGap = slice.isCompacted && !hasExpired;

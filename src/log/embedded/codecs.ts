@@ -76,6 +76,24 @@ export function optional<Value>(codec: Codec<Value>): Codec<Value | undefined> {
   };
 }
 
+/** Appends `fields` to the values that `has` accepts. The others keep their encoding. Must end the whole encoding. */
+export function extended<Base extends object, More extends object>(
+  base: Codec<Base>,
+  fields: Codec<More>,
+  has: (value: Base & Partial<More>) => boolean,
+): Codec<Base & Partial<More>> {
+  return {
+    write(writer, value) {
+      base.write(writer, value);
+      if (has(value)) fields.write(writer, value as Base & More);
+    },
+    read(reader) {
+      const value = base.read(reader);
+      return reader.done ? value : Object.assign(value, fields.read(reader));
+    },
+  };
+}
+
 const LIMIT = optional(NUMBER);
 const SETTINGS_FIELDS = {
   contentType: TEXT,
@@ -156,7 +174,7 @@ export const QUERY: Codec<Query> = record<Query>({
   isLive: optional(FLAG),
 });
 
-export const SLICE: Codec<Slice> = record<Slice>({
+const FIRST_SLICE = record<Omit<Slice, "eraFloor">>({
   info: optional(record<LogInfo>({
     ...SETTINGS_FIELDS,
     state: STATE,
@@ -173,3 +191,9 @@ export const SLICE: Codec<Slice> = record<Slice>({
   isCompacted: FLAG,
   generation: NUMBER,
 });
+/** Only nodes with `ERA_FLOOR` can read that field. */
+export const SLICE: Codec<Slice> = extended(
+  FIRST_SLICE,
+  record({ eraFloor: NUMBER }),
+  (slice) => "eraFloor" in slice,
+);

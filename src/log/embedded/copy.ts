@@ -121,6 +121,7 @@ export class LogCopy implements Annex {
   apply({ index, data }: AnnexCommand): void {
     if (index <= this.applied) return;
     this.#fetch?.discard();
+    if (data.byteLength === 0) return this.#beginTerm(index);
     const batch = decode(BATCH, data, "a command for the logs");
     const own = this.#proposed?.id === batch.id ? this.#proposed : undefined;
     const execution = new Execution(this.#table, batch, index, this.#context.clock.now(), own !== undefined);
@@ -192,6 +193,12 @@ export class LogCopy implements Annex {
     void Promise.allSettled(due.map((change) => this.writes.add(change))).then(() =>
       this.#isSweeping = false
     );
+  }
+
+  #beginTerm(index: number): void {
+    const { counters } = this.#table;
+    counters.termFloor = counters.lastEra + 1;
+    counters.applied = index;
   }
 
   #replace(change: () => unknown): void {

@@ -123,7 +123,7 @@ export class Execution {
     table.beginChange(head);
     if (head.settings !== settings) head.settings = table.shared(settings);
     if (append.entries.length > 0) {
-      if ((head.eras.at(-1) as Era).era < table.counters.eraFloor) {
+      if ((head.eras.at(-1) as Era).era < Math.max(table.counters.eraFloor, table.counters.termFloor ?? 0)) {
         head.eras = [...head.eras, { era: this.#newEra(), from: head.count + 1 }];
       }
       for (const entry of append.entries) table.append(head, time, entry);

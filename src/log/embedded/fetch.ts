@@ -36,8 +36,8 @@ export class Fetch {
   async run(): Promise<Bytes> {
     try {
       this.#table.save(true);
-      const { counters, snapshotBytes, heads } = await this.#ask(OPEN, undefined);
-      this.#counters = counters;
+      const { counters, snapshotBytes, heads, ...later } = await this.#ask(OPEN, undefined);
+      this.#counters = { ...counters, ...later };
       const parts: Uint8Array[] = [];
       for (let at = 0; at < snapshotBytes; at += (parts.at(-1) as Uint8Array).byteLength) {
         parts.push(await this.#ask(SNAPSHOT, at));

@@ -3,6 +3,7 @@ import { type Codec, FLAG, list, record } from "../../lib/codec/codec.ts";
 import { NameMap } from "../../lib/collections/name_map.ts";
 import { FlotillaError, knownErrorCode } from "../../lib/errors.ts";
 import type { Unsubscribe } from "../../lib/events.ts";
+import { ERA_FLOOR } from "../../link/capabilities.ts";
 import type { Session } from "../../link/contract.ts";
 import type { ListQuery, Query, Slice, Written } from "../store.ts";
 import type { Watchers } from "../watchers.ts";
@@ -65,7 +66,10 @@ export class Hosting {
       const { writes } = copy();
       return Promise.all(changes.map((change) => writes.add(change).catch((error: FlotillaError) => error)));
     });
-    calls.handle(READ, ({ name, query }) => copy().read(name, query));
+    calls.handle(READ, async ({ name, query }, from) => {
+      const slice = await copy().read(name, query), { eraFloor: _, ...older } = slice;
+      return from.capabilities.has(ERA_FLOOR) ? slice : older;
+    });
     calls.handle(LIST, (query) => copy().list(query));
     calls.handle(WATCH, (name, from) => {
       if (serving() === undefined) return calls.tell(from, GONE, undefined);

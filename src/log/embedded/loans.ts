@@ -12,13 +12,13 @@ import type { AnnexHost } from "../../raft/annex.ts";
 import { type Calls, NOTHING, type Topic } from "./calls.ts";
 import { NUMBER } from "./codecs.ts";
 import { HEAD, type Head } from "./head.ts";
-import { COUNTERS, type Counters, type LogTable } from "./table.ts";
+import { type Counters, FIRST_COUNTERS, type LogTable, withTermFloor } from "./table.ts";
 
 const PIECE_BYTES = 262_144;
 /** A loan ends when its peer has not asked for so long, in ms. Raft keeps its entries for as long after the end. */
 export const LOAN_MS = 10_000;
 
-export interface Terms {
+export interface Terms extends Pick<Counters, "termFloor"> {
   readonly counters: Counters;
   readonly snapshotBytes: number;
   readonly heads: number;
@@ -38,7 +38,7 @@ export const OPEN: Topic<void, Terms> = {
   number: 0,
   action,
   argument: NOTHING,
-  result: record<Terms>({ counters: COUNTERS, snapshotBytes: NUMBER, heads: NUMBER }),
+  result: withTermFloor(record({ counters: FIRST_COUNTERS, snapshotBytes: NUMBER, heads: NUMBER })),
 };
 /** A piece of the snapshot, from the given byte on. */
 export const SNAPSHOT: Topic<number, Uint8Array> = { number: 1, action, argument: NUMBER, result: BYTES };
@@ -115,7 +115,8 @@ export class Loans {
     table.borrowers.add(freeze);
     this.#loans.set(session, { table, snapshot: snapshot.bytes, heads, frozen, freeze });
     this.#recent.set(session, { index: snapshot.index, askedAt: this.#clock.now() });
-    return { counters: { ...table.counters }, snapshotBytes: snapshot.bytes.byteLength, heads: heads.length };
+    const counters = { ...table.counters };
+    return { ...counters, counters, snapshotBytes: snapshot.bytes.byteLength, heads: heads.length };
   }
 
   #loanOf(session: Session): Loan {

@@ -17,7 +17,8 @@ export function sliceOf(table: LogTable, name: string, query: Query, generation:
     : backward(table, head, query);
   const start = offsetAt(head, before),
     isCompacted = hasOffset && lingering === undefined && start !== offset;
-  return { info: infoOf(head), isStopRequested, entries, start, isCompacted, generation };
+  const { eraFloor } = table.counters;
+  return { info: infoOf(head), isStopRequested, entries, start, isCompacted, generation, eraFloor };
 }
 
 interface Run {

@@ -55,7 +55,7 @@ export class EmbeddedLogStore implements LogStore {
     this.#copy = attach &&
       new LogCopy({ ...context, attach, calls, changed: (name) => watchers.changed(name) });
     this.#trusted = this.#copy;
-    this.#hosting = new Hosting(calls, () => this.#state === "running" ? this.#ownCopy : undefined, watchers);
+    this.#hosting = new Hosting(calls, () => this.#isHosting ? this.#ownCopy : undefined, watchers);
     this.#writes = new WriteQueue(clock, timeoutMs, (changes) => this.#submit(changes));
     calls.handle(CHANGED, (name) => watchers.changed(name));
     calls.handle(GONE, (_, from) => this.#shun(from));
@@ -73,8 +73,9 @@ export class EmbeddedLogStore implements LogStore {
 
   /** Sends the peers to other hosts. Returns whether this node can stop without losing an earlier write or the last copy. */
   leave(): boolean {
+    if (this.#state === "running" && this.#copy?.host.isNeeded() === true) return false;
     if (this.#state === "running") this.#state = "leaving";
-    this.#hosting.dismissAll();
+    if (!this.#isHosting) this.#hosting.dismissAll();
     this.#earlierWrites ??= [this.#writes.mark(), this.#copy?.writes.mark() ?? (() => true)];
     return this.#earlierWrites.every((areDone) => areDone()) && this.#copy?.host.isNeeded() !== true;
   }
@@ -142,6 +143,11 @@ export class EmbeddedLogStore implements LogStore {
         });
       },
     );
+  }
+
+  /** A node that leaves sends its peers away only if they have another copy to use. */
+  get #isHosting(): boolean {
+    return this.#state === "running" || (this.#state === "leaving" && this.#calls.hosts.length === 0);
   }
 
   get #ownCopy(): LogCopy | undefined {

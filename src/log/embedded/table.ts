@@ -8,7 +8,7 @@ import { FlotillaError, shown } from "../../lib/errors.ts";
 import type { Shelf } from "../../raft/annex.ts";
 import { isHistory, LINGER_BYTES_MAX, LINGER_MS, type ListQuery, type LogSettings } from "../store.ts";
 import { Blocks, sealed, unsealed } from "./blocks.ts";
-import { NUMBER } from "./codecs.ts";
+import { extended, NUMBER } from "./codecs.ts";
 import { EarlyStops } from "./early_stops.ts";
 import { dueAt, entryBytesOf, exists, HEAD, type Head, headBytesOf, headOf } from "./head.ts";
 
@@ -34,14 +34,28 @@ export interface Counters {
   lastEra: number;
   /** A log whose era is below this number begins a new one with its next entry. */
   eraFloor: number;
+  /**
+   * Like `eraFloor`, but raised by each new leader, so it does not mean that anything was lost. Nobody can tell whether
+   * the leader or its voters have started from copies of their folders.
+   */
+  termFloor?: number;
 }
 
-/** This encoding is stored. */
-export const COUNTERS: Codec<Counters> = record<Counters>({
+export const FIRST_COUNTERS: Codec<Counters> = record<Omit<Counters, "termFloor">>({
   applied: NUMBER,
   lastEra: NUMBER,
   eraFloor: NUMBER,
 });
+
+/** Appends `termFloor`, which only clusters with marks have (../../raft/state/marks.ts). */
+export function withTermFloor<Base extends object>(
+  base: Codec<Base>,
+): Codec<Base & Pick<Counters, "termFloor">> {
+  return extended(base, record({ termFloor: NUMBER }), ({ termFloor }) => termFloor !== undefined);
+}
+
+/** This encoding is stored. */
+const COUNTERS: Codec<Counters> = withTermFloor(FIRST_COUNTERS);
 
 export class LogTable {
   readonly shelf: Shelf | undefined;

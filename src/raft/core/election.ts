@@ -120,11 +120,11 @@ export function handleVoteResponse(raft: Raft, message: VoteResponse): StepResul
 }
 
 /**
- * Makes this member the leader after it has won an election. The leader appends an empty entry. When that
+ * Makes this member the leader after it has won an election. The leader appends a first entry. When that
  * entry is committed, all entries of former terms are committed too (paper, section 8).
  */
 function takeOver(raft: Raft): void {
   raft.becomeLeader();
-  appendProposals(raft, [{ type: "normal", data: new Uint8Array() }]);
+  appendProposals(raft, [{ type: "normal", data: raft.options.firstEntry?.(raft.term) ?? new Uint8Array() }]);
   broadcastAppend(raft);
 }

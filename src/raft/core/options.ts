@@ -69,6 +69,8 @@ export interface RaftOptions {
    * elected in one term.
    */
   readonly validateConfChanges?: boolean;
+  /** Returns the data of the entry with which this member begins its `term` as leader. Default: no data. */
+  readonly firstEntry?: (term: number) => Uint8Array | undefined;
 }
 
 export const RAFT_DEFAULTS = {
@@ -87,7 +89,9 @@ export const RAFT_DEFAULTS = {
   validateConfChanges: true,
 } as const;
 
-export type ResolvedRaftOptions = Required<Omit<RaftOptions, "applied">> & Pick<RaftOptions, "applied">;
+export type ResolvedRaftOptions =
+  & Required<Omit<RaftOptions, "applied" | "firstEntry">>
+  & Pick<RaftOptions, "applied" | "firstEntry">;
 
 /** Fills in the defaults. Throws `invalid-option` for values that the core cannot run with. */
 export function resolveRaftOptions(options: RaftOptions): ResolvedRaftOptions {

@@ -142,6 +142,11 @@ export class RawNode {
     if (progress?.state === "replicate") progress.becomeProbe();
   }
 
+  /** Reports that `id` may return with a shorter log. The leader then finds out again which entries it has. */
+  reportGone(id: RaftId): void {
+    if (this.#leaderProgress(id) !== undefined) this.#raft.tracker.forget(id, this.#raft.log.lastIndex);
+  }
+
   /**
    * Reports whether the snapshot sent to `id` arrived. Must be called for every snapshot that was sent.
    * Replication to `id` is suspended until this call, or until `id` acknowledges the snapshot.

@@ -61,6 +61,14 @@ export class Tracker {
     for (const id of this.#members) this.#progress.set(id, new Progress(lastIndex + 1, false, this.#limits));
   }
 
+  /** Like `resetProgress()`, for one member. */
+  forget(id: RaftId, lastIndex: number): void {
+    const known = this.#progress.get(id);
+    if (known !== undefined) {
+      this.#progress.set(id, new Progress(lastIndex + 1, known.recentActive, this.#limits));
+    }
+  }
+
   /** The highest index that a quorum has stored. */
   committedIndex(): number {
     return jointIndex(this.#configuration.voters, (id) => this.#progress.get(id)?.match);

@@ -15,7 +15,9 @@ import { NO_ID } from "../core/types.ts";
 import type { Ticks } from "../options.ts";
 import { hasUnknownCommand, isFromApplication } from "../state/commands.ts";
 import { type Applied, ReplicatedState } from "../state/replicated_state.ts";
+import type { Mark } from "../state/marks.ts";
 import type { RaftStorage } from "../storage/storage.ts";
+import { marksAfter } from "./marks.ts";
 
 /**
  * A member makes a snapshot after it has applied this many entries, or `SNAPSHOT_BYTES` bytes of entries.
@@ -52,6 +54,10 @@ export interface MemberHost {
   readable(context: number, index: number): void;
   /** Returns the factor, from 1 to 2, by which this node multiplies its election timeout. */
   patience(): number;
+  /** See `RaftOptions.firstEntry`. */
+  firstEntry?(term: number): Uint8Array | undefined;
+  /** Called when `RaftMember.marks` has changed, before any message with the new entries is sent. */
+  marked?(): void;
 }
 
 /**
@@ -74,6 +80,7 @@ export class RaftMember {
   #state: ReplicatedState;
   #confState: ConfState;
   #applied: number;
+  #marks: readonly Mark[];
   #entriesSince = 0;
   #bytesSince = 0;
   /** The annex for the snapshot that the core is being offered. */
@@ -96,6 +103,8 @@ export class RaftMember {
     this.#state = ReplicatedState.restore(snapshot.data);
     this.#confState = snapshot.confState;
     this.#applied = snapshot.index;
+    const later = storage.entries(snapshot.index + 1, storage.lastIndex() + 1, Infinity) ?? [];
+    this.#marks = marksAfter(this.#state.marks, later);
     const { electionTicks, heartbeatTicks } = ticks;
     this.raw = new RawNode({
       id: storage.raftId,
@@ -105,6 +114,7 @@ export class RaftMember {
       heartbeatTicks,
       messageBytesMax: MESSAGE_BYTES_MAX,
       inflightBytesMax: INFLIGHT_BYTES_MAX,
+      firstEntry: (term) => host.firstEntry?.(term),
       electionTimeoutTicks: () =>
         Math.ceil(electionTicks * host.patience()) + randomBelow(random, electionTicks + 1),
     });
@@ -120,6 +130,16 @@ export class RaftMember {
 
   get applied(): number {
     return this.#applied;
+  }
+
+  /** The latest marks in the log, committed or not. */
+  get marks(): readonly Mark[] {
+    return this.#marks;
+  }
+
+  /** The commit index in the storage. The core's own may be ahead of `marks`. */
+  get storedCommit(): number {
+    return this.storage.initialState().hardState?.commit ?? 0;
   }
 
   get leads(): boolean {
@@ -225,6 +245,7 @@ export class RaftMember {
   work(): void {
     while (this.raw.hasReady()) {
       const ready = this.raw.ready();
+      if (ready.snapshot === undefined) this.#mark(marksAfter(this.#marks, ready.entries));
       // A leader may send entries before it has written them itself, because it counts its own copy only
       // after the write (thesis, 10.2.1).
       const { early = [], late = [] } = Object.groupBy(
@@ -242,7 +263,7 @@ export class RaftMember {
         this.#draft = undefined;
       }
       this.storage.write(ready);
-      if (ready.snapshot !== undefined) this.#restore(ready.snapshot);
+      if (ready.snapshot !== undefined) this.#restore(ready.snapshot, ready.entries);
       for (const entry of ready.committedEntries) this.#apply(entry);
       for (const message of late) this.#host.send(message);
       for (const { context, index } of ready.readStates) this.#host.readable(context, index);
@@ -265,7 +286,7 @@ export class RaftMember {
       if (entries.length === 0) break;
       for (const entry of entries) {
         const command = entry.type === "normal" &&
-          forAnnex(entry.index, state.apply(entry.index, entry.data));
+          forAnnex(entry.index, state.apply(entry.index, entry.data), state);
         if (command) rest.push(command);
         applied = entry.index;
       }
@@ -285,11 +306,18 @@ export class RaftMember {
     return type === "append" && this.leads ? "early" : "late";
   }
 
-  #restore(snapshot: Snapshot): void {
+  #mark(marks: readonly Mark[]): void {
+    if (marks === this.#marks) return;
+    this.#marks = marks;
+    this.#host.marked?.();
+  }
+
+  #restore(snapshot: Snapshot, later: readonly Entry[]): void {
     this.#state = ReplicatedState.restore(snapshot.data);
     this.#confState = snapshot.confState;
     this.#applied = snapshot.index;
     this.#entriesSince = this.#bytesSince = 0;
+    this.#mark(marksAfter(this.#state.marks, later));
     this.#host.restored();
   }
 
@@ -309,7 +337,8 @@ export class RaftMember {
     }
     this.#bytesSince += entry.data.byteLength;
     if (entry.data.byteLength === 0) return;
-    const applied = this.#state.apply(entry.index, entry.data), command = forAnnex(entry.index, applied);
+    const applied = this.#state.apply(entry.index, entry.data),
+      command = forAnnex(entry.index, applied, this.#state);
     if (command !== undefined) this.#host.annex()?.apply(command);
     this.#host.applied(applied);
   }
@@ -350,7 +379,14 @@ export class RaftMember {
 }
 
 /** Returns the command for the annex, if the state has just executed one. */
-function forAnnex(index: number, { envelope, result, repeated }: Applied): AnnexCommand | undefined {
+function forAnnex(
+  index: number,
+  { envelope, result, repeated }: Applied,
+  state: ReplicatedState,
+): AnnexCommand | undefined {
+  if (envelope?.command.kind === "mark" && state.annexIndex === index) {
+    return { index, data: new Uint8Array() };
+  }
   if (envelope?.command.kind !== "annex" || repeated || result?.kind !== "done") return undefined;
   return { index, data: envelope.command.data };
 }

@@ -185,6 +185,11 @@ function newClusterId(former: string | null, { clock, random }: FounderHost): st
   return age.slice(0, AGE_DIGITS) + hex(random.bytes(8)).slice(AGE_DIGITS);
 }
 
+/** Returns how long ago a cluster was first formed, in ms. Is meaningless, and large, for the random ids of earlier releases. */
+export function ageOf(clusterId: string, wallMs: number): number {
+  return Math.abs(wallMs - 1_000 * parseInt(clusterId.slice(1, AGE_DIGITS), 16));
+}
+
 function sameMembers(a: readonly PlannedMember[], b: readonly PlannedMember[]): boolean {
   return a.length === b.length && a.every(({ nodeId, raftId, voter }, index) => {
     const other = b[index];

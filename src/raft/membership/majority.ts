@@ -36,7 +36,7 @@ export interface MajorityContext {
   readonly peers: PeerTable;
   readonly post: Pick<Post, "frame">;
   readonly reads: Pick<Reads, "barrier">;
-  readonly roster: Pick<Roster, "lacksMajority">;
+  readonly roster: Pick<Roster, "lacksMajority" | "awaited" | "haveVotersGoneBack">;
   readonly membership: Pick<Membership, "member" | "allowRecovery">;
 }
 
@@ -59,7 +59,9 @@ export class Majority {
 
   /** What to do about a lost majority. While the broker is away, a recovery would split a healthy cluster. */
   get warning(): string {
-    return this.#context.links.outage ?? MAJORITY_WARNING;
+    const { links, roster } = this.#context, awaited = roster.awaited().join(", ");
+    return links.outage ??
+      (awaited === "" ? MAJORITY_WARNING : `${MAJORITY_WARNING}; it waits for ${awaited}`);
   }
 
   /** Must be called every `BEAT_MS`. */
@@ -74,7 +76,8 @@ export class Majority {
       logger.info("the shared state has a majority again");
     }
     this.#isLost = isLost;
-    const isWanted = missingMs >= Math.max(this.#pendingCalls > 0 ? 0 : recoverAfterMs, RECOVER_AFTER_MS_MIN);
+    const isDue = this.#pendingCalls > 0 || (isLost && roster.haveVotersGoneBack());
+    const isWanted = missingMs >= Math.max(isDue ? 0 : recoverAfterMs, RECOVER_AFTER_MS_MIN);
     if (isWanted && this.#oldHolders().length === 0) this.#ask();
   }
 

@@ -3,9 +3,11 @@ import type { Timer } from "../../lib/clock.ts";
 import { FlotillaError, shown } from "../../lib/errors.ts";
 import type { WaitOptions } from "../contract.ts";
 import { isJoint } from "../core/configuration.ts";
+import { jointVote } from "../core/quorum.ts";
 import { NO_ID, type RaftId } from "../core/types.ts";
 import { type CallContext, Waits } from "../map/waits.ts";
 import type { RaftMember } from "../member/member.ts";
+import { stays } from "../peers/identity.ts";
 import type { PeerTable } from "../peers/peer_table.ts";
 import type { Roster } from "./roster.ts";
 import { changeOf, removalOf } from "./steward.ts";
@@ -15,10 +17,11 @@ const REQUESTS_MAX = 256;
 const LEAVE_MS = 4_000;
 /** Time between two attempts to carry out a request, in ms. */
 const RETRY_MS = 200;
+const LEAVE_RETRY_MS = 50;
 
 export interface MemberRequestsContext extends CallContext {
   readonly peers: PeerTable;
-  readonly roster: Pick<Roster, "nodeOf">;
+  readonly roster: Pick<Roster, "nodeOf" | "lacksMajority">;
   /** Records that an operator has removed the witness `raftId`. See `SharedWitness.giveUp()`. */
   giveUpWitness(raftId: RaftId): void;
   /** Asks the leader to remove this node from the cluster. */
@@ -92,9 +95,26 @@ export class MemberRequests {
     const { raftId: own, storage: { durable } } = active;
     await this.#until("leave the cluster", { timeoutMs: LEAVE_MS }, (member) => {
       if (member === undefined || !member.members.includes(own) || this.#isLast(member)) return true;
-      const isLeading = member.leads && this.#handOver(member);
-      return durable && !isLeading;
-    }).catch(() => undefined);
+      if (durable && this.#isDispensable(member)) return true;
+      if (member.leads) this.#handOver(member);
+      return false;
+    }, LEAVE_RETRY_MS).catch(() => undefined);
+  }
+
+  /** Whether a node with a disk can stop now, because no node that stays needs its vote (`handoverOfVotes()`). */
+  #isDispensable(member: RaftMember): boolean {
+    const { peers, roster } = this.#context, { raftId, voters, witnesses, state } = member;
+    const staying = [...peers.identities().values()].filter((peer) =>
+      stays(peer) && (peer.clusterId === state.clusterId || !peer.hasData)
+    );
+    if (!voters.includes(raftId) || staying.length === 0 || roster.lacksMajority()) return true;
+    // Two voters that stop together must not each count on the other. The log puts their notices in order.
+    if (member.leads || state.member(raftId)?.status !== "draining") return false;
+    const mayVote = (id: RaftId): boolean =>
+      state.member(id)?.status === "up" &&
+      (witnesses.includes(id) || staying.some((peer) => peer.raftId === id));
+    const votes = new Map(voters.map((id) => [id, mayVote(id)]));
+    return jointVote(member.raw.status().configuration.voters, votes) === "won";
   }
 
   stop(reason: string): void {
@@ -144,16 +164,20 @@ export class MemberRequests {
 
   /**
    * Returns the raftId of the next leader, which must be a connected voter. If `nodeId` is given, only that
-   * node qualifies. Otherwise, picks a peer that is not leaving. If this node is the leader, it knows the
+   * node qualifies. Otherwise, picks a peer that stays or, if all members stop, one that is not leaving yet.
+   * If this node is the leader, it knows the
    * length of each voter's log and prefers the longest.
    */
   #successor(nodeId: string | undefined): RaftId | undefined {
     const { holder, peers, roster } = this.#context;
     const member = holder.active;
     if (member === undefined) return undefined;
+    const staying = [...peers.identities().values()].filter(stays);
+    const isStaying = (raftId: RaftId): boolean => staying.some((peer) => peer.raftId === raftId);
+    const isAnyStaying = member.members.some(isStaying);
     const candidates = member.voters.filter((raftId) => {
       const peer = peers.byRaftId(raftId);
-      if (nodeId === undefined) return peer?.identity?.leaving === false;
+      if (nodeId === undefined) return isAnyStaying ? isStaying(raftId) : peer?.identity?.leaving === false;
       return (peer !== undefined || raftId === member.raftId) && roster.nodeOf(raftId) === nodeId;
     });
     return candidates.sort((a, b) => member.matchOf(b) - member.matchOf(a))[0];
@@ -167,6 +191,7 @@ export class MemberRequests {
     what: string,
     options: WaitOptions,
     attempt: (member: RaftMember | undefined) => boolean,
+    retryMs: number = RETRY_MS,
   ): Promise<void> {
     const { clock, holder } = this.#context;
     const wait = this.#waits.begin<void>(options);
@@ -183,7 +208,7 @@ export class MemberRequests {
     const next = (): void => {
       if (attempt(holder.active)) return wait.resolve();
       this.#context.schedule();
-      timer = clock.timer(RETRY_MS, next);
+      timer = clock.timer(retryMs, next);
     };
     next();
     await wait.promise;

@@ -13,17 +13,19 @@ import { AnnexFetch } from "../member/annex_fetch.ts";
 import { annexIndexOf, type MemberHolder, type MemberHost, RaftMember } from "../member/member.ts";
 import type { Ticks } from "../options.ts";
 import type { Plan, RaftFrame } from "../peers/frames.ts";
-import type { Expectation, Identity } from "../peers/identity.ts";
+import { type Expectation, gistOf, type Identity } from "../peers/identity.ts";
 import type { PeerTable } from "../peers/peer_table.ts";
 import type { Post } from "../peers/post.ts";
 import type { MemberRecord } from "../state/commands.ts";
+import { MARKS_CAPABILITY } from "../state/marks.ts";
 import type { RaftStorage } from "../storage/storage.ts";
 import { compareEnds, endOf, judgeMember, judgeNewcomer, type MemberScene, type Scene } from "./formation.ts";
-import { Founder } from "./founder.ts";
+import { FORK_WARNING, haveDiverged, reactionToFork } from "./forks.ts";
+import { ageOf, Founder } from "./founder.ts";
 import { foundingSnapshot } from "./founding_snapshot.ts";
 import { Invitations, readWelcome, whyRetired } from "./invitations.ts";
 import type { Retirement } from "./steward.ts";
-import { meetings, twinOf } from "./strangers.ts";
+import { meetings, twinOf, YOUNG_MS } from "./strangers.ts";
 
 /** The smallest change of this node's score that is announced. */
 const SCORE_STEP = 5;
@@ -45,6 +47,11 @@ export interface MembershipHost extends MemberHost {
   nodesToReform(member: RaftMember, hadLeader: boolean): number;
   /** See `Roster.lacksMajority()`. */
   lacksMajority(): boolean;
+  /** See `Roster.awaited()`. */
+  awaited(): readonly string[];
+  isCatchingUp(): boolean;
+  /** Called when the storage was set aside. The host must open a new one and pass it to `Membership.open()`. */
+  storageSetAside(): void;
   /** Called when this node has left its cluster, or can no longer take part in it. */
   left(reason: string): void;
   /** Called when the disk has failed. The host must reopen the storage and pass it to `Membership.open()`. */
@@ -89,6 +96,9 @@ export class Membership implements MemberHolder {
   #removed = false;
   /** Whether this node has asked the leader to remove it, because it is about to stop. */
   #leaving = false;
+  #isStopping = false;
+  /** Whether a peer from which this node has diverged knows a leader. */
+  #hasRival = false;
   /** Whether this node has seen a leader since it started. */
   #hadLeader = false;
   #announcedScore = 0;
@@ -134,9 +144,30 @@ export class Membership implements MemberHolder {
     return this.#suspended !== undefined;
   }
 
+  get isInactive(): boolean {
+    return this.#removed || this.isSuspended;
+  }
+
+  /** Whether the cluster runs on another copy than this node's (forks.ts). */
+  get isLeftBehind(): boolean {
+    return this.#hasRival && this.active?.hasLeader !== true;
+  }
+
+  /** Whether a peer is about to say which cluster it belongs to. */
+  get awaitsIdentity(): boolean {
+    return [...this.#context.peers.values()].some(({ session, identity }) =>
+      identity === undefined && this.sharesMarks(session)
+    );
+  }
+
+  sharesMarks({ capabilities }: Session): boolean {
+    return capabilities.has(MARKS_CAPABILITY) && this.#context.capabilities().includes(MARKS_CAPABILITY);
+  }
+
   /** Explains why this node does not take part in a cluster; undefined if it does. */
   obstacle(): string | undefined {
     if (this.#suspended !== undefined) return this.#suspended;
+    if (this.isLeftBehind) return FORK_WARNING;
     return this.#member === undefined || this.#founder.frozen ? this.#reason : undefined;
   }
 
@@ -144,12 +175,12 @@ export class Membership implements MemberHolder {
    * Begins to use `storage`. Called when the node starts, and again after `MembershipHost.storageFailed()`.
    */
   open(storage: RaftStorage): void {
-    const isFirst = this.#storage === undefined;
+    const isFirst = this.#announced === "";
     this.#storage = storage;
     this.#member = this.#suspended = undefined;
     if (storage.clusterId !== undefined) this.#enter(storage);
-    if (isFirst) this.#announced = JSON.stringify(this.identity());
-    else this.#announce();
+    if (isFirst) this.#announced = gistOf(this.identity());
+    else this.announce();
   }
 
   close(): void {
@@ -157,7 +188,7 @@ export class Membership implements MemberHolder {
   }
 
   identity(): Identity {
-    const { expected, host } = this.#context;
+    const { expected, host, clock } = this.#context;
     const storage = this.#storage, member = this.#member;
     const lastIndex = storage?.lastIndex() ?? 0;
     const state = member?.state;
@@ -170,11 +201,19 @@ export class Membership implements MemberHolder {
       members: member === undefined ? 0 : member.members.length,
       hasData: member?.hasData ?? false,
       hasLeader: this.active?.hasLeader ?? false,
-      inactive: this.#removed || this.#suspended !== undefined,
+      inactive: this.isInactive,
       leaving: this.#leaving,
       nodesToReform: member === undefined ? 0 : host.nodesToReform(member, this.#hadLeader),
       expects: expected(),
       score: this.#scoreToAnnounce(),
+      standing: {
+        isStopping: this.#isStopping,
+        isCatchingUp: host.isCatchingUp(),
+        isYoung: state !== undefined && ageOf(state.clusterId, clock.wallTime()) < YOUNG_MS,
+        awaited: host.awaited(),
+        commit: member?.storedCommit ?? 0,
+        marks: member?.marks ?? [],
+      },
     };
   }
 
@@ -201,6 +240,7 @@ export class Membership implements MemberHolder {
   frame(session: Session, frame: RaftFrame): void {
     const { nodeId } = session;
     this.#hasNews = true;
+    if (frame.kind !== "identity" && this.#context.peers.get(nodeId)?.hasDiverged === true) return;
     switch (frame.kind) {
       case "identity":
         this.#identified(session, frame.identity);
@@ -236,7 +276,10 @@ export class Membership implements MemberHolder {
     if (!this.#hasNews) return;
     this.#hasNews = false;
     if (this.#storage === undefined || this.#suspended !== undefined || this.#removed) return;
-    if (this.#yieldsToTwin() || (this.#member !== undefined && this.#yieldsToStrangers())) return;
+    if (
+      this.#yieldsToFork() || this.#yieldsToTwin() ||
+      (this.#member !== undefined && this.#yieldsToStrangers())
+    ) return;
     const scene = this.#scene();
     const verdict = "voters" in scene
       ? judgeMember(scene)
@@ -262,9 +305,7 @@ export class Membership implements MemberHolder {
     if (this.#beats++ % REMIND_BEATS === 0) this.#founder.remind();
     this.#invitations.tell();
     const identity = this.identity();
-    // While there is a leader, changes to `lastIndex` and `lastTerm` trigger no announcement. The log grows
-    // with every write, and peers need these fields only when there is no leader.
-    const told = JSON.stringify(identity.hasLeader ? { ...identity, lastIndex: 0, lastTerm: 0 } : identity);
+    const told = gistOf(identity);
     if (told === this.#announced) return;
     this.#sendIdentity(told, identity);
   }
@@ -279,10 +320,16 @@ export class Membership implements MemberHolder {
     this.#hadLeader = true;
   }
 
+  /** Tells the peers that this node has begun to shut down. */
+  beginToStop(): void {
+    this.#isStopping = true;
+    this.announce();
+  }
+
   /** Asks the leader to remove this node from the cluster before the node shuts down. */
   leave(): void {
     this.#leaving = true;
-    this.#announce();
+    this.announce();
   }
 
   /** Tells the peer `nodeId` that the cluster has accepted it as a member. */
@@ -318,12 +365,42 @@ export class Membership implements MemberHolder {
   }
 
   #identified(session: Session, identity: Identity): void {
+    // The peer sent this before it knew this node's capabilities, and repeats it in full.
+    if (identity.standing === undefined && this.sharesMarks(session)) return;
     const { peers, logger } = this.#context, lacks = peers.lacks(session).join(", ");
     if (lacks !== "" && peers.identity(session) === undefined) {
       const fields = { peer: session.nodeId, lacks };
       logger.error("a peer of an older release cannot take part in the shared state: upgrade it", fields);
     }
-    peers.identified(session, identity);
+    peers.identified(session, identity, this.#hasDivergedFrom(identity));
+  }
+
+  #hasDivergedFrom({ clusterId, standing }: Identity): boolean {
+    const member = this.#member;
+    return standing !== undefined && member?.state.clusterId === clusterId &&
+      haveDiverged({ marks: member.marks, commit: member.storedCommit }, standing);
+  }
+
+  /** Keeps out the peers whose copies have diverged from this node's. Returns whether this node has given way. */
+  #yieldsToFork(): boolean {
+    const { peers, clock, logger } = this.#context, hadRival = this.#hasRival;
+    this.#hasRival = false;
+    for (const { session, announced, hasDiverged: before } of peers.values()) {
+      if (announced === undefined) continue;
+      const hasDiverged = this.#hasDivergedFrom(announced);
+      if (hasDiverged !== before) peers.identified(session, announced, hasDiverged);
+      if (!hasDiverged || !announced.hasLeader) continue;
+      const reaction = reactionToFork(this.identity(), announced, clock.wallTime());
+      this.#hasRival = reaction !== "dissolve";
+      if (reaction === "stay") continue;
+      if (reaction === "refuse") this.suspend(FORK_WARNING);
+      else {this.#giveWay(
+          `this node's data come from an old copy, and have diverged from those of ${session.nodeId}`,
+        );}
+      return true;
+    }
+    if (this.isLeftBehind && !hadRival) logger.error(FORK_WARNING);
+    return false;
   }
 
   /**
@@ -385,7 +462,24 @@ export class Membership implements MemberHolder {
     // A removed node must restart before it rejoins. If this process has never seen a leader, the node has
     // probably restarted since its removal, so it need not restart again.
     this.#removed ||= this.#hadLeader && !again;
-    this.#startOver(whyRetired(own, frame, this.#hadLeader));
+    const reason = whyRetired(own, frame, this.#hadLeader);
+    if (own === clusterId) this.#startOver(reason);
+    else this.#giveWay(reason);
+  }
+
+  /** Like `#startOver()`, for a node whose data nobody else may have. Its file is set aside with the logs. */
+  #giveWay(reason: string): void {
+    const storage = this.#storage, { host } = this.#context;
+    if (storage?.setAside === undefined || this.#member?.hasData !== true) return this.#startOver(reason);
+    this.#leave(reason);
+    this.#storage = undefined;
+    try {
+      host.annex()?.open(undefined);
+      storage.setAside();
+    } catch (thrown) {
+      return this.storageFailed(thrown);
+    }
+    host.storageSetAside();
   }
 
   /**
@@ -400,7 +494,7 @@ export class Membership implements MemberHolder {
     } catch (thrown) {
       return this.storageFailed(thrown);
     }
-    this.#announce();
+    this.announce();
   }
 
   #leave(reason: string): void {
@@ -441,7 +535,7 @@ export class Membership implements MemberHolder {
       }
       const reason =
         `this node has left its cluster, because ${peerId} is in one that takes precedence; ${cause}`;
-      if (own === "dissolve") this.#startOver(reason);
+      if (own === "dissolve") this.#giveWay(reason);
       else this.suspend(reason);
       return true;
     }
@@ -457,6 +551,7 @@ export class Membership implements MemberHolder {
     const { nodeId: self, clock, logger, peers } = this.#context;
     const mayLackWrites = this.identity().nodesToReform > 0, isRecovery = this.#isRecovering;
     const capabilities = this.#context.capabilities().filter((name) =>
+      name !== MARKS_CAPABILITY &&
       members.every(({ nodeId }) => nodeId === self || peers.get(nodeId)?.session.capabilities.has(name))
     );
     const records = members.map((member) => this.#record(member));
@@ -512,7 +607,7 @@ export class Membership implements MemberHolder {
     this.#removed = false;
     this.#recoverUntil = -Infinity;
     this.#enter(storage);
-    this.#announce();
+    this.announce();
   }
 
   #enter(storage: RaftStorage): void {
@@ -546,14 +641,16 @@ export class Membership implements MemberHolder {
     };
   }
 
-  #announce(): void {
+  /** Sends this node's identity to all peers now. */
+  announce(): void {
     this.#hasNews = true;
     const identity = this.identity();
-    this.#sendIdentity(JSON.stringify(identity), identity);
+    this.#sendIdentity(gistOf(identity), identity);
     this.#context.host.schedule();
   }
 
   #sendIdentity(told: string, identity: Identity): void {
+    if (this.#storage === undefined) return;
     this.#announced = told;
     for (const { session } of this.#context.peers.values()) {
       this.#context.post.frame(session, { kind: "identity", identity });

@@ -6,17 +6,19 @@ import type { Links } from "../../link/contract.ts";
 import { NO_KNOWLEDGE, type NodeKnowledge, type RaftMemberView } from "../contract.ts";
 import { jointVote } from "../core/quorum.ts";
 import type { RaftId } from "../core/types.ts";
+import type { RaftMember } from "../member/member.ts";
 import type { Pulse } from "../member/pulse.ts";
 import { scoreOf } from "../member/score.ts";
 import type { PeerTable } from "../peers/peer_table.ts";
 import type { PresentWitness, SharedWitness } from "../witness/shared_witness.ts";
+import { compareEnds, endOf } from "./formation.ts";
 import type { Membership } from "./membership.ts";
 import type { PresentNode } from "./steward.ts";
 
 export interface RosterContext {
   readonly links: Pick<Links, "nodeId" | "incarnation" | "peer">;
   readonly peers: PeerTable;
-  readonly membership: Pick<Membership, "member" | "identity">;
+  readonly membership: Pick<Membership, "member" | "identity" | "isLeftBehind">;
   readonly pulse: Pick<Pulse, "latenessMs">;
   witness(): SharedWitness | undefined;
 }
@@ -89,21 +91,50 @@ export class Roster {
    * node outside the cluster does not know the voters, and only sees that nobody has a leader.
    */
   lacksMajority(): boolean {
-    const { peers, membership: { member } } = this.#context;
-    if (member?.hasLeader === true) return false;
+    const { peers, membership: { member, isLeftBehind } } = this.#context;
+    if (member?.hasLeader === true || isLeftBehind) return false;
     const clusterId = member?.state.clusterId;
     const holders = [...peers.identities().values()].filter((peer) =>
       peer.clusterId !== null && !peer.inactive &&
       (clusterId === undefined || peer.clusterId === clusterId || peer.lineage.includes(clusterId))
     );
     if (holders.some(({ hasLeader }) => hasLeader)) return false;
-    if (member === undefined) return holders.length > 0;
+    return member === undefined ? holders.length > 0 : this.awaited().length > 0;
+  }
+
+  /** If the connected members cannot elect a leader, returns the nodes of the voters that are missing. */
+  awaited(): readonly string[] {
+    const { peers, membership: { member } } = this.#context;
+    if (member === undefined || member.hasLeader) return [];
+    // A node that has stopped early does not know who voted last. A longer log does.
+    const index = member.storage.lastIndex(), end = { index, term: member.storage.term(index) ?? 0 };
+    const [best] = [...peers.identities().values()]
+      .filter((peer) =>
+        peer.clusterId === member.state.clusterId && !peer.inactive && compareEnds(endOf(peer), end) > 0
+      )
+      .sort((a, b) => compareEnds(endOf(b), endOf(a)));
+    if (best?.standing !== undefined) return best.standing.awaited;
     const witness = this.#context.witness();
     const mayVote = (id: RaftId): boolean =>
       id === member.raftId || peers.byRaftId(id) !== undefined ||
       (witness?.answers(id) === true && witness.whyNoVote(member) === undefined);
     const votes = new Map(member.voters.map((id) => [id, mayVote(id)]));
-    return jointVote(member.raw.status().configuration.voters, votes) !== "won";
+    const hasMajority = jointVote(member.raw.status().configuration.voters, votes) === "won";
+    const isStuck = member.dataVoters.every((id) => !mayVote(id) || this.#lacksCommitted(member, id));
+    if (hasMajority && !isStuck) return [];
+    const absent = member.voters.filter((id) => !mayVote(id));
+    return (absent.length > 0 ? absent : member.dataVoters).map((id) => this.nodeOf(id) ?? `member ${id}`);
+  }
+
+  /** Whether all voters are connected, and yet none has what was committed. Their folders must have been put back. */
+  haveVotersGoneBack(): boolean {
+    const { member } = this.#context.membership;
+    return member?.dataVoters.every((id) => this.#lacksCommitted(member, id)) === true;
+  }
+
+  #lacksCommitted({ state, storedCommit }: RaftMember, id: RaftId): boolean {
+    const peer = this.#context.peers.byRaftId(id)?.identity;
+    return peer?.clusterId === state.clusterId && !peer.hasLeader && peer.lastIndex < storedCommit;
   }
 
   /** Explains why no leader is known. */

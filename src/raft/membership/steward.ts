@@ -6,7 +6,7 @@
 import type { Configuration } from "../core/configuration.ts";
 import { isJoint, memberIds } from "../core/configuration.ts";
 import type { ConfChange, ConfStep, RaftId } from "../core/types.ts";
-import type { Identity } from "../peers/identity.ts";
+import { type Identity, stays } from "../peers/identity.ts";
 import { VOTERS_MAX } from "../options.ts";
 import type { Command, MemberRecord } from "../state/commands.ts";
 import { MEMBERS_MAX } from "../state/limits.ts";
@@ -138,8 +138,9 @@ function recordsToWrite(
 }
 
 function nodeRecord(node: PresentNode & { readonly nodeId: string }): MemberRecord {
-  const { nodeId, incarnation, publicUrl, draining, identity: { raftId } } = node;
-  return { raftId, nodeId, publicUrl, incarnation, status: draining ? "draining" : "up", witness: false };
+  const { nodeId, incarnation, publicUrl, draining, identity: { raftId, standing } } = node;
+  const status = draining || standing?.isStopping === true ? "draining" : "up";
+  return { raftId, nodeId, publicUrl, incarnation, status, witness: false };
 }
 
 /**
@@ -169,6 +170,8 @@ function nextChange(
     const next = { dataVoters: [...dataVoters, ...promoted], witnesses };
     return changeOf(...promoted.map(promote), ...removalOf(leavers, next, (id) => isConnected(estate, id)));
   }
+  const handed = handoverOfVotes(estate, dataVoters, witnesses);
+  if (handed.length > 0) return changeOf(...handed);
   for (const [nodeId, { identity: { raftId } }] of newcomers) {
     // Adds a node to the configuration only after its `set-member` command has been applied.
     if (records.get(raftId)?.nodeId !== nodeId) continue;
@@ -207,6 +210,31 @@ function nextChange(
   if (witness === undefined || voters.has(witness.raftId) || !isWitness(witness.raftId)) return undefined;
   // A witness stores no log and need not catch up, so it becomes a voter at once.
   return changeOf(promote(witness.raftId), ...dismissed);
+}
+
+/**
+ * If voters are about to stop, and those that stay would have no majority, returns the steps that leave the votes to
+ * the members that stay. A leader that stops keeps its vote until another one leads.
+ */
+function handoverOfVotes(
+  estate: Estate,
+  dataVoters: readonly RaftId[],
+  witnesses: readonly RaftId[],
+): ConfStep[] {
+  if (!dataVoters.some((id) => nodeOf(estate, id)?.identity.standing?.isStopping === true)) return [];
+  const { leader, witness, configuration: { learners } } = estate;
+  const staying = dataVoters.filter((id) => isStaying(estate, id));
+  const votes = staying.length + witnesses.filter((id) => id === witness?.raftId && witness.answers).length;
+  if (2 * votes > dataVoters.length + witnesses.length) return [];
+  const demoted = dataVoters.filter((id) => id !== leader && !staying.includes(id));
+  const kept = dataVoters.length - demoted.length;
+  const promoted = [...learners].filter((id) => isStaying(estate, id) && isCaughtUp(estate, id)).slice(
+    0,
+    VOTERS_MAX - kept,
+  );
+  if (staying.length + promoted.length === 0) return [];
+  const dismissed = promoted.length + demoted.length === 0 ? [] : witnesses;
+  return [...promoted.map(promote), ...demoted.map(demote), ...dismissed.map(remove)];
 }
 
 /**
@@ -274,12 +302,19 @@ function isLeaving(estate: Estate, raftId: RaftId): boolean {
 
 /** Whether a learner may be promoted to voter: it is connected, not shutting down, and nearly caught up. */
 function isReady(estate: Estate, raftId: RaftId): boolean {
+  return isStaying(estate, raftId) && isCaughtUp(estate, raftId) &&
+    nodeOf(estate, raftId)?.draining === false;
+}
+
+function isStaying(estate: Estate, raftId: RaftId): boolean {
   const node = nodeOf(estate, raftId);
-  if (node === undefined || node.identity.inactive) return false;
+  return node !== undefined && stays(node.identity);
+}
+
+function isCaughtUp(estate: Estate, raftId: RaftId): boolean {
   // The match index is 0 until the learner has acknowledged an append from this leader.
   const matching = estate.match(raftId);
-  const isCaughtUp = matching > 0 && matching + CAUGHT_UP_ENTRIES >= estate.commit;
-  return isCaughtUp && !node.draining && !node.identity.leaving;
+  return matching > 0 && matching + CAUGHT_UP_ENTRIES >= estate.commit;
 }
 
 const promote = (id: RaftId): ConfStep => ({ operation: "add-voter", id });

@@ -5,14 +5,17 @@
  */
 import type { Identity } from "../peers/identity.ts";
 
+/** For so many ms after it was formed, a cluster gives up its data in favour of an older one. */
+export const YOUNG_MS = 600_000;
+
 export interface Meeting {
   readonly peerId: string;
   readonly clusterId: string;
   /**
    * How this node reacts to the peer's cluster:
    * - `stay`: does nothing, because this node's cluster takes precedence or the peer knows no leader.
-   * - `dissolve`: joins the peer's cluster. Applies if this node has no data, or if both clusters were recovered
-   *   from the same one.
+   * - `dissolve`: joins the peer's cluster. Applies if this node has no data, if its cluster is young, or if both
+   *   clusters were recovered from the same one.
    * - `refuse`: stops taking part in Raft until an operator intervenes. This node keeps its data.
    */
   readonly own: "stay" | "dissolve" | "refuse";
@@ -38,12 +41,27 @@ export function* meetings(
 function reactionTo(own: Identity, peer: Identity): Meeting["own"] {
   // An empty cluster never replaces data, even data of a cluster without a leader.
   if (own.hasData !== peer.hasData) return own.hasData || peer.inactive ? "stay" : "dissolve";
+  if (own.hasData && !related(own, peer) && !areSiblings(own, peer)) {
+    if (yieldsAsYounger(own, peer)) return "dissolve";
+    if (yieldsAsYounger(peer, own)) return "stay";
+  }
   // The leader of a re-formed cluster welcomes or retires the former members. And a cluster without a leader may
   // no longer exist: the peer may just have started with an outdated disk.
   if (related(own, peer) || !peer.hasLeader) return "stay";
   if (!own.hasData) return own.hasLeader && compareClusters(own, peer) > 0 ? "stay" : "dissolve";
   if (compareClusters(own, peer) > 0) return "stay";
   return areSiblings(own, peer) ? "dissolve" : "refuse";
+}
+
+function yieldsAsYounger(own: Identity, peer: Identity): boolean {
+  if (own.standing?.isYoung !== true || peer.inactive) return false;
+  // A lone node may be the very one that the older cluster needs to elect a leader.
+  if (!peer.hasLeader && own.members > 1) return false;
+  const isLater = (own.clusterId ?? "") > (peer.clusterId ?? "");
+  // An earlier release does not know this rule, and stops its own cluster if that is the smaller one.
+  return peer.standing === undefined
+    ? isLater && compareClusters(own, peer) < 0
+    : isLater || !peer.standing.isYoung;
 }
 
 /** Whether both clusters were re-formed from the same one, as happens if both sides of a partition recover. */

@@ -1,14 +1,24 @@
 /** What a node announces to its peers about its part in Raft. */
-import { asBoolean, asList, asText, asTuple, asWhole } from "../../lib/codec/shape.ts";
+import { decode, encode, FLAG, list, record, text, whole } from "../../lib/codec/codec.ts";
+import { asBoolean, asBytes, asList, asText, asTuple, asWhole } from "../../lib/codec/shape.ts";
 import { FlotillaError, shown } from "../../lib/errors.ts";
 import { NODE_ID_BYTES_MAX } from "../../lib/limits.ts";
 import { POSITION_MAX } from "../core/message_check.ts";
 import type { RaftId } from "../core/types.ts";
 import { LISTED_NODES_MAX } from "../options.ts";
 import { LINEAGE_MAX } from "../state/limits.ts";
+import { MARK, type Mark } from "../state/marks.ts";
 import { CLUSTER_ID, RAFT_ID_MAX } from "../storage/stored_member.ts";
 
 const ENTRY_BYTES_MAX = 2_048;
+const STANDING = record<Standing>({
+  isStopping: FLAG,
+  isCatchingUp: FLAG,
+  isYoung: FLAG,
+  awaited: list(text("a nodeId", NODE_ID_BYTES_MAX)),
+  commit: whole("a commit index", 0),
+  marks: list(MARK),
+});
 
 /** The nodes with which a node may form a cluster. */
 export type Expectation =
@@ -56,6 +66,39 @@ export interface Identity {
   readonly expects: Expectation;
   /** How suitable the node is as leader, from 0 to 100. */
   readonly score: number;
+  /** Only nodes that both have `MARKS_CAPABILITY` tell each other this. */
+  readonly standing?: Standing | undefined;
+}
+
+export interface Standing {
+  /** Whether the node has begun to shut down. */
+  readonly isStopping: boolean;
+  /** See membership/catching_up.ts. */
+  readonly isCatchingUp: boolean;
+  /** Whether the node's cluster is so new that it gives way to an older one (membership/strangers.ts). */
+  readonly isYoung: boolean;
+  /** If the node reaches no majority: the voters that are missing. */
+  readonly awaited: readonly string[];
+  /** The node's commit index was at least this high. */
+  readonly commit: number;
+  /** The latest marks in the node's log, oldest first. */
+  readonly marks: readonly Mark[];
+}
+
+/** Whether the cluster can count on this node. */
+export function stays({ inactive, leaving, standing }: Identity): boolean {
+  return !inactive && !leaving && standing?.isStopping !== true;
+}
+
+/**
+ * Returns a text that changes whenever the identity must be announced again. The log grows with every write, and while
+ * there is a leader, peers only need to know its latest mark and whether that is committed.
+ */
+export function gistOf(identity: Identity): string {
+  const { standing, hasLeader } = identity, mark = standing?.marks.at(-1);
+  const commit = hasLeader ? (standing?.commit ?? 0) >= (mark?.index ?? 0) : standing?.commit;
+  const end = hasLeader && { lastIndex: 0, lastTerm: 0 };
+  return JSON.stringify({ ...identity, ...end, standing: { ...standing, commit, marks: mark?.id } });
 }
 
 /** Returns the identity as a list of values for CBOR. */
@@ -73,7 +116,7 @@ export function identityFields(identity: Identity): unknown[] {
     leaving,
     nodesToReform,
   } = identity;
-  const { expects, score } = identity;
+  const { expects, score, standing } = identity;
   const expected = expects.kind === "list" ? [expects.nodeIds, expects.unresolved] : expects.count;
   return [
     raftId,
@@ -89,6 +132,7 @@ export function identityFields(identity: Identity): unknown[] {
     nodesToReform,
     expected,
     score,
+    ...standing === undefined ? [] : [encode(STANDING, standing)],
   ];
 }
 
@@ -108,7 +152,8 @@ export function asIdentity(value: unknown): Identity {
     nodesToReform,
     expected,
     score,
-  ] = asTuple(value, 13, "an identity");
+    standing,
+  ] = asList(value, "an identity", 14);
   return {
     raftId: asRaftId(raftId),
     clusterId: clusterId === null ? null : asClusterId(clusterId),
@@ -123,6 +168,8 @@ export function asIdentity(value: unknown): Identity {
     nodesToReform: asWhole(nodesToReform, 0, Number.MAX_SAFE_INTEGER, "a number of nodes"),
     expects: asExpectation(expected),
     score: asWhole(score, 0, 100, "a score"),
+    ...standing !== undefined &&
+      { standing: decode(STANDING, asBytes(standing, "a standing"), "a standing") },
   };
 }
 

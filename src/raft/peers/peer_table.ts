@@ -11,6 +11,10 @@ export interface RaftPeer {
   readonly session: Session;
   /** What the peer has announced about itself. Undefined until its first announcement arrives. */
   identity: Identity | undefined;
+  /** Like `identity`, which says `inactive` also for a peer that this node keeps out. */
+  announced?: Identity;
+  /** See membership/forks.ts. */
+  hasDiverged?: boolean;
 }
 
 export class PeerTable {
@@ -46,11 +50,15 @@ export class PeerTable {
     return peer.identity?.raftId;
   }
 
-  identified(session: Session, identity: Identity): void {
+  identified(session: Session, identity: Identity, hasDiverged = false): void {
     const peer = this.#peers.get(session.nodeId);
     if (peer?.session !== session) return;
     this.#unname(peer);
-    peer.identity = this.lacks(session).length === 0 ? identity : { ...identity, inactive: true };
+    peer.announced = identity;
+    peer.hasDiverged = hasDiverged;
+    peer.identity = this.lacks(session).length === 0 && !hasDiverged
+      ? identity
+      : { ...identity, inactive: true };
     if (!peer.identity.inactive) this.#byRaftId.set(identity.raftId, peer);
   }
 
@@ -61,8 +69,8 @@ export class PeerTable {
   require(capabilities: ReadonlySet<string>): void {
     if (capabilities.size === this.#required.length) return;
     this.#required = [...capabilities];
-    for (const { session, identity } of this.#peers.values()) {
-      if (identity !== undefined) this.identified(session, identity);
+    for (const { session, announced, hasDiverged } of this.#peers.values()) {
+      if (announced !== undefined) this.identified(session, announced, hasDiverged);
     }
   }
 

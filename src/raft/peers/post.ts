@@ -7,6 +7,7 @@ import { FlotillaError, shown } from "../../lib/errors.ts";
 import { CONTROL, type Session, STREAMS } from "../../link/contract.ts";
 import type { RawNode } from "../core/raw_node.ts";
 import type { AppendMessage, Message, RaftId } from "../core/types.ts";
+import { MARKS_CAPABILITY } from "../state/marks.ts";
 import { decodeFrame, encodeFrame, type RaftFrame } from "./frames.ts";
 import { decodeMessage, encodeMessage } from "./message_codec.ts";
 import type { PeerTable } from "./peer_table.ts";
@@ -15,7 +16,7 @@ import { PART_BYTES, Transfers } from "./transfers.ts";
 const CLUSTER_ID_BYTES = 8;
 
 /** The methods of the Raft core that `Post` needs to report whether messages and snapshots were delivered. */
-type Sender = Pick<RawNode, "progress" | "reportUnreachable" | "reportSnapshot">;
+type Sender = Pick<RawNode, "progress" | "reportUnreachable" | "reportGone" | "reportSnapshot">;
 
 interface LargeAppend {
   readonly session: Session;
@@ -64,7 +65,10 @@ export class Post {
    * still in flight to that peer. All other frames arrive unless the session ends.
    */
   frame(session: Session, frame: RaftFrame): void {
-    const bytes = encodeFrame(frame);
+    const isTooNew = frame.kind === "identity" && !session.capabilities.has(MARKS_CAPABILITY);
+    const bytes = encodeFrame(
+      isTooNew ? { ...frame, identity: { ...frame.identity, standing: undefined } } : frame,
+    );
     if (bytes.byteLength > PART_BYTES) this.#transfers.send(session, frame.kind, bytes);
     else session.send(CONTROL, this.#port, bytes);
   }
@@ -112,13 +116,13 @@ export class Post {
   }
 
   /**
-   * Called when a peer disconnects. Tells the Raft core that the peer is unreachable, and that any snapshot
+   * Called when a peer disconnects. Tells the Raft core that the peer is gone, and that any snapshot
    * being sent to the peer is lost.
    */
   down(session: Session, raw: Sender | undefined): void {
     this.#transfers.down(session);
     const raftId = this.#peers.down(session);
-    if (raftId !== undefined) raw?.reportUnreachable(raftId);
+    if (raftId !== undefined) raw?.reportGone(raftId);
     for (const [to, append] of this.#largeAppends) {
       if (append.session === session) this.#largeAppends.delete(to);
     }

@@ -13,6 +13,7 @@ import {
 } from "../../lib/codec/codec.ts";
 import { wrong } from "../../lib/codec/shape.ts";
 import { CAPABILITY, HOLDER, KEY, LEASE_NAME, RAFT_ID, SESSION, TOKEN, TTL_MS } from "./fields.ts";
+import { type Mark, MARK_FIELDS } from "./marks.ts";
 import { MEMBER, type MemberRecord } from "./members.ts";
 
 export type { MemberRecord } from "./members.ts";
@@ -64,7 +65,9 @@ export type Command =
   /** Sent by the leader when all members have a capability (../membership/capabilities.ts). */
   | { readonly kind: "enable"; readonly capability: string }
   /** A command for the annex (../annex.ts). The state only notes the index of its entry. */
-  | { readonly kind: "annex"; readonly data: Uint8Array };
+  | { readonly kind: "annex"; readonly data: Uint8Array }
+  /** Sent by a leader once in its term (marks.ts). For an annex with content, it is a command without data. */
+  | { readonly kind: "mark"; readonly term: number; readonly time: number; readonly id: number };
 
 /** A command, with the session and sequence number used to deduplicate retries. */
 export interface Envelope {
@@ -100,10 +103,12 @@ const COMMAND: Codec<Command> = union("kind", {
   "remove-member": { raftId: RAFT_ID },
   enable: { capability: CAPABILITY },
   annex: { data: BYTES },
+  mark: MARK_FIELDS,
 });
 
 /** How many kinds `COMMAND` has. */
-const KINDS = 12;
+const KINDS = 13;
+const MARK_KIND = 12;
 
 const ENVELOPE = checked(
   record<Envelope>({
@@ -129,6 +134,20 @@ export function hasUnknownCommand(bytes: Uint8Array): boolean {
   // The kind follows three varints, each of which ends with a byte below 0x80.
   for (let ended = 0; ended < 3 && at < bytes.byteLength; at++) if ((bytes[at] as number) < 0x80) ended++;
   return (bytes[at] ?? 0) >= KINDS;
+}
+
+/** Returns the mark in the data of the entry at `index`, if it has one. Decodes no other command. */
+export function markIn(index: number, bytes: Uint8Array): Mark | undefined {
+  if (isFromApplication(bytes) || bytes[3] !== MARK_KIND) return undefined;
+  try {
+    const { command } = decodeEnvelope(bytes);
+    return command.kind === "mark"
+      ? { index, term: command.term, time: command.time, id: command.id }
+      : undefined;
+  } catch {
+    // The state ignores a malformed command, too.
+    return undefined;
+  }
 }
 
 /** Whether an application proposed the command in `bytes`. Only such commands have a session above 0. */

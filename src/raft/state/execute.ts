@@ -12,6 +12,7 @@ import {
   STATE_BYTES_MAX,
   VALUE_BYTES_MAX,
 } from "./limits.ts";
+import { MARKS_CAPABILITY, MARKS_MAX } from "./marks.ts";
 import { type Parts, stateBytesOf } from "./parts.ts";
 import type { Result } from "./results.ts";
 
@@ -58,6 +59,13 @@ export function execute(parts: Parts, index: number, command: Command): Effect {
     case "enable":
       parts.capabilities.add(command.capability);
       return done(parts);
+    case "mark": {
+      const { term, time, id } = command;
+      parts.capabilities.add(MARKS_CAPABILITY);
+      parts.marks = [...parts.marks, { index, term, time, id }].slice(-MARKS_MAX);
+      if (parts.annexIndex > 0) parts.annexIndex = index;
+      return done(parts);
+    }
     case "annex":
       parts.annexIndex = index;
       return done(parts);

@@ -1,6 +1,7 @@
 /** The parts of the replicated state. */
 import type { KeyValues } from "./key_values.ts";
 import type { Leases } from "./leases.ts";
+import type { Mark } from "./marks.ts";
 import type { Members } from "./members.ts";
 import type { Sessions } from "./sessions.ts";
 
@@ -16,6 +17,8 @@ export interface Parts {
   readonly capabilities: Set<string>;
   /** The index of the last command for the annex; 0 if there was none. */
   annexIndex: number;
+  /** The latest marks, oldest first. */
+  marks: readonly Mark[];
 }
 
 /** Returns the number of bytes that count towards `STATE_BYTES_MAX`. */

@@ -13,6 +13,7 @@ import { type Change, KeyValues, type StoredValue } from "./key_values.ts";
 import { type Lease, Leases } from "./leases.ts";
 import { CLUSTER_ID } from "./fields.ts";
 import { COUNTER_MAX, LINEAGE_MAX, MEMBERS_MAX } from "./limits.ts";
+import type { Mark } from "./marks.ts";
 import { MEMBER, type MemberRecord, Members } from "./members.ts";
 import { type Parts, stateBytesOf } from "./parts.ts";
 import type { Result } from "./results.ts";
@@ -86,6 +87,7 @@ export class ReplicatedState {
       members,
       capabilities: new Set(formation.capabilities),
       annexIndex: 0,
+      marks: [],
     });
   }
 
@@ -111,6 +113,11 @@ export class ReplicatedState {
   /** The index of the last command for the annex; 0 if there was none. */
   get annexIndex(): number {
     return this.#parts.annexIndex;
+  }
+
+  /** The latest marks, oldest first. */
+  get marks(): readonly Mark[] {
+    return this.#parts.marks;
   }
 
   /** The map's revision. It starts at 0 and every change of the map raises it by one. */

@@ -19,6 +19,7 @@ import {
   STATE_BYTES_MAX,
   VALUE_BYTES_MAX,
 } from "./limits.ts";
+import { MARK, type Mark } from "./marks.ts";
 import { MEMBER, type MemberRecord, Members } from "./members.ts";
 import { type Parts, stateBytesOf } from "./parts.ts";
 import { RESULT, type Result } from "./results.ts";
@@ -88,30 +89,39 @@ export interface SnapshotFields {
   readonly removedMembers: readonly number[];
   readonly capabilities: readonly string[];
   readonly annexIndex?: number;
+  readonly marks?: readonly Mark[];
 }
 
-const FORMAT = whole("the format of a snapshot", 1, 3);
-const ANNEX_INDEX = whole("the index of a command", 1);
+const FORMAT = whole("the format of a snapshot", 1, 4);
+const ANNEX_INDEX = whole("the index of a command", 0);
+const MARKS = list(MARK);
 const CAPABILITIES = list(CAPABILITY);
 
 /**
- * Format 2 appends the capabilities, and format 3 also `annexIndex`. A state has the lowest format that holds it, so
- * that earlier releases can read it.
+ * Format 2 appends the capabilities, format 3 also `annexIndex`, and format 4 also the marks. A state has the lowest
+ * format that holds it, so that earlier releases can read it.
  */
 const SNAPSHOT: Codec<SnapshotFields> = {
   write: (writer, fields) => {
-    const { annexIndex = 0 } = fields;
-    const format = annexIndex > 0 ? 3 : fields.capabilities.length > 0 ? 2 : 1;
+    const { annexIndex = 0, marks = [] } = fields;
+    const format = marks.length > 0 ? 4 : annexIndex > 0 ? 3 : fields.capabilities.length > 0 ? 2 : 1;
     FORMAT.write(writer, format);
     COMMON.write(writer, fields);
     if (format >= 2) CAPABILITIES.write(writer, fields.capabilities);
-    if (format === 3) ANNEX_INDEX.write(writer, annexIndex);
+    if (format >= 3) ANNEX_INDEX.write(writer, annexIndex);
+    if (format >= 4) MARKS.write(writer, marks);
   },
   read: (reader) => {
     const format = FORMAT.read(reader), common = COMMON.read(reader);
     const capabilities = format >= 2 ? CAPABILITIES.read(reader) : [];
     demand(format !== 2 || capabilities.length > 0, "an empty list of capabilities");
-    return { ...common, capabilities, annexIndex: format === 3 ? ANNEX_INDEX.read(reader) : 0 };
+    const annexIndex = format >= 3 ? ANNEX_INDEX.read(reader) : 0,
+      marks = format >= 4 ? MARKS.read(reader) : [];
+    demand(
+      (format !== 3 || annexIndex > 0) && (format !== 4 || marks.length > 0),
+      "a needlessly high format",
+    );
+    return { ...common, capabilities, annexIndex, marks };
   },
 };
 
@@ -139,13 +149,14 @@ export function encodeSnapshot(parts: Parts): Bytes {
     removedMembers: [...members.removed()],
     capabilities: [...capabilities],
     annexIndex: parts.annexIndex,
+    marks: parts.marks,
   });
 }
 
 /** Decodes a snapshot. Throws `malformed` for bytes that `encodeSnapshot()` would not write. */
 export function decodeSnapshot(bytes: Uint8Array): Parts {
   const read = decode(SNAPSHOT, bytes, "a snapshot");
-  const { clusterId, lineage, revision, lastToken, everGranted, annexIndex = 0 } = read;
+  const { clusterId, lineage, revision, lastToken, everGranted, annexIndex = 0, marks = [] } = read;
   demand(lineage.length <= LINEAGE_MAX, `a lineage of ${lineage.length} clusters`);
 
   demandAscending(read.values.map((each) => each.revision), revision, "revisions of keys");
@@ -176,7 +187,7 @@ export function decodeSnapshot(bytes: Uint8Array): Parts {
   const capabilities = new Set(read.capabilities);
   demand(capabilities.size === read.capabilities.length, "the same capability twice");
 
-  const parts = { clusterId, lineage, values, leases, sessions, members, capabilities, annexIndex };
+  const parts = { clusterId, lineage, values, leases, sessions, members, capabilities, annexIndex, marks };
   const stateBytes = stateBytesOf(parts);
   demand(stateBytes <= STATE_BYTES_MAX, `${stateBytes} bytes of state`);
   return parts;

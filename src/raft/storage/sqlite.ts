@@ -10,7 +10,7 @@ import { isNodeId } from "../../lib/ids.ts";
 import type { Logger } from "../../lib/logger.ts";
 import type { Random } from "../../lib/random.ts";
 import { demandDatabase, demandNoOrphan, demandRoom, fileNameOf, preparedPath } from "./sqlite_file.ts";
-import { type FileClaim, isBusy } from "./sqlite_folder.ts";
+import { type FileClaim, isBusy } from "./folder.ts";
 import type { Connect } from "./sqlite_keeper.ts";
 import { migrate } from "./sqlite_migration.ts";
 import { APPLICATION_ID, createMember, readMember, SHELF_FORMAT } from "./sqlite_tables.ts";
@@ -103,7 +103,7 @@ export async function openSqlite<Used>(
   for (const from = systemClock.now();;) {
     let db: DatabaseSync | undefined;
     try {
-      db = options.claim?.take() ?? connect(path);
+      db = options.claim?.take() as DatabaseSync | undefined ?? connect(path);
       const member = openMember(db, nodeId, random);
       // After a failed sync, the write-ahead log may exist only in the page cache, and a second sync may
       // report success without writing it. The checkpoint makes the data durable: it copies the log into the

@@ -5,7 +5,7 @@ import type { Logger } from "../../lib/logger.ts";
 import type { Random } from "../../lib/random.ts";
 import type { Snapshot } from "../core/types.ts";
 import { moveAside } from "./sqlite_file.ts";
-import { abandonedFile, noteCluster } from "./sqlite_folder.ts";
+import { abandonedFile, noteCluster } from "./folder.ts";
 import { type Connect, SqliteKeeper } from "./sqlite_keeper.ts";
 import { MirroredStorage } from "./storage.ts";
 import type { StoredMember } from "./stored_member.ts";

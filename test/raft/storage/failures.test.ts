@@ -106,7 +106,7 @@ describe("a full disk", () => {
     write(again, 4);
     expect(again.lastIndex()).toBe(4);
     again.close();
-    expect(readdirSync(folder)).toEqual(["raft-a.db"]);
+    expect(readdirSync(folder).sort()).toEqual(["flotilla.index", "raft-a.db"]);
   });
 });
 

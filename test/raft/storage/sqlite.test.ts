@@ -154,7 +154,11 @@ describe("the file of a member's storage", () => {
     storage.begin(CLUSTER, undefined);
     storage.reset();
     storage.close();
-    expect(readdirSync(join(path, "..")).sort()).toEqual(["mine.sqlite", `mine.sqlite~${CLUSTER}.old.db`]);
+    expect(readdirSync(join(path, "..")).sort()).toEqual([
+      "flotilla.index",
+      "mine.sqlite",
+      `mine.sqlite~${CLUSTER}.old.db`,
+    ]);
   });
 });
 
@@ -183,11 +187,11 @@ describe("a nodeId", () => {
   test("every nodeId gets its own storage file, with a name that is valid and unique on every file system", async () => {
     const folder = emptyFolder();
     for (const nodeId of names) (await openIn(folder, nodeId)).close();
-    const files = readdirSync(folder);
+    const files = readdirSync(folder).filter((name) => name !== "flotilla.index");
     expect(new Set(files.map((file) => file.toLowerCase())).size).toBe(names.length);
     expect(files.filter((file) => !/^raft-[a-z0-9._~-]{1,80}\.db$/.test(file))).toEqual([]);
     for (const nodeId of names) (await openIn(folder, nodeId)).close();
-    expect(readdirSync(folder).length).toBe(names.length);
+    expect(readdirSync(folder).length).toBe(names.length + 1);
   });
 
   test.each([
@@ -217,7 +221,9 @@ describe("the data of a former cluster", () => {
     storage.write({ hardState: undefined, entries: [normal(1, 9)], snapshot: undefined, mustSync: true });
     storage.reset();
     storage.close();
-    expect(readdirSync(folder).sort()).toEqual(["raft-a.db", aside, `raft-a~${OTHER_CLUSTER}.old.db`].sort());
+    expect(readdirSync(folder).sort()).toEqual(
+      ["flotilla.index", "raft-a.db", aside, `raft-a~${OTHER_CLUSTER}.old.db`].sort(),
+    );
     const options = { nodeId: "a", random: systemRandom, logger: silentLogger };
     const old = await openSqliteStorage({ ...options, path: join(folder, aside) });
     expect([await digestOf(old), old.raftId]).toEqual([digest, raftId]);
@@ -231,7 +237,7 @@ describe("the data of a former cluster", () => {
     storage.reset();
     storage.begin(CLUSTER, undefined);
     storage.close();
-    expect(readdirSync(folder)).toEqual(["raft-a.db"]);
+    expect(readdirSync(folder).sort()).toEqual(["flotilla.index", "raft-a.db"]);
   });
 });
 

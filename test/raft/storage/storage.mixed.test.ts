@@ -102,7 +102,7 @@ test("on Deno, the storage needs write permission only for its own folder", asyn
   const args = ["run", ...flags, "test/raft/storage/child.ts", "reset", folder];
   const { output } = await runChild(programOf("deno"), args, { cwd: ROOT });
   expect(output).toMatch(/^reset$/m);
-  expect(readdirSync(folder).sort()).toEqual(["raft-a.db", `raft-a~${CLUSTER}.old.db`]);
+  expect(readdirSync(folder).sort()).toEqual(["flotilla.index", "raft-a.db", `raft-a~${CLUSTER}.old.db`]);
 }, LIMIT_MS);
 
 describe.each(RUNTIMES)("on %s", (runtime) => {

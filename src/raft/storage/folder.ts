@@ -6,7 +6,6 @@
  * `createCluster()` needs the nodeId at once, and also runs where there are no files. So this module is synchronous,
  * and loads the runtime's modules only when it is used.
  */
-import type { DatabaseSync } from "node:sqlite";
 import { FlotillaError, reasonOf } from "../../lib/errors.ts";
 
 const INDEX = "flotilla.index";
@@ -15,10 +14,26 @@ const INDEX_BUSY_MS = 10_000;
 /** Primary result codes of SQLite for a file that is in use. */
 const BUSY_RESULTS = [5, 6];
 
+interface Database {
+  exec(sql: string): void;
+  prepare(sql: string): { get(): Record<string, unknown> | undefined; run(...values: string[]): unknown };
+  close(): void;
+}
+
 interface BuiltIns {
-  readonly "node:fs": typeof import("node:fs");
-  readonly "node:path": typeof import("node:path");
-  readonly "node:sqlite": typeof import("node:sqlite");
+  readonly "node:fs": {
+    existsSync(path: string): boolean;
+    readdirSync(path: string): string[];
+    statSync(
+      path: string,
+      options?: { throwIfNoEntry: false },
+    ): { size: number; mtimeMs: number } | undefined;
+  };
+  readonly "node:path": {
+    resolve(...parts: string[]): string;
+    basename(path: string, ending: string): string;
+  };
+  readonly "node:sqlite": { readonly DatabaseSync: new (path: string) => Database };
 }
 
 /** The file of a node, as far as it can be read. */
@@ -36,7 +51,7 @@ export interface NodeFile {
 export interface FileClaim {
   readonly nodeId: string;
   /** Returns the locked database at the first call. The caller must close it. */
-  take(): DatabaseSync | undefined;
+  take(): Database | undefined;
 }
 
 /** Claims the file to continue. Returns undefined if there is none. Throws `invalid-option`. */
@@ -113,10 +128,10 @@ function filesIn(dataDir: string, except?: string): NodeFile[] {
 function inspect(path: string): NodeFile | undefined {
   const stem = builtIn("node:path").basename(path, ".db").slice("raft-".length);
   const unknown = { path, nodeId: stem, clusterId: undefined, term: 0, commit: 0 };
-  let db: DatabaseSync | undefined;
+  let db: Database | undefined;
   try {
     // Opening an empty file would delete its write-ahead log.
-    if (builtIn("node:fs").statSync(path).size <= 1) return undefined;
+    if ((builtIn("node:fs").statSync(path)?.size ?? 0) <= 1) return undefined;
     db = locked(path);
     const row = db.prepare("SELECT node_id, cluster_id, term, commit_index FROM member").get() ?? {};
     const nodeId = String(row["node_id"]), clusterId = row["cluster_id"]?.toString();
@@ -137,7 +152,7 @@ function inspect(path: string): NodeFile | undefined {
 }
 
 /** Opens a member's database, which stays locked until it is closed. */
-function locked(path: string): DatabaseSync {
+function locked(path: string): Database {
   const db = new (builtIn("node:sqlite").DatabaseSync)(path);
   try {
     db.exec("PRAGMA busy_timeout = 0; PRAGMA locking_mode = EXCLUSIVE");
@@ -151,7 +166,7 @@ function locked(path: string): DatabaseSync {
   }
 }
 
-function withIndex<Result>(dataDir: string, use: (index: DatabaseSync) => Result): Result {
+function withIndex<Result>(dataDir: string, use: (index: Database) => Result): Result {
   const index = new (builtIn("node:sqlite").DatabaseSync)(builtIn("node:path").resolve(dataDir, INDEX));
   try {
     index.exec(`PRAGMA busy_timeout = ${INDEX_BUSY_MS}; BEGIN EXCLUSIVE`);
@@ -168,17 +183,17 @@ function withIndex<Result>(dataDir: string, use: (index: DatabaseSync) => Result
   }
 }
 
-function lastClusterIn(index: DatabaseSync): string | undefined {
+function lastClusterIn(index: Database): string | undefined {
   return index.prepare("SELECT cluster_id FROM last").get()?.["cluster_id"]?.toString();
 }
 
-function setLastCluster(index: DatabaseSync, clusterId: string): void {
+function setLastCluster(index: Database, clusterId: string): void {
   if (lastClusterIn(index) !== clusterId) index.prepare("REPLACE INTO last VALUES (1, ?)").run(clusterId);
 }
 
 function builtIn<Name extends keyof BuiltIns>(name: Name): BuiltIns[Name] {
-  const { process } = globalThis as { process?: { getBuiltinModule?(name: string): unknown } };
-  const module = process?.getBuiltinModule?.(name);
+  const { process: node } = globalThis as { process?: { getBuiltinModule?(name: string): unknown } };
+  const module = node?.getBuiltinModule?.(name);
   if (module === undefined) throw new FlotillaError("unsupported", `this runtime has no ${name}`);
   return module as BuiltIns[Name];
 }
