@@ -21,7 +21,8 @@ const FLAGS: ReadonlyMap<string, string> = new Map([
 export function hintFor(message: string): string | undefined {
   if (/(^|[ (])(--[a-z]|FLOTILLA_)|, line \d+/.test(message)) return undefined;
   // Leaves out values, which are in quotes, and examples of addresses.
-  const text = message.replace(/"(\\.|[^"\\])*"|\S*[/@]\S*/g, ""), isOfTokens = text.startsWith("cannot check tokens");
+  const text = message.replace(/"(\\.|[^"\\])*"|\S*[/@]\S*/g, ""),
+    isOfTokens = text.startsWith("cannot check tokens");
   const hints = new Set<string>();
   for (const { 0: word, index } of text.matchAll(/\w+\(\)|((logs|limits)\.)?\w+/g)) {
     const before = text.slice(0, index), after = text.slice(index + word.length);

@@ -36,8 +36,10 @@ const cluster = createCluster({
   recoverAfterMs: 6_000,
   secret: SECRET,
   // The pages learn who joins and leaves a room, and get the messages that they have missed.
-  channels: { "room:*": { presence: true, history: { entries: 1_000 } } },
-  users: { history: { entries: 100, ageMs: 600_000 } }, // private messages wait ten minutes for their user
+  channels: {
+    "room:*": { presence: true, history: { entries: 1_000, bytes: 1_000_000, ageMs: 86_400_000 } },
+  },
+  users: { history: { entries: 100, bytes: 100_000, ageMs: 600_000 } }, // private messages wait ten minutes for their user
 });
 
 // --- Signing in: a cookie contains the name of the user and a signature, which only the servers can create ---

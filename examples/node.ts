@@ -9,7 +9,7 @@
  * `--dev` is for development on one machine. Without it, nodes need a shared `--secret`, and the API needs a
  * token.
  *
- * With `--history 'room:*=1000'` on all nodes, each of these channels keeps its last 1,000 messages, and an SDK
+ * With `--config examples/deploy/flotilla.jsonc` on all nodes, each room keeps its latest messages, and an SDK
  * client that returns gets those that it has missed. The nodes keep the messages themselves, which needs a
  * majority of them. With `--logs redis://host:6379`, Redis keeps the messages.
  *

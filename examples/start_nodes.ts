@@ -69,7 +69,7 @@ export class DemoNode {
       name,
       "--port",
       String(port),
-      `--history=${NEWS}=1000`,
+      `--config=${here("start.jsonc")}`,
       ...(nodes === "" ? [] : ["--nodes", nodes]),
     ];
     // With the user's settings, the node could demand an API token, or join the user's real cluster.

@@ -16,7 +16,9 @@ const cluster = createCluster({
   nodeId: `node-${PORT}`,
   nodes: PORTS.split(" ").map((port) => `ws://127.0.0.1:${port}`),
   secret: SECRET,
-  channels: { "room:*": { presence: true, history: { entries: 1_000 } } },
+  channels: {
+    "room:*": { presence: true, history: { entries: 1_000, bytes: 1_000_000, ageMs: 86_400_000 } },
+  },
 });
 
 // Anybody may sign in with any name. In a product, your backend checks a password first.

@@ -1,5 +1,5 @@
 /**
- * Writes docs/options.md, docs/limits.md and docs/metrics.md, and checks the numbers that other pages quote. `npm run format` runs this
+ * Writes docs/api.md, docs/options.md, docs/limits.md and docs/metrics.md, and checks the numbers that other pages quote. `npm run format` runs this
  * script. `npm run check` runs it with `--check`, which fails for a stale page instead of writing it.
  */
 import { writeFileSync } from "node:fs";
@@ -7,6 +7,7 @@ import { join } from "node:path";
 import process from "node:process";
 import { exists, textOf } from "../../test/support/source.ts";
 import { root } from "../install.mjs";
+import { apiPage } from "./api.mjs";
 import { limitsPage } from "./limits.mjs";
 import { metricsPage } from "./metrics.mjs";
 import { optionsPage } from "./options.mjs";
@@ -17,6 +18,7 @@ const HEADER =
 
 const problems = [];
 const pages = {
+  "docs/api.md": apiPage(),
   "docs/options.md": optionsPage(problems),
   "docs/limits.md": limitsPage(),
   "docs/metrics.md": metricsPage(),

@@ -53,8 +53,8 @@ const SECTIONS = [
   ["`createResumableStreamContext`", ["ResumableStreamOptions"], {}],
 ];
 
-/** Returns the page, and adds to `problems` each comment that is missing or names a wrong default. */
-export function optionsPage(problems) {
+/** Calls `use` with a function that lists the properties of an exported type, and with the type checker. */
+export function withPublicTypes(use) {
   const api = new API({ cwd: root });
   try {
     const [{ checker, program }] = api.updateSnapshot({ openProject: `${root}/tsconfig.json` }).getProjects();
@@ -68,6 +68,15 @@ export function optionsPage(problems) {
       return checker.getPropertiesOfType(checker.getDeclaredTypeOfSymbol(declared))
         .filter((property) => !property.getJsDocTags(checker).some(({ name }) => name === "deprecated"));
     };
+    return use(propertiesOf, checker);
+  } finally {
+    api.close();
+  }
+}
+
+/** Returns the page, and adds to `problems` each comment that is missing or names a wrong default. */
+export function optionsPage(problems) {
+  return withPublicTypes((propertiesOf, checker) => {
     const sections = SECTIONS.map(([heading, types, defaults]) => {
       const rows = new Map();
       for (const property of types.flatMap(propertiesOf)) {
@@ -95,13 +104,11 @@ take the options of \`serve\` that are not about listening, and only \`attach\` 
 
 ${sections.join("\n\n")}
 `;
-  } finally {
-    api.close();
-  }
+  });
 }
 
 /** Returns the first sentence of a comment, with those that explain a value ("`drop`: …"), and its default. */
-function partsOf(comment) {
+export function partsOf(comment) {
   const sentences = comment.replace(/:\n- [^]*?\n\n/, ". ").replace(/\s+/g, " ").trim().split(
     /(?<=\.) (?=[A-Z`\d])/,
   );

@@ -258,7 +258,7 @@ export interface ClusterOptions extends DeprecatedClusterOptions {
   /** Whether this node takes part in leader elections and holds the replicated state. Default true. */
   readonly raft?: boolean | undefined;
   /**
-   * Whether this node is a guest. A guest connects to the cluster temporarily to send messages to clients. It
+   * Whether this node is a guest, which connects to the cluster temporarily to send messages to clients. It
    * has no clients of its own and takes no part in Raft. Default: true only on runtimes that cannot open a
    * port, such as Cloudflare Workers.
    */

@@ -109,7 +109,7 @@ export interface ListenOptions extends DeprecatedListenOptions {
    * The addresses of the reverse proxies in front of this server, for example `["10.0.0.5"]`, or ranges like
    * `["10.0.0.0/8"]`. The server then takes the client's address from the header `X-Forwarded-For`, or if
    * there is none, from `Forwarded`. Each proxy must add to that header or replace it; a proxy that uses
-   * `Forwarded` must remove `X-Forwarded-For`. Default: these headers are ignored.
+   * `Forwarded` must remove `X-Forwarded-For`. Default: no proxy is trusted.
    *
    * If you do not know the addresses, give the number of entries that your proxies add to the header, for example 2
    * for a load balancer of Google Cloud. Clients must then be unable to reach the server past the proxies.
