@@ -77,7 +77,7 @@ import {
   utf8,
   viewOf,
 } from "./lib/bytes.ts";
-import { decodeFeedFrame, type FeedFrame, HISTORY } from "./client_protocol/logs.ts";
+import { decodeFeedFrame, DELETED, type FeedFrame, HISTORY } from "./client_protocol/logs.ts";
 import { cutText } from "./lib/codec/cut_text.ts";
 import { FlotillaError, knownErrorCode, shown } from "./lib/errors.ts";
 import { CHANNEL_BYTES_MAX } from "./lib/limits.ts";
@@ -126,7 +126,7 @@ export const KIND = {
  * The additions to this protocol that this release knows. An unknown kind of message ends the connection, so each new
  * kind needs a name here, and may be sent only if the other side has named it. Never rename or remove one.
  */
-export const CAPABILITIES: readonly string[] = [MOVE, HISTORY];
+export const CAPABILITIES: readonly string[] = [MOVE, HISTORY, DELETED];
 const CAPABILITIES_BYTES_MAX = 1_024;
 
 /** The topics of requests. A request with another topic is answered with the error `unsupported`. */
@@ -215,6 +215,13 @@ export interface MessageInfo {
 export interface HistoryMessage extends MessageInfo {
   readonly data: string | Bytes;
   readonly offset: string;
+}
+
+/** Says that a message of a history or an inbox was deleted. The client may never have got it. */
+export interface Deletion {
+  readonly offset: string;
+  /** Whether the history was cleared. All messages whose offsets sort before `offset` are then deleted. */
+  readonly cleared: boolean;
 }
 
 /** Selects a page of a history. */
@@ -444,7 +451,7 @@ export function encodeHello(
   messageBytesMax?: number,
   hasHistory = false,
 ): Bytes {
-  const capabilities = CAPABILITIES.filter((name) => hasHistory || name !== HISTORY);
+  const capabilities = CAPABILITIES.filter((name) => hasHistory || (name !== HISTORY && name !== DELETED));
   return withText(
     headed(KIND.hello),
     JSON.stringify({ connectionId, nodeId, messageBytesMax, capabilities }),

@@ -9,6 +9,7 @@ import { whole } from "../lib/option_rules.ts";
 import { utf8Length } from "../lib/codec/utf8_length.ts";
 import type { Retention } from "../log/store.ts";
 import type { PublishOptions } from "../router/contract.ts";
+import type { Erased, EraseOptions } from "./history/contract.ts";
 
 export type { HistoryMessage, HistoryOptions, Member, MessageInfo };
 
@@ -95,6 +96,14 @@ export interface Channel {
   publish(data: string | Uint8Array, options?: ChannelPublishOptions): Promise<Published>;
   /** Resolves with earlier messages, oldest first. Rejects with `unsupported` unless the channel has `history`. */
   history(options?: HistoryOptions): Promise<HistoryMessage[]>;
+  /**
+   * Deletes a message from the history, if that still has it. SDK subscribers get the event `deleted`, also when they
+   * return later. Rejects like `history()`, and with `unsupported` while the cluster has nodes of an older release.
+   * After any error, it is safe to call again.
+   */
+  deleteMessage(offset: string): Promise<Erased>;
+  /** Deletes all messages of the history, like `deleteMessage()`. */
+  clearHistory(): Promise<Erased>;
   /**
    * Subscribes a connection, which may be on any node, until the connection closes or is removed. Once the
    * call has resolved, the connection gets every later publication of the nodes that are connected to its node.
@@ -190,6 +199,15 @@ export interface UserHandle {
   publish(data: string | Uint8Array, options?: ChannelPublishOptions): Promise<Published>;
   /** Resolves with the messages in the user's inbox, like `Channel.history`. */
   history(options?: HistoryOptions): Promise<HistoryMessage[]>;
+  /** Deletes a message from the user's inbox, like `Channel.deleteMessage`. */
+  deleteMessage(offset: string): Promise<Erased>;
+  /** Empties the user's inbox, like `Channel.clearHistory`. */
+  clearHistory(): Promise<Erased>;
+  /**
+   * Empties the user's inbox, and deletes what the user's connections have published in all histories. Reads all
+   * histories for that. Close the user's connections first, because later messages stay.
+   */
+  erase(options?: EraseOptions): Promise<Erased>;
   /**
    * Resolves with the connections of the user. Leaves out nodes that do not answer in time. Rejects with
    * `backpressure` if one of the user's nodes is too overloaded to answer. A connection that was just closed stays in

@@ -60,6 +60,8 @@ export class Handles {
       name,
       publish: (data, options) => this.publish(name, data, options),
       history: (options) => this.#history(channelAudience(name), options),
+      deleteMessage: (offset) => this.#parts.histories.eraser.deleteMessage(channelAudience(name), offset),
+      clearHistory: () => this.#parts.histories.eraser.clear(channelAudience(name)),
       add: (connectionId, options) => this.#parts.scheduler.after(this.#add(name, connectionId, options)),
       remove: (connectionId) => this.#parts.scheduler.after(this.#remove(name, connectionId)),
       members: () => this.#parts.memberLists.ofChannel(name),
@@ -76,6 +78,9 @@ export class Handles {
       userId,
       publish: (data, options = {}) => this.#publish({ audience }, data, options),
       history: (options) => this.#history(audience, options),
+      deleteMessage: (offset) => this.#parts.histories.eraser.deleteMessage(audience, offset),
+      clearHistory: () => this.#parts.histories.eraser.clear(audience),
+      erase: (options) => this.#parts.histories.eraser.eraseUser(userId, options),
       connections: () => this.#parts.memberLists.ofUser(userId),
       close: (code = 1000, reason = "") =>
         this.#parts.scheduler.after(this.#parts.userCloser.close({ userId, code, reason })),

@@ -1,4 +1,5 @@
 import {
+  type Deletion,
   encodeSubscribe,
   HISTORY_LAST_DEFAULT,
   type HistoryMessage,
@@ -65,6 +66,7 @@ interface Change {
 
 interface Events {
   readonly message: { readonly data: string | Bytes; readonly info: MessageInfo };
+  readonly deleted: Deletion;
   readonly join: Member;
   readonly leave: Member;
   readonly subscribed: { readonly recovered: boolean };
@@ -140,6 +142,7 @@ export class Channel implements ClientChannel {
     this.#publications = new Publications(name, this.#ask, settings.clock, canRetry);
     this.follower = new Follower(`c${String(name)}`, this.#ask, settings.clock, {
       entry: ({ data, ...info }) => void this.#events.emit("message", { data, info }),
+      deleted: (deletion) => void this.#events.emit("deleted", deletion),
       caughtUp: () => {
         this.#endCatchingUp(true);
         if (!this.follower.isRecovered) this.#mayHaveMissed(false);

@@ -421,7 +421,8 @@ export class Client implements FlotillaClient {
     if (this.#inbox?.feed !== feed) {
       this.#inbox = new Inbox(feed, this.#asker, this.#settings, {
         isHeard: () => this.#events.has("message"),
-        message: (data) => void this.#events.emit("message", data),
+        message: (data, info) => void this.#events.emit("message", data, info),
+        deleted: (deletion) => void this.#events.emit("deleted", deletion),
         caughtUp: (recovered) => void this.#events.emit("inbox", { recovered }),
       });
     }

@@ -9,7 +9,14 @@
  * `connect()` returns a `Client`, which outlives its connections. A `ServerConnection` is one WebSocket. It
  * passes the messages of the node to the `Client`, and makes an `Incoming` for each stream.
  */
-import type { HistoryMessage, HistoryOptions, Member, MessageInfo, Published } from "../client_protocol.ts";
+import type {
+  Deletion,
+  HistoryMessage,
+  HistoryOptions,
+  Member,
+  MessageInfo,
+  Published,
+} from "../client_protocol.ts";
 import type { Bytes } from "../lib/bytes.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { ErrorCode, FlotillaError } from "../lib/errors.ts";
@@ -169,6 +176,8 @@ export interface ClientEvents {
    * it has not seen are no longer kept. Only with the server's option `users: { history }`.
    */
   readonly inbox: { readonly recovered: boolean };
+  /** A message in the user's inbox was deleted. Comes only while `message` has a listener. */
+  readonly deleted: Deletion;
   /** The client has ended and will not reconnect. Always the last event. */
   readonly close: ClientClose;
 }
@@ -270,6 +279,8 @@ export interface FlotillaClient extends AsyncDisposable {
    * connection can open, the client stays disconnected, and leaves its channels after `leaveDelayMs`.
    */
   reconnect(): void;
+  /** A message from the user's inbox also has `info`, with its offset. */
+  on(name: "message", listener: (data: ClientEvents["message"], info?: MessageInfo) => void): Unsubscribe;
   /**
    * Calls `listener` for each event, until the returned function is called. Errors thrown by listeners are
    * only logged.
@@ -337,6 +348,8 @@ export interface SubscriptionOptions {
   readonly last?: number | undefined;
   /** Called for each message. */
   readonly onMessage?: ((data: string | Bytes, info: MessageInfo) => void) | undefined;
+  /** Called when a message of the history was deleted. */
+  readonly onDeleted?: ((deletion: Deletion) => void) | undefined;
   /** Called when a member joins. Needs the channel option `presence` and the action `presence`, like `onLeave`. */
   readonly onJoin?: ((member: Member) => void) | undefined;
   /** Called when a member leaves. */
@@ -415,6 +428,8 @@ export interface ClientChannel {
    */
   members(options?: RequestOptions): Promise<Member[]>;
   on(event: "message", listener: (data: string | Bytes, info: MessageInfo) => void): Unsubscribe;
+  /** Calls `listener` when a message of the history was deleted, also if the client was away then. */
+  on(event: "deleted", listener: (deletion: Deletion) => void): Unsubscribe;
   /**
    * Calls `listener` when a member joins or leaves. A user with several connections joins only once, and
    * leaves only after the last connection has gone.

@@ -1,3 +1,4 @@
+import type { Deletion } from "../client_protocol.ts";
 import { encodeLogRequest, type FeedFrame, LOG_TOPIC, type ReceivedEntry } from "../client_protocol/logs.ts";
 import type { Clock } from "../lib/clock.ts";
 import { FlotillaError, knownErrorCode } from "../lib/errors.ts";
@@ -9,6 +10,7 @@ const RETRY_MS = 1_000;
 
 export interface FollowerEvents {
   entry(entry: ReceivedEntry): void;
+  deleted(deletion: Deletion): void;
   /** The follower has all that the history had when it began or resumed on this connection, or after a gap. */
   caughtUp(): void;
   /** The history's store has long been out of service. The node keeps trying. */
@@ -84,7 +86,12 @@ export class Follower {
       for (const entry of frame.entries) {
         // A listener has subscribed anew, at another position.
         if (this.#awaited !== 0) return;
-        this.#events.entry(entry);
+        if (!entry.isNotice) this.#events.entry(entry);
+        else {
+          for (const offset of (entry.data as string).split(" ")) {
+            this.#events.deleted({ offset: offset || entry.offset, cleared: !offset });
+          }
+        }
       }
       this.#goal ??= frame.to;
     } else if (frame.from === "" || frame.isGap) {

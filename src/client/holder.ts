@@ -1,4 +1,4 @@
-import type { MessageInfo } from "../client_protocol.ts";
+import type { Deletion, MessageInfo } from "../client_protocol.ts";
 import type { Bytes } from "../lib/bytes.ts";
 import { sleep } from "../lib/clock.ts";
 import { FlotillaError, shown } from "../lib/errors.ts";
@@ -15,7 +15,14 @@ const RETRY_MS = 1_000;
 
 type Message = [data: string | Bytes, info: MessageInfo];
 type Listener = Exclude<keyof SubscriptionOptions, "last">;
-const LISTENERS: readonly string[] = ["onMessage", "onJoin", "onLeave", "onSubscribed", "onRemoved"];
+const LISTENERS: readonly string[] = [
+  "onMessage",
+  "onDeleted",
+  "onJoin",
+  "onLeave",
+  "onSubscribed",
+  "onRemoved",
+];
 
 /**
  * What `Client.subscribe()` returns. The channel may be subscribed already, so the earlier messages come as a page,
@@ -34,6 +41,8 @@ export class Holder implements Subscription, Hold {
   readonly #paged = new Set<string | undefined>();
   /** The messages that wait for the page. */
   #waiting: Message[] | undefined;
+  /** The deletions that wait for the page, which may still have their messages. */
+  readonly #deletions: Deletion[] = [];
   #isOpen = true;
   #reject: (error: FlotillaError) => void = () => {};
 
@@ -57,7 +66,14 @@ export class Holder implements Subscription, Hold {
     this.#settings = settings;
     this.watchesPresence = Boolean(options.onJoin ?? options.onLeave);
     if (last > 0) this.#waiting = [];
-    this.#stops.push(channel.on("message", (...message: Message) => this.#received(message)));
+    this.#stops.push(
+      channel.on("message", (...message: Message) => this.#received(message)),
+      channel.on(
+        "deleted",
+        (deletion: Deletion) =>
+          this.#waiting ? this.#deletions.push(deletion) : this.#emit("onDeleted", deletion),
+      ),
+    );
     if (this.watchesPresence) {
       this.#stops.push(
         channel.on("join", (member) => this.#emit("onJoin", member)),
@@ -121,6 +137,7 @@ export class Holder implements Subscription, Hold {
         this.#paged.add(info.offset);
       }
       for (const message of waiting) if (!isOlder(message)) this.#received(message);
+      for (const deletion of this.#deletions.splice(0)) this.#emit("onDeleted", deletion);
     }
     if (!this.#isOpen) return;
     this.#stops.push(this.channel.on("subscribed", (event) => this.#emit("onSubscribed", event)));

@@ -1,3 +1,4 @@
+import type { Deletion, MessageInfo } from "../client_protocol.ts";
 import type { FeedFrame } from "../client_protocol/logs.ts";
 import type { Bytes } from "../lib/bytes.ts";
 import { reasonOf } from "../lib/errors.ts";
@@ -9,7 +10,8 @@ import type { Ask } from "./requests.ts";
 export interface InboxEvents {
   /** Whether the application listens for messages. */
   isHeard(): boolean;
-  message(data: string | Bytes): void;
+  message(data: string | Bytes, info: MessageInfo): void;
+  deleted(deletion: Deletion): void;
   caughtUp(recovered: boolean): void;
 }
 
@@ -34,10 +36,11 @@ export class Inbox {
     this.#events = events;
     this.#key = `flotilla.inbox.${feed.slice(1)}`;
     const follower = this.#follower = new Follower(feed, ask, settings.clock, {
-      entry: ({ data, offset }) => {
-        events.message(data);
-        if (!events.isHeard()) follower.seek(offset);
+      entry: ({ data, ...info }) => {
+        events.message(data, info);
+        if (!events.isHeard()) follower.seek(info.offset);
       },
+      deleted: events.deleted,
       caughtUp: () => events.caughtUp(follower.isRecovered),
     });
     follower.seek(this.#saved = ZERO_OFFSET);

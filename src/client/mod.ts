@@ -32,7 +32,14 @@ export type {
   SubscriptionOptions,
   WebSocketConstructor,
 } from "./contract.ts";
-export type { HistoryMessage, HistoryOptions, Member, MessageInfo, Published } from "../client_protocol.ts";
+export type {
+  Deletion,
+  HistoryMessage,
+  HistoryOptions,
+  Member,
+  MessageInfo,
+  Published,
+} from "../client_protocol.ts";
 export { CompactedError } from "../lib/compacted.ts";
 export { type ErrorCode, FlotillaError } from "../lib/errors.ts";
 export type { Unsubscribe } from "../lib/events.ts";

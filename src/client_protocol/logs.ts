@@ -10,7 +10,8 @@
  *                                                      A history goes on, but its store has long been out of service
  *
  * An entry is `flags | offset | time | connectionId | userId | payload`. It leaves out an offset that follows from the
- * one before, and the two ids unless a client has published it.
+ * one before, and the two ids unless a client has published it. The payload of a _notice_ has the offsets of deleted
+ * messages, separated by spaces, or nothing if all earlier messages are deleted.
  *
  * A client accepts `entries` only if `from` is its own offset, and otherwise asks to `resume` there. So whatever
  * happens to connections and nodes, it gets each entry once.
@@ -21,6 +22,8 @@ import { nextOffset } from "../lib/offset.ts";
 
 /** The capability for these frames in channels, and for the topic `publishOnce`. A node names it only if it has histories. */
 export const HISTORY = "history";
+/** The capability of an SDK for notices of deletions in `entries`. */
+export const DELETED = "deleted";
 /** The reply to a subscribe request in a channel with history. */
 export const HAS_HISTORY = "history";
 /** The `number` of a `history` request for the newest page, which every subscriber may have, as with `last`. */
@@ -53,7 +56,7 @@ export const LOG_TOPIC = {
 /** How many bytes of frames a reader may get before it gives credit. */
 export const READER_WINDOW_BYTES = 262_144;
 
-const [TEXT, HAS_OFFSET, HAS_SENDER] = [1, 2, 4];
+const [TEXT, HAS_OFFSET, HAS_SENDER, NOTICE] = [1, 2, 4, 8];
 const NAME_BYTES_MAX = 1_024;
 
 export interface LogRequest {
@@ -72,6 +75,7 @@ export interface WireEntry {
   readonly userId: string;
   readonly isText: boolean;
   readonly payload: Uint8Array;
+  readonly isNotice?: boolean;
 }
 
 export interface ReceivedEntry {
@@ -80,6 +84,7 @@ export interface ReceivedEntry {
   readonly time: number;
   readonly connectionId: string | null;
   readonly userId: string | null;
+  readonly isNotice?: true;
 }
 
 export interface Position {
@@ -146,9 +151,12 @@ export function decodeLogRequest(payload: string | Bytes): LogRequest {
 export function encodeEntries(feed: string, from: string, to: string, entries: readonly WireEntry[]): Bytes {
   const writer = writerWith(LOG_KIND.entries, feed, from, to);
   let before = from;
-  for (const { offset, time, connectionId, userId, isText, payload } of entries) {
+  for (const { offset, time, connectionId, userId, isText, payload, isNotice } of entries) {
     const hasOffset = offset !== nextOffset(before), hasSender = connectionId !== "";
-    writer.byte((isText ? TEXT : 0) | (hasOffset ? HAS_OFFSET : 0) | (hasSender ? HAS_SENDER : 0));
+    writer.byte(
+      (isNotice ? NOTICE | TEXT : isText ? TEXT : 0) | (hasOffset ? HAS_OFFSET : 0) |
+        (hasSender ? HAS_SENDER : 0),
+    );
     if (hasOffset) writer.text(offset);
     writer.varint(time);
     if (hasSender) { for (const text of [connectionId, userId]) writer.text(text); }
@@ -197,7 +205,8 @@ export function decodeFeedFrame(frame: Bytes): FeedFrame | undefined {
     const connectionId = flags & HAS_SENDER ? text() : null,
       userId = flags & HAS_SENDER ? text() || null : null;
     const payload = reader.bytes(Infinity) as Bytes;
-    entries.push({ data: flags & TEXT ? fromUtf8(payload) : payload, offset, time, connectionId, userId });
+    const entry = { data: flags & TEXT ? fromUtf8(payload) : payload, offset, time, connectionId, userId };
+    entries.push(flags & NOTICE ? { ...entry, isNotice: true } : entry);
   }
   return { kind: "entries", feed, from, to, entries, bytes: frame.byteLength };
 }

@@ -1,5 +1,7 @@
 /** The interface of a node for servers and applications. `ClusterManager` implements it. */
+import type { BackupOptions, BackupSummary, RestoreOptions } from "../backup/contract.ts";
 import type { Channel, UserHandle } from "../channel/contract.ts";
+import type { HistoriesQuery, HistorySummary } from "../channel/history/contract.ts";
 import type { ConnectionDetails, ConnectionSink } from "../connection/sink.ts";
 import type { ConnectionInfo, ConnectionPage, ListOptions } from "../directory/contract.ts";
 import type { DownReason, LinkStats, PeerStatus } from "../link/contract.ts";
@@ -30,6 +32,8 @@ export type {
   MessageInfo,
   UsersOptions,
 } from "../channel/contract.ts";
+export type * from "../backup/contract.ts";
+export type * from "../channel/history/contract.ts";
 export type { ConnectionInfo, ConnectionPage, ListOptions };
 export type {
   DeliverOptions,
@@ -363,6 +367,23 @@ export interface Cluster {
   log(name: string): Log;
   /** Resolves with the names of the logs, in order. */
   logs(query?: LogsQuery): Promise<string[]>;
+  /** Resolves with the histories and inboxes that have messages. */
+  histories(query?: HistoriesQuery): Promise<HistorySummary[]>;
+  /**
+   * Returns a backup of the logs, histories, inboxes and the shared state, each as of one moment. The cluster goes on
+   * serving, and the backup advances as the stream is read. The stream fails with the errors of the store.
+   */
+  backup(options?: BackupOptions): ReadableStream<Uint8Array>;
+  /**
+   * Restores a backup into a cluster without data. Meanwhile, other calls on logs and histories, and writes to the
+   * state, reject with `unavailable`. Rejects with `conflict` if the cluster has data, with `malformed` if the backup is
+   * damaged, and with `store-full` if it does not fit; nothing is restored then. After any other error, such as `aborted`,
+   * the cluster may hold those calls back until a restore is repeated. Does not cancel a `ReadableStream`.
+   */
+  restore(
+    source: ReadableStream<Uint8Array> | AsyncIterable<Uint8Array>,
+    options?: RestoreOptions,
+  ): Promise<BackupSummary>;
   /**
    * Registers the handler for `requestNode()` calls with this name, from any node including this one.
    * `handler` gets the data and the nodeId of the calling node, and returns text, bytes or a promise of them.

@@ -1,6 +1,11 @@
+import { backup } from "../backup/backup.ts";
+import type { BackupContext } from "../backup/context.ts";
+import { restore } from "../backup/restore.ts";
 import { ChannelRequests } from "../channel/channel_requests.ts";
 import { Channels } from "../channel/channels.ts";
 import { describeChannels } from "../channel/contract.ts";
+import { listHistories } from "../channel/history/listing.ts";
+import { QuietRetention } from "../channel/history/retention.ts";
 import type { Outboxes } from "../connection/outboxes.ts";
 import type { ConnectionDetails, ConnectionProvider, ConnectionSink } from "../connection/sink.ts";
 import type { Directory } from "../directory/directory.ts";
@@ -69,6 +74,7 @@ export class ClusterManager implements Cluster, AsyncDisposable {
   readonly #streams: ClusterStreams;
   readonly #logs: NodeLogs;
   readonly #channels: Channels;
+  readonly #retention: QuietRetention | undefined;
   readonly #nodeRequests: NodeRequests;
   readonly #moveRequests: ChannelRequests;
   readonly #statuses: NodeStatuses;
@@ -112,6 +118,17 @@ export class ClusterManager implements Cluster, AsyncDisposable {
       options: { ...options, ...routerOptions },
       joined: (options) => this.#joined("use channels", options),
       missingHost: (silentPeers) => this.#statuses.missingHost(silentPeers),
+    });
+    const { rules } = this.#channels.histories;
+    this.#retention = !rules.hasAny || this.#takesNoClients ? undefined : new QuietRetention({
+      links,
+      logs: this.#logs,
+      rules,
+      clock,
+      logger,
+      isReady: () => this.running && !directory.joining,
+      hasAbsentMembers: () =>
+        raft?.view().members.some(({ status, witness }) => status === "down" && !witness) === true,
     });
     this.#nodeRequests = new NodeRequests({
       links,
@@ -242,7 +259,7 @@ export class ClusterManager implements Cluster, AsyncDisposable {
 
   get warnings(): readonly string[] {
     const { links, raft } = this.#parts;
-    const warnings = [links.refusal ?? links.outage, raft?.warning, this.#logs.health.warning];
+    const warnings = [links.refusal ?? links.outage, raft?.warning, ...this.#logs.warnings];
     return this.running ? [...new Set(warnings)].filter((warning) => warning !== undefined) : [];
   }
 
@@ -266,6 +283,7 @@ export class ClusterManager implements Cluster, AsyncDisposable {
       this.#connections.checkHealth();
     });
     this.#rebalance?.start();
+    this.#retention?.start();
     try {
       await Promise.all([this.#logs.start(), raft?.start()]);
       await links.start();
@@ -372,6 +390,15 @@ export class ClusterManager implements Cluster, AsyncDisposable {
 
   readonly log: Cluster["log"] = (name) => this.#logs.log(name);
   readonly logs: Cluster["logs"] = (query) => this.#logs.list(query);
+  readonly histories: Cluster["histories"] = (query) =>
+    listHistories(this.#logs.archive, this.#parts.options.clock, query);
+  readonly backup: Cluster["backup"] = (options) => backup(this.#forBackups, options);
+  readonly restore: Cluster["restore"] = (source, options) => restore(this.#forBackups, source, options);
+
+  get #forBackups(): BackupContext {
+    const { clock, random, logger } = this.#parts.options;
+    return { logs: this.#logs, clock, random, logger, joined: (action) => this.#joined(action) };
+  }
 
   // --- Requests between nodes ---
 
@@ -628,6 +655,7 @@ export class ClusterManager implements Cluster, AsyncDisposable {
     this.#state = "stopped";
     this.#health?.cancel();
     this.#rebalance?.stop();
+    this.#retention?.stop();
     if (!settings.force) await raft?.leave();
     router.stop();
     // Ends the pending lookups. If the router were still running, it would report their messages as `not-found`.

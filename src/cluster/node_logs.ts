@@ -1,35 +1,59 @@
-import { ERA_FLOOR } from "../link/capabilities.ts";
+import { every, type Timer } from "../lib/clock.ts";
+import { FlotillaError, RESTORING } from "../lib/errors.ts";
+import { ERA_FLOOR, UPKEEP } from "../link/capabilities.ts";
 import type { Links } from "../link/contract.ts";
+import type { LogArchive } from "../log/archive.ts";
+import { LOGS_CAPABILITY } from "../log/embedded/calls.ts";
+import { HEAD_BYTES } from "../log/embedded/head.ts";
 import { EmbeddedLogStore } from "../log/embedded/store.ts";
+import { warningsOf } from "../log/fullness.ts";
 import { StoreHealth } from "../log/health.ts";
 import { Logs } from "../log/logs.ts";
-import { logMemoryBytes, type ResolvedLogsOptions, resolveLogsOptions } from "../log/options.ts";
+import { type ResolvedLogsOptions, resolveLogsOptions } from "../log/options.ts";
 import { RedisLogStore } from "../log/redis/store.ts";
-import type { LogStore } from "../log/store.ts";
+import type { StateArchive } from "../raft/annex.ts";
 import type { RaftPart } from "../raft/contract.ts";
+import { needsUpgrade } from "../raft/membership/capabilities.ts";
 import type { ResolvedOptions } from "./options.ts";
+
+/** How often a node looks at how full its store is, in ms. */
+const LOOK_MS = 1_000;
+/** A store that stays near a limit is reported in the log this often at most, in ms. */
+const REMIND_MS = 3_600_000;
 
 /** A node's logs, on the store that its options name. */
 export class NodeLogs extends Logs {
   readonly health: StoreHealth;
+  readonly archive: LogArchive;
   /** Exists with a Redis, too: as a member of Raft, this node must apply all that the other members propose. */
   readonly #embedded: EmbeddedLogStore;
   readonly #usesEmbedded: boolean;
+  readonly #redis: RedisLogStore | undefined;
+  readonly #links: Pick<Links, "sessions">;
+  readonly #options: ResolvedOptions;
+  readonly #warnedAt = new Map<string, number>();
+  #looks: Timer | undefined;
+  #hadOlderPeers = false;
 
   /** Must run before Raft and the links start. */
   constructor(
-    links: Pick<Links, "register" | "greeting">,
+    links: Pick<Links, "nodeId" | "register" | "greeting" | "sessions">,
     raft: RaftPart | undefined,
     options: ResolvedOptions,
   ) {
     const { clock, random, proposalTimeoutMs: timeoutMs } = options;
     const logs = resolveLogsOptions(options.logs, options.dataDir);
-    const capacity = { bytesMax: logs.bytesMax, headBytesMax: logMemoryBytes() };
+    const capacity = { bytesMax: logs.bytesMax, headBytesMax: logs.countMax * HEAD_BYTES };
     const embedded = new EmbeddedLogStore({ links, raft, clock, random, capacity, timeoutMs });
-    const health = new StoreHealth(logStoreOf(logs, options) ?? embedded, clock, options.logger);
+    const redis = logStoreOf(logs, options);
+    const health = new StoreHealth(redis ?? embedded, clock, options.logger);
     super({ ...logs, clock, random, store: health.store });
     links.greeting.capabilities.add(ERA_FLOOR);
     this.health = health;
+    this.archive = (redis ?? embedded).archive;
+    this.#redis = redis;
+    this.#links = links;
+    this.#options = options;
     this.#embedded = embedded;
     this.#usesEmbedded = logs.store === "embedded";
     if (options.witness !== options.nodeId) {
@@ -41,7 +65,52 @@ export class NodeLogs extends Logs {
     return this.#usesEmbedded ? this.#embedded.fill : undefined;
   }
 
+  override get fullness(): number | undefined {
+    const shares = Object.values(this.archive.fullness);
+    return shares.length === 0 ? undefined : Math.max(...shares);
+  }
+
+  get warnings(): string[] {
+    const outage = this.#embedded.state?.isHeld === true ? RESTORING : this.health.warning;
+    return [...outage === undefined ? [] : [outage], ...warningsOf(this.archive.fullness)];
+  }
+
+  /** Returns undefined if the cluster has no shared state. Throws `unsupported` if only other nodes have it. */
+  stateArchive(action: string): StateArchive | undefined {
+    const { state } = this.#embedded;
+    const member = [...this.#links.sessions()].find(({ capabilities }) => capabilities.has(LOGS_CAPABILITY));
+    if (state !== undefined || member === undefined) return state;
+    const why = `this node does not have the shared state; use one that does, such as ${member.nodeId}`;
+    throw new FlotillaError("unsupported", `cannot ${action}: ${why}`);
+  }
+
+  /** Throws `unsupported` while a connected node would not understand a deletion or a restore. */
+  demandUpkeep(action: string): void {
+    const older = this.#olderPeers;
+    if (older.length > 0) throw needsUpgrade(action, older);
+  }
+
+  get #olderPeers(): string[] {
+    return [...this.#links.sessions()]
+      .filter(({ settings, capabilities }) =>
+        settings?.has("logs.store") === true && !capabilities.has(UPKEEP)
+      )
+      .map(({ nodeId }) => nodeId);
+  }
+
+  #look(): void {
+    const { clock, logger } = this.#options;
+    if (this.#hadOlderPeers) this.#redis?.archive.doubtIndex();
+    this.#hadOlderPeers = this.#redis !== undefined && this.#olderPeers.length > 0;
+    for (const warning of warningsOf(this.archive.fullness)) {
+      if (clock.now() < (this.#warnedAt.get(warning) ?? -Infinity) + REMIND_MS) continue;
+      this.#warnedAt.set(warning, clock.now());
+      logger.warn(warning);
+    }
+  }
+
   async start(): Promise<void> {
+    this.#looks = every(this.#options.clock, LOOK_MS, () => this.#look());
     await this.#embedded.start();
     await this.store.start();
   }
@@ -52,6 +121,7 @@ export class NodeLogs extends Logs {
   }
 
   override async stop(): Promise<void> {
+    this.#looks?.cancel();
     await super.stop();
     await this.#embedded.stop();
   }
@@ -61,7 +131,7 @@ export class NodeLogs extends Logs {
 function logStoreOf(
   { store, bytesMax }: ResolvedLogsOptions,
   options: ResolvedOptions,
-): LogStore | undefined {
+): RedisLogStore | undefined {
   if (store === "embedded") return undefined;
   const { redisTls, clusterName, clock, random, logger } = options;
   return new RedisLogStore({ url: store, redisTls, clusterName, bytesMax, clock, random, logger });

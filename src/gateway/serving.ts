@@ -133,7 +133,7 @@ export interface Serving {
   };
   readonly logs: Pick<
     Logs,
-    "store" | "clients" | "appendBytesMax" | "log" | "list" | "page" | "writes" | "fill"
+    "store" | "clients" | "appendBytesMax" | "log" | "list" | "page" | "writes" | "fill" | "fullness"
   >;
   readonly tally: Tally;
   /** See `ClusterLinks.traffic`. */

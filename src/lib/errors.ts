@@ -99,6 +99,13 @@ export function notRunning(action: string, isNew: boolean): FlotillaError {
   return new FlotillaError("not-running", `cannot ${action}: ${whyNotRunning(isNew)}`);
 }
 
+export const RESTORING = "a backup is being restored; if the restore was interrupted, repeat it";
+
+/** Returns the error "cannot <action>: …" for a call that an unfinished restore holds back. */
+export function restoring(action: string): FlotillaError {
+  return new FlotillaError("unavailable", `cannot ${action}: ${RESTORING}`);
+}
+
 export function whyNotRunning(isNew: boolean): string {
   return isNew ? "this node was not started; first call start()" : "this node has stopped";
 }

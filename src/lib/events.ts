@@ -6,7 +6,7 @@ import { isPromise } from "./is_promise.ts";
 export type Unsubscribe = () => void;
 
 interface Entry<Event> {
-  readonly listener: (event: Event) => unknown;
+  readonly listener: (event: Event, detail?: unknown) => unknown;
 }
 
 /**
@@ -38,13 +38,13 @@ export class Emitter<Events extends object> {
     return this.#listeners.has(name);
   }
 
-  /** Calls all listeners of `name`. Returns false when there are none. */
-  emit<Name extends keyof Events>(name: Name, event: Events[Name]): boolean {
+  /** Calls all listeners of `name`. Returns false when there are none. A `detail` is their second argument. */
+  emit<Name extends keyof Events>(name: Name, event: Events[Name], detail?: unknown): boolean {
     const listeners = this.#listeners.get(name) as Set<Entry<Events[Name]>> | undefined;
     if (listeners === undefined || listeners.size === 0) return false;
     for (const { listener } of [...listeners]) {
       try {
-        const returned = listener(event);
+        const returned = detail === undefined ? listener(event) : listener(event, detail);
         if (isPromise(returned)) returned.catch((thrown) => this.#report(name, thrown));
       } catch (thrown) {
         this.#report(name, thrown);

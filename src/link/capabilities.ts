@@ -14,6 +14,11 @@ export const MOVE_CAPABILITY = "move";
 export const PATIENT_LEARNER = "patient-learner";
 /** Has a store of logs that understands `Slice.eraFloor`. */
 export const ERA_FLOOR = "era-floor";
+/**
+ * Knows deleted messages, and the commands that erase, evict and restore. Raft enables it with the first such command.
+ * It lacks the prefix `raft:`, so that even a new cluster admits older nodes until then.
+ */
+export const UPKEEP = "upkeep";
 
 /**
  * The capabilities of this release. Never rename or remove one. A name that begins with `raft:` must also be

@@ -18,6 +18,11 @@ export interface LogsOptions {
    * otherwise an eighth of the process's memory, at most 512 MiB.
    */
   readonly bytesMax?: number | undefined;
+  /**
+   * How many logs, histories and inboxes the embedded store may have. Each takes up to 1 KiB of memory on every node, and
+   * each recent publisher counts as a quarter. Default: as many as fit into an eighth of the process's memory, at most 524,288.
+   */
+  readonly countMax?: number | undefined;
   /** The maximum size of one append, in bytes, up to 8 MiB. Default 1 MiB. */
   readonly appendBytesMax?: number | undefined;
 }

@@ -1,5 +1,5 @@
 import type { Clock, Timer } from "../lib/clock.ts";
-import { hasCode, reasonOf } from "../lib/errors.ts";
+import { hasCode, reasonOf, RESTORING } from "../lib/errors.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { LogStore, Query } from "./store.ts";
 
@@ -17,6 +17,7 @@ export class StoreHealth {
   readonly #clock: Pick<Clock, "timer">;
   readonly #logger: Logger;
   #state: "well" | "doubted" | "out" = "well";
+  #isRestoring = false;
   #pause: Timer | undefined;
 
   constructor(store: LogStore, clock: Pick<Clock, "timer">, logger: Logger) {
@@ -42,6 +43,7 @@ export class StoreHealth {
   }
 
   get warning(): string | undefined {
+    if (this.#state === "out" && this.#isRestoring) return RESTORING;
     return this.#state === "out" ? `${WARNING}; this node's log says why` : undefined;
   }
 
@@ -60,6 +62,7 @@ export class StoreHealth {
       if (hasCode(thrown, "not-running")) return;
       if (this.#state !== "out") this.#logger.warn(WARNING, { reason: reasonOf(thrown) });
       this.#state = "out";
+      this.#isRestoring = reasonOf(thrown).endsWith(RESTORING);
       this.#pause = this.#clock.timer(PROBE_MS, () => void this.#probe());
       this.#pause.unref?.();
     }

@@ -93,6 +93,11 @@ export class Logs {
     return undefined;
   }
 
+  /** The share that is used of the store's fullest limit. Undefined if this node knows no limit. */
+  get fullness(): number | undefined {
+    return undefined;
+  }
+
   /** Whether a `writable()` is open. */
   get isWriting(): boolean {
     return this.#writers.size > 0;

@@ -36,6 +36,7 @@ const LOGS_RULES: OptionRules<LogsOptions> = {
   ],
   clients: [oneOf(true, false), "true or false"],
   bytesMax: COUNT,
+  countMax: [whole(1, 1e9), "a whole number from 1 to 1000000000"],
   appendBytesMax: [whole(1, APPEND_BYTES_LIMIT), `bytes from 1 to ${APPEND_BYTES_LIMIT}`],
 };
 
@@ -61,8 +62,9 @@ export function resolveLogsOptions(logs: LogsOptions, dataDir: string | undefine
   const { store = "embedded", clients = false, appendBytesMax = APPEND_BYTES_DEFAULT } = logs;
   const {
     bytesMax = store === "embedded" && dataDir === undefined ? logMemoryBytes() : STORE_BYTES_DEFAULT,
+    countMax = Math.floor(logMemoryBytes() / 1_024),
   } = logs;
-  return { store, clients, bytesMax, appendBytesMax };
+  return { store, clients, bytesMax, countMax, appendBytesMax };
 }
 
 /** Returns a copy. Throws `invalid-option`, also if no limit is given. `what` is the name of the option. */

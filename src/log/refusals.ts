@@ -1,4 +1,5 @@
 import { FlotillaError, hasCode, shown } from "../lib/errors.ts";
+import { REMEDIES } from "./fullness.ts";
 import type { ProducerMark, Written } from "./store.ts";
 
 /** Whether the store may answer if it is asked again. */
@@ -52,9 +53,23 @@ export function offsetOfAppend(written: Written, action: string, mark?: Producer
     case "full":
       return refuse(
         "store-full",
-        "the store is full; delete logs, give them retain or ttlMs, or raise logs.bytesMax",
+        written.isCrowded === true
+          ? `the store has too many logs and histories; ${REMEDIES.count}`
+          : `the store is full; ${REMEDIES.bytes}`,
       );
   }
+}
+
+/** Returns false if another restore has taken over. Throws if the store has refused the step for another reason. */
+export function isRestoreStepDone(written: Written, name: string): boolean {
+  const { outcome } = written;
+  if (outcome === "done" || outcome === "fenced") return outcome === "done";
+  const action = `restore the log ${shown(name)}`;
+  if (outcome === "full") offsetOfAppend(written, action);
+  throw new FlotillaError(
+    "conflict",
+    `cannot ${action}: the store has lost a part of it; repeat the restore`,
+  );
 }
 
 /** Throws `too-large` if an append has more than `appendBytesMax` bytes. */

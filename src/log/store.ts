@@ -100,7 +100,7 @@ export interface Create {
  * 6. `gap`: see `ProducerMark.previous`.
  * 7. `held`: see `holdMs`.
  * 8. `out-of-order`: see `order`.
- * 9. `full`: the store has no room, even if a log with `retain` drops all its earlier entries.
+ * 9. `full`: the store has no room, even if a log with `retain` drops all its earlier entries, and larger histories theirs.
  *
  * A refused append changes nothing, and creates no log. One that is done counts as a write for `ttlMs`, even without entries.
  */
@@ -125,9 +125,30 @@ export interface Append {
   readonly close?: Closing | undefined;
 }
 
+/**
+ * Replaces the messages at `offsets` of a history with tombstones, and appends a notice if there were any: see
+ * deletions.ts. Even without offsets, the store then removes all traces of what the history has dropped.
+ */
+export interface Erase {
+  readonly kind: "erase";
+  readonly offsets: readonly string[];
+}
+
+/** A history that was cleared, and has no `ttlMs`, gets this one until its next message: 30 days. */
+export const CLEARED_MS = 2_592_000_000;
+
+/** Their outcome is `done` or `not-found`. A full store accepts them. */
+export type Edit =
+  | Erase
+  /** Drops all entries of a history, and appends a notice. */
+  | { readonly kind: "clear" }
+  /** Replaces the settings of a log, and applies them. Does not count as a write for `ttlMs`. */
+  | { readonly kind: "configure"; readonly settings: LogSettings };
+
 export type Write =
   | Create
   | Append
+  | Edit
   /** Gives a log its full `ttlMs` again. The outcome is `done` or `not-found`. */
   | { readonly kind: "touch" }
   /** Sets `Slice.isStopRequested` until the log is deleted, even before it exists. The outcome is `done` or `full`. */
@@ -157,6 +178,10 @@ export interface Written {
   readonly isClosed: boolean;
   /** For `fenced`, `duplicate`, `closed` and `gap`: the producer's latest append, if the log knows one. */
   readonly producer?: LatestAppend | undefined;
+  /** For `erase` and `clear`: how many messages were deleted. */
+  readonly deleted?: number | undefined;
+  /** For `full`: true if the limit that was met is the number of logs. */
+  readonly isCrowded?: boolean | undefined;
 }
 
 export interface LatestAppend extends Pick<ProducerMark, "epoch" | "sequence" | "checksum"> {

@@ -70,6 +70,7 @@ export const METRICS: readonly Metric[] = [
   metric("log_writes_total{result}", "Writes of this node to logs and histories", ({ cluster }) => cluster.serving.logs.writes),
   metric("log_bytes", "Size of this node's copy of all logs and histories", ({ cluster }) => cluster.serving.logs.fill?.bytes),
   metric("log_limit_bytes", "The option logs.bytesMax, if this node has such a copy", ({ cluster }) => cluster.serving.logs.fill?.bytesMax),
+  metric("log_fill_ratio", "Used share of the store's fullest limit: logs.bytesMax, logs.countMax, or maxmemory of Redis", ({ cluster }) => cluster.serving.logs.fullness),
   metric("peers{status}", "Other nodes, as this node sees them", (sources) => Object.fromEntries(["up", "suspect", "down"].map((status) => [status, peersOf(sources).filter((peer) => peer.status === status).length]))),
   metric("link_latency_seconds{peer}", "Round-trip time to another node", (sources) => Object.fromEntries(peersOf(sources).map(({ nodeId, latencyMs, status }) => [nodeId, status === "down" || latencyMs === null ? null : latencyMs / 1_000]))),
   metric("link_bytes_total{direction}", "Traffic with other nodes", ({ stats }) => ({ in: stats.links.bytesReceived, out: stats.links.bytesSent })),

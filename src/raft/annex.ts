@@ -6,6 +6,27 @@
 import type { Bytes } from "../lib/bytes.ts";
 import type { Session } from "../link/contract.ts";
 
+/** Copies the shared state out of a cluster and into one. Calls reject like those of `ReplicatedMap`. */
+export interface StateArchive {
+  /** Resolves with all keys at one moment, and the highest revision or fencing token so far. */
+  read(): Promise<{ readonly counter: number; readonly values: readonly KeyValue[] }>;
+  /**
+   * Refuses all writes but those of the restore `token`, and makes later revisions and fencing tokens exceed `floor`.
+   * Resolves with false instead if there are keys, unless they are of an unfinished restore.
+   */
+  hold(token: number, floor: number): Promise<boolean>;
+  /** Replaces all keys. Resolves with false if another restore has taken over. */
+  load(token: number, values: readonly KeyValue[]): Promise<boolean>;
+  /** Accepts writes again. Resolves like `load()`. */
+  release(token: number): Promise<boolean>;
+  readonly isHeld: boolean;
+}
+
+export interface KeyValue {
+  readonly key: string;
+  readonly value: Uint8Array;
+}
+
 /**
  * Room for an annex in a member's durable storage: records by key, and blocks by key and number. Changes take effect
  * atomically with `commit()`, or with the storage's next change. All methods throw `storage-failed`.
@@ -23,6 +44,16 @@ export interface Shelf {
   /** Deletes up to `limit` blocks of `key` with numbers from `low` to `high`. Returns how many it has deleted. */
   dropBlocks(key: number, low: number, high: number, limit: number): number;
   commit(): void;
+  /** Prepares the storage of an earlier release for `shrink()` and `wipe()`. May take as long as copying it. */
+  migrate(): void;
+  /** Marks the storage as one that release 0.3 cannot read. */
+  raiseFormat(): void;
+  /** Gives some unused space back to the disk, if there is much. */
+  shrink(): void;
+  /** Removes all traces of what was deleted from the storage, and all unused space, in short steps. Each may commit. */
+  wipe(): Iterable<void>;
+  /** The paths of the files that may have content which `wipe()` does not reach. */
+  unwipedFiles(): string[];
 }
 
 /** A command of the annex, with the index of its entry. Without data, it says that a leader has begun its term. */
@@ -42,6 +73,13 @@ export interface AnnexDraft {
   discard(): void;
 }
 
+/** Raft's log, which has copies of the annex's latest commands. */
+export interface AppliedLog {
+  readonly applied: number;
+  /** Drops the entries up to `index`, even if followers still need them. */
+  dropThrough(index: number): void;
+}
+
 export interface Annex {
   /** The capability that the cluster must have enabled for the commands. Begins with `raft:`. */
   readonly capability: string;
@@ -55,6 +93,8 @@ export interface Annex {
   apply(command: AnnexCommand): void;
   /** Commits the content to the shelf. Without `isForced`, only if that is worth a write. */
   save(isForced: boolean): void;
+  /** Does a short piece of housekeeping, if one is due. Throws only if the storage fails. */
+  tidy(log: AppliedLog): void;
   /** Empties the content. Does not commit the shelf. */
   clear(): void;
   /** Applies the `rest` of the log for a re-formed cluster, which may lack later commands. Does not commit the shelf. */
@@ -76,6 +116,15 @@ export interface AnnexHost {
    * still take effect, but not after a later one. Also rejects with `no-leader`, `unsupported` or `not-running`.
    */
   propose(data: Uint8Array): Promise<void>;
+  /** The nodeIds of the members that have the annex. */
+  members(): string[];
+  isEnabled(capability: string): boolean;
+  /** Whether `enable()` would succeed. */
+  mayEnable(capability: string): boolean;
+  /** Enables a capability for the cluster. Rejects like `propose()`. `action` completes "cannot …" in the error. */
+  enable(capability: string, action: string): Promise<void>;
+  /** The shared state, which belongs into a backup with the annex. */
+  readonly state: StateArchive;
   /** Resolves when this node has applied all that was committed before the call. Rejects with `no-leader`. */
   barrier(): Promise<void>;
   /** The encoded snapshot that belongs to the annex's present content; undefined if there is none. */

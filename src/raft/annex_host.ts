@@ -1,4 +1,5 @@
 import type { AnnexHost } from "./annex.ts";
+import { stateArchive } from "./map/archive.ts";
 import type { Proposer } from "./map/proposer.ts";
 import type { Reads } from "./map/reads.ts";
 import { mayEnable } from "./membership/capabilities.ts";
@@ -24,7 +25,26 @@ interface Parts {
 export function annexHost(parts: Parts): AnnexHost {
   const { capability, membership, peers, proposer, reads } = parts;
   const isIntact = (): boolean => parts.isRunning() && !membership.isSuspended;
+  const isEnabled = (name: string): boolean => membership.member?.state.capabilities.has(name) === true;
+  const isAllowed = (name: string): boolean =>
+    membership.member !== undefined && mayEnable(name, membership.member, peers, parts.voterReplaceAfterMs);
+  const enable = async (name: string, action: string): Promise<void> => {
+    if (isEnabled(name)) return;
+    // The command that has enabled it may not have arrived yet.
+    await reads.barrier();
+    // An upgraded cluster enables it only now, so that it can go back to its earlier release until then.
+    if (isAllowed(name)) await proposer.run({ kind: "enable", capability: name });
+    parts.demandCapability(name, action);
+  };
   return {
+    isEnabled,
+    mayEnable: isAllowed,
+    enable,
+    members: () =>
+      [...membership.member?.state.members() ?? []].filter(({ witness }) => !witness).map(({ nodeId }) =>
+        nodeId
+      ),
+    state: stateArchive({ proposer, reads, holder: membership }, enable),
     get clusterId() {
       return isIntact() && !membership.fetch.isRunning && !membership.isLeftBehind
         ? membership.member?.state.clusterId
@@ -32,16 +52,7 @@ export function annexHost(parts: Parts): AnnexHost {
     },
     obstacle: () => membership.fetch.isRunning ? "this node is still copying the logs" : parts.obstacle(),
     async propose(data) {
-      if (membership.member?.state.capabilities.has(capability) !== true) {
-        // The command that has enabled it may not have arrived yet.
-        await reads.barrier();
-        // An upgraded cluster enables it only now, so that it can go back to its earlier release until then.
-        const { member } = membership;
-        if (member !== undefined && mayEnable(capability, member, peers, parts.voterReplaceAfterMs)) {
-          await proposer.run({ kind: "enable", capability });
-        }
-        parts.demandCapability(capability, "write to a log");
-      }
+      if (!isEnabled(capability)) await enable(capability, "write to a log");
       await proposer.run({ kind: "annex", data });
     },
     barrier: () => reads.barrier(),

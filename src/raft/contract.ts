@@ -200,6 +200,7 @@ export interface LeaseOptions extends WaitOptions {
  * - `too-large`: a limit was exceeded; the message says which.
  * - `malformed` or `invalid-option`: a key, a value or an option is invalid.
  * - `no-leader`, `backpressure` or `not-running`: nothing was changed.
+ * - `unavailable`: a backup is being restored, and nothing was changed.
  * - `timeout` or `aborted`: the change may or may not take effect.
  */
 export interface ReplicatedMap {

@@ -1,5 +1,12 @@
 /** How each hook follows its part of the client. */
-import type { ClientClose, ClientLogEntry, FlotillaError, Member, Subscription } from "../client/mod.ts";
+import type {
+  ClientClose,
+  ClientLogEntry,
+  Deletion,
+  FlotillaError,
+  Member,
+  Subscription,
+} from "../client/mod.ts";
 import { systemClock, type Timer } from "../lib/clock.ts";
 import type { ChannelMessage, ChannelState, ConnectionState, LogState, PresenceState } from "./contract.ts";
 import type { Follow } from "./session.ts";
@@ -41,14 +48,18 @@ export function followChannel(name: string, last: number, keep: number): Follow<
   return (client, changed) => {
     let messages: ChannelMessage[] = [], state = NO_MESSAGES, count = 0, kept = keep;
     let loading: Promise<void> | undefined;
+    /** The deletions since the page that is loading was asked for. */
+    let deletions: Deletion[] = [];
     const update = (change: Partial<ChannelState>): void => (state = { ...state, ...change }, changed());
     const loadEarlier = async (): Promise<void> => {
       const before = messages[0]?.offset;
+      deletions = [];
       const page = await subscription.channel.history({ last: last || undefined, before });
       // The first message may have been dropped meanwhile, and the page would then leave a hole.
       if (messages[0]?.offset !== before) return;
       kept += page.length;
       messages = [...page.map((message) => ({ ...message, key: message.offset })), ...messages];
+      messages = deletions.reduce(without, messages);
       update({ hasEarlier: page.length > 0 });
     };
     const subscription: Subscription = client.subscribe(name, {
@@ -58,6 +69,11 @@ export function followChannel(name: string, last: number, keep: number): Follow<
         messages.push({ ...info, data, key: info.offset ?? `${count++}` });
         if (messages.length > kept) state = { ...state, hasEarlier: messages.shift()?.offset !== undefined };
         if (state.status === "ready") changed();
+      },
+      onDeleted(deletion) {
+        if (loading !== undefined) deletions.push(deletion);
+        messages = without(messages, deletion);
+        if (state.status === "ready") update(deletion.cleared ? { hasEarlier: false } : {});
       },
       onSubscribed({ recovered }) {
         if (state.status === "ready") return recovered ? undefined : update({ hasGap: true });
@@ -74,6 +90,12 @@ export function followChannel(name: string, last: number, keep: number): Follow<
     subscription.ready.catch((error) => update({ status: "failed", error }));
     return { state: () => ({ ...state, messages: [...messages] }), stop: () => subscription.close() };
   };
+}
+
+function without(messages: ChannelMessage[], deletion: Deletion): ChannelMessage[] {
+  return messages.filter(({ offset = "" }) =>
+    deletion.cleared ? offset > deletion.offset : offset !== deletion.offset
+  );
 }
 
 export function followPresence(name: string): Follow<PresenceState> {

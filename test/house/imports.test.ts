@@ -47,6 +47,7 @@ const BELOW_CLUSTER = [
   "log",
   "log embedded",
   "log redis",
+  "backup",
   ...RAFT,
 ];
 
@@ -103,6 +104,12 @@ const ROOMS: readonly Room[] = [
     because: "keeps logs in Raft, which it knows only by its contract",
   },
   { room: "log redis", may: ["lib", "load", "log"], because: "keeps logs in Redis" },
+  {
+    room: "backup",
+    may: ["lib", "load", "log", "log embedded"],
+    types: ["raft contract"],
+    because: "copies the stores through their contracts, in the encoding of the embedded one",
+  },
   {
     room: "channel",
     may: ["lib", "load", "link", "replica", "directory", "connection", "router", "client_protocol", "log"],

@@ -93,6 +93,20 @@ test("components share one connection and one subscription, and each sees the hi
   await until("the client to leave", () => events.length === 2);
 });
 
+test("a deleted message leaves the list, and so do all of a cleared history", async () => {
+  await using page = await start();
+  const { seen, cluster } = page, room = cluster.channel("room:1");
+  const [, { offset }] = await Promise.all(numbers(0, 3).map((text) => room.publish(text)));
+  page.show({ one: () => useChannel("room:1", { last: 3 }) });
+  await until("the history", () => dataOf(seen.one) === "0 1 2");
+  await room.deleteMessage(offset);
+  await until("the deletion", () => dataOf(seen.one) === "0 2");
+  await room.clearHistory();
+  await room.publish("3");
+  await until("the clearing", () => dataOf(seen.one) === "3");
+  expect(seen.one).toMatchObject({ hasGap: false, hasEarlier: false });
+});
+
 test("a change of the channel or the user never shows the earlier one's messages", async () => {
   await using page = await start({
     authorize: ({ identity, name }) => identity.userId === "ann" || name === "room:1",

@@ -20,7 +20,10 @@ const FAULT_MS = 5_000;
 export interface Follower {
   /** Only `Feed` uses this. */
   group: Group | undefined;
-  /** Returns how many publications the follower has taken. If that is not all, it leaves the feed at that position. */
+  /**
+   * Returns how many publications the follower has taken. If that is not all, it leaves the feed at that position. -1
+   * refuses even a page that has only deletions.
+   */
   take(page: Page): number;
   /** The follower has left at `offset`. It must call `Feed.place()` when it has room again. */
   fellBehind(offset: string): void;
@@ -143,9 +146,9 @@ export class Feed {
     for (const follower of group.followers) {
       if (start !== from || step.isGap) follower.skipped(from, step);
       const taken = page === undefined ? 0 : follower.take(page);
-      if (taken < entries.length && follower.group === group) {
+      if (page !== undefined && taken < page.publications.length && follower.group === group) {
         this.remove(follower);
-        follower.fellBehind(entries[taken - 1]?.offset ?? start);
+        follower.fellBehind(page.publications[taken - 1]?.offset ?? start);
       }
       steps += FOLLOWER_STEPS + (taken >> 3);
       if (steps < 200) continue;

@@ -10,8 +10,11 @@ import type { Logger } from "../../lib/logger.ts";
 import { onAbort } from "../../lib/on_abort.ts";
 import type { Random } from "../../lib/random.ts";
 import type { Links } from "../../link/contract.ts";
+import { isMessage } from "../../log/deletions.ts";
 import { dataOf, encodeEntry } from "../../log/entry.ts";
 import type { Logs } from "../../log/logs.ts";
+import { checkPageSize, offsetIn, PAGE_BYTES_MAX } from "../../log/options.ts";
+import { endOf, SLICE_ENTRIES } from "../../log/reading.ts";
 import { checkAppendBytes, offsetOfAppend } from "../../log/refusals.ts";
 import type { LogInfo, LogSettings, ProducerMark } from "../../log/store.ts";
 import { deliveryOf } from "../../router/checks.ts";
@@ -20,6 +23,7 @@ import type { Address } from "../../router/publisher.ts";
 import { isChannel } from "../audiences.ts";
 import type { ChannelsOptions } from "../contract.ts";
 import type { MessageListener } from "../message_listeners.ts";
+import { type EditableLogs, Eraser } from "./eraser.ts";
 import { Feed, type Follower } from "./feed.ts";
 import { infoOf, type Publication, publicationOf } from "./page.ts";
 import { Positions, type Step } from "./positions.ts";
@@ -28,7 +32,9 @@ import { Subscriber, type SubscriberContext } from "./subscriber.ts";
 
 export interface HistoriesContext extends Pick<SubscriberContext, "recoveries"> {
   readonly links: Pick<Links, "nodeId" | "greeting" | "register">;
-  readonly logs: Pick<Logs, "store" | "appendBytesMax" | "page">;
+  readonly logs: Pick<Logs, "appendBytesMax"> & EditableLogs;
+  /** Resolves when this node knows its peers. */
+  readonly joined: () => Promise<unknown>;
   readonly memory: Pick<ClientMemory, "makeRoom">;
   readonly clock: Clock;
   readonly random: Random;
@@ -44,6 +50,7 @@ export type SendCopies = (data: string | Bytes, isWanted: (nodeId: string) => bo
 /** The histories of channels and the inboxes of users: see ../README.md. */
 export class Histories {
   readonly rules: HistoryRules;
+  readonly eraser: Eraser;
   readonly #context: HistoriesContext;
   readonly #forSubscribers: SubscriberContext;
   /** By audience. */
@@ -54,6 +61,7 @@ export class Histories {
   constructor(context: HistoriesContext) {
     const { links, clock, memory, random, options } = this.#context = context;
     const rules = this.rules = new HistoryRules(links, clock, options);
+    this.eraser = new Eraser({ ...context, demand: (audience) => this.demand(audience, "erase") });
     const numbering = { origin: rules.hasAny ? getUint48(random.bytes(6), 0) : 0, last: 0 };
     this.#forSubscribers = {
       recoveries: context.recoveries,
@@ -103,16 +111,32 @@ export class Histories {
   }
 
   /** Resolves with the last `count` publications before an offset. Rejects with `unsupported` if there is no history. */
-  async page(audience: string, count: unknown, before: unknown, bytesMax?: number): Promise<Publication[]> {
+  async page(
+    audience: string,
+    count: unknown,
+    before: unknown,
+    bytesMax: number = PAGE_BYTES_MAX,
+  ): Promise<Publication[]> {
     this.demand(audience);
-    return (await this.#context.logs.page(logNameOf(audience), count, before, bytesMax)).map(publicationOf);
+    checkPageSize(count, "the number of entries");
+    const { logs, clock } = this.#context, offset = offsetIn(before, "before");
+    if (offset === undefined && typeof before === "string") return [];
+    const positions = new Positions(logs.store, clock, logNameOf(audience));
+    return (await positions.before(offset, count, bytesMax, true)).entries.map(publicationOf);
   }
 
   /** Resolves with up to `count` publications after an offset. Rejects like `page()`. */
   async after(audience: string, offset: string, count: number): Promise<Step> {
     const { logs, clock } = this.#context, { ttlMs } = this.demand(audience);
-    const step = await new Positions(logs.store, clock, logNameOf(audience), ttlMs).after(offset, count);
-    return { ...step, isGap: step.isGap || !this.rules.isComplete };
+    const positions = new Positions(logs.store, clock, logNameOf(audience), ttlMs);
+    for (let isGap = !this.rules.isComplete, limit = count;; limit = Math.max(count, SLICE_ENTRIES)) {
+      const step = await positions.after(offset, limit), messages = step.entries.filter(isMessage);
+      isGap ||= step.isGap;
+      offset = endOf(step);
+      if (messages.length === 0 && step.entries.length > 0) continue;
+      const tail = offset === step.tail ? messages.at(-1)?.offset ?? offset : step.tail;
+      return { ...step, entries: messages.slice(0, count), tail, isGap };
+    }
   }
 
   /** Resolves with null if the audience has no history, or if nothing was published yet. */
@@ -189,7 +213,7 @@ export class Histories {
   }
 
   /** Throws `unsupported` unless the audience has a history. */
-  demand(audience: string): LogSettings {
+  demand(audience: string, verb = "read"): LogSettings {
     const settings = this.rules.forPublishing(audience);
     if (settings !== undefined) return settings;
     const option = isChannel(audience)
@@ -198,7 +222,7 @@ export class Histories {
     const rule = `set the option ${option} of createCluster() (${
       isChannel(audience) ? "--history" : "--inbox"
     })`;
-    throw new FlotillaError("unsupported", `cannot read the history of ${describe(audience)}: ${rule}`);
+    throw new FlotillaError("unsupported", `cannot ${verb} the history of ${describe(audience)}: ${rule}`);
   }
 
   /** Stops waiting for `writing` when the caller's own deadline passes or its signal fires. */

@@ -1,6 +1,7 @@
 import { encodePublicationHead, type MessageInfo } from "../../client_protocol.ts";
-import { encodeEntries, type WireEntry } from "../../client_protocol/logs.ts";
+import { DELETED, encodeEntries, type WireEntry } from "../../client_protocol/logs.ts";
 import { type Bytes, concatBytes } from "../../lib/bytes.ts";
+import { isMessage, TOMBSTONE } from "../../log/deletions.ts";
 import { type Content, dataOf, decodeEntry } from "../../log/entry.ts";
 import type { StoredEntry } from "../../log/store.ts";
 import { isChannel } from "../audiences.ts";
@@ -26,18 +27,25 @@ export function infoOf(
 
 /** Consecutive publications of one audience. Each of their encodings is made once, for all subscribers. */
 export class Page {
+  /** The messages, without tombstones and notices. */
   readonly publications: readonly Publication[];
+  /** The messages and the notices, if there is an entry that is no message. */
+  readonly #withNotices: readonly Publication[] | undefined;
   readonly #audience: string;
   readonly #from: string;
   readonly #to: string;
   readonly #hasExceptions: boolean;
   #frame: Bytes | undefined;
+  #frameWithNotices: Bytes | undefined;
   #plain: (string | Bytes)[] | undefined;
   #numbered: Bytes[] | undefined;
 
   /** `entries` must not be empty. */
   constructor(audience: string, from: string, entries: readonly StoredEntry[]) {
-    this.publications = entries.map(publicationOf);
+    this.#withNotices = entries.every(isMessage) ? undefined : entries
+      .filter(({ bytes }) => bytes[0] !== TOMBSTONE)
+      .map((entry) => ({ ...publicationOf(entry), isNotice: !isMessage(entry) }));
+    this.publications = this.#withNotices?.filter(({ isNotice }) => !isNotice) ?? entries.map(publicationOf);
     this.#audience = audience;
     this.#from = from;
     this.#to = (entries.at(-1) as StoredEntry).offset;
@@ -45,10 +53,16 @@ export class Page {
   }
 
   /** The `entries` frame for a connection. */
-  frameFor(connectionId: string): Bytes {
-    const all = this.publications, isFor = ({ except }: Publication): boolean => except !== connectionId;
+  frameFor(connectionId: string, capabilities: readonly string[] | undefined): Bytes {
+    const all = this.#withNotices !== undefined && capabilities?.includes(DELETED) === true
+      ? this.#withNotices
+      : this.publications;
+    const isFor = ({ except }: Publication): boolean => except !== connectionId;
     if (this.#hasExceptions && !all.every(isFor)) {
       return encodeEntries(this.#audience, this.#from, this.#to, all.filter(isFor));
+    }
+    if (all !== this.publications) {
+      return this.#frameWithNotices ??= encodeEntries(this.#audience, this.#from, this.#to, all);
     }
     return this.#frame ??= encodeEntries(this.#audience, this.#from, this.#to, all);
   }

@@ -5,6 +5,7 @@
  */
 import type { Clock } from "../../lib/clock.ts";
 import { countOf, eraOf, offsetOf, ZERO_OFFSET } from "../../lib/offset.ts";
+import { hasDeletions, isClearing, isMessage } from "../../log/deletions.ts";
 import { PAGE_BYTES_MAX } from "../../log/options.ts";
 import { SLICE_BYTES, SLICE_ENTRIES } from "../../log/reading.ts";
 import type { LogStore, Query, Slice, StoredEntry } from "../../log/store.ts";
@@ -65,12 +66,42 @@ export class Positions {
     if (info === undefined || info.entries <= count) {
       return this.#stepOf({ ...slice, start: info?.firstOffset ?? "" });
     }
+    if (hasDeletions(info)) {
+      return this.#stepOf({ ...await this.before(undefined, count, PAGE_BYTES_MAX), entries: [] });
+    }
     const era = eraOf(info.lastOffset);
     if (eraOf(info.firstOffset) === era) {
       return this.#stepOf({ ...slice, start: offsetOf(era, countOf(info.lastOffset) - count) });
     }
     const page = await this.#store.read(this.#name, { ...END, limit: count, bytesMax: PAGE_BYTES_MAX });
     return this.#stepOf({ ...page, entries: [] });
+  }
+
+  /** Reads the last `count` messages before `offset`, without tombstones and notices. */
+  async before(offset: string | undefined, count: number, bytesMax: number, isFresh = false): Promise<Slice> {
+    let messages: StoredEntry[] = [];
+    for (let limit = count;; limit = Math.max(count - messages.length, SLICE_ENTRIES)) {
+      const slice = await this.#store.read(this.#name, { ...END, offset, limit, bytesMax, isFresh }),
+        { entries } = slice;
+      if (slice.info === undefined || (messages.length === 0 && !hasDeletions(slice.info))) return slice;
+      const found: StoredEntry[] = [];
+      let at = entries.length - 1;
+      for (; at >= 0 && messages.length + found.length < count; at--) {
+        const entry = entries[at] as StoredEntry;
+        if (!isMessage(entry)) continue;
+        bytesMax -= entry.bytes.byteLength;
+        if (bytesMax < 0 && messages.length + found.length > 0) break;
+        found.push(entry);
+      }
+      messages = [...found.reverse(), ...messages];
+      if (
+        messages.length === count || bytesMax <= 0 || entries.length === 0 ||
+        slice.start === slice.info.firstOffset
+      ) {
+        return { ...slice, start: entries[at]?.offset ?? slice.start, entries: messages };
+      }
+      offset = entries[0]?.offset;
+    }
   }
 
   /**
@@ -88,6 +119,14 @@ export class Positions {
     const slice = await this.#store.read(this.#name, { ...query, bytesMax: SLICE_BYTES, isLive }),
       { info } = slice;
     if (offset === ZERO_OFFSET) return this.#stepOf(slice);
+    if (slice.isCompacted && info !== undefined && hasDeletions(info) && slice.start === info.firstOffset) {
+      // Whatever the reader has missed before a history was cleared is deleted, and no gap.
+      const first = slice.entries[0] ??
+        (await this.#store.read(this.#name, { ...query, limit: 1 })).entries[0];
+      if (first !== undefined && isClearing(first)) {
+        return await this.after(slice.start, limit, watched, isLive);
+      }
+    }
     if (!isEmpty) {
       // An acknowledged publication may have been lost after the offset, although nobody here has seen it.
       const reached = (limit === 0 ? info?.lastOffset : slice.entries.at(-1)?.offset) ?? offset;

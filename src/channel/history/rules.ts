@@ -1,9 +1,10 @@
 import type { Clock } from "../../lib/clock.ts";
 import type { Links, LinkService, Session } from "../../link/contract.ts";
 import { HISTORY_PORT } from "../../link/ports.ts";
+import { USERS_PREFIX } from "../../log/archive.ts";
 import { TEXT_TYPE } from "../../log/options.ts";
 import type { LogSettings, Retention } from "../../log/store.ts";
-import { isChannel } from "../audiences.ts";
+import { channelAudience, isChannel, userAudience } from "../audiences.ts";
 import type { ChannelsOptions } from "../contract.ts";
 import { matcherOf } from "../../lib/pattern.ts";
 
@@ -79,6 +80,11 @@ export class HistoryRules implements LinkService {
     return this.#differing.size + this.#lacking.size > 0;
   }
 
+  /** Whether all connected nodes that have any histories have this node's options for them. */
+  get isAgreed(): boolean {
+    return [...this.#differing.values()].every((rule) => rule === NO_RULE);
+  }
+
   /** Like `own`, but if this node has no history for the audience, also asks the options of its peers. */
   forPublishing(audience: string): LogSettings | undefined {
     let settings = this.own(audience);
@@ -122,6 +128,12 @@ export class HistoryRules implements LinkService {
 /** Returns the name of the log that has an audience's history. Applications cannot use such a name. */
 export function logNameOf(audience: string): string {
   return `/${isChannel(audience) ? "channels" : "users"}/${audience.slice(1)}`;
+}
+
+/** The reverse of `logNameOf()`. */
+export function audienceOf(logName: string): string {
+  const name = logName.slice(logName.indexOf("/", 1) + 1);
+  return logName.startsWith(USERS_PREFIX) ? userAudience(name) : channelAudience(name);
 }
 
 function sorted(retain: Retention | undefined): Retention | null {

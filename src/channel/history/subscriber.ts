@@ -76,9 +76,9 @@ export class Subscriber implements Follower {
   take(page: Page): number {
     const { publications } = page, { envelope } = this.#outbox.sink;
     if (this.#knowsOffsets) {
-      if (!this.#hasRoom) return 0;
-      const frame = page.frameFor(this.#connectionId);
-      return this.#offer(frame, frame.byteLength) ? publications.length : 0;
+      if (!this.#hasRoom) return -1;
+      const frame = page.frameFor(this.#connectionId, this.#outbox.sink.capabilities);
+      return this.#offer(frame, frame.byteLength) ? publications.length : -1;
     }
     const messages = envelope === undefined ? page.plain : page.numbered(this.#context.numbering);
     const refused = publications.findIndex(({ except, payload }, at) => {

@@ -100,14 +100,35 @@ export class Blocks {
   /** Moves the blocks of a log from memory to the shelf. Does nothing if there is no shelf. */
   shelve(owner: Owner): void {
     if (this.#shelf === undefined) return;
-    for (const { first, last, bytes, length } of owner.blocks ?? []) {
-      const row = sealed((writer) => {
-        writer.varint(first);
-        writer.rest(bytes.subarray(0, length));
-      });
-      this.#shelf.putBlock(owner.key, last, row);
-    }
+    for (const block of owner.blocks ?? []) this.#shelf.putBlock(owner.key, block.last, rowOf(block));
     owner.blocks = undefined;
+  }
+
+  /**
+   * Replaces `block` with one that begins at position `first`, and has the entries that `edit` returns. Views of the old
+   * block stay as they are. Does not commit the shelf.
+   */
+  rewrite(
+    owner: Owner,
+    block: Block,
+    first: number,
+    edit: (position: number, bytes: Uint8Array) => Uint8Array,
+  ): void {
+    const content = new ByteWriter(), { last } = block, at = owner.blocks?.indexOf(block) ?? -1;
+    this.visit(owner, first, last, (position, time, bytes) => {
+      content.varint(time);
+      content.bytes(edit(position, bytes));
+      return true;
+    });
+    const bytes = content.take(), next = { first, last, bytes, length: bytes.byteLength };
+    if (at >= 0) return void owner.blocks?.splice(at, 1, next);
+    this.#cache.delete(owner.key);
+    this.#shelf?.dropBlocks(owner.key, last, last, 1);
+    this.#shelf?.putBlock(owner.key, last, rowOf(next));
+  }
+
+  clearCache(): void {
+    this.#cache.clear();
   }
 
   /** Frees the blocks in memory that end at or before `position`. */
@@ -119,6 +140,13 @@ export class Blocks {
 }
 
 const writer = new ByteWriter();
+
+function rowOf({ first, bytes, length }: Block): Bytes {
+  return sealed((writer) => {
+    writer.varint(first);
+    writer.rest(bytes.subarray(0, length));
+  });
+}
 
 /** Returns what `write` writes, behind its CRC-32. */
 export function sealed(write: (writer: ByteWriter) => void): Bytes {

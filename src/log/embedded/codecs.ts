@@ -1,6 +1,7 @@
 /** The encodings of writes and their results. Those of writes and settings are stored, so they must never change. */
 import {
   BYTES,
+  checked,
   type Codec,
   FLAG,
   list,
@@ -11,7 +12,10 @@ import {
   union,
   whole,
 } from "../../lib/codec/codec.ts";
+import { wrong } from "../../lib/codec/shape.ts";
 import type { ByteReader } from "../../lib/codec/varint.ts";
+import { isOffset } from "../../lib/offset.ts";
+import type { LogImage, LogSummary, Piece } from "../archive.ts";
 import {
   type Closing,
   type LatestAppend,
@@ -31,7 +35,19 @@ import {
  * A write, or the leader's reminder to apply what is due in a log. The log fails if `heldAt` still is the index of its
  * latest append with `holdMs`.
  */
-export type Change = Write | { readonly kind: "expire"; readonly heldAt: number };
+export type Change = Write | { readonly kind: "expire"; readonly heldAt: number } | RestoreStep;
+
+/** See `LogArchive`. The outcome is `done`, `full`, or `fenced` if another restore has taken over. */
+export type RestoreStep =
+  | { readonly kind: "hold" | "claim" | "release"; readonly token: number }
+  | { readonly kind: "load"; readonly token: number; readonly piece: Piece | null };
+
+/** Whether only nodes with `UPKEEP` know a change. */
+export function needsUpkeep({ change }: NamedChange): boolean {
+  const { kind } = change;
+  return kind !== "append" &&
+    (kind === "erase" || kind === "clear" || kind === "configure" || "token" in change);
+}
 
 export interface NamedChange {
   readonly name: string;
@@ -52,6 +68,8 @@ export interface Batch extends Capacity {
   readonly id: number;
   readonly time: number;
   readonly changes: readonly NamedChange[];
+  /** Set once the cluster has enabled `UPKEEP`. A full store then makes room as eviction.ts says. */
+  readonly hasUpkeep?: boolean;
 }
 
 export const NUMBER: Codec<number> = whole("a number", 0);
@@ -106,6 +124,48 @@ export const SETTINGS: Codec<LogSettings> = record<LogSettings>(SETTINGS_FIELDS)
 const CLOSE = optional(record<Closing>({ failure: nullable(TEXT) }));
 const MARK = { epoch: NUMBER, sequence: NUMBER, checksum: NUMBER };
 
+const OFFSET = checked(TEXT, (value) => {
+  if (!isOffset(value)) throw wrong("an offset", value);
+});
+
+/** Backups have this encoding, too. */
+export const PIECE: Codec<Piece> = record<Piece>({
+  image: optional(record<LogImage>({
+    settings: SETTINGS,
+    state: STATE,
+    failure: nullable(TEXT),
+    isStopRequested: FLAG,
+    isHeld: FLAG,
+    firstOffset: OFFSET,
+    lastOffset: OFFSET,
+    createdAt: NUMBER,
+    appendedAt: NUMBER,
+    writtenAt: NUMBER,
+    order: optional(TEXT),
+    producers: list(
+      record<LogImage["producers"][number]>({ id: TEXT, ...MARK, offset: OFFSET, firstChecksum: LIMIT }),
+    ),
+  })),
+  era: NUMBER,
+  from: NUMBER,
+  entries: list({
+    write(writer, { time, bytes }) {
+      writer.varint(time);
+      writer.bytes(bytes);
+    },
+    read: (reader) => ({ time: reader.varint(), bytes: reader.bytes(Infinity) }),
+  }),
+  isLast: FLAG,
+});
+
+export const SUMMARY: Codec<LogSummary> = record<LogSummary>({
+  name: TEXT,
+  entries: NUMBER,
+  bytes: NUMBER,
+  appendedAt: NUMBER,
+  retain: SETTINGS_FIELDS.retain,
+});
+
 const APPEND = {
   entries: list(BYTES),
   settings: optional(repeating(SETTINGS)),
@@ -124,6 +184,13 @@ const CHANGE = union<Change, "kind">("kind", {
   stop: {},
   delete: {},
   expire: { heldAt: NUMBER },
+  erase: { offsets: list(OFFSET) },
+  clear: {},
+  configure: { settings: SETTINGS },
+  hold: { token: NUMBER },
+  claim: { token: NUMBER },
+  load: { token: NUMBER, piece: nullable(PIECE) },
+  release: { token: NUMBER },
 });
 
 /** Every node reads every append, and a literal is several times as fast as the loop of `union()`. */
@@ -150,15 +217,19 @@ export const CHANGES: Codec<readonly NamedChange[]> = list<NamedChange>({
   read: (reader) => ({ name: TEXT.read(reader), change: readChange(reader) }),
 });
 
-export const BATCH: Codec<Batch> = record<Batch>({
-  id: NUMBER,
-  time: NUMBER,
-  bytesMax: NUMBER,
-  headBytesMax: NUMBER,
-  changes: CHANGES,
-});
+export const BATCH: Codec<Batch> = extended(
+  record<Omit<Batch, "hasUpkeep">>({
+    id: NUMBER,
+    time: NUMBER,
+    bytesMax: NUMBER,
+    headBytesMax: NUMBER,
+    changes: CHANGES,
+  }),
+  record({ hasUpkeep: FLAG }),
+  ({ hasUpkeep }) => hasUpkeep === true,
+);
 
-export const WRITTEN: Codec<Written> = record<Written>({
+export const WRITTEN: Codec<Written> = record<Omit<Written, "deleted" | "isCrowded">>({
   outcome: oneOf("outcome", OUTCOMES),
   offset: TEXT,
   isClosed: FLAG,

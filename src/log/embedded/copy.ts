@@ -1,16 +1,19 @@
 import type { Clock } from "../../lib/clock.ts";
 import { decode, encode } from "../../lib/codec/codec.ts";
-import { FlotillaError } from "../../lib/errors.ts";
+import { FlotillaError, restoring } from "../../lib/errors.ts";
 import { ERAS_PER_MS } from "../../lib/offset.ts";
 import { type Random, randomBelow } from "../../lib/random.ts";
+import { UPKEEP } from "../../link/capabilities.ts";
 import type { Session } from "../../link/contract.ts";
-import type { Annex, AnnexCommand, AnnexDraft, AnnexHost, Shelf } from "../../raft/annex.ts";
+import type { Annex, AnnexCommand, AnnexDraft, AnnexHost, AppliedLog, Shelf } from "../../raft/annex.ts";
 import type { ListQuery, Query, Slice, Written } from "../store.ts";
 import { type Calls, LOGS_CAPABILITY } from "./calls.ts";
-import { BATCH, type Capacity, type NamedChange } from "./codecs.ts";
+import { BATCH, type Capacity, type NamedChange, needsUpkeep } from "./codecs.ts";
 import { Execution } from "./execute.ts";
 import { Fetch } from "./fetch.ts";
+import { ENTRY_BYTES, HEAD_BYTES, PRODUCER_BYTES } from "./head.ts";
 import { Loans } from "./loans.ts";
+import { Scrub } from "./scrub.ts";
 import { sliceOf } from "./slices.ts";
 import { Sweep } from "./sweep.ts";
 import { LogTable } from "./table.ts";
@@ -19,6 +22,9 @@ import { WriteQueue } from "./write_queue.ts";
 const BATCH_IDS = 2 ** 32;
 /** So many digits at the end of the cluster's id are the generation. The id changes whenever writes may be lost. */
 const GENERATION_DIGITS = 12;
+
+/** Undefined for a change that a restore has held back. */
+type Results = readonly (Written | undefined)[];
 
 export interface CopyContext {
   readonly attach: (annex: Annex) => AnnexHost;
@@ -41,8 +47,10 @@ export class LogCopy implements Annex {
   readonly #sweep: Sweep;
   #table: LogTable;
   #fetch: Fetch | undefined;
+  #scrub: Scrub;
+  #isTidyDue = false;
   /** The batch that this node has proposed, and its results once it is applied. */
-  #proposed: { readonly id: number; results?: readonly Written[] } | undefined;
+  #proposed: { readonly id: number; results?: Results } | undefined;
   /** Whether the copy has been up to date at some time since it was loaded or replaced. */
   #hasCaughtUp = false;
   #isCatchingUp = false;
@@ -51,6 +59,7 @@ export class LogCopy implements Annex {
   constructor(context: CopyContext) {
     const { calls, clock } = this.#context = context;
     this.#table = new LogTable(undefined, clock);
+    this.#scrub = this.#newScrub();
     this.host = context.attach(this);
     this.writes = new WriteQueue(clock, context.timeoutMs, (changes) => this.#propose(changes));
     this.#loans = new Loans(calls, this.host, () => this.#table, clock);
@@ -78,6 +87,18 @@ export class LogCopy implements Annex {
     return this.#table.list(query);
   }
 
+  /** The logs as this node has them now. */
+  get table(): LogTable {
+    return this.#table;
+  }
+
+  /** Resolves with what `look` finds once the table has all acknowledged writes. Rejects like `read()`. */
+  async current<Result>(look: (table: LogTable) => Result): Promise<Result> {
+    await this.#catchUp();
+    if (this.isInService) return look(this.#table);
+    throw new FlotillaError("unavailable", `cannot read a log: ${this.host.obstacle()}`);
+  }
+
   get bytes(): number {
     return this.#table.bytes;
   }
@@ -93,14 +114,48 @@ export class LogCopy implements Annex {
     this.#hasCaughtUp = true;
   }
 
-  async #propose(changes: readonly NamedChange[]): Promise<readonly Written[]> {
+  async #propose(changes: readonly NamedChange[]): Promise<readonly (Written | FlotillaError)[]> {
+    if (!this.host.isEnabled(UPKEEP)) {
+      const isNeeded = changes.some(needsUpkeep);
+      if (isNeeded || (this.#mayOverflow(changes) && this.host.mayEnable(UPKEEP))) {
+        const refusal = await this.host.enable(UPKEEP, "erase or restore stored data").catch((
+          error: FlotillaError,
+        ) => error.code === "unsupported" ? error : explained("write to a log")(error));
+        if (isNeeded && refusal !== undefined) {
+          const others = [...await this.#propose(changes.filter((change) => !needsUpkeep(change)))];
+          return changes.map((change) =>
+            needsUpkeep(change) ? refusal : others.shift() as Written | FlotillaError
+          );
+        }
+      }
+    }
     const { clock, random, capacity } = this.#context, id = randomBelow(random, BATCH_IDS);
-    const proposed: { id: number; results?: readonly Written[] } = this.#proposed = { id };
-    await this.host.propose(encode(BATCH, { id, time: Math.floor(clock.wallTime()), ...capacity, changes }))
+    const proposed: { id: number; results?: Results } = this.#proposed = { id };
+    const time = Math.floor(clock.wallTime()), hasUpkeep = this.host.isEnabled(UPKEEP);
+    await this.host.propose(encode(BATCH, { id, time, ...capacity, changes, hasUpkeep }))
       .catch(explained("write to a log"));
-    if (proposed.results !== undefined) return proposed.results;
+    if (proposed.results !== undefined) {
+      return proposed.results.map((each) => each ?? restoring("write to a log"));
+    }
     const why = "this node has fallen behind and missed the result; the write may have taken effect";
     throw new FlotillaError("timeout", `cannot write to a log: ${why}`);
+  }
+
+  /** Leaves a tenth of each limit for the batches that other nodes have under way. */
+  #mayOverflow(changes: readonly NamedChange[]): boolean {
+    const { bytesMax, headBytesMax } = this.#context.capacity;
+    let { bytes } = this.#table;
+    for (const { change } of changes) {
+      if ("entries" in change) {
+        for (const entry of change.entries) bytes += ENTRY_BYTES + entry.byteLength;
+      }
+    }
+    const headBytes = this.#table.headBytes + changes.length * (HEAD_BYTES + PRODUCER_BYTES);
+    return Math.max(bytes / bytesMax, headBytes / headBytesMax) > 0.9;
+  }
+
+  #newScrub(): Scrub {
+    return new Scrub(this.#table, this.#context.clock, () => this.lentAt);
   }
 
   // --- The interface `Annex` ---
@@ -125,14 +180,28 @@ export class LogCopy implements Annex {
     const batch = decode(BATCH, data, "a command for the logs");
     const own = this.#proposed?.id === batch.id ? this.#proposed : undefined;
     const execution = new Execution(this.#table, batch, index, this.#context.clock.now(), own !== undefined);
+    const wasHeld = this.#table.hold !== undefined;
     const results = batch.changes.map((change) => execution.run(change));
     this.#table.counters.applied = index;
+    if (batch.hasUpkeep === true) this.#table.shelf?.raiseFormat();
+    if (execution.hasErased) {
+      // Rewritten blocks are in the shelf's transaction, and must not be committed without their heads.
+      this.#table.stage();
+      this.#scrub.request();
+    }
+    if (wasHeld && this.#table.hold === undefined) this.#context.changed(undefined);
     if (own !== undefined) own.results = results;
     for (const { name } of batch.changes) this.#context.changed(name);
   }
 
   save(isForced: boolean): void {
     this.#table.save(isForced);
+  }
+
+  tidy(log: AppliedLog): void {
+    if (!this.#isTidyDue || this.#fetch !== undefined) return;
+    this.#isTidyDue = false;
+    this.#scrub.step(log, this.host.isEnabled(UPKEEP));
   }
 
   clear(): void {
@@ -180,13 +249,14 @@ export class LogCopy implements Annex {
 
   beat(leads: boolean): void {
     this.#loans.beat();
+    this.#isTidyDue = true;
     this.#table.freeLingering(this.#context.clock.now());
     // Afterwards, reads need no leader. Clients return just when a node has died, which may have been the leader.
     if (!this.#hasCaughtUp && !this.#isCatchingUp && this.host.obstacle() === undefined) {
       this.#isCatchingUp = true;
       void this.#catchUp().catch(() => {}).then(() => this.#isCatchingUp = false);
     }
-    if (!leads || this.#isSweeping) return;
+    if (!leads || this.#isSweeping || this.#table.hold !== undefined) return;
     const due = this.#sweep.next(this.#table.timed);
     if (due.length === 0) return;
     this.#isSweeping = true;
@@ -197,6 +267,7 @@ export class LogCopy implements Annex {
 
   #beginTerm(index: number): void {
     const { counters } = this.#table;
+    this.#table.shelf?.raiseFormat();
     counters.termFloor = counters.lastEra + 1;
     counters.applied = index;
   }
@@ -205,6 +276,7 @@ export class LogCopy implements Annex {
     this.#loans.endAll();
     this.#hasCaughtUp = false;
     change();
+    this.#scrub = this.#newScrub();
     this.#context.changed(undefined);
   }
 }

@@ -1,10 +1,13 @@
 /** Executes changes on a copy of the logs. Equal copies get equal results and stay equal. */
 import { ERAS_PER_MS } from "../../lib/offset.ts";
+import { noticeOf } from "../deletions.ts";
 import {
   type Append,
+  CLEARED_MS,
   type Closing,
   EARLY_STOP_MS,
   EARLY_STOPS_MAX,
+  type Edit,
   isHistory,
   type LogSettings,
   mediaTypeOf,
@@ -15,6 +18,8 @@ import {
   type Written,
 } from "../store.ts";
 import type { Batch, NamedChange } from "./codecs.ts";
+import { appendDeletion, dropAll, eraseMessages } from "./erase.ts";
+import { makeRoom } from "./eviction.ts";
 import {
   deletedAt,
   ENTRY_BYTES,
@@ -24,20 +29,30 @@ import {
   forgetsAt,
   type Head,
   HEAD_BYTES,
+  headBytesOf,
   idleAt,
+  messagesOf,
   offsetAt,
   type Producer,
   PRODUCER_BYTES,
 } from "./head.ts";
+import { runRestoreStep } from "./restore.ts";
 import type { LogTable } from "./table.ts";
+
+/** The producers of existing logs may fill this multiple of `headBytesMax`, so that new logs cannot lock them out. */
+const RESERVE = 1.25;
 
 /** Executes the changes of one batch. */
 export class Execution {
+  /** Whether the batch has deleted something whose bytes must leave this node. */
+  hasErased = false;
   readonly #table: LogTable;
   readonly #batch: Batch;
   readonly #index: number;
   readonly #now: number;
   readonly #isOwn: boolean;
+  /** No history was large enough for a new log of this size, so a burst of such logs needs only one search. */
+  #hopelessBytes = Infinity;
 
   /**
    * `index` is that of the batch's Raft entry. `now` is this node's monotonic time, which no result depends on. Unless
@@ -51,7 +66,12 @@ export class Execution {
     this.#isOwn = isOwn;
   }
 
-  run({ name, change }: NamedChange): Written {
+  /** Returns undefined if a restore holds the change back. */
+  run({ name, change }: NamedChange): Written | undefined {
+    if (change.kind !== "append" && "token" in change) {
+      return runRestoreStep(this.#table, this.#batch, name, change);
+    }
+    if (this.#table.hold !== undefined) return undefined;
     const found = this.#aged(name), head = exists(found) ? found : undefined;
     switch (change.kind) {
       case "create":
@@ -78,6 +98,43 @@ export class Execution {
           this.#trim(head, head.count);
         });
         return written("done", head);
+      default:
+        this.hasErased = true;
+        return head === undefined ? written("not-found") : this.#edit(head, change);
+    }
+  }
+
+  #edit(head: Head, edit: Edit): Written {
+    const table = this.#table, before = messagesOf(head);
+    if (edit.kind === "erase" && edit.offsets.length === 0) return written("done", head);
+    table.beginChange(head);
+    if (edit.kind === "configure") {
+      head.settings = table.shared(edit.settings);
+      this.#trim(head, 0);
+    } else if (edit.kind === "erase") {
+      const erased = eraseMessages(table, head, edit.offsets);
+      if (erased.length > 0) this.#notify(head, erased);
+    } else {
+      dropAll(table, head);
+      head.settings = table.shared({ ...head.settings, ttlMs: head.settings.ttlMs ?? CLEARED_MS });
+      this.#notify(head, []);
+    }
+    table.endChange(head);
+    return { ...written("done", head), deleted: before - messagesOf(head) };
+  }
+
+  #notify(head: Head, offsets: readonly string[]): void {
+    const time = head.appendedAt = Math.max(this.#batch.time, head.appendedAt);
+    head.writtenAt = Math.max(head.writtenAt, time);
+    this.#renewEra(head);
+    appendDeletion(this.#table, head, time, noticeOf(offsets));
+  }
+
+  /** Must be called before an entry is appended. */
+  #renewEra(head: Head): void {
+    const { eraFloor, termFloor = 0 } = this.#table.counters;
+    if ((head.eras.at(-1) as Era).era < Math.max(eraFloor, termFloor)) {
+      head.eras = [...head.eras, { era: this.#newEra(), from: head.count + 1 }];
     }
   }
 
@@ -117,15 +174,14 @@ export class Execution {
     const known = append.producer && old?.producers?.get(append.producer.id);
     const refusal = refusalOf(old, settings, append, known);
     if (refusal !== undefined) return written(refusal, old, known);
-    if (!this.#hasRoom(old, settings, append, known)) return written("full", old);
+    if (!this.#hasHeadRoom(old, append, known)) return { ...written("full", old), isCrowded: true };
+    if (!this.#findRoom(old, settings, append)) return written("full", old);
     const head = old ?? this.#create(name, found, settings), before = head.count;
     const time = Math.max(this.#batch.time, head.appendedAt);
     table.beginChange(head);
     if (head.settings !== settings) head.settings = table.shared(settings);
     if (append.entries.length > 0) {
-      if ((head.eras.at(-1) as Era).era < Math.max(table.counters.eraFloor, table.counters.termFloor ?? 0)) {
-        head.eras = [...head.eras, { era: this.#newEra(), from: head.count + 1 }];
-      }
+      this.#renewEra(head);
       for (const entry of append.entries) table.append(head, time, entry);
       head.appendedAt = time;
     }
@@ -138,24 +194,35 @@ export class Execution {
       head.heardAt = this.#now;
     }
     if (append.close !== undefined) close(head, append.close);
-    this.#trim(head, append.entries.length > 0 ? before : 0);
+    this.#trim(head, append.entries.length > 0 && this.#batch.hasUpkeep !== true ? before : 0);
     table.endChange(head);
     return written("done", this.#isOwn ? head : undefined);
   }
 
-  #hasRoom(
-    head: Head | undefined,
-    { retain }: LogSettings,
-    append: Append,
-    known: Producer | undefined,
-  ): boolean {
-    const table = this.#table, { bytesMax, headBytesMax } = this.#batch;
+  #hasHeadRoom(head: Head | undefined, append: Append, known: Producer | undefined): boolean {
+    const table = this.#table, { headBytesMax, hasUpkeep } = this.#batch;
     const isNewProducer = append.producer !== undefined && known === undefined &&
       (head?.producers?.size ?? 0) < PRODUCERS_MAX;
     const headBytes = (head === undefined ? HEAD_BYTES : 0) + (isNewProducer ? PRODUCER_BYTES : 0);
-    if (headBytes > 0 && table.headBytes + headBytes > headBytesMax) return false;
+    if (headBytes === 0 || table.headBytes + headBytes <= headBytesMax) return true;
+    // Beyond the reserve, a history forgets a producer for each new one.
+    return hasUpkeep === true && head !== undefined &&
+      (isHistory(head.name) || table.headBytes + headBytes <= RESERVE * headBytesMax);
+  }
+
+  #findRoom(head: Head | undefined, { retain }: LogSettings, append: Append): boolean {
+    const table = this.#table, { bytesMax, hasUpkeep } = this.#batch;
     let bytes = 0;
     for (const entry of append.entries) bytes += ENTRY_BYTES + entry.byteLength;
+    if (bytes === 0 || table.bytes + bytes <= bytesMax) return true;
+    if (hasUpkeep === true) {
+      if (head === undefined && bytes >= this.#hopelessBytes) return false;
+      if (makeRoom(table, { writer: head, retains: retain !== undefined, bytes, bytesMax }, this.#now)) {
+        return true;
+      }
+      if (head === undefined) this.#hopelessBytes = bytes;
+      return false;
+    }
     const dispensable = head === undefined || retain === undefined ? 0 : entryBytesOf(head);
     return bytes <= dispensable || table.bytes - dispensable + bytes <= bytesMax;
   }
@@ -186,7 +253,10 @@ export class Execution {
     const passedAt = previous === undefined ? 0 : this.#batch.time;
     producers.delete(id);
     producers.set(id, { id, epoch, sequence, checksum, firstChecksum, position: head.count, passedAt });
-    if (producers.size > PRODUCERS_MAX) forgetOldest(head);
+    const isCrowded = known === undefined && this.#batch.hasUpkeep === true && producers.size > 1 &&
+      isHistory(head.name) &&
+      this.#table.headBytes + headBytesOf(head) > RESERVE * this.#batch.headBytesMax;
+    if (producers.size > PRODUCERS_MAX || isCrowded) forgetOldest(head);
   }
 
   #forgetProducers(head: Head): void {
@@ -195,29 +265,16 @@ export class Execution {
 
   /** Drops what the log does not retain. Up to position `dispensable`, also drops what the store has no room for. */
   #trim(head: Head, dispensable: number): void {
-    const { retain } = head.settings, table = this.#table, { dropped, eras } = head;
+    const { retain } = head.settings, table = this.#table;
     if (retain === undefined) return;
     const { entries = Infinity, bytes = Infinity, ageMs = Infinity } = retain;
     const isOver = (): boolean =>
       head.count > head.dropped && (
-        head.count - head.dropped > entries || (head.bytes > bytes && head.count - head.dropped > 1) ||
+        head.count - head.dropped - head.notices > entries || (head.bytes > bytes && messagesOf(head) > 1) ||
         head.oldestAt + ageMs <= this.#batch.time ||
         (head.dropped < dispensable && table.bytes + entryBytesOf(head) > this.#batch.bytesMax)
       );
-    if (!isOver()) return;
-    const bytesBefore = entryBytesOf(head);
-    table.blocks.visit(head, dropped + 1, head.count, (position, time, entry) => {
-      head.oldestAt = time;
-      if (!isOver()) return false;
-      head.dropped = position;
-      head.bytes -= entry.byteLength;
-      return true;
-    });
-    while ((head.eras[1]?.from ?? Infinity) <= head.dropped) head.eras = head.eras.slice(1);
-    // Without their era, the dropped entries have no offsets.
-    if (isHistory(head.name) && head.eras === eras) {
-      table.linger(head, bytesBefore - entryBytesOf(head), this.#now);
-    } else table.free(head, head.dropped);
+    if (isOver()) table.drop(head, isOver, this.#now);
   }
 }
 

@@ -123,5 +123,6 @@ export class Fetch {
 /** Whether the entries of `own` are the first of `later`, or end just before them. An offset names one entry only. */
 function isPrefix(own: HeadFields, later: HeadFields): boolean {
   return exists(own) && exists(later) && own.dropped <= later.dropped && later.dropped <= own.count &&
-    own.count <= later.count && offsetAt(own, own.count) === offsetAt(later, own.count);
+    (later.editedAt ?? 0) <= own.count && own.count <= later.count &&
+    offsetAt(own, own.count) === offsetAt(later, own.count);
 }

@@ -3,12 +3,14 @@ import { type Codec, FLAG, list, nullable, record, whole } from "../../lib/codec
 import { countOf, eraOf, offsetOf } from "../../lib/offset.ts";
 import { type LogInfo, type LogSettings, PASSING_PRODUCER_MS } from "../store.ts";
 import type { Block } from "./blocks.ts";
-import { NUMBER, optional, SETTINGS, STATE, TEXT } from "./codecs.ts";
+import { extended, NUMBER, optional, SETTINGS, STATE, TEXT } from "./codecs.ts";
 
 /** What the store's limits count for a head, for a producer, and for an entry besides its content. */
 export const HEAD_BYTES = 1_024;
 export const PRODUCER_BYTES = 256;
 export const ENTRY_BYTES = 16;
+/** A cleared history counts less, so that clearing makes room for new ones at once. */
+const CLEARED_HEAD_BYTES = 256;
 /** Old entries are dropped this much later at most, so that a steady log does not need a command for each one. */
 const AGE_SLACK_MS_MAX = 60_000;
 
@@ -32,7 +34,7 @@ export interface Era {
 }
 
 /** The replicated part of a head. Times are in milliseconds since the Unix epoch. */
-export interface HeadFields {
+export interface HeadFields extends Partial<Deletions> {
   readonly name: string;
   settings: LogSettings;
   /** Oldest first. Empty if the log does not exist, and the head only remembers a request to stop. */
@@ -56,11 +58,22 @@ export interface HeadFields {
   producers: Map<string, Producer> | undefined;
 }
 
-export interface Head extends HeadFields {
+/** See ../deletions.ts. A head without deletions is stored without these fields. */
+export interface Deletions {
+  /** How many of the kept entries are tombstones, and how many are notices. */
+  tombstones: number;
+  notices: number;
+  /** A copy with fewer entries than this may have messages that were deleted since. 0 if there was no deletion. */
+  editedAt: number;
+}
+
+export interface Head extends Omit<HeadFields, keyof Deletions>, Deletions {
   key: number;
   blocks: Block[] | undefined;
   /** This node has the entries after this position. Those up to `dropped` linger. */
   freed: number;
+  /** This node's blocks have no bytes of the entries up to this position. */
+  wiped: number;
   /** When this node learned of `heldAt`, by its monotonic clock. */
   heardAt: number;
 }
@@ -79,34 +92,38 @@ const PRODUCER_LISTS = [undefined, list(record<Omit<Producer, "firstChecksum">>(
 const PRODUCER_LIST = whole("a kind of list", 0, PRODUCER_LISTS.length - 1);
 
 /** This encoding is stored. */
-export const HEAD: Codec<HeadFields> = record<HeadFields>({
-  name: TEXT,
-  settings: SETTINGS,
-  eras: list(record<Era>({ era: NUMBER, from: NUMBER })),
-  state: STATE,
-  failure: nullable(TEXT),
-  isStopRequested: FLAG,
-  dropped: NUMBER,
-  count: NUMBER,
-  bytes: NUMBER,
-  createdAt: NUMBER,
-  oldestAt: NUMBER,
-  appendedAt: NUMBER,
-  writtenAt: NUMBER,
-  order: optional(TEXT),
-  holdMs: NUMBER,
-  heldAt: NUMBER,
-  producers: {
-    write(writer, producers) {
-      PRODUCER_LIST.write(writer, PRODUCER_LISTS.indexOf(producers && PRODUCERS));
-      if (producers !== undefined) PRODUCERS.write(writer, [...producers.values()]);
+export const HEAD: Codec<HeadFields> = extended(
+  record<Omit<HeadFields, keyof Deletions>>({
+    name: TEXT,
+    settings: SETTINGS,
+    eras: list(record<Era>({ era: NUMBER, from: NUMBER })),
+    state: STATE,
+    failure: nullable(TEXT),
+    isStopRequested: FLAG,
+    dropped: NUMBER,
+    count: NUMBER,
+    bytes: NUMBER,
+    createdAt: NUMBER,
+    oldestAt: NUMBER,
+    appendedAt: NUMBER,
+    writtenAt: NUMBER,
+    order: optional(TEXT),
+    holdMs: NUMBER,
+    heldAt: NUMBER,
+    producers: {
+      write(writer, producers) {
+        PRODUCER_LIST.write(writer, PRODUCER_LISTS.indexOf(producers && PRODUCERS));
+        if (producers !== undefined) PRODUCERS.write(writer, [...producers.values()]);
+      },
+      read(reader) {
+        const producers = PRODUCER_LISTS[PRODUCER_LIST.read(reader)]?.read(reader);
+        return producers && new Map(producers.map((producer) => [producer.id, producer]));
+      },
     },
-    read(reader) {
-      const producers = PRODUCER_LISTS[PRODUCER_LIST.read(reader)]?.read(reader);
-      return producers && new Map(producers.map((producer) => [producer.id, producer]));
-    },
-  },
-});
+  }),
+  record<Deletions>({ tombstones: NUMBER, notices: NUMBER, editedAt: NUMBER }),
+  ({ editedAt = 0 }) => editedAt > 0,
+);
 
 /** Lists all properties, so that all heads have one compact shape. */
 export function headOf(
@@ -133,9 +150,13 @@ export function headOf(
     holdMs: fields.holdMs ?? 0,
     heldAt: fields.heldAt ?? 0,
     producers: fields.producers,
+    tombstones: fields.tombstones ?? 0,
+    notices: fields.notices ?? 0,
+    editedAt: fields.editedAt ?? 0,
     key,
     blocks: undefined,
     freed: fields.dropped ?? 0,
+    wiped: 0,
     heardAt,
   };
 }
@@ -150,7 +171,13 @@ export function entryBytesOf({ bytes, count, dropped }: HeadFields): number {
 
 /** Requests to stop a missing log have a limit of their own. */
 export function headBytesOf(head: HeadFields): number {
-  return exists(head) ? HEAD_BYTES + (head.producers?.size ?? 0) * PRODUCER_BYTES : 0;
+  if (!exists(head)) return 0;
+  const isCleared = head.notices === 1 && head.count - head.dropped === 1;
+  return (isCleared ? CLEARED_HEAD_BYTES : HEAD_BYTES) + (head.producers?.size ?? 0) * PRODUCER_BYTES;
+}
+
+export function messagesOf({ count, dropped, tombstones = 0, notices = 0 }: HeadFields): number {
+  return count - dropped - tombstones - notices;
 }
 
 export function offsetAt({ eras }: HeadFields, position: number): string {
@@ -180,7 +207,7 @@ export function infoOf(head: HeadFields): LogInfo {
     failure,
     firstOffset: offsetAt(head, dropped),
     lastOffset: offsetAt(head, count),
-    entries: count - dropped,
+    entries: messagesOf(head),
     bytes,
     createdAt,
   };

@@ -3,33 +3,60 @@ import { type Codec, FLAG, list, record } from "../../lib/codec/codec.ts";
 import { NameMap } from "../../lib/collections/name_map.ts";
 import { FlotillaError, knownErrorCode } from "../../lib/errors.ts";
 import type { Unsubscribe } from "../../lib/events.ts";
-import { ERA_FLOOR } from "../../link/capabilities.ts";
+import { ERA_FLOOR, UPKEEP } from "../../link/capabilities.ts";
 import type { Session } from "../../link/contract.ts";
-import type { ListQuery, Query, Slice, Written } from "../store.ts";
+import type { LogSummary } from "../archive.ts";
+import { isMessage } from "../deletions.ts";
+import { isHistory, type ListQuery, type Query, type Slice, type Written } from "../store.ts";
 import type { Watchers } from "../watchers.ts";
 import { type Calls, NOTHING, type Topic } from "./calls.ts";
-import { CHANGES, type NamedChange, NUMBER, QUERY, SLICE, TEXT, WRITTEN } from "./codecs.ts";
+import {
+  CHANGES,
+  type NamedChange,
+  NUMBER,
+  optional,
+  QUERY,
+  SLICE,
+  SUMMARY,
+  TEXT,
+  WRITTEN,
+} from "./codecs.ts";
 import type { LogCopy } from "./copy.ts";
+import { surveyOf } from "./slices.ts";
 
-const RESULT: Codec<Written | FlotillaError> = {
+const DETAILS = record<Pick<Written, "deleted" | "isCrowded">>({
+  deleted: optional(NUMBER),
+  isCrowded: optional(FLAG),
+});
+const WHOLE_WRITTEN: Codec<Written> = {
+  write(writer, written) {
+    WRITTEN.write(writer, written);
+    DETAILS.write(writer, written);
+  },
+  read: (reader) => Object.assign(WRITTEN.read(reader), DETAILS.read(reader)),
+};
+
+const resultOf = (written: Codec<Written>): Codec<Written | FlotillaError> => ({
   write(writer, result) {
     FLAG.write(writer, result instanceof FlotillaError);
-    if (!(result instanceof FlotillaError)) return WRITTEN.write(writer, result);
+    if (!(result instanceof FlotillaError)) return written.write(writer, result);
     writer.text(result.code);
     writer.text(result.message);
   },
   read: (reader) =>
     FLAG.read(reader)
       ? new FlotillaError(knownErrorCode(TEXT.read(reader)), TEXT.read(reader))
-      : WRITTEN.read(reader),
-};
+      : written.read(reader),
+});
 
 export const WRITE: Topic<readonly NamedChange[], readonly (Written | FlotillaError)[]> = {
   number: 5,
   action: "write to a log",
   argument: CHANGES,
-  result: list(RESULT),
+  result: list(resultOf(WRITTEN)),
 };
+/** Like `WRITE`, for hosts with `UPKEEP`. The results have all their fields. */
+export const WRITE_ANY: typeof WRITE = { ...WRITE, number: 20, result: list(resultOf(WHOLE_WRITTEN)) };
 export const READ: Topic<{ readonly name: string; readonly query: Query }, Slice> = {
   number: 6,
   action: "read a log",
@@ -42,6 +69,7 @@ export const LIST: Topic<ListQuery, readonly string[]> = {
   argument: record<ListQuery>({ prefix: TEXT, after: TEXT, limit: NUMBER }),
   result: list(TEXT),
 };
+export const SURVEY: Topic<ListQuery, readonly LogSummary[]> = { ...LIST, number: 21, result: list(SUMMARY) };
 
 function notice<Argument>(number: number, argument: Codec<Argument>): Topic<Argument, void> {
   return { number, action: "watch a log", argument, result: NOTHING };
@@ -62,14 +90,25 @@ export class Hosting {
   constructor(calls: Calls, serving: () => LogCopy | undefined, watchers: Watchers) {
     this.#calls = calls;
     const copy = (): LogCopy => serving() ?? refuse();
-    calls.handle(WRITE, (changes) => {
-      const { writes } = copy();
-      return Promise.all(changes.map((change) => writes.add(change).catch((error: FlotillaError) => error)));
-    });
+    for (const topic of [WRITE, WRITE_ANY]) {
+      calls.handle(topic, (changes) => {
+        const { writes } = copy();
+        return Promise.all(
+          changes.map((change) => writes.add(change).catch((error: FlotillaError) => error)),
+        );
+      });
+    }
     calls.handle(READ, async ({ name, query }, from) => {
       const slice = await copy().read(name, query), { eraFloor: _, ...older } = slice;
-      return from.capabilities.has(ERA_FLOOR) ? slice : older;
+      if (from.capabilities.has(UPKEEP) || !isHistory(name) || slice.entries.every(isMessage)) {
+        return from.capabilities.has(ERA_FLOOR) ? slice : older;
+      }
+      throw new FlotillaError(
+        "unsupported",
+        "cannot read a history with deleted messages: upgrade this node",
+      );
     });
+    calls.handle(SURVEY, (query) => copy().current((table) => surveyOf(table, query)));
     calls.handle(LIST, (query) => copy().list(query));
     calls.handle(WATCH, (name, from) => {
       if (serving() === undefined) return calls.tell(from, GONE, undefined);

@@ -12,9 +12,11 @@ import type { AnnexHost } from "../../raft/annex.ts";
 import { type Calls, NOTHING, type Topic } from "./calls.ts";
 import { NUMBER } from "./codecs.ts";
 import { HEAD, type Head } from "./head.ts";
-import { type Counters, FIRST_COUNTERS, type LogTable, withTermFloor } from "./table.ts";
+import { type Borrower, type Counters, FIRST_COUNTERS, type LogTable, withTermFloor } from "./table.ts";
 
 const PIECE_BYTES = 262_144;
+/** A loan ends when it would have to keep more erased bytes. Its peer then begins again. */
+const ERASED_BYTES_MAX = 32 * 1_048_576;
 /** A loan ends when its peer has not asked for so long, in ms. Raft keeps its entries for as long after the end. */
 export const LOAN_MS = 10_000;
 
@@ -58,13 +60,14 @@ export const ENTRIES: Topic<readonly Wanted[], Uint8Array> = {
 };
 export const CLOSE: Topic<void, void> = { number: 4, action, argument: NOTHING, result: NOTHING };
 
-interface Loan {
+interface Loan extends Borrower {
   readonly table: LogTable;
   readonly snapshot: Bytes;
   readonly heads: readonly Head[];
   /** The heads that have changed since the loan began, as they were before. */
   readonly frozen: Map<Head, Bytes>;
-  readonly freeze: (head: Head) => void;
+  /** The entries that were erased since, by position. The peer needs them to execute the erasure as all others did. */
+  readonly erased: Map<Head, Map<number, Uint8Array>>;
 }
 
 export class Loans {
@@ -112,8 +115,17 @@ export class Loans {
     this.#end(session);
     const frozen = new Map<Head, Bytes>(), heads = table.all();
     const freeze = (head: Head): void => void (frozen.has(head) || frozen.set(head, encode(HEAD, head)));
-    table.borrowers.add(freeze);
-    this.#loans.set(session, { table, snapshot: snapshot.bytes, heads, frozen, freeze });
+    const erased: Loan["erased"] = new Map();
+    let erasedBytes = 0;
+    const keep: Borrower["keep"] = (head, position, entry) => {
+      erased.set(head, (erased.get(head) ?? new Map()).set(position, new Uint8Array(entry)));
+      erasedBytes += entry.byteLength;
+      // The table is in the middle of a change.
+      if (erasedBytes > ERASED_BYTES_MAX) queueMicrotask(() => this.#end(session));
+    };
+    const loan = { table, snapshot: snapshot.bytes, heads, frozen, erased, freeze, keep };
+    table.borrowers.add(loan);
+    this.#loans.set(session, loan);
     this.#recent.set(session, { index: snapshot.index, askedAt: this.#clock.now() });
     const counters = { ...table.counters };
     return { ...counters, counters, snapshotBytes: snapshot.bytes.byteLength, heads: heads.length };
@@ -131,7 +143,7 @@ export class Loans {
   #end(session: Session): void {
     const loan = this.#loans.get(session);
     this.#loans.delete(session);
-    loan?.table.borrowers.delete(loan.freeze);
+    loan?.table.borrowers.delete(loan);
     loan?.table.returned();
   }
 }
@@ -146,14 +158,15 @@ function headsOf({ heads, frozen }: Loan, first: number): Bytes[] {
   return piece;
 }
 
-function entriesOf({ table, heads }: Loan, wanted: readonly Wanted[]): Bytes {
+function entriesOf({ table, heads, erased }: Loan, wanted: readonly Wanted[]): Bytes {
   const writer = new ByteWriter();
   try {
     for (const { head, from, to } of wanted) {
       if (writer.length >= PIECE_BYTES) break;
-      table.blocks.visit(heads[head] as Head, from, to, (_position, time, bytes) => {
+      const originals = erased.get(heads[head] as Head);
+      table.blocks.visit(heads[head] as Head, from, to, (position, time, bytes) => {
         writer.varint(time);
-        writer.bytes(bytes);
+        writer.bytes(originals?.get(position) ?? bytes);
         return writer.length < PIECE_BYTES;
       });
     }

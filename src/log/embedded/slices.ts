@@ -1,10 +1,13 @@
+import { restoring } from "../../lib/errors.ts";
 import { countOf, ZERO_OFFSET } from "../../lib/offset.ts";
-import type { Query, Slice, StoredEntry } from "../store.ts";
-import { exists, type Head, infoOf, offsetAt, positionAt } from "./head.ts";
+import type { Exported, LogImage, LogSummary } from "../archive.ts";
+import { isHistory, type ListQuery, type Query, type Slice, type StoredEntry } from "../store.ts";
+import { exists, type Head, infoOf, messagesOf, offsetAt, positionAt } from "./head.ts";
 import type { LogTable } from "./table.ts";
 
 /** Answers a query from this node's copy of the logs. Throws `storage-failed`. */
 export function sliceOf(table: LogTable, name: string, query: Query, generation: number): Slice {
+  if (table.hold !== undefined) throw restoring("read a log");
   const head = table.get(name), isStopRequested = head?.isStopRequested ?? false;
   const { offset } = query, isForward = query.direction === "forward";
   const hasOffset = isForward && offset !== undefined && (offset !== ZERO_OFFSET || (head?.dropped ?? 0) > 0);
@@ -71,4 +74,47 @@ function backward(table: LogTable, head: Head, { offset, limit, bytesMax }: Quer
     }
   }
   return { before, entries: entries.reverse() };
+}
+
+/** See `LogArchive.survey`. */
+export function surveyOf(table: LogTable, query: ListQuery): readonly LogSummary[] {
+  const names = isHistory(query.prefix) ? table.listHistories(query) : table.list(query);
+  return names.map((name) => summaryOf(table.get(name) as Head));
+}
+
+function summaryOf(head: Head): LogSummary {
+  const { name, bytes, appendedAt, settings: { retain } } = head;
+  return { name, entries: messagesOf(head), bytes, appendedAt, retain };
+}
+
+/** See `LogArchive.export`. Throws `storage-failed`. */
+export function exportOf(
+  table: LogTable,
+  name: string,
+  limit: number,
+  bytesMax: number,
+): Exported | undefined {
+  if (table.hold !== undefined) throw restoring("take a backup");
+  const head = table.get(name);
+  if (head === undefined || !exists(head)) return undefined;
+  const { settings, state, failure, isStopRequested, createdAt, appendedAt, writtenAt, order } = head;
+  const image: LogImage = {
+    settings,
+    state,
+    failure,
+    isStopRequested,
+    createdAt,
+    appendedAt,
+    writtenAt,
+    order,
+    isHeld: head.heldAt > 0,
+    firstOffset: offsetAt(head, head.dropped),
+    lastOffset: offsetAt(head, head.count),
+    producers: Array.from(
+      head.producers?.values() ?? [],
+      (each) => ({ ...each, offset: offsetAt(head, each.position) }),
+    ),
+  };
+  const query: Query = { direction: "forward", limit, bytesMax, isFresh: true };
+  return { image, entries: forward(table, head, query, undefined).entries };
 }

@@ -1,15 +1,20 @@
 import { type Clock, every, sleep, type Timer } from "../../lib/clock.ts";
-import { FlotillaError, hasCode, notRunning, reasonOf } from "../../lib/errors.ts";
+import { FlotillaError, hasCode, notRunning, reasonOf, RESTORING, shown } from "../../lib/errors.ts";
 import type { Unsubscribe } from "../../lib/events.ts";
 import { type Random, randomBelow } from "../../lib/random.ts";
+import { UPKEEP } from "../../link/capabilities.ts";
 import type { Links, Session } from "../../link/contract.ts";
+import type { StateArchive } from "../../raft/annex.ts";
 import type { RaftPart } from "../../raft/contract.ts";
+import type { LogArchive } from "../archive.ts";
 import type { ListQuery, LogStore, Query, Slice, Write, Written } from "../store.ts";
 import { Watchers } from "../watchers.ts";
+import { EmbeddedArchive } from "./archive.ts";
 import { Calls, type Topic } from "./calls.ts";
-import type { Capacity, NamedChange } from "./codecs.ts";
+import { type Capacity, type NamedChange, needsUpkeep } from "./codecs.ts";
 import { LogCopy } from "./copy.ts";
-import { CHANGED, GONE, Hosting, LIST, READ, UNWATCH, WATCH, WRITE } from "./hosting.ts";
+import { CHANGED, GONE, Hosting, LIST, READ, SURVEY, UNWATCH, WATCH, WRITE, WRITE_ANY } from "./hosting.ts";
+import { surveyOf } from "./slices.ts";
 import { WriteQueue } from "./write_queue.ts";
 
 /** How often a call looks for a copy that is in service, and how often the watches do, in ms. */
@@ -17,7 +22,7 @@ const RETRY_MS = 20;
 const CHECK_MS = 200;
 
 export interface EmbeddedContext {
-  readonly links: Pick<Links, "register">;
+  readonly links: Pick<Links, "nodeId" | "greeting" | "register">;
   /** Undefined on a node without Raft. */
   readonly raft: Pick<RaftPart, "attach"> | undefined;
   readonly clock: Clock;
@@ -29,6 +34,7 @@ export interface EmbeddedContext {
 
 /** The store in Raft. It uses this node's copy while that is in service, and otherwise the copy of a peer: its _host_. */
 export class EmbeddedLogStore implements LogStore {
+  readonly archive: LogArchive;
   readonly #context: EmbeddedContext;
   readonly #calls: Calls;
   readonly #copy: LogCopy | undefined;
@@ -57,6 +63,14 @@ export class EmbeddedLogStore implements LogStore {
     this.#trusted = this.#copy;
     this.#hosting = new Hosting(calls, () => this.#isHosting ? this.#ownCopy : undefined, watchers);
     this.#writes = new WriteQueue(clock, timeoutMs, (changes) => this.#submit(changes));
+    const survey: LogArchive["survey"] = (query) =>
+      this.#use(
+        SURVEY,
+        (copy) => copy.current((table) => surveyOf(table, query)),
+        (host) => this.#call(upgraded(host, SURVEY.action), SURVEY, query),
+      );
+    this.archive = new EmbeddedArchive({ ...context, nodeId: links.nodeId, calls, copy: this.#copy, survey });
+    links.greeting.capabilities.add(UPKEEP);
     calls.handle(CHANGED, (name) => watchers.changed(name));
     calls.handle(GONE, (_, from) => this.#shun(from));
   }
@@ -64,6 +78,11 @@ export class EmbeddedLogStore implements LogStore {
   /** See `Logs.fill`. */
   get fill(): { readonly bytes: number; readonly bytesMax: number } | undefined {
     return this.#copy && { bytes: this.#copy.bytes, bytesMax: this.#context.capacity.bytesMax };
+  }
+
+  /** Undefined on a node that does not have the shared state. */
+  get state(): StateArchive | undefined {
+    return this.#copy?.host.state;
   }
 
   start(): Promise<void> {
@@ -135,7 +154,9 @@ export class EmbeddedLogStore implements LogStore {
         while (this.#copy?.writes.isIdle === false && this.#state !== "stopped") {
           await sleep(this.#context.clock, RETRY_MS);
         }
-        return await this.#call(host, WRITE, changes).catch((cause: unknown) => {
+        if (changes.some(needsUpkeep)) upgraded(host, WRITE.action);
+        const topic = host.capabilities.has(UPKEEP) ? WRITE_ANY : WRITE;
+        return await this.#call(host, topic, changes).catch((cause: unknown) => {
           if (!hasCode(cause, "node-lost") && !hasCode(cause, "not-running")) throw cause;
           throw new FlotillaError("timeout", `${reasonOf(cause)}; the write may have taken effect`, {
             cause,
@@ -169,6 +190,8 @@ export class EmbeddedLogStore implements LogStore {
         if (host !== undefined) return await there(host);
       } catch (thrown) {
         if (!hasCode(thrown, "unavailable") && !hasCode(thrown, "node-lost")) throw thrown;
+        // No other copy would answer during a restore.
+        if (reasonOf(thrown).endsWith(RESTORING)) throw thrown;
         if (host !== undefined) this.#shun(host);
       }
       if (clock.now() >= deadline) throw this.#noCopy(action);
@@ -222,4 +245,13 @@ export class EmbeddedLogStore implements LogStore {
       this.#chooseHost();
     });
   }
+}
+
+/** Returns `host`. Throws `unsupported` unless it has `UPKEEP`. */
+function upgraded(host: Session, action: string): Session {
+  if (host.capabilities.has(UPKEEP)) return host;
+  throw new FlotillaError(
+    "unsupported",
+    `cannot ${action}: node ${shown(host.nodeId)} runs an older release. Upgrade it`,
+  );
 }

@@ -6,6 +6,7 @@ import { NameMap } from "../../lib/collections/name_map.ts";
 import { OrderedKeys } from "../../lib/collections/ordered_keys.ts";
 import { FlotillaError, shown } from "../../lib/errors.ts";
 import type { Shelf } from "../../raft/annex.ts";
+import { NOTICE, TOMBSTONE } from "../deletions.ts";
 import { isHistory, LINGER_BYTES_MAX, LINGER_MS, type ListQuery, type LogSettings } from "../store.ts";
 import { Blocks, sealed, unsealed } from "./blocks.ts";
 import { extended, NUMBER } from "./codecs.ts";
@@ -57,6 +58,17 @@ export function withTermFloor<Base extends object>(
 /** This encoding is stored. */
 const COUNTERS: Codec<Counters> = withTermFloor(FIRST_COUNTERS);
 
+/** The name of the head that exists while a restore holds the store: see restore.ts. */
+export const HOLD_NAME = "/restore";
+
+/** A peer that copies the logs as they were at an earlier moment. */
+export interface Borrower {
+  /** Called before a head changes. */
+  freeze(head: Head): void;
+  /** Called before a tombstone replaces an entry. */
+  keep(head: Head, position: number, entry: Uint8Array): void;
+}
+
 export class LogTable {
   readonly shelf: Shelf | undefined;
   readonly blocks: Blocks;
@@ -66,14 +78,16 @@ export class LogTable {
   headBytes = 0;
   /** The heads that time can change. */
   readonly timed: Set<Head> = new Set();
-  /** While a peer copies the logs, each of these is called before a head changes, and no entry is freed. */
-  readonly borrowers: Set<(head: Head) => void> = new Set();
+  /** While a peer copies the logs, no entry is freed. */
+  readonly borrowers: Set<Borrower> = new Set();
+  hold: Head | undefined;
   readonly earlyStops: EarlyStops = new EarlyStops();
   readonly #lingering = new Deque<Lingering>();
   #lingeringBytes = 0;
   readonly #clock: Pick<Clock, "now">;
   readonly #heads = new NameMap<Head>();
   #names = new OrderedKeys();
+  #historyNames = new OrderedKeys();
   #lastKey = COUNTERS_KEY;
   /** The heads that differ from the shelf, by key. Null for a deleted one. */
   readonly #unsaved = new Map<number, Head | null>();
@@ -107,6 +121,12 @@ export class LogTable {
     return this.#names.page({ keys }, prefix, after, limit);
   }
 
+  listHistories({ prefix, after, limit }: ListQuery): string[] {
+    const keys = (): string[] =>
+      this.all().filter((head) => exists(head) && !isListed(head)).map(({ name }) => name);
+    return this.#historyNames.page({ keys }, prefix, after, limit);
+  }
+
   /** Returns a head that is not in the table yet. By default, it gets a new key. */
   newHead(fields: Parameters<typeof headOf>[0], key: number = ++this.#lastKey): Head {
     const head = headOf(fields, key, this.#clock.now());
@@ -126,6 +146,8 @@ export class LogTable {
   add(head: Head): void {
     this.#heads.set(head.name, head);
     if (isListed(head)) this.#names.add(head.name);
+    else if (exists(head)) this.#historyNames.add(head.name);
+    if (head.name === HOLD_NAME) this.hold = head;
     if (!exists(head)) this.earlyStops.add(head);
     this.endChange(head);
   }
@@ -134,6 +156,8 @@ export class LogTable {
     this.beginChange(head);
     this.#heads.delete(head.name);
     this.#names.delete(head.name);
+    this.#historyNames.delete(head.name);
+    if (head === this.hold) this.hold = undefined;
     if (!exists(head)) this.earlyStops.delete(head);
     this.timed.delete(head);
     if (this.shelf === undefined) return;
@@ -143,7 +167,7 @@ export class LogTable {
 
   /** Must be called before a head in the table changes. Until `endChange()`, the table's sizes leave it out. */
   beginChange(head: Head): void {
-    for (const borrower of this.borrowers) borrower(head);
+    for (const borrower of this.borrowers) borrower.freeze(head);
     this.bytes -= entryBytesOf(head);
     this.headBytes -= headBytesOf(head);
   }
@@ -161,6 +185,24 @@ export class LogTable {
     this.blocks.append(head, ++head.count, time, entry);
     head.bytes += entry.byteLength;
     this.#unsavedBytes += entry.byteLength;
+  }
+
+  /** Drops the oldest entries while `isOver()` holds. Those of a history linger from `now` on. */
+  drop(head: Head, isOver: () => boolean, now: number): void {
+    const bytesBefore = entryBytesOf(head), { eras } = head;
+    this.blocks.visit(head, head.dropped + 1, head.count, (position, time, entry) => {
+      head.oldestAt = time;
+      if (!isOver()) return false;
+      head.dropped = position;
+      if (head.tombstones > 0 && entry[0] === TOMBSTONE) head.tombstones--;
+      else if (head.notices > 0 && entry[0] === NOTICE) head.notices--;
+      else head.bytes -= entry.byteLength;
+      return true;
+    });
+    while ((head.eras[1]?.from ?? Infinity) <= head.dropped) head.eras = head.eras.slice(1);
+    // Without their era, the dropped entries have no offsets.
+    if (isHistory(head.name) && head.eras === eras) this.linger(head, bytesBefore - entryBytesOf(head), now);
+    else this.free(head, head.dropped);
   }
 
   /** Frees the dropped entries up to `position`, as soon as no peer is copying them. */
@@ -208,6 +250,8 @@ export class LogTable {
       const each of [this.#heads, this.timed, this.#unsaved, this.#trimmed, this.#lingering, this.earlyStops]
     ) each.clear();
     this.#names = new OrderedKeys();
+    this.#historyNames = new OrderedKeys();
+    this.hold = undefined;
     this.bytes = this.headBytes = this.#lingeringBytes = 0;
     this.counters = counters;
     for (const head of heads) {
@@ -226,6 +270,18 @@ export class LogTable {
     if (this.shelf === undefined || !(isMuch || (isForced && this.#savedAt !== this.counters.applied))) {
       return;
     }
+    this.flush();
+  }
+
+  /** Whether the shelf still has a log that was deleted. */
+  get hasDeletedLogs(): boolean {
+    for (const head of this.#unsaved.values()) if (head === null) return true;
+    return false;
+  }
+
+  /** Commits the changes to the shelf, and deletes some garbage. Returns whether no garbage is left. */
+  flush(): boolean {
+    if (this.shelf === undefined) return true;
     this.stage();
     let left = this.borrowers.size === 0 ? DROPS_MAX : 0;
     for (const [key, position] of this.#garbage) {
@@ -234,6 +290,7 @@ export class LogTable {
       this.#garbage.delete(key);
     }
     this.shelf.commit();
+    return this.#garbage.size === 0;
   }
 
   /** Writes the changes to the shelf, without committing them. */

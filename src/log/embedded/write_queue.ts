@@ -9,6 +9,8 @@ const BATCH_BYTES = 262_144;
 const WAITING_BYTES_MAX = 64 * 1_048_576;
 /** What a change counts besides its entries. */
 const CHANGE_BYTES = 256;
+/** Erasing a message rewrites a block, so a batch must not have thousands. */
+const ERASURE_BYTES = 512;
 
 /** Sends a batch. Resolves with a result or an error for each change. */
 export type Submit = (changes: readonly NamedChange[]) => Promise<readonly (Written | FlotillaError)[]>;
@@ -57,6 +59,9 @@ export class WriteQueue {
     if (this.#stopped !== undefined) return Promise.reject(this.#stopped);
     let bytes = CHANGE_BYTES;
     if ("entries" in change) { for (const entry of change.entries) bytes += entry.byteLength + 2; }
+    else if (change.kind === "load") {
+      for (const entry of change.piece?.entries ?? []) bytes += entry.bytes.byteLength + 8;
+    } else if (change.kind === "erase") bytes += change.offsets.length * ERASURE_BYTES;
     if (this.#bytes + bytes > WAITING_BYTES_MAX) {
       const why = `${WAITING_BYTES_MAX} bytes are already waiting on this node; await the earlier writes`;
       return Promise.reject(new FlotillaError("backpressure", `cannot write to a log: ${why}`));

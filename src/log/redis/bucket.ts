@@ -4,10 +4,10 @@
  */
 import { sleep } from "../../lib/clock.ts";
 import { Deque } from "../../lib/collections/deque.ts";
-import { type ErrorCode, FlotillaError, reasonOf, shown } from "../../lib/errors.ts";
+import { type ErrorCode, FlotillaError, reasonOf, RESTORING, shown } from "../../lib/errors.ts";
 import type { runScript } from "./call_tcp.ts";
 import { isHistory } from "../store.ts";
-import { bucketKeys, logKeys } from "./keys.ts";
+import { bucketKeys, logKeys, spareKey } from "./keys.ts";
 import type { Master, Masters } from "./masters.ts";
 import type { Reply, Step } from "./steps.ts";
 import { RETRY_MS, type Surroundings, type Topology } from "./topology.ts";
@@ -104,7 +104,8 @@ export class Bucket {
     const reply: Reply = { generation, take: (length) => bytes.subarray(at, at += length) };
     for (const [index, answer] of answers.entries()) {
       const { step, resolve, reject } = call[index] as Waiting;
-      if (answer !== false) resolve(step.decode(answer, reply));
+      if (answer === "restoring") reject(failure(step, "unavailable", RESTORING));
+      else if (answer !== false) resolve(step.decode(answer, reply));
       else reject(failure(step, "unsupported", "a newer release has stored it; upgrade this node"));
     }
     this.#putBack(call.slice(answers.length));
@@ -117,7 +118,7 @@ export class Bucket {
     /** By name: the number of each log in this call, counted from 1 as in Lua. */
     const logs = new Map<string, number>();
     let bytes = 0;
-    const steps = call.map(({ step }) => {
+    const steps = call.map(({ step }): object => {
       const { name, fields } = step, at = bytes;
       if (name === undefined) return fields;
       if (!logs.has(name)) {
@@ -126,6 +127,11 @@ export class Bucket {
       }
       bytes += step.bytes;
       return { log: logs.get(name), at, ...fields };
+    });
+    call.forEach(({ step: { name = "", usesSpare } }, index) => {
+      if (usesSpare === true) {
+        steps[index] = { ...steps[index], spare: keys.push(spareKey(this.#prefix, name)) };
+      }
     });
     return runScript(master.client, keys, {
       number: ++this.#calls,

@@ -16,6 +16,8 @@ export interface Master {
   generation: number;
   /** Why logs cannot be kept on this server, and what to do about it. */
   objection: string | undefined;
+  /** The share of `maxmemory` that is used; 0 without that limit. */
+  fullness: number;
   /** Since when the server has served this node without a break, by `Clock.now()`. */
   steadySince: number;
 }
@@ -29,6 +31,11 @@ export class Masters {
   constructor(topology: Topology, surroundings: Surroundings) {
     this.#topology = topology;
     this.#surroundings = surroundings;
+  }
+
+  /** That of the fullest connected master. */
+  get fullness(): number {
+    return Math.max(0, ...Array.from(this.#known.values(), ({ master }) => master?.fullness ?? 0));
   }
 
   /** Returns the master of `key` if it is connected. Otherwise starts to connect. */
@@ -62,7 +69,9 @@ export class Masters {
 }
 
 /** Returns undefined for a replica. */
-async function factsOf(client: RedisClient): Promise<Pick<Master, "generation" | "objection"> | undefined> {
+async function factsOf(
+  client: RedisClient,
+): Promise<Pick<Master, "generation" | "objection" | "fullness"> | undefined> {
   const sections = await Promise.all(
     ["server", "memory", "replication"].map((section) =>
       client.sendCommand(["INFO", section]).catch((thrown) => {
@@ -84,5 +93,6 @@ async function factsOf(client: RedisClient): Promise<Pick<Master, "generation" |
     : policy !== "noeviction" && fact("maxmemory") !== "0"
     ? `this Redis could drop logs, because its maxmemory-policy is ${policy}; set it to noeviction`
     : undefined;
-  return { generation: Number.parseInt(id.slice(0, GENERATION_DIGITS), 16), objection };
+  const fullness = Number(fact("used_memory") ?? 0) / (Number(fact("maxmemory")) || Infinity);
+  return { generation: Number.parseInt(id.slice(0, GENERATION_DIGITS), 16), objection, fullness };
 }

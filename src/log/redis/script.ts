@@ -6,6 +6,7 @@
  * not undo a script that fails, so everything that can be refused is tried before the first change.
  */
 import { ERAS_PER_MS } from "../../lib/offset.ts";
+import { NOTICE, TOMBSTONE } from "../deletions.ts";
 import {
   EARLY_STOP_MS,
   EARLY_STOPS_MAX,
@@ -15,10 +16,13 @@ import {
   PRODUCER_LOST,
   PRODUCERS_MAX,
 } from "../store.ts";
-import { BUCKETS } from "./keys.ts";
+import { BUCKETS, TIME_BYTES } from "./keys.ts";
+import { ARCHIVE } from "./script_archive.ts";
+import { EDITS } from "./script_edits.ts";
 
-/** The version of the stored format. */
+/** The version of a head. A history gets the second with its first deletion, so that older nodes refuse to read it. */
 const FORMAT = 1;
+const EDITED_FORMAT = 2;
 /** How long a call that was given up is kept from running late, in milliseconds. */
 const FENCE_MS = 600_000;
 /** After it has read this many bytes, the script leaves the remaining steps to the next call. */
@@ -30,12 +34,10 @@ const PAGE_BYTES_MAX = 1_048_576;
 const SWEPT_NAMES_MAX = 8;
 /** What an entry that lingers counts besides its content. */
 const LINGERING_BYTES = 48;
-/** A stored entry begins with its time, in this many bytes. */
-export const TIME_BYTES = 6;
 
 const START = `
 local call, newBytes = cjson.decode(ARGV[1]), ARGV[2]
-local FENCE, NAMES, EXPIRIES, STOPS = KEYS[1], KEYS[2], KEYS[3], KEYS[4]
+local FENCE, NAMES, EXPIRIES, STOPS, HISTORIES, RESTORE = unpack(KEYS, 1, 6)
 local clock = redis.call('TIME')
 local now = clock[1] * 1000 + math.floor(clock[2] / 1000)
 local latestEra = now * ${ERAS_PER_MS} + clock[2] % 1000
@@ -45,10 +47,11 @@ local function whole(number) return string.format('%d', number) end
 local function idOf(era, count) return string.format('%d-%d', era, count) end
 local function earlier(a, b) return a and b and math.min(a, b) or a or b end
 
-if KEYS[5] and not redis.acl_check_cmd(call.publish, KEYS[5], '') then
+if KEYS[7] and not redis.acl_check_cmd(call.publish, KEYS[7], '') then
   return redis.error_reply('NOPERM this user may not run ' .. call.publish .. ' on the channels of logs')
 end
-if tonumber(redis.call('GET', FENCE) or 0) > call.number then return redis.error_reply('TRYAGAIN a late call') end
+local fence, hold = unpack(redis.call('MGET', FENCE, RESTORE))
+if tonumber(fence or 0) > call.number then return redis.error_reply('TRYAGAIN a late call') end
 -- This write also shows whether Redis is out of memory, or takes no writes at all.
 local probe = redis.pcall('SET', FENCE, whole(call.number), 'XX', 'KEEPTTL')
 local isOutOfMemory = type(probe) == 'table' and probe.err ~= nil
@@ -66,11 +69,15 @@ local function newEra(after)
   return latestEra
 end
 
+local function nameOf(log) return log.key:sub(#NAMES - #'names' + #'head:' + 1) end
+
 local function clear(log)
   redis.call('UNLINK', log.key, log.entries, log.producers, log.recency, log.dropped)
   if log.name then
     redis.call('ZREM', NAMES, log.name)
     redis.call('ZREM', EXPIRIES, log.name)
+  elseif log.head.settings then
+    redis.call('ZREM', HISTORIES, nameOf(log))
   end
   log.head = {}
 end
@@ -84,11 +91,14 @@ end
 
 -- Calls visit with the id and the value of up to limit entries, until it returns true.
 local function walk(log, command, from, limit, visit)
+  local erased = log.head.erased
   while limit > 0 do
     local size = math.min(limit, ${PAGE_ENTRIES_MAX}, math.ceil(${PAGE_BYTES_MAX} / (log.head.longest + 1)))
     local page = redis.call(command, log.entries, from, command == 'XRANGE' and '+' or '-', 'COUNT', size)
     for _, entry in ipairs(page) do
-      if visit(entry[1], entry[2][2]) then return end
+      local id, value = entry[1], entry[2][2]
+      if erased and erased[id] then value = value:sub(1, ${TIME_BYTES}) .. string.char(${TOMBSTONE}) end
+      if visit(id, value) then return end
     end
     if #page < size then return end
     from, limit = '(' .. page[size][1], limit - size
@@ -109,21 +119,31 @@ local function linger(log, run, bytes)
   redis.call('PEXPIRE', log.dropped, ${LINGER_MS})
 end
 
+local function messagesOf(head) return head.kept - (head.tombstones or 0) - (head.notices or 0) end
+
+-- Returns the counter of the head that an entry belongs to, unless it is a message.
+local function deletionIn(value)
+  local kind = value:byte(${TIME_BYTES + 1})
+  return kind == ${TOMBSTONE} and 'tombstones' or kind == ${NOTICE} and 'notices'
+end
+
 local function trim(log)
   local head = log.head
   local retain = head.settings.retain
   if not retain then return end
   local function isSurplus(time)
-    return head.kept > (retain.entries or math.huge) or now - time > (retain.ageMs or math.huge) or
-      head.kept > 1 and head.bytes > math.min(retain.bytes or math.huge, call.bytesMax)
+    return head.kept - (head.notices or 0) > (retain.entries or math.huge) or now - time > (retain.ageMs or math.huge) or
+      head.bytes > math.min(retain.bytes or math.huge, call.bytesMax) and messagesOf(head) > 1
   end
-  local before, pageSize = head.kept, math.max(2, head.kept + 1 - (retain.entries or head.kept))
+  local before, pageSize = head.kept, math.max(2, head.kept - (head.notices or 0) + 1 - (retain.entries or head.kept))
   while head.kept > 0 and isSurplus(head.oldestTime) do
     local kept, bytes, run = head.kept, head.bytes, { head.first }
     walk(log, 'XRANGE', '(' .. head.first, pageSize, function(id, value)
       head.oldestTime = struct.unpack('>I${TIME_BYTES}', value)
       if not isSurplus(head.oldestTime) then return true end
-      head.first, head.kept, head.bytes = id, head.kept - 1, head.bytes - #value + ${TIME_BYTES}
+      head.first, head.kept = id, head.kept - 1
+      local counter = head.notices and deletionIn(value)
+      if counter then head[counter] = head[counter] - 1 else head.bytes = head.bytes - #value + ${TIME_BYTES} end
       table.insert(run, id)
       table.insert(run, value)
       return #run > ${2 * PAGE_ENTRIES_MAX} or bytes - head.bytes > ${PAGE_BYTES_MAX}
@@ -161,7 +181,7 @@ local logs = {}
 local function logAt(index)
   local log = logs[index]
   if not log then
-    local at = 5 * index
+    local at = 5 * index + 2
     log = { name = call.names[index], key = KEYS[at], entries = KEYS[at + 1] }
     log.producers, log.recency, log.dropped = KEYS[at + 2], KEYS[at + 3], KEYS[at + 4]
     local packed = redis.call('GET', log.key)
@@ -169,7 +189,7 @@ local function logAt(index)
     log.storedExpiry = log.head.expiry
     logs[index] = log
   end
-  if (log.head.format or ${FORMAT}) ~= ${FORMAT} then return end
+  if (log.head.format or ${FORMAT}) > ${EDITED_FORMAT} then return end
   if log.head.expiry and log.head.expiry <= now then clear(log) end
   local failsAt, failure = failureOf(log.head)
   if failsAt and failsAt <= now then
@@ -182,7 +202,7 @@ local function save(log)
   local head = log.head
   if head.settings and log.isChanged then trim(log) end
   if log.isChanged and next(head) then
-    head.format = ${FORMAT}
+    head.format = head.notices and ${EDITED_FORMAT} or ${FORMAT}
     redis.call('SET', log.key, cmsgpack.pack(head))
     if head.expiry or log.storedExpiry then
       local keys = head.producerWrites and { log.producers, log.recency } or {}
@@ -196,6 +216,8 @@ local function save(log)
       if log.isNew then redis.call('ZADD', NAMES, 0, log.name) end
       if head.expiry then redis.call('ZADD', EXPIRIES, whole(head.expiry), log.name)
       elseif log.storedExpiry then redis.call('ZREM', EXPIRIES, log.name) end
+    elseif log.isNew and head.settings then
+      redis.call('ZADD', HISTORIES, 0, nameOf(log))
     end
   end
   if log.isNews then redis.call(call.publish, log.key, whole(dueInMs(head))) end
@@ -209,9 +231,9 @@ local function written(outcome, head, producer)
   return { outcome, head.settings and idOf(head.era, head.count) or '', head.isClosed or false, producer }
 end
 
-local function touch(log)
+local function touch(log, time)
   local settings = log.head.settings
-  local expiry = earlier(settings.ttlMs and now + settings.ttlMs, settings.expiresAt)
+  local expiry = earlier(settings.ttlMs and (time or now) + settings.ttlMs, settings.expiresAt)
   log.head.expiry, log.isChanged = expiry and math.ceil(math.max(expiry, 1)), true
 end
 
@@ -259,9 +281,13 @@ local function begin(log, settings)
   log.isNew = true
 end
 
+local function renewEra(head)
+  if head.generation ~= call.generation then head.generation, head.era = call.generation, newEra(head.era) end
+end
+
 local function addEntries(log, step)
   local head, at, time = log.head, step.at, struct.pack('>I${TIME_BYTES}', now)
-  if head.generation ~= call.generation then head.generation, head.era = call.generation, newEra(head.era) end
+  renewEra(head)
   if head.kept == 0 then head.oldestTime = now end
   for _, size in ipairs(step.sizes) do
     head.count, head.longest = head.count + 1, math.max(head.longest, size)
@@ -392,18 +418,18 @@ function steps.read(log, step)
   end
   answer.found = #found > 0 and found or nil
   answer.log = {
-    head.settings.json, head.isClosed or false, head.failure or 'null', head.first, last, head.kept, head.bytes,
+    head.settings.json, head.isClosed or false, head.failure or 'null', head.first, last, messagesOf(head), head.bytes,
     head.createdAt,
   }
   return answer
 end
 
-local function list(step)
+function steps.list(_, step)
   local names, from = {}, step.from
   -- No name has the byte 255, because names are UTF-8.
   local to = '(' .. step.prefix .. string.char(255)
   repeat
-    local page = redis.call('ZRANGEBYLEX', NAMES, from, to, 'LIMIT', 0, step.limit)
+    local page = redis.call('ZRANGEBYLEX', step.ofHistories and HISTORIES or NAMES, from, to, 'LIMIT', 0, step.limit)
     for _, name in ipairs(page) do
       if tonumber(redis.call('ZSCORE', EXPIRIES, name) or now + 1) > now then
         table.insert(names, name)
@@ -421,16 +447,18 @@ end
 const RUN = `
 local answers = {}
 for index, step in ipairs(call.steps) do
-  if step.kind == 'list' then
-    answers[index] = list(step)
+  if not step.log then
+    answers[index] = steps[step.kind](nil, step)
+  elseif hold and not step.passesHold then
+    answers[index] = 'restoring'
   else
     local log = logAt(step.log)
     answers[index] = log and steps[step.kind](log, step) or false
   end
   if readBytes > ${ANSWER_BYTES_MAX} then break end
 end
-for _, log in ipairs(logs) do save(log) end
+for _, log in pairs(logs) do save(log) end
 return { cjson.encode(answers), table.concat(readParts) }
 `;
 
-export const SCRIPT: string = START + LOGS + WRITES + READS + RUN;
+export const SCRIPT: string = START + LOGS + WRITES + READS + EDITS + ARCHIVE + RUN;

@@ -6,6 +6,7 @@ import { getUint48 } from "../../lib/bytes.ts";
 import { countOf, eraOf, offsetOf, ZERO_OFFSET } from "../../lib/offset.ts";
 import {
   type Append,
+  type Edit,
   type ListQuery,
   type LogInfo,
   type LogSettings,
@@ -16,7 +17,7 @@ import {
   type Write,
   type Written,
 } from "../store.ts";
-import { TIME_BYTES } from "./script.ts";
+import { TIME_BYTES } from "./keys.ts";
 
 /** What the script has returned for all steps of a call, besides their answers. */
 export interface Reply {
@@ -30,6 +31,8 @@ export interface Step<Result = unknown> {
   readonly name: string | undefined;
   /** Whether the step must not run twice. */
   readonly isWrite: boolean;
+  /** Whether the script also needs the `spareKey()` of the log. */
+  readonly usesSpare?: boolean;
   /** What the script gets, besides the places of the log's keys and of the `entries`. */
   readonly fields: object;
   readonly entries: readonly Uint8Array[];
@@ -45,7 +48,13 @@ export interface DueSlice extends Slice {
 }
 
 type WriteAnswer = [outcome: Written["outcome"], id: string, isClosed: boolean, producerJson?: string];
-type ProducerAnswer = [epoch: number, sequence: number, checksum: number, id: string, firstChecksum?: number];
+export type ProducerAnswer = [
+  epoch: number,
+  sequence: number,
+  checksum: number,
+  id: string,
+  firstChecksum?: number,
+];
 type LogAnswer = [
   settingsJson: string,
   isClosed: boolean,
@@ -72,12 +81,41 @@ export function writeStep(name: string, write: Write): Step<Written> {
   return { name, isWrite: true, fields, entries, bytes, decode: decodeWritten };
 }
 
+/** Its result has the number of the copy that `wipeStep()` must complete, or 0: see script_edits.ts. */
+export function editStep(name: string, edit: Edit): Step<Written & { readonly wipeGoal: number }> {
+  const fields = edit.kind === "erase"
+    ? { ...edit, ids: edit.offsets.map(idOfOffset) }
+    : { ...edit, settings: edit.kind === "configure" ? settingsFields(edit.settings) : undefined };
+  const step = plainStep(name, fields, (answer) => {
+    const [written, deleted, wipeGoal] = answer as [WriteAnswer, number, number];
+    return { ...decodeWritten(written), deleted, wipeGoal };
+  });
+  return { ...step, isWrite: true, usesSpare: true };
+}
+
+/** Its result says whether the copy is complete. */
+export function wipeStep(name: string, goal: number): Step<boolean> {
+  return {
+    ...plainStep(name, { kind: "wipe", goal, passesHold: true }, (answer) => answer === 1),
+    usesSpare: true,
+  };
+}
+
+/** A step without entries, which may run twice. */
+export function plainStep<Result>(
+  name: string | undefined,
+  fields: object,
+  decode: Step<Result>["decode"],
+): Step<Result> {
+  return { name, isWrite: false, fields, entries: [], bytes: 0, decode };
+}
+
 export function readStep(
   name: string,
   { direction, offset, limit, bytesMax, isLive }: Query,
 ): Step<DueSlice> {
   const isBackward = direction === "backward";
-  const id = offset === undefined ? undefined : `${eraOf(offset)}-${countOf(offset)}`;
+  const id = offset === undefined ? undefined : idOfOffset(offset);
   return {
     name,
     isWrite: false,
@@ -102,12 +140,12 @@ export function readStep(
 }
 
 /** Lists the names of one bucket. It finds fewer than `limit` only if there are no more. */
-export function listStep({ prefix, after, limit }: ListQuery): Step<readonly string[]> {
+export function listStep({ prefix, after, limit }: ListQuery, ofHistories: boolean): Step<readonly string[]> {
   const from = compareNames(after, prefix) < 0 ? `[${prefix}` : `(${after}`;
   return {
     name: undefined,
     isWrite: false,
-    fields: { kind: "list", from: from.toWellFormed(), prefix: prefix.toWellFormed(), limit },
+    fields: { kind: "list", from: from.toWellFormed(), prefix: prefix.toWellFormed(), limit, ofHistories },
     entries: [],
     bytes: 0,
     decode: (answer) => (answer as { readonly names?: readonly string[] }).names ?? [],
@@ -144,7 +182,7 @@ function appendFields(write: Omit<Append, "kind"> & Pick<Write, "kind">, bytes: 
   };
 }
 
-function settingsFields({ contentType, ttlMs, expiresAt, idleMs, retain }: LogSettings): object {
+export function settingsFields({ contentType, ttlMs, expiresAt, idleMs, retain }: LogSettings): object {
   const limits = {
     ttlMs: finite(ttlMs),
     expiresAt: finite(expiresAt),
@@ -186,7 +224,11 @@ function decodeInfo(
 }
 
 /** The id of an entry in a Redis Stream is `era-count`. An empty id stands for no log. */
-function offsetOfId(id: string): string {
+export function offsetOfId(id: string): string {
   const dash = id.indexOf("-");
   return id === "" ? "" : offsetOf(Number(id.slice(0, dash)), Number(id.slice(dash + 1)));
+}
+
+export function idOfOffset(offset: string): string {
+  return `${eraOf(offset)}-${countOf(offset)}`;
 }

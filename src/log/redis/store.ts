@@ -8,12 +8,13 @@ import { type BrokerTls, checkBrokerTls, checkBrokerTlsFiles } from "../../net/b
 import { loadRedis, redisRemedy } from "../../net/redis/redis.ts";
 import { RedisConnector } from "../../net/redis/redis_connector.ts";
 import { parseRedisUrl, REDIS_FORMS } from "../../net/redis/redis_url.ts";
-import type { ListQuery, LogStore, Query, Slice, Write, Written } from "../store.ts";
+import type { Edit, ListQuery, LogStore, Query, Slice, Write, Written } from "../store.ts";
+import { RedisArchive } from "./archive.ts";
 import { Bucket, failure } from "./bucket.ts";
 import { bucketOf, bucketPrefix, BUCKETS, channelOf } from "./keys.ts";
 import { LogWatch } from "./log_watch.ts";
 import { Masters } from "./masters.ts";
-import { compareNames, listStep, readStep, type Step, writeStep } from "./steps.ts";
+import { compareNames, editStep, listStep, readStep, type Step, wipeStep, writeStep } from "./steps.ts";
 import { Subscriptions } from "./subscriptions.ts";
 import { type Surroundings, Topology } from "./topology.ts";
 
@@ -39,10 +40,12 @@ export interface RedisLogStoreOptions {
 }
 
 export class RedisLogStore implements LogStore {
+  readonly archive: RedisArchive;
   readonly #options: RedisLogStoreOptions;
   readonly #life = new AbortController();
   readonly #surroundings: Surroundings;
   readonly #topology: Topology;
+  readonly #masters: Masters;
   readonly #subscriptions: Subscriptions;
   /** By the name of the log. */
   readonly #watches = new Map<string, LogWatch>();
@@ -62,6 +65,15 @@ export class RedisLogStore implements LogStore {
     this.#surroundings = { clock, signal: this.#life.signal, complain };
     this.#topology = new Topology(new RedisConnector(parsed, redisTls, clock), random, this.#surroundings);
     this.#subscriptions = new Subscriptions(this.#topology, this.#surroundings);
+    this.#masters = new Masters(this.#topology, this.#surroundings);
+    this.archive = new RedisArchive({
+      clusterName: options.clusterName,
+      run: (bucket, step) => this.#run(bucket, step),
+      list: (query, ofHistories) => this.list(query, ofHistories),
+      wipe: (name, goal) => this.#wipe(name, goal),
+      masterOf: (bucket) => this.#topology.masterOf(bucketPrefix(options.clusterName, bucket))?.address,
+      fullness: () => this.#masters.fullness,
+    });
   }
 
   async start(): Promise<void> {
@@ -75,7 +87,7 @@ export class RedisLogStore implements LogStore {
     const shared = {
       ...this.#surroundings,
       topology: this.#topology,
-      masters: new Masters(this.#topology, this.#surroundings),
+      masters: this.#masters,
       runScript,
       storeId: hex(random.bytes(STORE_ID_BYTES)),
       bytesMax: Math.min(bytesMax, Number.MAX_SAFE_INTEGER),
@@ -94,6 +106,9 @@ export class RedisLogStore implements LogStore {
   }
 
   write(name: string, write: Write): Promise<Written> {
+    if (write.kind === "erase" || write.kind === "clear" || write.kind === "configure") {
+      return this.#edit(name, write);
+    }
     return this.#run(bucketOf(name), writeStep(name, write));
   }
 
@@ -102,12 +117,12 @@ export class RedisLogStore implements LogStore {
     return this.#run(bucketOf(name), readStep(name, query));
   }
 
-  async list({ prefix, after, limit }: ListQuery): Promise<string[]> {
+  async list({ prefix, after, limit }: ListQuery, ofHistories = false): Promise<string[]> {
     // Names are spread evenly, so a few from each bucket are nearly always enough.
     const share = Math.min(Math.ceil(2 * limit / BUCKETS) + 4, 1_000);
     let names: string[] = [];
     for (let from: string | undefined = after; from !== undefined && names.length < limit;) {
-      const step = listStep({ prefix, after: from, limit: share });
+      const step = listStep({ prefix, after: from, limit: share }, ofHistories);
       const pages = await Promise.all(
         Array.from({ length: BUCKETS }, (_, bucket) => this.#run(bucket, step)),
       );
@@ -139,6 +154,16 @@ export class RedisLogStore implements LogStore {
       this.#watches.delete(name);
       this.#subscriptions.remove(channel);
     };
+  }
+
+  async #edit(name: string, edit: Edit): Promise<Written> {
+    const { wipeGoal, ...written } = await this.#run(bucketOf(name), editStep(name, edit));
+    if (wipeGoal > 0) await this.#wipe(name, wipeGoal);
+    return written;
+  }
+
+  async #wipe(name: string, goal: number): Promise<void> {
+    for (let isDone = false; !isDone;) isDone = await this.#run(bucketOf(name), wipeStep(name, goal));
   }
 
   async #run<Result>(index: number, step: Step<Result>): Promise<Result> {

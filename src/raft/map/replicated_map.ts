@@ -1,6 +1,6 @@
 /** The replicated map that applications use. */
 import { type Bytes, utf8 } from "../../lib/bytes.ts";
-import { FlotillaError, shown } from "../../lib/errors.ts";
+import { FlotillaError, restoring, shown } from "../../lib/errors.ts";
 import { checkObject, checkOptions, type OptionRules } from "../../lib/option_rules.ts";
 import type {
   CompareResult,
@@ -161,6 +161,7 @@ export class NodeReplicatedMap implements ReplicatedMap {
   }
 
   #refused(action: string, result: Result): FlotillaError {
+    if (result.kind === "restoring") return restoring(action);
     if (result.kind === "too-large") {
       return new FlotillaError("too-large", `cannot ${action}: ${explainTooLarge(result)}`);
     }

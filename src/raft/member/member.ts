@@ -271,6 +271,15 @@ export class RaftMember {
     }
     this.#host.annex()?.save(false);
     this.#compact();
+    this.#host.annex()?.tidy(this);
+  }
+
+  /** See `AppliedLog`. */
+  dropThrough(index: number): void {
+    if (index < this.storage.firstIndex()) return;
+    const snapshot = this.snapshot();
+    this.#host.annex()?.save(true);
+    this.storage.compact(snapshot, Math.min(index, snapshot.index));
   }
 
   /**
@@ -401,7 +410,9 @@ export function openAnnex(annex: Annex, storage: RaftStorage): void {
   try {
     annex.open(storage.shelf);
     const snapshot = storage.snapshot();
-    if (snapshot === undefined || annex.applied >= annexIndexOf(snapshot.data)) return;
+    if (snapshot === undefined || annex.applied >= annexIndexOf(snapshot.data)) {
+      return storage.shelf?.migrate();
+    }
     throw new FlotillaError("malformed", "they are older than the snapshot");
   } catch (cause) {
     const why = `they are damaged (${

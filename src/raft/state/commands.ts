@@ -12,7 +12,8 @@ import {
   whole,
 } from "../../lib/codec/codec.ts";
 import { wrong } from "../../lib/codec/shape.ts";
-import { CAPABILITY, HOLDER, KEY, LEASE_NAME, RAFT_ID, SESSION, TOKEN, TTL_MS } from "./fields.ts";
+import { CAPABILITY, HOLDER, KEY, LEASE_NAME, RAFT_ID, RESTORE, SESSION, TOKEN, TTL_MS } from "./fields.ts";
+import { COUNTER_MAX } from "./limits.ts";
 import { type Mark, MARK_FIELDS } from "./marks.ts";
 import { MEMBER, type MemberRecord } from "./members.ts";
 
@@ -67,7 +68,16 @@ export type Command =
   /** A command for the annex (../annex.ts). The state only notes the index of its entry. */
   | { readonly kind: "annex"; readonly data: Uint8Array }
   /** Sent by a leader once in its term (marks.ts). For an annex with content, it is a command without data. */
-  | { readonly kind: "mark"; readonly term: number; readonly time: number; readonly id: number };
+  | { readonly kind: "mark"; readonly term: number; readonly time: number; readonly id: number }
+  /** The steps of a restore: see `StateArchive` in ../annex.ts. A refused step has the result `conflict`. */
+  | { readonly kind: "begin-restore"; readonly token: number; readonly floor: number }
+  | {
+    readonly kind: "restore-key";
+    readonly token: number;
+    readonly key: string;
+    readonly value: Uint8Array | null;
+  }
+  | { readonly kind: "end-restore"; readonly token: number };
 
 /** A command, with the session and sequence number used to deduplicate retries. */
 export interface Envelope {
@@ -104,10 +114,13 @@ const COMMAND: Codec<Command> = union("kind", {
   enable: { capability: CAPABILITY },
   annex: { data: BYTES },
   mark: MARK_FIELDS,
+  "begin-restore": { token: RESTORE, floor: whole("a revision", 0, COUNTER_MAX) },
+  "restore-key": { token: RESTORE, key: KEY, value: nullable(BYTES) },
+  "end-restore": { token: RESTORE },
 });
 
 /** How many kinds `COMMAND` has. */
-const KINDS = 13;
+const KINDS = 16;
 const MARK_KIND = 12;
 
 const ENVELOPE = checked(

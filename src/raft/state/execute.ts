@@ -22,9 +22,13 @@ export interface Effect {
 }
 
 const NOT_FOUND: Effect = only({ kind: "not-found" });
+const REFUSED_RESTORE: Effect = only({ kind: "conflict", revision: 0 });
 
 /** Executes the command of the entry at `index`. */
 export function execute(parts: Parts, index: number, command: Command): Effect {
+  if (parts.restore !== 0 && "key" in command && command.kind !== "restore-key") {
+    return only({ kind: "restoring" });
+  }
   switch (command.kind) {
     case "open-session":
       return parts.sessions.open(command.session) ? done(parts) : only({ kind: "session-expired" });
@@ -68,6 +72,20 @@ export function execute(parts: Parts, index: number, command: Command): Effect {
     }
     case "annex":
       parts.annexIndex = index;
+      return done(parts);
+    case "begin-restore":
+      if (parts.values.size > 0 && parts.restore === 0) return REFUSED_RESTORE;
+      parts.restore = command.token;
+      parts.values.skipTo(command.floor);
+      parts.leases.skipTo(command.floor);
+      return done(parts);
+    case "restore-key":
+      return parts.restore === command.token
+        ? write(parts, command.key, command.value, undefined)
+        : REFUSED_RESTORE;
+    case "end-restore":
+      if (parts.restore !== command.token) return REFUSED_RESTORE;
+      parts.restore = 0;
       return done(parts);
   }
 }

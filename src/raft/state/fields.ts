@@ -22,3 +22,4 @@ export const CLUSTER_ID: Codec<string> = label("a cluster's id", CLUSTER_ID_BYTE
 export function label(what: string, bytesMax: number): Codec<string> {
   return checked(text(what, bytesMax), (value) => void asText(value, bytesMax, what));
 }
+export const RESTORE: Codec<number> = whole("the token of a restore", 1);

@@ -80,8 +80,13 @@ export class Leases {
    * `renewedAt` to 0, because it is an index into the old cluster's log.
    */
   reform(tokenFloor: number): void {
-    this.#lastToken = Math.max(this.#lastToken, tokenFloor);
+    this.skipTo(tokenFloor);
     for (const [name, lease] of this.#leases) this.#leases.set(name, { ...lease, renewedAt: 0 });
+  }
+
+  /** Makes all later tokens larger than `floor`. */
+  skipTo(floor: number): void {
+    this.#lastToken = Math.max(this.#lastToken, floor);
   }
 
   /** Restores the leases of a snapshot, which must come in the order of `all()`. */

@@ -19,6 +19,8 @@ export interface Parts {
   annexIndex: number;
   /** The latest marks, oldest first. */
   marks: readonly Mark[];
+  /** The token of the restore that holds back other writes to the map; 0 if there is none. */
+  restore: number;
 }
 
 /** Returns the number of bytes that count towards `STATE_BYTES_MAX`. */

@@ -88,6 +88,7 @@ export class ReplicatedState {
       capabilities: new Set(formation.capabilities),
       annexIndex: 0,
       marks: [],
+      restore: 0,
     });
   }
 
@@ -123,6 +124,16 @@ export class ReplicatedState {
   /** The map's revision. It starts at 0 and every change of the map raises it by one. */
   get revision(): number {
     return this.#parts.values.revision;
+  }
+
+  /** No fencing token so far is above this number. */
+  get lastToken(): number {
+    return this.#parts.leases.lastToken;
+  }
+
+  /** Whether a restore holds back the writes to the map. */
+  get isRestoring(): boolean {
+    return this.#parts.restore !== 0;
   }
 
   /** Number of keys in the map. */
@@ -176,6 +187,11 @@ export class ReplicatedState {
   /** The value of a key. Its bytes must not be modified. */
   get(key: string): StoredValue | undefined {
     return this.#parts.values.get(key);
+  }
+
+  /** All keys with their values, least recently changed first. */
+  entries(): Iterable<[string, StoredValue]> {
+    return this.#parts.values.entries();
   }
 
   /** The first `limit` keys after `after` that start with `prefix`, ordered by UTF-16 code units. */

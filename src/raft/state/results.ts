@@ -27,7 +27,9 @@ export type Result =
     readonly max: number;
   }
   /** The command's session was never opened, or was evicted as the least recently used. */
-  | { readonly kind: "session-expired" };
+  | { readonly kind: "session-expired" }
+  /** A restore holds back the writes to the map. */
+  | { readonly kind: "restoring" };
 
 const REVISION = whole("a revision", 0);
 const SIZE = whole("a size", 0);
@@ -40,6 +42,7 @@ export const RESULT: Codec<Result> = union("kind", {
   held: { holder: HOLDER, token: TOKEN },
   "too-large": { what: oneOf("limit", LIMITED), size: SIZE, max: SIZE },
   "session-expired": {},
+  restoring: {},
 });
 
 /** Formats a `too-large` result as an error message. */

@@ -5,7 +5,7 @@
 import type { Bytes } from "../../lib/bytes.ts";
 import { type Codec, decode, encode, FLAG, list, record, text, whole } from "../../lib/codec/codec.ts";
 import { FlotillaError } from "../../lib/errors.ts";
-import { CAPABILITY, CLUSTER_ID, HOLDER, LEASE_NAME, RAFT_ID, SESSION, TTL_MS } from "./fields.ts";
+import { CAPABILITY, CLUSTER_ID, HOLDER, LEASE_NAME, RAFT_ID, RESTORE, SESSION, TTL_MS } from "./fields.ts";
 import { KeyValues, type StoredValue } from "./key_values.ts";
 import { type Lease, Leases } from "./leases.ts";
 import {
@@ -90,26 +90,36 @@ export interface SnapshotFields {
   readonly capabilities: readonly string[];
   readonly annexIndex?: number;
   readonly marks?: readonly Mark[];
+  readonly restore?: number;
 }
 
-const FORMAT = whole("the format of a snapshot", 1, 4);
+const FORMAT = whole("the format of a snapshot", 1, 5);
 const ANNEX_INDEX = whole("the index of a command", 0);
 const MARKS = list(MARK);
 const CAPABILITIES = list(CAPABILITY);
 
 /**
- * Format 2 appends the capabilities, format 3 also `annexIndex`, and format 4 also the marks. A state has the lowest
- * format that holds it, so that earlier releases can read it.
+ * Format 2 appends the capabilities, format 3 also `annexIndex`, format 4 also the marks, and format 5 also `restore`.
+ * A state has the lowest format that holds it, so that earlier releases can read it.
  */
 const SNAPSHOT: Codec<SnapshotFields> = {
   write: (writer, fields) => {
-    const { annexIndex = 0, marks = [] } = fields;
-    const format = marks.length > 0 ? 4 : annexIndex > 0 ? 3 : fields.capabilities.length > 0 ? 2 : 1;
+    const { annexIndex = 0, marks = [], restore = 0 } = fields;
+    const format = restore > 0
+      ? 5
+      : marks.length > 0
+      ? 4
+      : annexIndex > 0
+      ? 3
+      : fields.capabilities.length > 0
+      ? 2
+      : 1;
     FORMAT.write(writer, format);
     COMMON.write(writer, fields);
     if (format >= 2) CAPABILITIES.write(writer, fields.capabilities);
     if (format >= 3) ANNEX_INDEX.write(writer, annexIndex);
     if (format >= 4) MARKS.write(writer, marks);
+    if (format >= 5) RESTORE.write(writer, restore);
   },
   read: (reader) => {
     const format = FORMAT.read(reader), common = COMMON.read(reader);
@@ -121,7 +131,7 @@ const SNAPSHOT: Codec<SnapshotFields> = {
       (format !== 3 || annexIndex > 0) && (format !== 4 || marks.length > 0),
       "a needlessly high format",
     );
-    return { ...common, capabilities, annexIndex, marks };
+    return { ...common, capabilities, annexIndex, marks, restore: format >= 5 ? RESTORE.read(reader) : 0 };
   },
 };
 
@@ -150,13 +160,15 @@ export function encodeSnapshot(parts: Parts): Bytes {
     capabilities: [...capabilities],
     annexIndex: parts.annexIndex,
     marks: parts.marks,
+    restore: parts.restore,
   });
 }
 
 /** Decodes a snapshot. Throws `malformed` for bytes that `encodeSnapshot()` would not write. */
 export function decodeSnapshot(bytes: Uint8Array): Parts {
   const read = decode(SNAPSHOT, bytes, "a snapshot");
-  const { clusterId, lineage, revision, lastToken, everGranted, annexIndex = 0, marks = [] } = read;
+  const { clusterId, lineage, revision, lastToken, everGranted, annexIndex = 0, marks = [], restore = 0 } =
+    read;
   demand(lineage.length <= LINEAGE_MAX, `a lineage of ${lineage.length} clusters`);
 
   demandAscending(read.values.map((each) => each.revision), revision, "revisions of keys");
@@ -187,7 +199,18 @@ export function decodeSnapshot(bytes: Uint8Array): Parts {
   const capabilities = new Set(read.capabilities);
   demand(capabilities.size === read.capabilities.length, "the same capability twice");
 
-  const parts = { clusterId, lineage, values, leases, sessions, members, capabilities, annexIndex, marks };
+  const parts = {
+    clusterId,
+    lineage,
+    values,
+    leases,
+    sessions,
+    members,
+    capabilities,
+    annexIndex,
+    marks,
+    restore,
+  };
   const stateBytes = stateBytesOf(parts);
   demand(stateBytes <= STATE_BYTES_MAX, `${stateBytes} bytes of state`);
   return parts;

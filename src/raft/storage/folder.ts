@@ -80,6 +80,14 @@ export function abandonedFile(dataDir: string, ownPath: string): NodeFile | unde
   return withIndex(dataDir, (index) => choose(filesIn(dataDir, ownPath), lastClusterIn(index)));
 }
 
+/** Returns the paths of the files that no running node uses, apart from those that were set aside. */
+export function idleFiles(dataDir: string, ownPath: string): string[] {
+  if (pathsIn(dataDir, ownPath).length === 0) return [];
+  return withIndex(dataDir, () => filesIn(dataDir, ownPath)).filter(({ state }) => state !== "busy").map((
+    { path },
+  ) => path);
+}
+
 /** Notes that `clusterId` uses the folder. If another cluster did before, returns the files that others are using. */
 export function noteCluster(dataDir: string, ownPath: string, clusterId: string): NodeFile[] {
   return withIndex(dataDir, (index) => {

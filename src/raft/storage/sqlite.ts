@@ -13,7 +13,7 @@ import { demandDatabase, demandNoOrphan, demandRoom, fileNameOf, preparedPath } 
 import { type FileClaim, isBusy } from "./folder.ts";
 import type { Connect } from "./sqlite_keeper.ts";
 import { migrate } from "./sqlite_migration.ts";
-import { APPLICATION_ID, createMember, readMember, SHELF_FORMAT } from "./sqlite_tables.ts";
+import { APPLICATION_ID, createMember, readMember, SHELF_FORMAT, UPKEEP_FORMAT } from "./sqlite_tables.ts";
 import { type OpenSqlite, SqliteStorage } from "./sqlite_storage.ts";
 import type { RaftStorage } from "./storage.ts";
 import { drawRaftId, memberWith, type StoredMember } from "./stored_member.ts";
@@ -135,7 +135,9 @@ async function pathOf(options: SqliteOptions): Promise<string> {
 
 /** Locks the database for this process and makes all later commits durable. Returns the stored member. */
 function openMember(db: DatabaseSync, nodeId: string, random: Random): StoredMember {
-  db.exec("PRAGMA busy_timeout = 0; PRAGMA locking_mode = EXCLUSIVE");
+  db.exec("PRAGMA busy_timeout = 0; PRAGMA locking_mode = EXCLUSIVE; PRAGMA secure_delete = ON");
+  // Without a rewrite, this can be chosen only before the first page exists.
+  if (numberOf(db, "page_count") === 0) db.prepare("PRAGMA auto_vacuum = INCREMENTAL").run();
   // Takes the exclusive lock before reading. If two processes read first, both would hold a shared lock, and
   // neither could get the exclusive lock. Uses a prepared statement, because errors of `exec` have no result
   // code on Deno.
@@ -168,14 +170,14 @@ function loadMember(db: DatabaseSync, nodeId: string, random: Random): StoredMem
     throw new FlotillaError("invalid-option", "it is a database of another application");
   }
   const format = numberOf(db, "user_version");
-  if (format < 1 || format > SHELF_FORMAT) {
+  if (format < 1 || format > UPKEEP_FORMAT) {
     throw new FlotillaError(
       "invalid-option",
-      `it has format ${format}, but this version of Flotilla reads formats 1 to ${SHELF_FORMAT}: start the release that wrote it`,
+      `it has format ${format}, but this version of Flotilla reads formats 1 to ${UPKEEP_FORMAT}: start the release that wrote it`,
     );
   }
   // A shelf may have gigabytes, and has checksums of its own.
-  for (const scope of format === SHELF_FORMAT ? ["member", "entry", "snapshot"] : ["1"]) {
+  for (const scope of format >= SHELF_FORMAT ? ["member", "entry", "snapshot"] : ["1"]) {
     const check = db.prepare(`PRAGMA quick_check(${scope})`).get()?.["quick_check"];
     if (check !== "ok") throw new FlotillaError("malformed", `SQLite reports damage: ${String(check)}`);
   }

@@ -5,6 +5,7 @@ import {
   fsyncSync,
   mkdirSync,
   openSync,
+  readdirSync,
   renameSync,
   rmSync,
   statSync,
@@ -143,6 +144,14 @@ export function moveAside(path: string, clusterId: string): string {
   if (existsSync(`${path}-wal`)) renameSync(`${path}-wal`, `${aside}-wal`);
   syncFolder(dirname(path));
   return aside;
+}
+
+/** Returns the files that were set aside in the folder of the database `path`, by any node. */
+export function filesSetAside(path: string): string[] {
+  const folder = dirname(path);
+  return readdirSync(folder).filter((name) => name.endsWith(`.old${ENDING}`)).map((name) =>
+    join(folder, name)
+  );
 }
 
 /**

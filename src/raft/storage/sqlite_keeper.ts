@@ -3,7 +3,6 @@ import { existsSync } from "node:fs";
 import type { DatabaseSync, StatementSync } from "node:sqlite";
 import { FlotillaError, reasonOf } from "../../lib/errors.ts";
 import type { Logger } from "../../lib/logger.ts";
-import type { Shelf } from "../annex.ts";
 import type { HardState, Snapshot } from "../core/types.ts";
 import { encodeEntry, encodeSnapshot } from "./log_codec.ts";
 import { asidePath, writeWhole } from "./sqlite_file.ts";
@@ -16,7 +15,7 @@ import type { StoredMember } from "./stored_member.ts";
 export type Connect = (path: string) => DatabaseSync;
 
 export class SqliteKeeper implements Keeper {
-  readonly shelf: Shelf;
+  readonly shelf: SqliteShelf;
   readonly #db: DatabaseSync;
   readonly #path: string;
   readonly #connect: Connect;
@@ -57,9 +56,18 @@ export class SqliteKeeper implements Keeper {
     this.#setHardState = db.prepare("UPDATE member SET term = ?, vote = ?, commit_index = ?");
     this.#setOffset = db.prepare("UPDATE member SET offset_index = ?, offset_term = ?");
     this.#setIdentity = db.prepare("UPDATE member SET raft_id = ?, cluster_id = ?");
-    this.shelf = new SqliteShelf(path, db, {
+    this.shelf = new SqliteShelf(path, db, logger, {
       add: (change) => this.#add("write logs", change),
       commit: () => this.#commit("write logs", this.#wanted, () => undefined),
+      outside: (work) => {
+        if (this.#inTransaction) this.shelf.commit();
+        this.#demandUsable("remove deleted content");
+        try {
+          return work();
+        } catch (cause) {
+          throw this.#failure("remove deleted content", cause);
+        }
+      },
     });
   }
 
@@ -118,6 +126,7 @@ export class SqliteKeeper implements Keeper {
         this.#commit("close", this.#wanted, () => undefined);
       }
       this.#db.close();
+      this.shelf.close();
     } catch (thrown) {
       // A warning is enough, because everything that must be durable was already synced.
       this.#logger.warn("Raft's storage did not close cleanly", {

@@ -1,8 +1,13 @@
 /** The shelf in a member's SQLite database. Its tables are created by the first change. */
+import { dirname } from "node:path";
 import type { DatabaseSync, StatementSync } from "node:sqlite";
 import { FlotillaError, reasonOf } from "../../lib/errors.ts";
+import type { Logger } from "../../lib/logger.ts";
 import type { Shelf } from "../annex.ts";
-import { SHELF_FORMAT } from "./sqlite_tables.ts";
+import { idleFiles } from "./folder.ts";
+import { filesSetAside } from "./sqlite_file.ts";
+import { SHELF_FORMAT, UPKEEP_FORMAT } from "./sqlite_tables.ts";
+import { isWipeable, makeWipeable, pragmaOf, SqliteWiper } from "./sqlite_wiper.ts";
 
 const TABLES = `
   CREATE TABLE shelf_record (key INTEGER PRIMARY KEY, bytes BLOB NOT NULL) STRICT;
@@ -17,6 +22,8 @@ export interface Transactions {
   /** Runs `change` in the open transaction, and opens one if there is none. Throws `storage-failed`. */
   add<Result>(change: () => Result): Result;
   commit(): void;
+  /** Commits the open transaction, if any, and runs `work`. Throws `storage-failed`. */
+  outside<Result>(work: () => Result): Result;
 }
 
 export class SqliteShelf implements Shelf {
@@ -24,13 +31,19 @@ export class SqliteShelf implements Shelf {
   readonly #db: DatabaseSync;
   readonly #transactions: Transactions;
   readonly #statements = new Map<string, StatementSync>();
+  readonly #logger: Logger;
+  readonly #wiper: SqliteWiper;
   #hasTables: boolean;
+  #isRaised: boolean;
 
-  constructor(path: string, db: DatabaseSync, transactions: Transactions) {
+  constructor(path: string, db: DatabaseSync, logger: Logger, transactions: Transactions) {
     this.#path = path;
     this.#db = db;
+    this.#logger = logger;
     this.#transactions = transactions;
-    this.#hasTables = db.prepare("PRAGMA user_version").get()?.["user_version"] === SHELF_FORMAT;
+    this.#hasTables = pragmaOf(db, "user_version") >= SHELF_FORMAT;
+    this.#isRaised = pragmaOf(db, "user_version") >= UPKEEP_FORMAT;
+    this.#wiper = new SqliteWiper(path, db);
   }
 
   records(): { key: number; bytes: Uint8Array }[] {
@@ -66,6 +79,37 @@ export class SqliteShelf implements Shelf {
 
   commit(): void {
     this.#transactions.commit();
+  }
+
+  migrate(): void {
+    this.#transactions.outside(() => makeWipeable(this.#path, this.#db, this.#logger));
+  }
+
+  raiseFormat(): void {
+    if (!this.#isRaised) this.#change(`PRAGMA user_version = ${UPKEEP_FORMAT}`);
+    this.#isRaised = true;
+  }
+
+  shrink(): void {
+    this.#transactions.outside(() => this.#wiper.shrink());
+  }
+
+  *wipe(): Iterable<void> {
+    const steps = this.#wiper.wipe();
+    while (this.#transactions.outside(() => steps.next()).done !== true) yield;
+  }
+
+  unwipedFiles(): string[] {
+    return [
+      ...filesSetAside(this.#path),
+      ...idleFiles(dirname(this.#path), this.#path),
+      ...isWipeable(this.#db) ? [] : [this.#path],
+    ];
+  }
+
+  /** Must be called after the database was closed. */
+  close(): void {
+    this.#wiper.close();
   }
 
   #read<Row>(sql: string, ...values: number[]): Row[] {

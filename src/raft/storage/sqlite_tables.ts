@@ -16,6 +16,8 @@ export const APPLICATION_ID = 0x466c6f74;
 export const FORMAT = 2;
 /** The format of a file that also has the tables of sqlite_shelf.ts, with the encodings of src/log/embedded. */
 export const SHELF_FORMAT = 3;
+/** The same tables, once the cluster has `UPKEEP` or marks. Their commands and fields only add to those of format 3. */
+export const UPKEEP_FORMAT = 4;
 
 /** Only the file of a witness process has this table. */
 export const RECORD_TABLE =

@@ -1,0 +1,29 @@
+/** What an operator is told about a store that fills up. */
+
+/** A store warns above this share of any of its limits. */
+export const WARNING_SHARE = 0.8;
+
+export const REMEDIES = {
+  bytes: "clear histories or delete logs, give them an age or a size, or raise logs.bytesMax",
+  count: "clear histories or delete logs, give them an age, or raise logs.countMax",
+  maxmemory: "clear histories or delete logs, give them an age or a size, or raise maxmemory of Redis",
+} as const;
+
+const LIMITS = {
+  bytes: "its size",
+  count: "the number of logs that it can have",
+  maxmemory: "its memory",
+} as const;
+
+/** For each limit that a store has, the share that is used. */
+export type Fullness = { readonly [Limit in keyof typeof REMEDIES]?: number };
+
+export function warningsOf(fullness: Fullness): string[] {
+  return (Object.keys(fullness) as (keyof Fullness)[])
+    .filter((limit) => (fullness[limit] ?? 0) > WARNING_SHARE)
+    .map((limit) =>
+      `the store of logs and histories is above ${100 * WARNING_SHARE}% of ${LIMITS[limit]}: ${
+        REMEDIES[limit]
+      }`
+    );
+}

@@ -1,0 +1,119 @@
+import type { Exported, Holding, LogArchive, LogSummary, Piece, Unreached } from "../archive.ts";
+import type { Fullness } from "../fullness.ts";
+import { isRestoreStepDone } from "../refusals.ts";
+import { isHistory, type ListQuery } from "../store.ts";
+import { exportStep, loadStep, restoreStep, scanStep, summaryStep } from "./archive_steps.ts";
+import { bucketOf, BUCKETS, historyPattern } from "./keys.ts";
+import { plainStep, type Step } from "./steps.ts";
+
+/** Only what a history has dropped in the last seconds outlasts an erasure. */
+const ERASED_WITHIN_MS = 60_000;
+/** The hold of the first bucket says whether the store is claimed. It is set first and released last. */
+const [FIRST = 0, ...OTHERS] = Array.from({ length: BUCKETS }, (_, bucket) => bucket);
+
+interface Parts {
+  readonly clusterName: string;
+  run<Result>(bucket: number, step: Step<Result>): Promise<Result>;
+  list(query: ListQuery, ofHistories: boolean): Promise<string[]>;
+  wipe(name: string, goal: number): Promise<void>;
+  masterOf(bucket: number): string | undefined;
+  fullness(): number;
+}
+
+export class RedisArchive implements LogArchive {
+  readonly #parts: Parts;
+  #indexed: Promise<void> | undefined;
+
+  constructor(parts: Parts) {
+    this.#parts = parts;
+  }
+
+  get fullness(): Fullness {
+    const maxmemory = this.#parts.fullness();
+    return maxmemory > 0 ? { maxmemory } : {};
+  }
+
+  /** Must be called while nodes of an earlier release may create histories, which they do not index. */
+  doubtIndex(): void {
+    this.#indexed = undefined;
+  }
+
+  async survey({ prefix, after, limit }: ListQuery): Promise<readonly LogSummary[]> {
+    if (isHistory(prefix) && after === "") {
+      await (this.#indexed ??= this.#index().catch((thrown: unknown) => {
+        this.doubtIndex();
+        throw thrown;
+      }));
+    }
+    const found: LogSummary[] = [];
+    for (let from: string | undefined = after; from !== undefined && found.length < limit;) {
+      const names: string[] = await this.#parts.list({ prefix, after: from, limit }, isHistory(prefix));
+      found.push(...await this.#summaries(names));
+      from = names[limit - 1];
+    }
+    return found.slice(0, limit);
+  }
+
+  export(name: string, limit: number, bytesMax: number): Promise<Exported | undefined> {
+    return this.#parts.run(bucketOf(name), exportStep(name, limit, bytesMax));
+  }
+
+  holding(): Promise<Holding> {
+    return this.#parts.run(FIRST, plainStep(undefined, { kind: "holding" }, (answer) => answer as Holding));
+  }
+
+  async hold(token: number): Promise<void> {
+    await this.#inAll([FIRST], "hold", token);
+    await this.#inAll(OTHERS, "hold", token);
+  }
+
+  claim(token: number): Promise<boolean> {
+    return this.#inAll([FIRST, ...OTHERS], "claim", token);
+  }
+
+  async load(token: number, name: string, piece: Piece | null): Promise<boolean> {
+    const step = piece === null ? restoreStep("unload", token, name) : loadStep(token, name, piece);
+    return isRestoreStepDone(await this.#parts.run(bucketOf(name), step), name);
+  }
+
+  async release(token: number): Promise<boolean> {
+    return await this.#inAll(OTHERS, "release", token) && await this.#inAll([FIRST], "release", token);
+  }
+
+  unreached(): Promise<Unreached> {
+    return Promise.resolve({ withinMs: ERASED_WITHIN_MS, absentMembers: [], filesSetAside: [] });
+  }
+
+  async #inAll(buckets: readonly number[], kind: string, token: number): Promise<boolean> {
+    const results = await Promise.all(
+      buckets.map((bucket) => this.#parts.run(bucket, restoreStep(kind, token))),
+    );
+    return results.every(({ outcome }) => outcome === "done");
+  }
+
+  async #summaries(names: readonly string[]): Promise<LogSummary[]> {
+    const all = await Promise.all(names.map((name) => this.#parts.run(bucketOf(name), summaryStep(name))));
+    const found = all.filter((summary) => summary !== undefined);
+    // The node that has erased may have died before its copy was complete.
+    for (const { name, wipeGoal } of found) if (wipeGoal > 0) await this.#parts.wipe(name, wipeGoal);
+    return found;
+  }
+
+  /** Searches the keys of each master for histories, and enters them into the index. */
+  async #index(): Promise<void> {
+    const { run, masterOf, clusterName } = this.#parts, pattern = historyPattern(clusterName);
+    const searched = new Set<string | undefined>();
+    for (let bucket = 0; bucket < BUCKETS; bucket++) {
+      if (searched.has(masterOf(bucket) ?? "")) continue;
+      for (let cursor = "0", generation: number | undefined;;) {
+        const scanned = await run(bucket, scanStep(pattern, cursor));
+        await this.#summaries((scanned.keys ?? []).map((key) => key.slice(key.indexOf("/"))));
+        // The cursor of one server means nothing to its successor.
+        const isSame = (generation ?? scanned.generation) === scanned.generation;
+        if (isSame && scanned.cursor === "0") break;
+        [cursor, generation] = [isSame ? scanned.cursor : "0", scanned.generation];
+      }
+      searched.add(masterOf(bucket));
+    }
+  }
+}
