@@ -194,13 +194,14 @@ describe("node lists that differ", () => {
     await sim.stop();
   });
 
-  test("when two single-node clusters with data discover each other, one of them stops accepting writes and reports why", async () => {
+  test("when two old single-node clusters with data discover each other, one of them stops accepting writes and reports why", async () => {
     const sim = new SimRaft(8);
     sim.hub.partition([["a"], ["b"]]);
     const a = await sim.node("a");
     const b = await sim.node("b");
     await sim.clock.runUntil(() => sim.nodes.every(({ raft }) => raft.isLeader), 5_000);
     for (const { map, nodeId } of sim.nodes) await sim.settle(map.set("k", nodeId));
+    for (const { clock } of sim.nodes) clock.skewMs = 601_000;
     sim.hub.heal();
     await sim.clock.runUntil(() => sim.nodes.some(({ raft }) => raft.view().status === "off"), 20_000);
     const [refusing, serving] = a.raft.view().status === "off" ? [a, b] : [b, a];

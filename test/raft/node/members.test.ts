@@ -199,16 +199,19 @@ describe("members", () => {
     await sim.stop();
   });
 
-  test("a node with a disk stays a member when it stops", async () => {
+  test("a node with a disk stays a member when it stops, and gives up its vote only if the others need that", async () => {
     const sim = new SimRaft(26);
     const nodes = await sim.listed(["a", "b", "c"], { disk: true });
     await sim.led();
     const [a, b, c] = nodes as [SimRaftNode, SimRaftNode, SimRaftNode];
     await c.stop(true);
+    const votes = () => a.raft.view().members.map((member) => member.votes).join();
+    expect(votes()).toBe("true,true,true");
     await b.stop(true);
-    const write = a.map.set("k", "v", { timeoutMs: 2_000 });
-    expect(await sim.settle(write.then(() => "written", (error) => error.code))).not.toBe("written");
+    await sim.settle(a.map.set("k", "alone"));
+    expect(votes()).toBe("true,false,false");
     await b.start();
+    await sim.clock.runUntil(() => votes() === "true,true,false");
     await sim.led([a, b]);
     expect((await sim.settle(a.map.set("k", "v"))) > 0).toBe(true);
     await sim.stop();
