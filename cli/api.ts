@@ -8,6 +8,7 @@ interface Ask {
   readonly query?: Readonly<Record<string, string | number | undefined>>;
   readonly body?: string | Uint8Array<ArrayBuffer> | ReadableStream<Uint8Array>;
   readonly type?: string;
+  readonly headers?: Readonly<Record<string, string>>;
   /** Whether the request may take any time. */
   readonly isLong?: boolean;
 }
@@ -36,13 +37,17 @@ export class Api {
     return await (await this.fetch(path, ask)).json().catch(() => Promise.reject(this.#notANode())) as Answer;
   }
 
-  async fetch(path: string, { method = "GET", query = {}, body, type, isLong }: Ask = {}): Promise<Response> {
+  async fetch(
+    path: string,
+    { method = "GET", query = {}, body, type, headers: more, isLong }: Ask = {},
+  ): Promise<Response> {
     const search = new URLSearchParams(
       Object.entries(query).flatMap(([name, value]): [string, string][] =>
         value === undefined ? [] : [[name, `${value}`]]
       ),
     );
     const headers = {
+      ...more,
       ...this.#token && { authorization: `Bearer ${this.#token}` },
       ...type && { "content-type": type },
     };
@@ -52,6 +57,8 @@ export class Api {
       body,
       duplex: "half",
       redirect: "error",
+      // Bun has a timeout of its own.
+      timeout: false,
       signal: isLong ? null : AbortSignal.timeout(ANSWER_MS),
     };
     const response = await fetch(

@@ -3,12 +3,16 @@ import process from "node:process";
 import { Command, InvalidArgumentError, Option } from "commander";
 import { VERSION } from "../src/lib/version.ts";
 import { Api } from "./api.ts";
+import { backup, restore } from "./backup.ts";
 import { completionFor, SHELLS } from "./completion.ts";
+import { clearHistory, deleteMessage, eraseUser, histories, history } from "./histories.ts";
 import { connections, status, top } from "./looking.ts";
 import { runNode } from "./node_run.ts";
 import { drain, recover, removeNode } from "./operating.ts";
 import { log, publish, send, stream, subscribe } from "./sending.ts";
 import { EXIT, Failure, plain } from "./terminal.ts";
+
+const OF_INBOX = ["--user", "the inbox of the user with this name"] as const;
 
 function whole(text: string): number {
   if (/^[1-9]\d{0,8}$/.test(text.trim())) return Number(text);
@@ -69,6 +73,23 @@ talking("log [name]", "print a log, or list the logs", log).option(
 );
 talking("stream <file>", "send a file of any length", stream)
   .requiredOption("--to <id>", "the connection").option("--user", "the id is a user's");
+talking("histories [prefix]", "list histories and inboxes with their sizes", histories)
+  .option("--largest", "only the largest, up to 1000").option("--limit <n>", "how many", whole, 100);
+talking("history <channel>", "print the latest messages of a history, with their offsets", history)
+  .option(...OF_INBOX).option("--last <n>", "how many", whole).option(
+    "--before <offset>",
+    "only earlier ones",
+  );
+talking("delete-message <channel> <offset>", "erase one message of a history", deleteMessage).option(
+  ...OF_INBOX,
+);
+talking("clear-history <channel>", "erase all messages of a history", clearHistory).option(...OF_INBOX)
+  .option("--yes", "do not ask");
+talking("erase-user <id>", "erase a user's inbox, and the user's messages in all histories", eraseUser)
+  .option("--yes", "do not ask");
+talking("backup <file>", "save all logs, histories and the shared state; - is the standard output", backup);
+talking("restore <file>", "load a backup into an empty cluster; - is the standard input", restore)
+  .addOption(new Option("--only <part>", "only this part, which must be empty").choices(["state", "logs"]));
 talking("drain [node]", "move a node's clients to the others, and wait for that", drain)
   .option("--deadline-ms <ms>", "how long that may take", whole).option(
     "--undo",

@@ -1,16 +1,13 @@
 /** The commands `send`, `publish`, `stream`, `subscribe` and `log`. */
 import { Buffer, isUtf8 } from "node:buffer";
-import { open } from "node:fs/promises";
 import { basename } from "node:path";
 import process from "node:process";
 import { buffer } from "node:stream/consumers";
 import type { Published } from "../mod.ts";
-import { bytesText } from "../src/observe/rates.ts";
+import { linesOf } from "../src/lib/codec/json_lines.ts";
 import { type Api, part } from "./api.ts";
 import { EXIT, Failure, plain, report, say, write } from "./terminal.ts";
-
-const BAR_WIDTH = 30;
-const CHUNK_BYTES = 262_144;
+import { upload } from "./upload.ts";
 
 interface Delivered {
   readonly delivered: boolean;
@@ -83,46 +80,26 @@ export async function stream(
   path: string,
   options: { json?: boolean; user?: boolean; to: string },
 ): Promise<number> {
-  const unreadable = (why: string): Failure => new Failure(EXIT.usage, `Cannot read ${path}: ${why}`);
-  const file = await open(path).catch(({ code }) =>
-    Promise.reject(unreadable(code === "ENOENT" ? "there is no such file." : code))
+  const answer = await upload(
+    path,
+    (body, totalBytes) =>
+      api.json<Delivered & { results?: Record<string, Delivered> }>(
+        `/api/${options.user ? "users" : "streams"}/${part(options.to)}`,
+        {
+          method: "PUT",
+          type: "application/octet-stream",
+          query: { totalBytes, metadata: JSON.stringify({ name: basename(path) }) },
+          body,
+          isLong: true,
+        },
+      ),
   );
-  const stats = await file.stat(),
-    totalBytes = stats.isFile() ? stats.size : undefined,
-    startedAt = Date.now();
-  let bytes = 0, drawnAt = 0;
-  const draw = (): void => {
-    const share = totalBytes ? bytes / totalBytes : 0,
-      rate = bytesText(bytes * 1_000 / Math.max(Date.now() - startedAt, 1));
-    const bar = "█".repeat(Math.round(Math.min(share, 1) * BAR_WIDTH)).padEnd(BAR_WIDTH, "░");
-    if (process.stderr.isTTY) process.stderr.write(`\r${bar} ${bytesText(bytes)}, ${rate}/s\x1b[K`);
-    drawnAt = Date.now();
-  };
-  const body = new ReadableStream<Uint8Array>({
-    async pull(controller) {
-      const { buffer, bytesRead } = await file.read(new Uint8Array(CHUNK_BYTES), 0, CHUNK_BYTES, null);
-      if (bytesRead === 0) return controller.close();
-      bytes += bytesRead;
-      controller.enqueue(buffer.subarray(0, bytesRead));
-      if (Date.now() - drawnAt > 100) draw();
-    },
-  });
-  try {
-    if (stats.isDirectory()) throw unreadable("it is a folder.");
-    const query = { totalBytes, metadata: JSON.stringify({ name: basename(path) }) };
-    const answer = await api.json<Delivered & { results?: Record<string, Delivered> }>(
-      `/api/${options.user ? "users" : "streams"}/${part(options.to)}`,
-      { method: "PUT", type: "application/octet-stream", query, body, isLong: true },
-    ).finally(() => (draw(), process.stderr.isTTY && process.stderr.write("\n")));
-    const results = Object.entries(answer.results ?? { [options.to]: answer });
-    const lines = results.length > 0
-      ? results.map(([id, { outcome }]) => `${id}: ${outcome}`)
-      : ["the user has no connection"];
-    await report(options, answer, ...lines);
-    return results.length > 0 && results.every(([, { delivered }]) => delivered) ? EXIT.done : EXIT.failed;
-  } finally {
-    await file.close();
-  }
+  const results = Object.entries(answer.results ?? { [options.to]: answer });
+  const lines = results.length > 0
+    ? results.map(([id, { outcome }]) => `${id}: ${outcome}`)
+    : ["the user has no connection"];
+  await report(options, answer, ...lines);
+  return results.length > 0 && results.every(([, { delivered }]) => delivered) ? EXIT.done : EXIT.failed;
 }
 
 export async function subscribe(
@@ -130,18 +107,12 @@ export async function subscribe(
   channel: string,
   options: { json?: boolean; count?: number },
 ): Promise<void> {
-  const response = await api.fetch(`/api/channels/${part(channel)}/live`, { isLong: true }),
-    decoder = new TextDecoder();
-  const reader = response.body?.getReader(), read = () => reader?.read().catch(() => undefined);
-  let rest = "", left = options.count ?? Infinity;
+  const response = await api.fetch(`/api/channels/${part(channel)}/live`, { isLong: true });
+  let left = options.count ?? Infinity;
   console.error(`Listening to ${plain(channel)} …`);
-  for (let next = await read(); next?.done === false; next = await read()) {
-    const lines = (rest + decoder.decode(next.value, { stream: true })).split("\n");
-    rest = lines.pop() ?? "";
-    for (const message of lines.filter(Boolean).map((line) => JSON.parse(line))) {
-      await report(options, message, message.text ?? `base64:${message.base64}`);
-      if (--left === 0) return await reader?.cancel();
-    }
+  for await (const message of linesOf<{ text?: string; base64?: string }>(response)) {
+    await report(options, message, message.text ?? `base64:${message.base64}`);
+    if (--left === 0) return;
   }
   throw new Failure(
     EXIT.unreachable,

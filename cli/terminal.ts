@@ -45,7 +45,9 @@ export function report(
 export function table(head: readonly string[], rows: readonly (readonly unknown[])[]): string[] {
   const cells = [head, ...rows].map((row) => row.map((cell) => plain(String(cell ?? "-"))));
   const widths = head.map((_, at) => cells.reduce((width, row) => Math.max(width, row[at]?.length ?? 0), 0));
-  return cells.map((row) => row.map((cell, at) => cell.padEnd(widths[at] ?? 0)).join("  ").trimEnd());
+  return cells.map((row) =>
+    row.map((cell, at) => at < head.length - 1 ? cell.padEnd(widths[at] ?? 0) : cell).join("  ").trimEnd()
+  );
 }
 
 /** Rejects unless the user accepts `risk`, with `--yes` or at the terminal. */

@@ -1,5 +1,6 @@
 /** The HTTP API of the node that has served this page. */
 import { useEffect, useState } from "preact/hooks";
+import { linesOf } from "../src/lib/codec/json_lines.ts";
 
 const ANSWER_MS = 15_000;
 
@@ -26,21 +27,41 @@ export function token(): string {
 
 /** Resolves with JSON, or with text if the answer is none. A failed delivery is an answer, too. */
 export async function ask<Answer>(path: string, method = "GET", body?: string): Promise<Answer> {
+  const headers: Record<string, string> = body === undefined ? {} : { "content-type": "text/plain" };
+  return await answerOf(
+    await request(path, headers, { method, body, signal: AbortSignal.timeout(ANSWER_MS) }),
+  );
+}
+
+/** Posts a request that may take any time, and that reports its progress in lines of JSON. */
+export async function askWithProgress<Answer, Progress>(
+  path: string,
+  onProgress: (progress: Progress) => void,
+): Promise<Answer> {
+  const response = await request(path, { accept: "application/x-ndjson" }, { method: "POST" });
+  if (!response.ok) return await answerOf(response);
+  for await (
+    const { progress, result, error } of linesOf<{ progress?: Progress; result?: Answer; error?: Error }>(
+      response,
+    )
+  ) {
+    if (result !== undefined) return result;
+    if (error !== undefined) throw new ApiError(500, error.message);
+    if (progress !== undefined) onProgress(progress);
+  }
+  throw new ApiError(0, "The connection was lost before the end. Try again.");
+}
+
+async function request(path: string, more: Record<string, string>, init: RequestInit): Promise<Response> {
   if (!/^[!-~]*$/.test(token())) throw new ApiError(401, "");
-  const headers = {
-    ...token() && { authorization: `Bearer ${token()}` },
-    ...body !== undefined && { "content-type": "text/plain" },
-  };
-  const response = await fetch(`api/${path}`, {
-    method,
-    body,
-    headers,
-    cache: "no-store",
-    signal: AbortSignal.timeout(ANSWER_MS),
-  })
+  const headers = { ...token() && { authorization: `Bearer ${token()}` }, ...more };
+  return await fetch(`api/${path}`, { ...init, headers, cache: "no-store" })
     .catch(() =>
       Promise.reject(new ApiError(0, "This node does not answer. Open the console of another one."))
     );
+}
+
+async function answerOf<Answer>(response: Response): Promise<Answer> {
   const answer =
     await (response.headers.get("content-type")?.includes("json") ? response.json() : response.text());
   if (response.ok || answer.outcome !== undefined) return answer;
@@ -80,8 +101,10 @@ export function usePolled<Answer>(
           ...result,
         }));
       }
-      // Asking again with a wrong token would only add to the node's refusals.
-      if (!(result && "error" in result && result.error.status === 401)) timer = setTimeout(load, pauseMs);
+      // Asking again with a wrong token would only add to the node's refusals. What is unsupported stays so.
+      if (!(result && "error" in result && [401, 501].includes(result.error.status))) {
+        timer = setTimeout(load, pauseMs);
+      }
     };
     void load();
     return () => (isWanted = false, clearTimeout(timer));

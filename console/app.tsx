@@ -4,6 +4,7 @@ import type { Overview } from "../src/observe/contract.ts";
 import { setToken, token, usePolled } from "./api.ts";
 import { Channel, Channels, Connection, Connections, User } from "./clients.tsx";
 import { ClusterView, type Moment, withMoment } from "./cluster.tsx";
+import { Histories } from "./histories.tsx";
 import { Problem, Right } from "./parts.tsx";
 import { Log, Logs, State, StateValue } from "./stores.tsx";
 
@@ -12,6 +13,7 @@ const VIEWS: Record<string, [() => JSX.Element, (props: { name: string }) => JSX
   connections: [Connections, Connection],
   users: [Connections, User],
   channels: [Channels, Channel],
+  histories: [Histories, Channel],
   logs: [Logs, Log],
   state: [State, StateValue],
 };
@@ -21,7 +23,7 @@ const PARTS: Record<Overview["right"], string[]> = {
   send: [],
   monitor: ["Cluster"],
   read: ["Cluster", "Connections", "Channels", "Logs", "State"],
-  all: ["Cluster", "Connections", "Channels", "Logs", "State"],
+  all: ["Cluster", "Connections", "Channels", "Histories", "Logs", "State"],
 };
 
 function routeOf(hash: string): [string, string] {

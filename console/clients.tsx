@@ -1,11 +1,12 @@
 /** The views of connections, users and channels. */
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
-import type { Member, MessageInfo } from "../src/client_protocol.ts";
+import type { Member } from "../src/client_protocol.ts";
 import type { ConnectionInfo } from "../src/cluster/contract.ts";
 import type { Trace } from "../src/observe/contract.ts";
 import { bytesText } from "../src/observe/rates.ts";
 import { part, usePolled } from "./api.ts";
+import { History, UserErasing } from "./histories.tsx";
 import { Action, Card, Content, count, Link, Listing, Problem, Sender, Table, timeText } from "./parts.tsx";
 
 const ROWS_MAX = 200;
@@ -96,6 +97,8 @@ export function User({ name }: { name: string }): JSX.Element {
         <Table head={["Connection", "Node", "Since"]} rows={rows} empty="This user is not connected." />
         <Sender label="Send" path={path} />
       </Card>
+      <History title="Inbox" path={path} />
+      <UserErasing name={name} />
       <Tracing kind="user" name={name} />
     </>
   );
@@ -136,22 +139,9 @@ export function Channel({ name }: { name: string }): JSX.Element {
         <Table head={["Connection", "User", "Node", "Info"]} rows={rows} empty="Nobody is here." />
         <Sender label="Publish" path={path} harm="Publish this to all members of the channel?" />
       </Card>
-      {Boolean(history) && <History path={`${path}/history`} />}
+      {Boolean(history) && <History title="History" path={path} />}
       <Tracing kind="channel" name={name} />
     </>
-  );
-}
-
-function History({ path }: { path: string }): JSX.Element {
-  const loaded = usePolled<{ messages: (MessageInfo & { text?: string; base64?: string })[] }>(path);
-  const rows = loaded.answer?.messages.toReversed().map((
-    each,
-  ) => [timeText(each.time), toUser(each.userId), <Content key="text" {...each} />]);
-  return (
-    <Card title="History">
-      <Problem of={loaded} />
-      <Table head={["Time", "User", "Message"]} rows={rows} empty="Nothing is kept." />
-    </Card>
   );
 }
 

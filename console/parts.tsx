@@ -71,6 +71,8 @@ export function Table(
 export function Listing<Page extends { next: string | null }>(
   props: {
     path: string;
+    query?: Record<string, string>;
+    pauseMs?: number;
     search: string;
     head: string[];
     rows(page: Page): ComponentChildren[][];
@@ -79,8 +81,13 @@ export function Listing<Page extends { next: string | null }>(
 ): JSX.Element {
   const [prefix, setPrefix] = useState(""), [afters, setAfters] = useState([""]);
   const loaded = usePolled<Page>(
-    `${props.path}?${new URLSearchParams({ prefix, after: afters.at(-1) ?? "", limit: "50" })}`,
-    3_000,
+    `${props.path}?${new URLSearchParams({
+      ...props.query,
+      prefix,
+      after: afters.at(-1) ?? "",
+      limit: "50",
+    })}`,
+    props.pauseMs ?? 3_000,
   );
   const next = loaded.answer?.next;
   return (
@@ -112,29 +119,39 @@ export function Listing<Page extends { next: string | null }>(
 
 /** A button for a request that changes something. With `harm`, it asks first. */
 export function Action(props: { label: string; path: string; method: string; harm?: string }): JSX.Element {
-  const dialog = useRef<HTMLDialogElement>(null),
-    [problem, setProblem] = useState(""),
-    isAllowed = useContext(Right) === "all";
-  const run = (): void => {
-    dialog.current?.close();
+  const [problem, setProblem] = useState("");
+  const run = (): unknown =>
     ask(props.path, props.method).then(() => setProblem(""), ({ message }) => setProblem(message));
-  };
+  return (
+    <>
+      <Button label={props.label} harm={props.harm} run={run} />
+      {problem && <p role="alert">{problem}</p>}
+    </>
+  );
+}
+
+/** A button that needs the right `all`. With `harm`, it asks first. */
+export function Button(props: { label: string; harm?: string; run(): unknown }): JSX.Element {
+  const dialog = useRef<HTMLDialogElement>(null), isAllowed = useContext(Right) === "all";
+  // A table may put another row here while the dialog is open. The answer is about the one that was clicked.
+  const [asked, setAsked] = useState<typeof props>();
   return (
     <>
       <button
         type="button"
         disabled={!isAllowed}
         title={isAllowed ? undefined : "This token may only read."}
-        onClick={() => props.harm ? dialog.current?.showModal() : run()}
+        onClick={() => props.harm ? (setAsked(props), dialog.current?.showModal()) : props.run()}
       >
         {props.label}
       </button>
-      {problem && <p role="alert">{problem}</p>}
       <dialog ref={dialog} aria-label={props.label}>
-        <p>{props.harm}</p>
+        <p>{asked?.harm}</p>
         <div class="row">
           <button type="button" onClick={() => dialog.current?.close()}>Cancel</button>
-          <button type="button" class="harm" onClick={run}>{props.label}</button>
+          <button type="button" class="harm" onClick={() => (dialog.current?.close(), asked?.run())}>
+            {props.label}
+          </button>
         </div>
       </dialog>
     </>

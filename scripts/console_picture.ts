@@ -33,7 +33,11 @@ for (let count = 0; count < 10 * SECONDS; count++) {
 }
 
 if (folder === undefined) await page.screenshot({ path: `${ROOT}/docs/console.png` });
-for (const view of folder === undefined ? [] : ["cluster", "connections", "channels/room:1"]) {
+for (
+  const view of folder === undefined
+    ? []
+    : ["cluster", "connections", "channels/room:1", "histories", "users/user-7"]
+) {
   await page.evaluate(`location.hash = ${JSON.stringify(view)}`);
   for (const [colorScheme, width] of [["light", 1280], ["dark", 1280], ["dark", 390]] as const) {
     await page.emulateMedia({ colorScheme });

@@ -32,6 +32,7 @@ export const LONG_TESTS = {
   "test/react/example.mixed.test.ts": [],
   "test/observe/console.mixed.test.ts": [],
   "test/cli/commands.mixed.test.ts": ["status, top and connections", "send, publish and subscribe"],
+  "test/cli/data.mixed.test.ts": ["on bun", "an operator finds"],
   "test/socket_io/recovery.mixed.test.ts": [],
   "test/client/browser.mixed.test.ts": ["a web page receives messages from another node"],
   "test/client/moving_page.mixed.test.ts": [],

@@ -57,6 +57,11 @@ export const scenarios = {
       "test/cli/commands.mixed.test.ts",
     ],
   },
+  "large-backup": {
+    claim:
+      "A backup of 1 GB passes the command and the HTTP API on each runtime, and no process takes 500 MB.",
+    files: ["test/cli/large_backup.verify.ts"],
+  },
   links: {
     claim:
       "Sessions deliver exactly once and in order over a faulty network; control messages never wait for data.",

@@ -33,10 +33,10 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} will soon shed load from {{ $labels.account }}. Add memory or nodes."
       - alert: FlotillaLogsAlmostFull
-        expr: flotilla_log_bytes / flotilla_log_limit_bytes > 0.8
+        expr: flotilla_log_fill_ratio > 0.8
         for: 5m
         annotations:
-          summary: "The logs on {{ $labels.instance }} are nearly full. Keep less, or raise logs.bytesMax."
+          summary: "The logs on {{ $labels.instance }} are nearly full. /healthz names the limit; see flotilla histories --largest."
       - alert: FlotillaMessagesFail
         expr: >
           sum by (job) (rate(flotilla_messages_total{outcome=~"timeout|node-lost|backpressure"}[5m]))

@@ -67,6 +67,42 @@ describe.skipIf(withoutBrowser)("the console", () => {
     }
   }, PATIENCE_MS);
 
+  test("it lists histories by size, and erases a message, a history and a user", async () => {
+    const kept = async (room) =>
+      JSON.parse(await three.ask(1, `/api/channels/${encodeURIComponent(room)}/history`)).messages.map((
+        { text },
+      ) => text);
+    const agree = (name) => page.getByRole("dialog").getByRole("button", { name }).click();
+    const long = "long ".repeat(100);
+    for (const text of [long, "my password"]) await three.ask(2, "/api/channels/room:big", "POST", text);
+    await page.getByRole("link", { name: "Histories" }).click();
+    await page.getByRole("row").nth(1).getByRole("link", { name: "room:big" }).click();
+    await page.getByRole("row").filter({ hasText: "my password" }).getByRole("button", { name: "Delete" })
+      .click();
+    // This message takes the row of the chosen one while the dialog is open.
+    await three.ask(2, "/api/channels/room:big", "POST", "innocent");
+    await page.locator("[aria-label=History] code").getByText("innocent").waitFor();
+    await agree("Delete");
+    await page.getByText("Erased 1 message.").waitFor();
+    expect(await kept("room:big")).toEqual([long, "innocent"]);
+    await page.getByRole("link", { name: "Histories" }).click();
+    await page.getByRole("row").filter({ hasText: "room:big" }).getByRole("button", { name: "Clear" })
+      .click();
+    await agree("Clear");
+    await page.getByText("Erased 2 messages.").waitFor();
+    await page.getByRole("link", { name: `room:${EVIL}` }).click();
+    await page.getByRole("region", { name: "History", exact: true }).getByRole("link", { name: EVIL })
+      .click();
+    await page.getByRole("button", { name: "Erase this user" }).click();
+    await agree("Erase this user");
+    await page.getByText("Erased 1 message.").waitFor();
+    expect([await kept("room:big"), await kept(`room:${EVIL}`), await page.locator("img").count()]).toEqual([
+      [],
+      [],
+      0,
+    ]);
+  }, PATIENCE_MS);
+
   test("a drain is confirmed first, and followed to its end", async () => {
     await page.getByRole("link", { name: "Cluster" }).click();
     await rowOf("deno").getByRole("button", { name: "Drain" }).click();

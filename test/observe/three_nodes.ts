@@ -22,7 +22,14 @@ export async function startThree() {
       "--jwt-secret",
       SECRET,
     ],
-    ...["--history", "room:*=100", "--nodes", ports.map((port) => `ws://127.0.0.1:${port}`).join()],
+    ...[
+      "--history",
+      "room:*=100",
+      "--inbox",
+      "10",
+      "--nodes",
+      ports.map((port) => `ws://127.0.0.1:${port}`).join(),
+    ],
   ];
   const children = RUNTIMES.map((runtime, at) =>
     startChild(

@@ -14,6 +14,11 @@ export function rightOf(c: HttpContext): ApiRight {
   return grantedRights.get(c) ?? "monitor";
 }
 
+/** Middleware for the GET routes that the right `read` does not cover. */
+export async function needsAll(c: HttpContext, next: () => Promise<void>): Promise<Response | void> {
+  return rightOf(c) === "all" ? await next() : tooWeak(rightOf(c));
+}
+
 function tooWeak(right: ApiRight): Response {
   const remedy = "use one with more rights, from the option apiTokens or --api-token";
   return errorResponse(403, "unauthorized", `this token may only ${right}: ${remedy}`);

@@ -8,7 +8,8 @@ import type { ServerBindings } from "../../sockets/contract.ts";
 import { errorResponse, thrownResponse } from "../../sockets/errors.ts";
 import type { RouteOptions, ServedCluster } from "../../gateway/serving.ts";
 import type { HttpContext } from "../upgrade.ts";
-import { accessCheck } from "./access.ts";
+import { accessCheck, needsAll } from "./access.ts";
+import { getBackup, putBackup } from "./backup.ts";
 import {
   deleteMember,
   getChannel,
@@ -19,6 +20,7 @@ import {
   putMember,
 } from "./channels.ts";
 import { deleteConnection, getConnection, listConnections } from "./connections.ts";
+import { eraseUser, listHistories } from "./erasing.ts";
 import { getChannelHistory, getInbox } from "./history.ts";
 import { parseJson, readText } from "./input.ts";
 import { listLogs } from "./logs.ts";
@@ -69,6 +71,19 @@ export function apiRoutes(cluster: ServedCluster, options: RouteOptions): HonoAp
   app.get("/users/:flotillaId", (c) => getUser(c, cluster));
   app.put("/users/:flotillaId", (c) => putToUser(c, cluster));
   app.post("/users/:flotillaId", (c) => postToUser(c, cluster));
+  app.post("/users/:flotillaId/erase", (c) => eraseUser(c, cluster));
+  for (const kind of ["channel", "user"] as const) {
+    const path = `/${kind}s/:flotillaName/history` as const;
+    app.delete(path, async (c) => c.json(await cluster[kind](c.req.param("flotillaName")).clearHistory()));
+    app.delete(
+      `${path}/:flotillaOffset`,
+      async (c) =>
+        c.json(await cluster[kind](c.req.param("flotillaName")).deleteMessage(c.req.param("flotillaOffset"))),
+    );
+  }
+  app.get("/histories", needsAll, (c) => listHistories(c, cluster));
+  app.get("/backup", needsAll, (c) => getBackup(c, cluster));
+  app.put("/backup", (c) => putBackup(c, cluster));
   app.get("/logs", (c) => listLogs(c, cluster));
   app.get("/logs/:flotillaName", (c) => getLog(c, cluster));
   app.get("/state", (c) => listState(c, cluster));
