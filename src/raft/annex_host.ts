@@ -1,3 +1,4 @@
+import { UPKEEP } from "../link/capabilities.ts";
 import type { AnnexHost } from "./annex.ts";
 import { stateArchive } from "./map/archive.ts";
 import type { Proposer } from "./map/proposer.ts";
@@ -6,6 +7,7 @@ import { mayEnable } from "./membership/capabilities.ts";
 import type { Membership } from "./membership/membership.ts";
 import { stays } from "./peers/identity.ts";
 import type { PeerTable } from "./peers/peer_table.ts";
+import { MARKS_CAPABILITY } from "./state/marks.ts";
 import { encodeSnapshot } from "./storage/log_codec.ts";
 
 interface Parts {
@@ -26,8 +28,10 @@ export function annexHost(parts: Parts): AnnexHost {
   const { capability, membership, peers, proposer, reads } = parts;
   const isIntact = (): boolean => parts.isRunning() && !membership.isSuspended;
   const isEnabled = (name: string): boolean => membership.member?.state.capabilities.has(name) === true;
+  // All nodes with marks have `UPKEEP`, too, so nobody needs to wait for absent members then.
   const isAllowed = (name: string): boolean =>
-    membership.member !== undefined && mayEnable(name, membership.member, peers, parts.voterReplaceAfterMs);
+    (isEnabled(MARKS_CAPABILITY) && name === UPKEEP) ||
+    (membership.member !== undefined && mayEnable(name, membership.member, peers, parts.voterReplaceAfterMs));
   const enable = async (name: string, action: string): Promise<void> => {
     if (isEnabled(name)) return;
     // The command that has enabled it may not have arrived yet.
@@ -59,7 +63,7 @@ export function annexHost(parts: Parts): AnnexHost {
     snapshot() {
       const { member } = membership;
       // After a restart, the annex is ahead of the state until the member has applied its log again.
-      if (member === undefined || !isIntact() || member.applied < member.raw.status().commit) {
+      if (member === undefined || !isIntact() || member.applied < member.storedCommit) {
         return undefined;
       }
       const snapshot = member.snapshot();

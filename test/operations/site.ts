@@ -54,6 +54,10 @@ export class Site extends SimBase {
     return machines;
   }
 
+  formWithDisks(...nodeIds) {
+    return this.form(...nodeIds.map((nodeId) => this.machine(nodeId, this.newFolder())));
+  }
+
   async publish({ cluster }, data) {
     return (await this.settle(cluster.channel("room").publish(data))).offset;
   }

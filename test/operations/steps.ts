@@ -86,6 +86,12 @@ export const STEPS = {
     const kept = Math.min(entries, world.options.channels["quiet:*"].history.entries);
     world.options.channels = { ...world.options.channels, "quiet:*": { history: { entries } } };
     if (await STEPS["deploy stop-first"](world) === false) await STEPS["deploy start-first"](world);
+    await world.clock.advance(500);
+    // Members that are away might return with the old setting.
+    const { cluster } = world.pick(world.running), present = world.running.map((each) => each.cluster.nodeId);
+    for (const { nodeId } of cluster.view().raft.members) {
+      if (!present.includes(nodeId)) await world.settle(cluster.removeNode(nodeId));
+    }
     await world.until(`a quiet room keeps ${kept} messages`, async () => {
       await world.clock.advance(1_000);
       return (await world.settle(room().history({ last: 100 }))).length === kept;

@@ -11,7 +11,7 @@ import { isHistory, LINGER_BYTES_MAX, LINGER_MS, type ListQuery, type LogSetting
 import { Blocks, sealed, unsealed } from "./blocks.ts";
 import { extended, NUMBER } from "./codecs.ts";
 import { EarlyStops } from "./early_stops.ts";
-import { dueAt, entryBytesOf, exists, HEAD, type Head, headBytesOf, headOf } from "./head.ts";
+import { dueAt, entryBytesOf, type Era, exists, HEAD, type Head, headBytesOf, headOf } from "./head.ts";
 
 /** The shelf is written when so much has changed. Raft's log keeps the changes durable until then. */
 const UNSAVED_BYTES_MAX = 1_048_576;
@@ -199,9 +199,11 @@ export class LogTable {
       else head.bytes -= entry.byteLength;
       return true;
     });
-    while ((head.eras[1]?.from ?? Infinity) <= head.dropped) head.eras = head.eras.slice(1);
-    // Without their era, the dropped entries have no offsets.
-    if (isHistory(head.name) && head.eras === eras) this.linger(head, bytesBefore - entryBytesOf(head), now);
+    // Without their era, the dropped entries have no offsets. Where each leader begins an era, a spare one is kept.
+    const spare = this.counters.termFloor === undefined ? 0 : 1;
+    while ((head.eras[1 + spare]?.from ?? Infinity) <= head.dropped) head.eras = head.eras.slice(1);
+    if (head.eras !== eras) this.free(head, (head.eras[0] as Era).from);
+    if (isHistory(head.name)) this.linger(head, bytesBefore - entryBytesOf(head), now);
     else this.free(head, head.dropped);
   }
 

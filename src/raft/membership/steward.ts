@@ -19,6 +19,8 @@ const WITNESSED_VOTERS = 2;
 
 /** Maximum number of leaving members that one configuration change removes. */
 const LEAVERS_MAX = 32;
+/** How many absent members the cluster remembers. Each deploy under new names leaves some behind, and each costs heartbeats. */
+const ABSENT_MAX = 64;
 
 /** A connected peer, or this node. */
 export interface PresentNode {
@@ -180,7 +182,9 @@ function nextChange(
     const operation = voters.has(former) ? "add-voter" : "add-learner";
     return changeOf(remove(former), { operation, id: raftId });
   }
-  if (records.size >= MEMBERS_MAX && newcomers.some(([, { identity }]) => !records.has(identity.raftId))) {
+  const isFull = records.size >= MEMBERS_MAX &&
+    newcomers.some(([, { identity }]) => !records.has(identity.raftId));
+  if (isFull || members.size - estate.present.size > ABSENT_MAX) {
     const leaver = longestAway(estate);
     if (leaver !== undefined) return changeOf(remove(leaver));
   }
@@ -260,9 +264,8 @@ export function removalOf(
 }
 
 /**
- * The learner that has been down for the longest time. The leader removes it to make room for a new node when
- * the member limit is reached. A cluster can reach that limit if crashed nodes are repeatedly replaced under
- * new nodeIds.
+ * The learner that has been down for the longest time. The leader removes it if too many members are absent, or
+ * to make room for a new node.
  */
 function longestAway(estate: Estate): RaftId | undefined {
   const away = (id: RaftId): number => estate.awayMs(estate.records.get(id)?.nodeId ?? "");

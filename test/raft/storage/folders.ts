@@ -25,11 +25,13 @@ export function openIn(dataDir: string, nodeId = "a", hasFailed = false): Promis
 }
 
 /**
- * Returns the name and the content of every file in `folder`. Do not call this while a storage in the folder
+ * Returns the name and the content of the nodes' files in `folder`. Do not call this while a storage in the folder
  * is open: reading its files would release SQLite's locks.
  */
 export function filesIn(folder: string): Record<string, string> {
   return Object.fromEntries(
-    readdirSync(folder).sort().map((name) => [name, readFileSync(join(folder, name)).toString("base64")]),
+    readdirSync(folder).filter((name) => name !== "flotilla.index").sort().map((
+      name,
+    ) => [name, readFileSync(join(folder, name)).toString("base64")]),
   );
 }
