@@ -155,6 +155,16 @@ export const scenarios = {
       "While nodes are killed, paused and restarted for ten minutes, every acknowledged publication reaches every client once and in one order, with each store. After Redis has lost a master, a client may be told instead.",
     files: ["test/processes/history/history.verify.ts"],
   },
+  operations: {
+    claim: "While clients chat, flotilla serve goes through each kind of an operator's steps. " +
+      "Graceful steps lose nothing, and clients are told of each other loss.",
+    files: ["test/operations/processes.verify.ts"],
+  },
+  "operations-simulated": {
+    claim: "The same holds in 500 random sequences of these steps, and the simulation finds planted bugs.",
+    files: ["test/operations/operations.test.ts"],
+    onOneRuntime: true,
+  },
   "raft-processes": {
     claim:
       "Real nodes lose no acknowledged write when nodes are killed, wiped or restarted, and nodes with different node lists form no cluster.",

@@ -27,7 +27,8 @@ export function membersWithout(capability: string, member: RaftMember, peers: Pe
 
 /**
  * Whether all connected members have `capability`. An absent member may run an older release, so it counts for
- * `patienceMs`. If it returns later without the capability, it is kept out until its upgrade.
+ * `patienceMs`. If it returns later without the capability, it is kept out until its upgrade. Without disks, only
+ * absent voters count: a node that has crashed and was replaced can only return as a new member.
  */
 export function mayEnable(
   capability: string,
@@ -35,13 +36,18 @@ export function mayEnable(
   peers: PeerTable,
   patienceMs: number,
 ): boolean {
-  return membersWithout(capability, member, peers).every((nodeId) => peers.awayMs(nodeId) > patienceMs);
+  const voters = member.voters.map((raftId) => member.state.member(raftId)?.nodeId);
+  return membersWithout(capability, member, peers).every((nodeId) =>
+    peers.awayMs(nodeId) > (member.storage.durable || voters.includes(nodeId) ? patienceMs : 0)
+  );
 }
 
 /** Returns the error for a call that needs newer nodes. `action` completes "cannot …". */
 export function needsUpgrade(action: string, nodeIds: readonly string[]): FlotillaError {
   const why = nodeIds.length === 0
     ? "the leader has not enabled this for the cluster yet: try again"
-    : `these nodes run an older release or are down: ${nodeIds.toSorted().join(", ")}. Upgrade them`;
+    : `these nodes run an older release or are down: ${
+      nodeIds.toSorted().join(", ")
+    }. Upgrade them, or start or remove them`;
   return new FlotillaError("unsupported", `cannot ${action}: ${why}`);
 }
