@@ -50,7 +50,7 @@ export function annexHost(parts: Parts): AnnexHost {
       ),
     state: stateArchive({ proposer, reads, holder: membership }, enable),
     get clusterId() {
-      return isIntact() && !membership.fetch.isRunning && !membership.isLeftBehind
+      return isIntact() && !membership.fetch.isRunning && !membership.forks.isLeftBehind
         ? membership.member?.state.clusterId
         : undefined;
     },

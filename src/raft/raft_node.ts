@@ -119,8 +119,6 @@ export class RaftNode implements LinkService, RaftPart {
   #turn: Timer | undefined;
   /** The leader reported by the latest `leaderchange` event; `raftId` is 0 if there was no leader. */
   #leader = { raftId: 0, term: 0 };
-  /** A new leader's first message, if it has overtaken the announcement of the leader's mark. */
-  #early: [session: Session, clusterId: string, message: Message] | undefined;
 
   /** Registers this node with the links. Throws `invalid-option` if an option is invalid. */
   constructor(context: RaftNodeContext) {
@@ -328,7 +326,7 @@ export class RaftNode implements LinkService, RaftPart {
 
   get warning(): string | undefined {
     if (this.#reopening.fault !== null) return DISK_WARNING;
-    if (this.#membership.isLeftBehind) return FORK_WARNING;
+    if (this.#membership.forks.isLeftBehind) return FORK_WARNING;
     if (this.#membership.isSuspended) return "this node takes no part in the shared state; its log says why";
     return this.#majority.isLost ? this.#majority.warning : this.#pairRisk.warning;
   }
@@ -439,11 +437,8 @@ export class RaftNode implements LinkService, RaftPart {
       this.#post.snapshotTaken(session, frame.raftId, this.#membership.member?.raw);
     } else if (frame.kind === "record") this.#witness?.link?.answered(session.nodeId, frame);
     else this.#membership.frame(session, frame);
-    const early = this.#early;
-    if (frame.kind === "identity" && early?.[0] === session) {
-      this.#early = undefined;
-      this.#message(...early);
-    }
+    const early = frame.kind === "identity" ? this.#membership.forks.takeEarly(session) : undefined;
+    if (early !== undefined) this.#message(...early);
     this.#schedule();
   }
 
@@ -462,7 +457,10 @@ export class RaftNode implements LinkService, RaftPart {
     const { active } = this.#membership;
     // Although peers are authenticated, a message is accepted only if `from` is the peer's own raftId.
     const isGenuine = this.#peers.identity(session)?.raftId === message.from;
-    if (isGenuine && active?.state.clusterId === clusterId && this.#isOfSameCopy(session, active, message)) {
+    if (
+      isGenuine && active?.state.clusterId === clusterId &&
+      this.#membership.forks.admits(session, clusterId, message)
+    ) {
       if (
         message.type === "snapshot" && this.#annex !== undefined && active.needsAnnexFor(message.snapshot)
       ) {
@@ -477,18 +475,6 @@ export class RaftNode implements LinkService, RaftPart {
     // Installs the snapshot now, before any further message is handled.
     this.#work();
     this.#snapshotTaken(session, message);
-  }
-
-  /** Whether the sender is known not to have diverged (membership/forks.ts). For a leader, that takes its latest mark. */
-  #isOfSameCopy(session: Session, { state }: RaftMember, message: Message): boolean {
-    const peer = this.#peers.get(session.nodeId), { type, term } = message;
-    if (peer?.hasDiverged === true) return false;
-    if (state.marks.length === 0 || (type !== "append" && type !== "heartbeat" && type !== "snapshot")) {
-      return true;
-    }
-    if ((peer?.identity?.standing?.marks.at(-1)?.term ?? 0) >= term) return true;
-    if (type === "append") this.#early = [session, state.clusterId, message];
-    return false;
   }
 
   /** Installs the snapshot of a fetched annex, in place of the older one in `message`. Returns whether it did. */

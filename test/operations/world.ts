@@ -31,7 +31,7 @@ class World extends Site {
     super(plan.seed * 10_000);
     this.#plan = plan;
     this.#random = seededRandom(plan.seed);
-    this.hasDisks = plan.disks !== "none";
+    this.hasDisks = plan.disks.endsWith("named");
   }
 
   below(count) {
@@ -50,7 +50,8 @@ class World extends Site {
 
   newMachine() {
     const nodeId = this.#plan.disks === "unnamed" ? undefined : `n${this.#named++}`;
-    return this.machine(nodeId, this.hasDisks ? this.newFolder() : undefined);
+    const hasDisk = this.#plan.disks === "some" ? this.below(2) === 0 : this.hasDisks;
+    return this.machine(nodeId, hasDisk ? this.newFolder() : undefined);
   }
 
   /** Stops machines one by one, all at once, or nearly at once. */
@@ -169,7 +170,7 @@ function bytesIn(folder) {
 }
 
 /**
- * Runs one sequence, and throws if a promise is broken. `plan`: `seed`; `disks` (none, named or unnamed); `steps`, in
+ * Runs one sequence, and throws if a promise is broken. `plan`: `seed`; `disks` (none, some, named or unnamed); `steps`, in
  * which undefined stands for any step; and the number of `nodes` at first, by default 1 to 3.
  */
 export async function operate(plan) {

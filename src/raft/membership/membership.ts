@@ -20,7 +20,8 @@ import type { MemberRecord } from "../state/commands.ts";
 import { MARKS_CAPABILITY } from "../state/marks.ts";
 import type { RaftStorage } from "../storage/storage.ts";
 import { compareEnds, endOf, judgeMember, judgeNewcomer, type MemberScene, type Scene } from "./formation.ts";
-import { FORK_WARNING, haveDiverged, reactionToFork } from "./forks.ts";
+import { ForkWatch } from "./fork_watch.ts";
+import { FORK_WARNING } from "./forks.ts";
 import { ageOf, Founder } from "./founder.ts";
 import { foundingSnapshot } from "./founding_snapshot.ts";
 import { Invitations, readWelcome, whyRetired } from "./invitations.ts";
@@ -82,6 +83,7 @@ export interface MembershipContext {
 
 export class Membership implements MemberHolder {
   readonly fetch: AnnexFetch;
+  readonly forks: ForkWatch;
   readonly #context: MembershipContext;
   readonly #founder: Founder;
   readonly #invitations: Invitations;
@@ -97,8 +99,6 @@ export class Membership implements MemberHolder {
   /** Whether this node has asked the leader to remove it, because it is about to stop. */
   #leaving = false;
   #isStopping = false;
-  /** Whether a peer from which this node has diverged knows a leader. */
-  #hasRival = false;
   /** Whether this node has seen a leader since it started. */
   #hadLeader = false;
   #announcedScore = 0;
@@ -129,6 +129,7 @@ export class Membership implements MemberHolder {
       form: (plan) => this.#form(plan),
     });
     this.fetch = new AnnexFetch(logger, (thrown) => this.storageFailed(thrown));
+    this.forks = new ForkWatch(this, context);
     this.#invitations = new Invitations(this, context);
   }
 
@@ -148,11 +149,6 @@ export class Membership implements MemberHolder {
     return this.#removed || this.isSuspended;
   }
 
-  /** Whether the cluster runs on another copy than this node's (forks.ts). */
-  get isLeftBehind(): boolean {
-    return this.#hasRival && this.active?.hasLeader !== true;
-  }
-
   /** Whether a peer is about to say which cluster it belongs to. */
   get awaitsIdentity(): boolean {
     return [...this.#context.peers.values()].some(({ session, identity }) =>
@@ -167,7 +163,7 @@ export class Membership implements MemberHolder {
   /** Explains why this node does not take part in a cluster; undefined if it does. */
   obstacle(): string | undefined {
     if (this.#suspended !== undefined) return this.#suspended;
-    if (this.isLeftBehind) return FORK_WARNING;
+    if (this.forks.isLeftBehind) return FORK_WARNING;
     return this.#member === undefined || this.#founder.frozen ? this.#reason : undefined;
   }
 
@@ -372,35 +368,14 @@ export class Membership implements MemberHolder {
       const fields = { peer: session.nodeId, lacks };
       logger.error("a peer of an older release cannot take part in the shared state: upgrade it", fields);
     }
-    peers.identified(session, identity, this.#hasDivergedFrom(identity));
+    peers.identified(session, identity, this.forks.hasDivergedFrom(identity));
   }
 
-  #hasDivergedFrom({ clusterId, standing }: Identity): boolean {
-    const member = this.#member;
-    return standing !== undefined && member?.state.clusterId === clusterId &&
-      haveDiverged({ marks: member.marks, commit: member.storedCommit }, standing);
-  }
-
-  /** Keeps out the peers whose copies have diverged from this node's. Returns whether this node has given way. */
   #yieldsToFork(): boolean {
-    const { peers, clock, logger } = this.#context, hadRival = this.#hasRival;
-    this.#hasRival = false;
-    for (const { session, announced, hasDiverged: before } of peers.values()) {
-      if (announced === undefined) continue;
-      const hasDiverged = this.#hasDivergedFrom(announced);
-      if (hasDiverged !== before) peers.identified(session, announced, hasDiverged);
-      if (!hasDiverged || !announced.hasLeader) continue;
-      const reaction = reactionToFork(this.identity(), announced, clock.wallTime());
-      this.#hasRival = reaction !== "dissolve";
-      if (reaction === "stay") continue;
-      if (reaction === "refuse") this.suspend(FORK_WARNING);
-      else {this.#giveWay(
-          `this node's data come from an old copy, and have diverged from those of ${session.nodeId}`,
-        );}
-      return true;
-    }
-    if (this.isLeftBehind && !hadRival) logger.error(FORK_WARNING);
-    return false;
+    const fork = this.forks.look();
+    if (fork?.own === "dissolve") this.#giveWay(fork.reason);
+    else if (fork !== undefined) this.suspend(fork.reason);
+    return fork !== undefined;
   }
 
   /**

@@ -18,7 +18,7 @@ import type { PresentNode } from "./steward.ts";
 export interface RosterContext {
   readonly links: Pick<Links, "nodeId" | "incarnation" | "peer">;
   readonly peers: PeerTable;
-  readonly membership: Pick<Membership, "member" | "identity" | "isLeftBehind">;
+  readonly membership: Pick<Membership, "member" | "identity" | "forks">;
   readonly pulse: Pick<Pulse, "latenessMs">;
   witness(): SharedWitness | undefined;
 }
@@ -91,8 +91,8 @@ export class Roster {
    * node outside the cluster does not know the voters, and only sees that nobody has a leader.
    */
   lacksMajority(): boolean {
-    const { peers, membership: { member, isLeftBehind } } = this.#context;
-    if (member?.hasLeader === true || isLeftBehind) return false;
+    const { peers, membership: { member, forks } } = this.#context;
+    if (member?.hasLeader === true || forks.isLeftBehind) return false;
     const clusterId = member?.state.clusterId;
     const holders = [...peers.identities().values()].filter((peer) =>
       peer.clusterId !== null && !peer.inactive &&
