@@ -2,6 +2,7 @@
 import process from "node:process";
 import { setTimeout as sleep } from "node:timers/promises";
 import { type ClusterView, createCluster, serve } from "../../mod.ts";
+import { backupCommands } from "../backup/commands.ts";
 import { liveMemory } from "./live_memory.ts";
 import { type Fill, numbered, type Timed, timeWriters, type Writers } from "./log_loads.ts";
 import { PeakMemory } from "./peak_memory.ts";
@@ -11,6 +12,7 @@ export interface Order {
   readonly port: number;
   readonly nodes: readonly string[];
   readonly dataDir: string | undefined;
+  readonly store: string | undefined;
   readonly isJoining: boolean;
 }
 
@@ -26,14 +28,14 @@ export interface Publishing {
 const FILLERS = 1_000;
 const STATE_PAUSE_MS = 10;
 
-const { port, nodes, dataDir, isJoining } = JSON.parse(process.argv[2] ?? "{}") as Order;
+const { port, nodes, dataDir, store, isJoining } = JSON.parse(process.argv[2] ?? "{}") as Order;
 const cluster = createCluster({
   nodeId: `node-${port}`,
   nodeAddress: "127.0.0.1",
   nodes,
   secret: "the secret of the nodes in the benchmarks of logs",
   dataDir,
-  logs: { clients: true },
+  logs: { clients: true, store },
   channels: { "room:*": { history: { entries: 1_000 } } },
 });
 await serve(cluster, {
@@ -63,6 +65,7 @@ await serveCommands({}, {
   fill,
   publish,
   append,
+  ...backupCommands(cluster),
 }, () => cluster.shutdown({ force: true }));
 
 async function fill({ name, isOneLog, from, to, bytes }: Fill): Promise<void> {

@@ -17,6 +17,8 @@ export type Storage = "memory" | "disk";
 export interface LogNodesOptions {
   readonly runtimes: readonly Runtime[];
   readonly storage: Storage;
+  /** The option `logs.store`. */
+  readonly store?: string | undefined;
   /** A folder for the CPU profiles of the nodes. */
   readonly profiles?: string | undefined;
 }
@@ -100,6 +102,7 @@ export class LogNodes implements AsyncDisposable {
       port,
       nodes: peers.map((peer) => `ws://127.0.0.1:${peer.port}`),
       dataDir: storage === "disk" ? join(this.#folder, String(port)) : undefined,
+      store: this.#options.store,
       isJoining: !peers.some((peer) => peer.port === port),
     };
     const profile = folder === undefined ? undefined : { folder, name: `${runtime}-${storage}-${port}` };

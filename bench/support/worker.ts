@@ -17,10 +17,10 @@ export interface Worker extends AsyncDisposable {
   /** The value that the worker passed to `serveCommands()` as `ready`. */
   readonly ready: unknown;
   /**
-   * Runs a command in the worker. Rejects if the command throws or takes more than a minute, or if the worker
-   * ends.
+   * Runs a command in the worker. Rejects if the command throws or takes more than `timeoutMs`, by default a
+   * minute, or if the worker ends.
    */
-  ask(command: string, argument?: unknown): Promise<unknown>;
+  ask(command: string, argument?: unknown, timeoutMs?: number): Promise<unknown>;
 }
 
 type Answer = { readonly value: unknown } | { readonly error: string };
@@ -52,13 +52,13 @@ export async function startWorker(command: string, args: readonly string[]): Pro
     child.on("error", (error) => end(error.message));
     child.on("close", (code, signal) => end(`ended with ${code ?? signal}`));
   });
-  const answer = async (what: string): Promise<unknown> => {
+  const answer = async (what: string, timeoutMs = ANSWER_MS_MAX): Promise<unknown> => {
     if (died) throw new Error(`${name}: ${what}: the process has already ended\n${errors}`);
     let timer: ReturnType<typeof setTimeout> | undefined;
     const heard = await new Promise<Answer>((resolve) => {
       waiting.push(resolve);
-      const late = { error: `no answer within ${ANSWER_MS_MAX} ms\n${errors}` };
-      timer = setTimeout(() => resolve(late), ANSWER_MS_MAX);
+      const late = { error: `no answer within ${timeoutMs} ms\n${errors}` };
+      timer = setTimeout(() => resolve(late), timeoutMs);
     });
     clearTimeout(timer);
     if ("error" in heard) throw new Error(`${name}: ${what}: ${heard.error}`);
@@ -75,9 +75,9 @@ export async function startWorker(command: string, args: readonly string[]): Pro
     return {
       pid: child.pid ?? -1,
       ready,
-      ask(what, argument = null) {
+      ask(what, argument = null, timeoutMs) {
         child.stdin.write(`${JSON.stringify({ command: what, argument })}\n`);
-        return answer(what);
+        return answer(what, timeoutMs);
       },
       [Symbol.asyncDispose]: stop,
     };

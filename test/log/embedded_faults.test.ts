@@ -3,6 +3,7 @@ import { cpSync } from "node:fs";
 import { join } from "node:path";
 import { DatabaseSync } from "node:sqlite";
 import { fileURLToPath } from "node:url";
+import { expectSample, SAMPLE_OPTIONS } from "../backup/sample.ts";
 import { emptyFolder, removeFolders } from "../raft/storage/folders.ts";
 import { failureOf, LogNodes, numbers, record } from "../support/log_nodes.ts";
 import { until } from "../support/until.ts";
@@ -13,9 +14,9 @@ afterAll(removeFolders);
 const CHANNELS = { "room:*": { history: { entries: 100 } } };
 
 /** Its story is in the README of the fixtures. */
-function copyOfFixture(sql = "") {
+function copyOfFixture(sql = "", format = 3) {
   const dataDir = emptyFolder();
-  cpSync(fileURLToPath(new URL("../raft/storage/fixtures/format-3", import.meta.url)), dataDir, {
+  cpSync(fileURLToPath(new URL(`../raft/storage/fixtures/format-${format}`, import.meta.url)), dataDir, {
     recursive: true,
   });
   const db = new DatabaseSync(join(dataDir, "raft-a.db"));
@@ -48,6 +49,15 @@ test("a dataDir of format 3 opens with all logs, producers and histories, and ag
       }]);
     }
     expect((await cluster.logs()).length).toBe(6);
+  }
+});
+
+test("a dataDir of format 4 opens with what was restored and erased, and again after a restart", async () => {
+  const dataDir = copyOfFixture("", 4);
+  for (let run = 0; run < 2; run++) {
+    await using all = await LogNodes.start(1, { dataDir, ...SAMPLE_OPTIONS });
+    await expectSample(all.clusters[0]);
+    expect(await all.clusters[0].channel("room:raft").history()).toMatchObject([{ data: "stays" }]);
   }
 });
 

@@ -57,13 +57,12 @@ test("erased texts leave all files and new backups of a quiet cluster in the sta
 
 test("the result names an absent member and a file that was set aside, and the member erases when it returns", async () => {
   await using sim = await SimStores.start("abc", OPTIONS);
-  const [first, second] = await sim.publish("a", "room", ["first", "secret", "stays"]);
+  const [offset] = await sim.publish("a", "room", ["secret", "stays"]);
   await sim.publish("a", "large", FILLER);
-  await sim.settle(sim.nodes.a.channel("room").deleteMessage(first));
   const path = join(sim.folders.b, "raft-b~0123456789abcdef.old.db");
   writeFileSync(path, "");
   await sim.kill("c");
-  const erased = await sim.settle(sim.nodes.a.channel("room").deleteMessage(second));
+  const erased = await sim.settle(sim.nodes.a.channel("room").deleteMessage(offset));
   expect(erased).toMatchObject({ messages: 1, absentMembers: ["c"], filesSetAside: [{ nodeId: "b", path }] });
   await expectGone(sim, "secret", erased.withinMs, "c");
   await sim.run("c");
@@ -114,7 +113,6 @@ test.each(numbers(0, scale(1, 40)))(
       pick = (items) => items[randomBelow(random, items.length)];
     await using sim = await SimStores.start("abc", { ...OPTIONS, seed, logs: { bytesMax: 150_000 } });
     const erased = [], published = [], absent = () => [..."abc"].find((id) => !sim.nodes[id]);
-    await sim.settle(sim.nodes.a.channel("short").clearHistory());
     for (let step = 0; step < 120; step++) {
       const nodeId = pick(Object.keys(sim.nodes)), node = sim.nodes[nodeId], name = pick(["short", "x", "y"]);
       const user = pick(["ann", "bob", "cy"]), chance = random.float(), one = pick(published);

@@ -1,5 +1,7 @@
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { setTimeout as sleep } from "node:timers/promises";
+import { expectSample, fillSample, SAMPLE_OPTIONS } from "../../backup/sample.ts";
+import { LogNodes, numbers } from "../../support/log_nodes.ts";
 import {
   askRedis,
   type Redis,
@@ -24,6 +26,20 @@ describe.skipIf(withoutBrokers)("logs in a Redis Cluster", () => {
   afterAll(() => group[Symbol.asyncDispose](), FAILOVER_MS_MAX);
 
   storeSuite("without faults", (bytesMax = Infinity) => openRedisStores(group.url, { bytesMax }));
+
+  test("a backup has the histories of all masters, also without their index, and is restored", async () => {
+    const start = (clusterName) =>
+      LogNodes.start(1, { ...SAMPLE_OPTIONS, clusterName, logs: { store: group.url } });
+    await using from = await start("from");
+    await using to = await start("to");
+    await fillSample(from.clusters[0]);
+    await Promise.all(numbers(0, 20).map((name) => from.clusters[0].user(name).publish(name)));
+    for (const { url } of group.servers.slice(0, 3)) {
+      for (const key of await askRedis(url, "KEYS", "*:histories")) await askRedis(url, "DEL", key);
+    }
+    expect((await to.clusters[0].restore(from.clusters[0].backup())).logs).toBe(27);
+    await expectSample(to.clusters[0]);
+  });
 
   describe("with faults", () => {
     test("no append is lost or reordered while the slot of a log moves, and watchers follow it", async () => {
