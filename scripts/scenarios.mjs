@@ -150,6 +150,12 @@ export const scenarios = {
     files: ["test/log/simulation.test.ts"],
     onOneRuntime: true,
   },
+  erasing: {
+    claim:
+      "Through random erasures, evictions and restarts, all copies stay equal, and no file keeps an erased text.",
+    files: ["test/log/scrub.test.ts"],
+    onOneRuntime: true,
+  },
   history: {
     claim:
       "While nodes are killed, paused and restarted for ten minutes, every acknowledged publication reaches every client once and in one order, with each store. After Redis has lost a master, a client may be told instead.",

@@ -132,8 +132,9 @@ export const LIMITS = {
   "Logs and history": [
     ["the name of a log", bytes(constant("LOG_NAME_BYTES_MAX")), "`invalid-option`"],
     ["`logs.appendBytesMax`", bytes(APPEND_BYTES_DEFAULT), "`too-large`, also for a publication with history"],
-    ["`logs.bytesMax`", `${bytes(STORE_BYTES_DEFAULT)}; without \`dataDir\`, an eighth of the memory, at most ${bytes(LOG_MEMORY_BYTES_MAX)}`, "a log with `retain` drops its own oldest entries; else `store-full`"],
-    ["embedded logs and their producers in memory", `${bytes(constant("HEAD_BYTES", "embedded/head.ts"))} and ${bytes(constant("PRODUCER_BYTES"))} each, in an eighth of the memory, at most ${bytes(LOG_MEMORY_BYTES_MAX)}`, "`store-full`"],
+    ["`logs.bytesMax`", `${bytes(STORE_BYTES_DEFAULT)}; without \`dataDir\`, an eighth of the memory, at most ${bytes(LOG_MEMORY_BYTES_MAX)}`, "[the largest histories drop entries](data.md#a-full-store), in Redis the log itself if it has `retain`; else `store-full`"],
+    ["`logs.countMax`", `one for each ${bytes(constant("HEAD_BYTES", "embedded/head.ts"))} in an eighth of the memory, at most ${count(LOG_MEMORY_BYTES_MAX / constant("HEAD_BYTES", "embedded/head.ts"))}; a producer counts as a quarter`, "`store-full` for new logs and histories"],
+    ["a backup's attempts to read a log that drops entries faster", count(constant("ATTEMPTS", "log/pieces.ts")), "`backpressure`"],
     ["producers that a log remembers", count(constant("PRODUCERS_MAX")), "the one that was silent longest is forgotten, and must begin at sequence 0"],
     ["appends that wait on a node", bytes(constant("WAITING_BYTES_MAX", "write_queue.ts")), "`backpressure`"],
     ["a page of `last()` or `history()`", `${count(PAGE_ENTRIES_MAX)} entries; ${bytes(PAGE_BYTES_MAX)}, for a client ${bytes(constant("CLIENT_PAGE_BYTES_MAX"))}`, "it has fewer entries"],
