@@ -46,6 +46,8 @@ const SECTIONS = [
   }],
   ["`shutdown` and `drain`", ["DrainOptions"], { deadlineMs: constant("DEADLINE_MS_DEFAULT") }],
   ["The shared state", ["ReadOptions", "LeaseOptions", "WatchOptions"], {}],
+  ["`histories`", ["HistoriesQuery"], {}],
+  ["`restore`", ["RestoreOptions"], {}],
   ["`connect`", ["ConnectOptions"], CONNECT_DEFAULTS],
   ["`client.subscribe`", ["SubscriptionOptions"], {}],
   ["`jwt`", ["JwtOptions"], {}],
