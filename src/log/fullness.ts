@@ -4,8 +4,8 @@
 export const WARNING_SHARE = 0.8;
 
 export const REMEDIES = {
-  bytes: "clear histories or delete logs, give them an age or a size, or raise logs.bytesMax",
-  count: "clear histories or delete logs, give them an age, or raise logs.countMax",
+  bytes: "clear histories or delete logs, give them an age or a size, or raise logs.bytesMax (--config)",
+  count: "clear histories or delete logs, give them an age, or raise logs.countMax (--config)",
   maxmemory: "clear histories or delete logs, give them an age or a size, or raise maxmemory of Redis",
 } as const;
 

@@ -56,7 +56,7 @@ describe("variables", () => {
       const [settings, warning] = await read({ FLOTILLA_JWT_SECRET: jwtSecret });
       expect([settings, warning]).toEqual([
         { jwtSecret },
-        expect.stringMatching(`^FLOTILLA_JWT_SECRET .*${cause}`),
+        expect.stringMatching(new RegExp(`^FLOTILLA_JWT_SECRET .*${cause}`)),
       ]);
       expect(warning).not.toContain("hush");
     },

@@ -75,7 +75,11 @@ describe("health", () => {
     cluster.ready = false;
     expect(await ask(cluster, "GET /readyz")).toMatchObject({
       status: 503,
-      body: { reasons: ["the node does not know the connections of the other nodes yet"] },
+      body: {
+        reasons: [
+          "the node does not know the connections of the other nodes yet, or is still copying their logs",
+        ],
+      },
     });
     cluster.running = false;
     expect(await ask(cluster, "GET /readyz")).toMatchObject({

@@ -83,7 +83,8 @@ describe("connectionIds", () => {
     expect(cluster.connections.size).toBe(0);
     expect(await turnedAway(client)).toEqual({
       code: 4001,
-      reason: "?id= needs authentication on this server: set the option authenticate, or dev for development",
+      reason:
+        "?id= needs authentication on this server: set the option authenticate, or dev for development (--jwt-secret, --dev)",
     });
     expect(cluster.rejected.unauthorized).toBe(1);
   });
@@ -260,7 +261,7 @@ describe("upgrade requests from different origins", () => {
     const { url } = await served();
     const response = await fetch(`${url}/ws`, { headers: { origin: "https://app.example" } });
     expect(((await response.json()) as { error: { message: string } }).error.message).toBe(
-      'a page from "https://app.example" may not connect: list its origin in the option origins',
+      'a page from "https://app.example" may not connect: list its origin in the option origins (--origins)',
     );
   });
 
