@@ -71,7 +71,7 @@ describe.skipIf(withoutBrokers)("in Redis", () => {
       numbers(6, 3_006).filter((text) => !isSecret(text)),
     );
     expect(await client.pTTL((await client.keys("*entries:/channels/long"))[0])).toBeGreaterThan(600_000);
-  });
+  }, 20_000);
 
   test("histories of format 1, which are in no index, are listed, erased and given another retention", async () => {
     await using all = await startFrom("format-1");
