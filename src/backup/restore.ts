@@ -15,8 +15,8 @@ import { type BackupSource, openSource } from "./source.ts";
 import { BackupTally } from "./tally.ts";
 
 const ACTION = "restore a backup";
-/** How many logs are loaded at once, and about how many bytes. */
-const ROUND_LOGS = 500;
+/** How many pieces are loaded at once, and about how many bytes. */
+const ROUND_PIECES = 2_000;
 const ROUND_BYTES = 1_048_576;
 const RULES: OptionRules<RestoreOptions> = {
   only: [oneOf("state", "logs"), '"state" or "logs"'],
@@ -130,10 +130,9 @@ class Restore {
         values.push(record);
         this.#tally.add(record);
       }
-      // The loads of a round are repeated independently, so it must not have two of one log.
-      const isFull = round.length >= ROUND_LOGS ||
+      const isFull = round.length >= ROUND_PIECES ||
         reader.bytes - from + entries * PIECE_ENTRY_BYTES >= ROUND_BYTES;
-      if (isFull || record.kind === "end" || ("name" in record && record.name === round.at(-1)?.name)) {
+      if (isFull || record.kind === "end") {
         await this.#load(round);
         this.#options.onProgress?.(this.#tally.progress(reader.bytes));
         [round, entries, from] = [[], 0, reader.bytes];
@@ -154,9 +153,10 @@ class Restore {
   }
 
   async #load(round: readonly NamedPiece[]): Promise<void> {
-    const loads = round.map(({ name, piece }) =>
-      this.#step((archive) => archive.load(this.#token, name, piece))
-    );
+    // A log has a piece for each era. Loads are repeated independently, so those of one log must wait for each other.
+    const loads = [...Map.groupBy(round, ({ name }) => name)].map(async ([name, pieces]) => {
+      for (const { piece } of pieces) await this.#step((archive) => archive.load(this.#token, name, piece));
+    });
     // No load may still be under way when a failed restore is undone.
     await Promise.allSettled(loads);
     await Promise.all(loads);

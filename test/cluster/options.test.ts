@@ -66,7 +66,7 @@ describe("cluster options", () => {
 
   const wrong: [string, unknown][] = [
     ["nodeId", ""],
-    ["nodeId", undefined],
+    ["nodeId", null],
     ["nodeId", "x".repeat(129)],
     ["nodeAddress", ""],
     ["nodeAddress", "bad host"],

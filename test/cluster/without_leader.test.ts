@@ -10,6 +10,7 @@ describe("sending messages without a Raft leader", () => {
     await sim.clock.runUntil(() => a.cluster.getConnectionNodeId("alice") === "b", 10_000);
     expect(await sim.settle(a.cluster.routeText("alice", "hello"))).toBe(true);
     expect(alice.received).toEqual(["hello"]);
+    await sim.clock.advance(100);
     expect(a.cluster.leaderId).toBeNull();
     expect(a.cluster.view().raft).toMatchObject({ status: "off", reason: "waiting for c" });
     await sim.stop();

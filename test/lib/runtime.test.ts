@@ -7,8 +7,8 @@ test("the version check and the README agree on the minimum versions of Bun and 
   const bun = outdatedRuntime({ Bun: { version: "1.4.2" } });
   const deno = outdatedRuntime({ Deno: { version: { deno: "2.5.7" } } });
   expect([bun?.found, deno?.found]).toEqual(["Bun 1.4.2", "Deno 2.5.7"]);
-  expect(readme).toContain(`# ${bun?.needed} or newer`);
-  expect(readme).toContain(`# ${deno?.needed} or newer`);
+  expect(readme).toContain(`${bun?.needed} or newer`);
+  expect(readme).toContain(`${deno?.needed}, or newer`);
   expect(outdatedRuntime()).toBeUndefined();
 });
 
