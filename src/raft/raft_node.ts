@@ -39,7 +39,7 @@ import { FORK_WARNING } from "./membership/forks.ts";
 import { Majority } from "./membership/majority.ts";
 import { MemberRequests } from "./membership/member_requests.ts";
 import { Membership, type MembershipHost } from "./membership/membership.ts";
-import { PairRisk } from "./membership/pair_risk.ts";
+import { Risks } from "./membership/risks.ts";
 import { Roster } from "./membership/roster.ts";
 import { RAFT_NODE_DEFAULTS, type RaftNodeOptions, type Ticks, ticksOf, UNNAMED_WITNESS } from "./options.ts";
 import type { Expectation } from "./peers/identity.ts";
@@ -108,7 +108,7 @@ export class RaftNode implements LinkService, RaftPart {
   readonly #requests: MemberRequests;
   readonly #majority: Majority;
   readonly #catchingUp: CatchingUp;
-  readonly #pairRisk: PairRisk;
+  readonly #risks: Risks;
   readonly #reopening: Reopening<RaftStorage>;
   #annex: Annex | undefined;
   #witness: SharedWitness | undefined;
@@ -201,7 +201,7 @@ export class RaftNode implements LinkService, RaftPart {
       membership,
     });
     this.#catchingUp = new CatchingUp(peers, membership, this.#majority);
-    this.#pairRisk = new PairRisk({ clock, logger, peers, voterReplaceAfterMs });
+    this.#risks = new Risks({ clock, logger, peers, voterReplaceAfterMs });
     this.map = new NodeReplicatedMap({
       leaseHolder: `${this.nodeId}/${links.incarnation}`,
       proposer: this.#proposer,
@@ -328,7 +328,7 @@ export class RaftNode implements LinkService, RaftPart {
     if (this.#reopening.fault !== null) return DISK_WARNING;
     if (this.#membership.forks.isLeftBehind) return FORK_WARNING;
     if (this.#membership.isSuspended) return "this node takes no part in the shared state; its log says why";
-    return this.#majority.isLost ? this.#majority.warning : this.#pairRisk.warning;
+    return this.#majority.isLost ? this.#majority.warning : this.#risks.warning;
   }
 
   get isDiscovering(): boolean {
@@ -566,7 +566,7 @@ export class RaftNode implements LinkService, RaftPart {
     this.#proposer.retry(electionTimeoutMs);
     this.#reads.retry(electionTimeoutMs);
     const { active } = this.#membership;
-    this.#pairRisk.beat(this.#roster.hasWitness ? undefined : active);
+    this.#risks.beat(active, this.#roster.hasWitness);
     if (active?.leads === true) this.#duties.attend(active);
     this.#annex?.beat(active?.leads === true);
     this.#schedule();

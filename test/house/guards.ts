@@ -361,4 +361,20 @@ export const GUARDS: readonly Guard[] = [
     testName:
       "a trace has what all nodes do for a user, and nothing else, and shows texts only to the right all",
   },
+  {
+    harm: "copies of a cluster that have diverged exchange entries",
+    file: "src/raft/membership/forks.ts",
+    guard: "return (firstConflict(a, b) ?? firstConflict(b, a)) !== undefined;",
+    instead: "return false;",
+    testFile: "test/operations/meetings.test.ts",
+    testName: "a node that has diverged does not recover by itself against a running cluster",
+  },
+  {
+    harm: "an offset names two entries after a folder was put back",
+    file: "src/log/embedded/copy.ts",
+    guard: "counters.termFloor = counters.lastEra + 1;",
+    instead: "",
+    testFile: "test/operations/meetings.test.ts",
+    testName: "a folder that is put back twice gives no offset twice",
+  },
 ];

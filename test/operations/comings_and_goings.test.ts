@@ -113,3 +113,12 @@ test("after a restart, a listener gets a burst that is longer than the history",
     await site.form(node);
   }
 });
+
+test("a shared state above 80% of its size warns, until keys are deleted", async () => {
+  await using site = new Site();
+  const [node] = await site.form(site.machine("a")), { state } = node.cluster;
+  for (let key = 0; key < 13; key++) await site.settle(state.set(`k${key}`, new Uint8Array(1_048_576)));
+  await site.until("a warning", () => /80%.*delete keys/.test(warningsOf(node)));
+  await site.settle(state.delete("k0"));
+  await site.until("the warning ends", () => warningsOf(node) === "");
+});

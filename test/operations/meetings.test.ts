@@ -99,6 +99,20 @@ describe("a copy from the time when its node was alone", () => {
   });
 });
 
+test("a folder that is put back twice gives no offset twice", async () => {
+  await using site = new Site();
+  const [node] = await site.formWithDisks("a"),
+    offsets = [await site.publish(node, "shared")],
+    copy = node.copy();
+  for (const text of ["original", "first", "second"]) {
+    offsets.push(await site.publish(node, text));
+    await site.stop(node);
+    node.putBack(copy);
+    await site.start(node);
+  }
+  expect(new Set(offsets).size).toBe(4);
+});
+
 test("the last voter catches up from another node if its own folder was put back", async () => {
   await using site = new Site();
   const [a, b] = await site.formWithDisks("a", "b"), copy = b.copy();
