@@ -34,6 +34,12 @@ export async function status(api: Api, options: { json?: boolean }): Promise<num
     node.version,
   ]);
   const lines = table(["NODE", "STATE", "CONNECTIONS", "LATENCY", "URL", "VERSION"], rows);
+  const absent = view.raft.members.filter(({ status, witness }) => status === "down" && !witness).map((
+    { nodeId },
+  ) => nodeId);
+  if (absent.length > 0) {
+    lines.push(`absent members: ${absent.join(", ")}; if one is gone for good, run flotilla remove-node ID`);
+  }
   await report(
     options,
     { ...view, nodes, warnings },

@@ -16,6 +16,8 @@ const SECTIONS: readonly string[] = ["cluster", "serve", "jwt"];
 const SHAPE = '{ "cluster": {…}, "serve": {…}, "jwt": {…} }';
 const QUOTING =
   "write keys and text in straight double quotes, numbers with digits only, and comments after //";
+/** A placeholder that stayed in the place of a secret would be a secret that everybody knows. */
+const PLACEHOLDER = /\$\{\w+.*\}|^\$\(.+\)$|^\$[A-Z][A-Z\d_]*$|^\{\{.+\}\}$/;
 const BACKSLASH = "write a backslash as \\\\";
 const SYNTAX: Readonly<Record<string, string>> = {
   InvalidSymbol: QUOTING,
@@ -55,6 +57,16 @@ export function readConfig(file: string): Config {
         const name: string = key?.value, path = [...parent, name], place = placeOf(offset, path);
         if (seen.has(name)) refuse(place, "this key occurs twice; keep one of them");
         seen.add(name);
+        if (
+          [key, value, ...value?.children ?? []].some((each) =>
+            each?.type === "string" && PLACEHOLDER.test(each.value)
+          )
+        ) {
+          refuse(
+            place,
+            "nothing replaces a placeholder such as ${NAME} here; write the value, or set its FLOTILLA_ variable instead",
+          );
+        }
         if (parent.length === 0 && (!SECTIONS.includes(name) || value?.type !== "object")) {
           refuse(place, `each option belongs in a section of ${SHAPE}`);
         }

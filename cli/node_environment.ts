@@ -1,5 +1,5 @@
 /** Finds the variables of a node among those that Docker, Kubernetes, systemd or an `.env` file has passed. */
-import { shown } from "../src/lib/errors.ts";
+import { FlotillaError, shown } from "../src/lib/errors.ts";
 import { readTextFile } from "./files.ts";
 import { VARIABLE_NAMES } from "./node_flags.ts";
 import { cleanValue, type Warn } from "./node_values.ts";
@@ -13,7 +13,7 @@ const SERVICE_LINK = /^\w+_(SERVICE_(HOST|PORT)\w*=|PORT_\d+_(TCP|UDP|SCTP)\w*=|
 
 /**
  * Returns the values by name. `NAME_FILE` names a file with the value of `NAME`, as for the secrets of Docker.
- * Rejects with `invalid-option` if that file cannot be read.
+ * Rejects with `invalid-option` if that file is empty or cannot be read.
  */
 export async function readEnvironment(env: Environment, warn: Warn): Promise<Map<string, string>> {
   const values = new Map<string, string>();
@@ -29,12 +29,22 @@ export async function readEnvironment(env: Environment, warn: Warn): Promise<Map
       const path = cleanValue(name, value, false, warn).trim();
       if (path === "") continue;
       if (env[ofFile]) warn(`ignored ${name}, because ${ofFile} is set`);
-      else values.set(ofFile, readTextFile(path, name).replace(/[\r\n]+$/, ""));
+      else values.set(ofFile, valueIn(path, name));
     } else {warn(
         `ignored the unknown variable ${shown(name)}; did you mean ${await nearestTo(name.toUpperCase())}?`,
       );}
   }
   return values;
+}
+
+/** An empty value would count as unset, and a node without its JWT secret lets everybody in. */
+function valueIn(path: string, name: string): string {
+  const value = readTextFile(path, name).replace(/[\r\n]+$/, "");
+  if (value.trim() !== "") return value;
+  throw new FlotillaError(
+    "invalid-option",
+    `the file ${shown(path)} of ${name} is empty: write the value into it`,
+  );
 }
 
 async function nearestTo(name: string): Promise<string> {

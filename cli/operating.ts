@@ -54,7 +54,14 @@ export async function recover(api: Api, options: { json?: boolean; yes?: boolean
   const risk =
     "This forms the cluster anew from what this node has. Newer writes on the missing nodes are lost.";
   await confirm(options, risk, "Are those nodes gone for good?");
-  await report(options, await api.json("/api/recover", { method: "POST" }), "The cluster is formed anew.");
+  const result = await api.json<{ recovered: boolean }>("/api/recover", { method: "POST" });
+  await report(
+    options,
+    result,
+    result.recovered
+      ? "The cluster is formed anew."
+      : "The cluster has its majority, so nothing was changed.",
+  );
 }
 
 export async function removeNode(api: Api, nodeId: string, options: { json?: boolean }): Promise<void> {

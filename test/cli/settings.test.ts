@@ -47,6 +47,10 @@ describe("variables", () => {
     expect(await read(env)).toEqual([settings]);
   });
 
+  test("an empty file for a secret is refused", async () => {
+    await expect(read({ FLOTILLA_JWT_SECRET_FILE: folder.write("empty", "\n") })).rejects.toThrow("is empty");
+  });
+
   test.each([["quotes", `"${SECRET}"`], ["a comment", `${SECRET} # new`], [
     "a carriage return",
     `${SECRET}\r`,
@@ -132,6 +136,9 @@ describe("--config", () => {
     ["serve.tls: cannot use TLS", '"serve": {\n"tls": { "certFile": "none.pem", "keyFile": "none.key" } }'],
     ["serve.apiTokens: ", '"serve": { "apiTokens": {\n"hush": "admin" } }'],
     ["jwt.secret: ", '"jwt": { "issuer": "us",\n"secret": "hush" }'],
+    ["serve.apiToken: nothing replaces", '"serve": {\n"apiToken": "${API_TOKEN}" }'],
+    ["serve.apiTokens: nothing replaces", '"serve": { "apiTokens": {\n"$READ_TOKEN": "read" } }'],
+    ["cluster.secret: nothing replaces", '"cluster": {\n"secret": ["${FLOTILLA_SECRET}"] }'],
     ["port: each option belongs in a section", '\n"port": 80'],
     ["serve.port: this key occurs twice", '"serve": { "port": 1,\n"port": 2 }'],
     ["serve.compress: this is not JSON: a comma", '"serve": { "port": 1\n"compress": true }'],
