@@ -31,7 +31,7 @@ import type { Expectation } from "./raft/peers/identity.ts";
 import { RaftNode } from "./raft/raft_node.ts";
 import { RecordTable } from "./raft/witness/record_table.ts";
 import { RedisRecords } from "./raft/witness/redis_records.ts";
-import { claimFile, type FileClaim } from "./raft/storage/folder.ts";
+import { claimFile, type FileClaim, newerFile } from "./raft/storage/folder.ts";
 import { MemoryRaftStorage, type RaftStorage } from "./raft/storage/storage.ts";
 import { WitnessNode } from "./raft/witness/witness_node.ts";
 import { ClusterRouter } from "./router/router.ts";
@@ -145,6 +145,7 @@ export function raftNode(
     logger,
     options: raftOptionsOf(options),
     openStorage,
+    newerFile: claim && ((clusterId, commit) => newerFile(dataDir as string, clusterId, commit)),
     stopped: () => claim?.take()?.close(),
     expected: () => expectedNodes(transport, options),
     isDiscovering,

@@ -189,7 +189,7 @@ function withoutWriter(piece: Piece): Piece {
 function hasData(what: string, isStateHeld = false): FlotillaError {
   const remedy = isStateHeld
     ? 'to finish the interrupted restore, restore only "state"'
-    : "restore into a new cluster before its clients connect, or only the part that is missing";
+    : 'restore into a new cluster before its clients connect, or only the missing "logs" or "state" (--only)';
   return new FlotillaError("conflict", `cannot ${ACTION}: this cluster has data, such as ${what}; ${remedy}`);
 }
 

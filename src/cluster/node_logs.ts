@@ -1,3 +1,4 @@
+import type { EditableLogs } from "../channel/history/eraser.ts";
 import { every, type Timer } from "../lib/clock.ts";
 import { FlotillaError, RESTORING } from "../lib/errors.ts";
 import { ERA_FLOOR, UPKEEP } from "../link/capabilities.ts";
@@ -20,6 +21,9 @@ import type { ResolvedOptions } from "./options.ts";
 const LOOK_MS = 1_000;
 /** A store that stays near a limit is reported in the log this often at most, in ms. */
 const REMIND_MS = 3_600_000;
+const SPLIT_WARNING =
+  "the nodes keep histories in different stores, so each has only a part of the messages: " +
+  "give all the same logs.store (--logs)";
 
 /** A node's logs, on the store that its options name. */
 export class NodeLogs extends Logs {
@@ -72,7 +76,19 @@ export class NodeLogs extends Logs {
 
   get warnings(): string[] {
     const outage = this.#embedded.state?.isHeld === true ? RESTORING : this.health.warning;
-    return [...outage === undefined ? [] : [outage], ...warningsOf(this.archive.fullness)];
+    const other = this.#usesEmbedded ? "Redis" : "embedded";
+    const isSplit = this.#options.witness !== this.#options.nodeId &&
+      [...this.#links.sessions()].some(({ settings }) =>
+        settings?.get("logs.store") === other && settings.has("history")
+      );
+    return [outage ?? [], isSplit ? SPLIT_WARNING : [], warningsOf(this.archive.fullness)].flat();
+  }
+
+  /** See `EditableLogs.former`. */
+  get former(): EditableLogs | undefined {
+    const store = this.#embedded;
+    if (this.#usesEmbedded || !store.hasLogs) return undefined;
+    return { store, archive: store.archive, demandUpkeep: (action) => this.demandUpkeep(action) };
   }
 
   /** Returns undefined if the cluster has no shared state. Throws `unsupported` if only other nodes have it. */

@@ -55,7 +55,7 @@ export function offsetOfAppend(written: Written, action: string, mark?: Producer
         "store-full",
         written.isCrowded === true
           ? `the store has too many logs and histories; ${REMEDIES.count}`
-          : `the store is full; ${REMEDIES.bytes}`,
+          : `the store is full; ${REMEDIES.bytes} or, with Redis, its maxmemory`,
       );
   }
 }

@@ -9,7 +9,7 @@ export function erasedLines({ messages, withinMs, absentMembers, filesSetAside }
       : `Erased ${messages} ${messages === 1 ? "message" : "messages"}.${when}`,
     ...absentMembers.map((nodeId) => `The node ${nodeId} is absent, and keeps its copy until it returns.`),
     ...filesSetAside.map(({ nodeId, path }) =>
-      `The file ${path} on ${nodeId} may have a copy: delete it yourself.`
+      `The file ${path} on ${nodeId} may have a copy: delete it unless it has data that you need.`
     ),
   ];
 }

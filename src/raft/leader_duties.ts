@@ -92,8 +92,11 @@ export class LeaderDuties {
 
   #toEnable(member: RaftMember): string[] {
     const { capabilities, peers, voterReplaceAfterMs } = this.#context;
+    const hasDisks = (): boolean =>
+      member.storage.durable ||
+      [...peers.values()].some(({ identity }) => identity?.standing?.hasDisk === true);
     return capabilities().filter((name) =>
-      !member.state.capabilities.has(name) && (name !== MARKS_CAPABILITY || member.storage.durable) &&
+      !member.state.capabilities.has(name) && (name !== MARKS_CAPABILITY || hasDisks()) &&
       mayEnable(name, member, peers, voterReplaceAfterMs)
     );
   }

@@ -67,6 +67,8 @@ export interface RaftNodeContext {
    * to true.
    */
   readonly openStorage: (hasFailed: boolean) => RaftStorage | Promise<RaftStorage>;
+  /** Returns the path of a file with more committed entries, which this node would continue after a restart. */
+  readonly newerFile?: ((clusterId: string, commit: number) => string | undefined) | undefined;
   /** Called when Raft stops, even if it has never opened its storage. */
   readonly stopped?: (() => void) | undefined;
   /**
@@ -193,6 +195,7 @@ export class RaftNode implements LinkService, RaftPart {
       logger,
       calls,
       recoverAfterMs,
+      newerFile: context.newerFile,
       links,
       peers,
       post: this.#post,

@@ -71,6 +71,32 @@ describe("a node without a nodeId", () => {
     await expect(site.settle(node.start())).rejects.toThrow(new RegExp(`${nodeId}.*damaged`));
   });
 
+  test("keeps to its cluster after a second one has run in the folder for a moment", async () => {
+    await using site = new Site();
+    const [node] = await site.form(site.machine(undefined, site.newFolder()));
+    await site.publish(node, "one");
+    site.hub.partition([[node.cluster.nodeId]], { cut: true });
+    const [stray] = await site.start(site.machine(undefined, node.folder));
+    await site.publish(stray, "stray");
+    await site.stop(stray);
+    await node.kill();
+    expect(await site.history(...await site.start(node))).toEqual(["one"]);
+  });
+
+  test("does not recover from its file while a newer one lies beside it", async () => {
+    await using site = new Site();
+    const folder = site.newFolder(),
+      [a, b] = await site.form(site.machine(undefined, folder), site.machine(undefined, folder));
+    await site.stop(a);
+    await site.publish(b, "one");
+    site.hub.partition([[b.cluster.nodeId]], { cut: true });
+    await site.start(a);
+    await site.stop(b);
+    await expect(site.settle(a.cluster.recover())).rejects.toThrow(/newer data.*restart this node/);
+    await site.stop(a);
+    expect(await site.history(...await site.start(a))).toEqual(["one"]);
+  });
+
   test("warns if it begins a second cluster while the first still uses the folder", async () => {
     await using site = new Site();
     const [old] = await site.form(site.machine("old", site.newFolder()));

@@ -1,5 +1,7 @@
 /** What operators do. A step that returns false does not apply to the cluster as it is. */
 
+import { LOAN_MS } from "../../src/log/embedded/loans.ts";
+
 const NODES_MAX = 5;
 export const STORE_BYTES = 2 * 1_048_576;
 
@@ -73,11 +75,17 @@ export const STEPS = {
   async "fill the store"(world) {
     const away = world.shuffled(world.running).slice(1, 2);
     await world.stop(...away);
+    // Raft keeps its entries for that long after a peer has fetched the logs.
+    await world.clock.advance(LOAN_MS + 200);
     const room = world.pick(world.running).cluster.channel("big:pictures"), picture = new Uint8Array(100_000);
     for (let bytes = 0; bytes < 3.5 * STORE_BYTES; bytes += picture.length) {
       await world.settle(room.publish(picture));
     }
     await world.start(...away);
+    for (const { cluster } of world.running) {
+      const kept = await world.settle(cluster.channel("big:pictures").history({ last: 100 }));
+      if (kept.length < 15) throw new Error(`${cluster.nodeId} keeps only ${kept.length} pictures`);
+    }
   },
 
   async "change retention"(world) {

@@ -85,8 +85,8 @@ class World extends Site {
     this.traffic.end();
     const owed = [...this.traffic.owed];
     await this.clock.advance(500);
-    if (this.hasDisks) { for (const machine of this.running) await this.#readBack(machine, owed); }
     await this.#checkRelease();
+    for (const machine of this.running) if (machine.folder !== undefined) await this.#readBack(machine, owed);
     this.traffic.demand();
   }
 
@@ -146,7 +146,6 @@ class World extends Site {
     const [{ cluster }] = await island.start(island.machine(machine.nodeId, machine.copy()));
     await island.settle(cluster.recover());
     await island.settle(this.traffic.audit(cluster, owed));
-    await island.settle(cluster.channel("big:pictures").history({ last: 100 }));
   }
 
   async #checkRelease() {

@@ -28,6 +28,8 @@ export interface EditableLogs {
   readonly archive: Pick<LogArchive, "survey" | "unreached">;
   /** Throws `unsupported` while the cluster has older nodes. */
   demandUpkeep(action: string): void;
+  /** The embedded logs of a cluster that has moved to Redis, if it has left any. */
+  readonly former?: EditableLogs | undefined;
 }
 
 interface Context {
@@ -87,7 +89,7 @@ export class Eraser {
         options.onProgress?.({ histories, totalHistories: Math.max(totalHistories, histories), messages });
       }
     }
-    return { messages, ...await logs.archive.unreached() };
+    return await this.#finish(messages, (former) => former.eraseUser(userId, { signal: options.signal }));
   }
 
   async #edit(audience: string, edit: Edit, action: string): Promise<Erased> {
@@ -97,7 +99,14 @@ export class Eraser {
     const { outcome, deleted = 0 } = await logs.store.write(logNameOf(audience), edit);
     // A history whose option was removed can still be erased.
     if (outcome === "not-found") demand(audience);
-    return { messages: deleted, ...await logs.archive.unreached() };
+    return await this.#finish(deleted, (former) => former.#edit(audience, edit, action));
+  }
+
+  /** Erases the same in the former store, whose files are then the ones to name. */
+  async #finish(messages: number, repeat: (former: Eraser) => Promise<Erased>): Promise<Erased> {
+    const { archive, former } = this.#context.logs;
+    if (former === undefined) return { messages, ...await archive.unreached() };
+    return { ...await repeat(new Eraser({ ...this.#context, logs: former, demand() {} })), messages };
   }
 
   /** Erases what a user has published in one history until now. Resolves with the number of messages. */

@@ -85,6 +85,11 @@ export class EmbeddedLogStore implements LogStore {
     return this.#copy?.host.state;
   }
 
+  /** Whether this node's copy has any logs. */
+  get hasLogs(): boolean {
+    return (this.#copy?.table.headBytes ?? 0) > 0;
+  }
+
   start(): Promise<void> {
     this.#state = "running";
     return Promise.resolve();

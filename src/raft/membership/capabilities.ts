@@ -48,6 +48,6 @@ export function needsUpgrade(action: string, nodeIds: readonly string[]): Flotil
     ? "the leader has not enabled this for the cluster yet: try again"
     : `these nodes run an older release or are down: ${
       nodeIds.toSorted().join(", ")
-    }. Upgrade them, or start or remove them`;
+    }. Upgrade them, or wait a minute for those that are down`;
   return new FlotillaError("unsupported", `cannot ${action}: ${why}`);
 }

@@ -1,6 +1,6 @@
 /** Notices when the cluster has lost its majority, and forms it anew on request or after `recoverAfterMs`. */
 import { type Clock, sleep } from "../../lib/clock.ts";
-import type { FlotillaError } from "../../lib/errors.ts";
+import { type FlotillaError, reasonOf } from "../../lib/errors.ts";
 import type { Logger } from "../../lib/logger.ts";
 import type { Recovered, WaitOptions } from "../contract.ts";
 import type { Reads } from "../map/reads.ts";
@@ -33,6 +33,8 @@ export interface MajorityContext {
   readonly recoverAfterMs: number | undefined;
   /** A node that its peers or its broker refuse cannot tell whether the majority is lost. */
   readonly links: { readonly refusal?: string | undefined; readonly outage?: string | undefined };
+  /** See `RaftNodeContext.newerFile`. */
+  readonly newerFile?: ((clusterId: string, commit: number) => string | undefined) | undefined;
   readonly peers: PeerTable;
   readonly post: Pick<Post, "frame">;
   readonly reads: Pick<Reads, "barrier">;
@@ -78,7 +80,7 @@ export class Majority {
     this.#isLost = isLost;
     const isDue = this.#pendingCalls > 0 || (isLost && roster.haveVotersGoneBack());
     const isWanted = missingMs >= Math.max(isDue ? 0 : recoverAfterMs, RECOVER_AFTER_MS_MIN);
-    if (isWanted && this.#oldHolders().length === 0) this.#ask();
+    if (isWanted && this.#oldHolders().length === 0 && this.#newerFile() === undefined) this.#ask();
   }
 
   /** See `Cluster.recover()`. */
@@ -96,6 +98,13 @@ export class Majority {
         if (old.length > 0) throw needsUpgrade("recover the cluster", old);
         if (roster.lacksMajority() && links.refusal !== undefined) {
           throw this.#waits.error("unauthorized", links.refusal);
+        }
+        const newer = roster.lacksMajority() ? this.#newerFile() : undefined;
+        if (newer !== undefined) {
+          throw this.#waits.error(
+            "conflict",
+            `${newer} has newer data: restart this node, which then continues them`,
+          );
         }
         // A leader that has just crashed is still known for a moment. Only an answer proves that one works.
         const works = await reads.barrier({ timeoutMs: LOST_AFTER_MS }).then(() => true, () => false);
@@ -121,6 +130,15 @@ export class Majority {
       if (identity?.clusterId && session.capabilities.has("recover")) {
         post.frame(session, { kind: "recover" });
       }
+    }
+  }
+
+  #newerFile(): string | undefined {
+    const { newerFile, logger, membership: { member } } = this.#context;
+    try {
+      return member && newerFile?.(member.state.clusterId, member.storage.lastIndex());
+    } catch (thrown) {
+      return void logger.warn("cannot look for newer data in dataDir", { reason: reasonOf(thrown) });
     }
   }
 

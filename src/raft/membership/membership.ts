@@ -203,6 +203,7 @@ export class Membership implements MemberHolder {
       expects: expected(),
       score: this.#scoreToAnnounce(),
       standing: {
+        hasDisk: storage?.durable === true,
         isStopping: this.#isStopping,
         isCatchingUp: host.isCatchingUp(),
         isYoung: state !== undefined && ageOf(state.clusterId, clock.wallTime()) < YOUNG_MS,

@@ -122,7 +122,7 @@ export class Roster {
     const hasMajority = jointVote(member.raw.status().configuration.voters, votes) === "won";
     const isStuck = member.dataVoters.every((id) => !mayVote(id) || this.#lacksCommitted(member, id));
     if (hasMajority && !isStuck) return [];
-    const absent = member.voters.filter((id) => !mayVote(id));
+    const absent = member.voters.filter((id) => !mayVote(id) && witness?.answers(id) !== true);
     return (absent.length > 0 ? absent : member.dataVoters).map((id) => this.nodeOf(id) ?? `member ${id}`);
   }
 

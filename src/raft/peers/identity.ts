@@ -12,6 +12,7 @@ import { CLUSTER_ID, RAFT_ID_MAX } from "../storage/stored_member.ts";
 
 const ENTRY_BYTES_MAX = 2_048;
 const STANDING = record<Standing>({
+  hasDisk: FLAG,
   isStopping: FLAG,
   isCatchingUp: FLAG,
   isYoung: FLAG,
@@ -71,6 +72,7 @@ export interface Identity {
 }
 
 export interface Standing {
+  readonly hasDisk: boolean;
   /** Whether the node has begun to shut down. */
   readonly isStopping: boolean;
   /** See membership/catching_up.ts. */

@@ -88,14 +88,29 @@ export function idleFiles(dataDir: string, ownPath: string): string[] {
   ) => path);
 }
 
-/** Notes that `clusterId` uses the folder. If another cluster did before, returns the files that others are using. */
-export function noteCluster(dataDir: string, ownPath: string, clusterId: string): NodeFile[] {
+/**
+ * Notes that `clusterId`, which continues the cluster `former`, uses the folder. If another cluster still runs there,
+ * that one keeps the folder, and one of its files is returned.
+ */
+export function noteCluster(
+  dataDir: string,
+  ownPath: string,
+  clusterId: string,
+  former?: string,
+): NodeFile | undefined {
   return withIndex(dataDir, (index) => {
-    const before = lastClusterIn(index);
-    if (before === clusterId) return [];
-    setLastCluster(index, clusterId);
-    return before === undefined ? [] : filesIn(dataDir, ownPath).filter(({ state }) => state === "busy");
+    const before = lastClusterIn(index), isOurs = [undefined, clusterId, former].includes(before);
+    const other = isOurs ? undefined : filesIn(dataDir, ownPath).find(({ state }) => state === "busy");
+    if (other === undefined) setLastCluster(index, clusterId);
+    return other;
   });
+}
+
+/** Returns the path of a free file of `clusterId` that has committed more than `commit`. */
+export function newerFile(dataDir: string, clusterId: string, commit: number): string | undefined {
+  return withIndex(dataDir, () => filesIn(dataDir)).find((file) =>
+    file.clusterId === clusterId && file.commit > commit
+  )?.path;
 }
 
 export function isBusy(thrown: unknown): boolean {

@@ -1,3 +1,4 @@
+import { existsSync } from "node:fs";
 import { dirname } from "node:path";
 import type { DatabaseSync } from "node:sqlite";
 import { FlotillaError, reasonOf } from "../../lib/errors.ts";
@@ -40,11 +41,11 @@ export class SqliteStorage extends MirroredStorage {
   }
 
   override begin(clusterId: string, snapshot: Snapshot | undefined): void {
-    const wasEmpty = this.clusterId === undefined;
+    const former = this.clusterId;
     super.begin(clusterId, snapshot);
     this.#inFolder((folder) => {
-      const [other] = noteCluster(folder, this.#path, clusterId);
-      if (other === undefined || !wasEmpty) return;
+      const other = noteCluster(folder, this.#path, clusterId, former);
+      if (other === undefined || former !== undefined) return;
       this.#logger.warn(
         "this node begins in another cluster than the one that has used dataDir: if they are meant to be one, " +
           "list the running node (nodes, --nodes), or stop it and restart this node with its id (nodeId, --id)",
@@ -53,9 +54,17 @@ export class SqliteStorage extends MirroredStorage {
     });
   }
 
+  /** The cluster that had the folder when this one began may have stopped since. */
+  override close(): void {
+    const { clusterId } = this;
+    super.close();
+    if (clusterId === undefined || !existsSync(this.#path)) return;
+    this.#inFolder((folder) => noteCluster(folder, this.#path, clusterId));
+  }
+
   /** See `RaftStorage.setAside()`. */
   setAside(): void {
-    this.close();
+    super.close();
     try {
       const file = moveAside(this.#path, this.clusterId ?? "");
       this.#logger.warn("set this node's data aside, with their logs; delete the file if nobody needs them", {
