@@ -32,6 +32,9 @@ export function annexHost(parts: Parts): AnnexHost {
   const isAllowed = (name: string): boolean =>
     (isEnabled(MARKS_CAPABILITY) && name === UPKEEP) ||
     (membership.member !== undefined && mayEnable(name, membership.member, peers, parts.voterReplaceAfterMs));
+  const hasDisks = (): boolean =>
+    membership.member?.storage.durable === true ||
+    [...peers.values()].some(({ identity }) => identity?.standing?.hasDisk === true);
   const enable = async (name: string, action: string): Promise<void> => {
     if (isEnabled(name)) return;
     // The command that has enabled it may not have arrived yet.
@@ -57,6 +60,11 @@ export function annexHost(parts: Parts): AnnexHost {
     obstacle: () => membership.fetch.isRunning ? "this node is still copying the logs" : parts.obstacle(),
     async propose(data) {
       if (!isEnabled(capability)) await enable(capability, "write to a log");
+      if (!isEnabled(MARKS_CAPABILITY) && hasDisks()) {
+        // Only a current copy knows the members, which must all have the capability.
+        if (membership.member?.hasLeader !== true) await reads.barrier();
+        if (isAllowed(MARKS_CAPABILITY)) await proposer.run({ kind: "enable", capability: MARKS_CAPABILITY });
+      }
       await proposer.run({ kind: "annex", data });
     },
     barrier: () => reads.barrier(),

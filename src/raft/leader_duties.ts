@@ -62,6 +62,9 @@ export class LeaderDuties {
     for (const retirement of errands.retire) this.#context.membership.retire(retirement);
     const commands: Command[] = [...errands.commands];
     if (commands.length === 0 && errands.change === undefined) commands.push(...this.#enablings(member));
+    if (member.marks.length === 0 && state.capabilities.has(MARKS_CAPABILITY)) {
+      commands.push(this.#mark(status.term));
+    }
     for (const { name, token, renewedAt } of this.#leases.expired(state, this.#context.clock.now())) {
       commands.push({ kind: "expire-lease", name, token, renewedAt });
     }
@@ -78,27 +81,20 @@ export class LeaderDuties {
     else this.#considerHandover(member);
   }
 
-  /** Returns the mark with which `member` begins its term, if the cluster uses marks or can do so now. */
-  firstEntry(member: RaftMember, term: number): Uint8Array | undefined {
-    const isDue = member.marks.length > 0 || this.#toEnable(member).includes(MARKS_CAPABILITY);
-    return isDue ? encoded(this.#mark(term)) : undefined;
+  /** Returns the mark with which `member` begins its term, if the cluster uses marks. */
+  firstEntry({ marks, state }: RaftMember, term: number): Uint8Array | undefined {
+    return marks.length > 0 || state.capabilities.has(MARKS_CAPABILITY)
+      ? encoded(this.#mark(term))
+      : undefined;
   }
 
   #enablings(member: RaftMember): Command[] {
-    return this.#toEnable(member).map((capability) =>
-      capability === MARKS_CAPABILITY ? this.#mark(member.raw.status().term) : { kind: "enable", capability }
-    );
-  }
-
-  #toEnable(member: RaftMember): string[] {
     const { capabilities, peers, voterReplaceAfterMs } = this.#context;
-    const hasDisks = (): boolean =>
-      member.storage.durable ||
-      [...peers.values()].some(({ identity }) => identity?.standing?.hasDisk === true);
-    return capabilities().filter((name) =>
-      !member.state.capabilities.has(name) && (name !== MARKS_CAPABILITY || hasDisks()) &&
-      mayEnable(name, member, peers, voterReplaceAfterMs)
-    );
+    return capabilities()
+      .filter((name) =>
+        !member.state.capabilities.has(name) && mayEnable(name, member, peers, voterReplaceAfterMs)
+      )
+      .map((capability) => ({ kind: "enable", capability }));
   }
 
   #mark(term: number): Command {

@@ -167,7 +167,8 @@ export class RaftNode implements LinkService, RaftPart {
       random,
       peers,
       voterReplaceAfterMs,
-      capabilities: () => capabilities().filter((name) => name !== this.#annex?.capability),
+      capabilities: () =>
+        capabilities().filter((name) => name !== this.#annex?.capability && name !== MARKS_CAPABILITY),
       roster,
       membership,
     });

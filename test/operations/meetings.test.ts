@@ -2,6 +2,7 @@
 import { describe, expect, test } from "bun:test";
 import { cpSync, readdirSync } from "node:fs";
 import { join } from "node:path";
+import { fileURLToPath } from "node:url";
 import { haveDiverged } from "../../src/raft/membership/forks.ts";
 import { Site } from "./site.ts";
 
@@ -111,6 +112,20 @@ test("a folder that is put back twice gives no offset twice", async () => {
     await site.start(node);
   }
   expect(new Set(offsets).size).toBe(4);
+});
+
+test("a folder of release 0.3 that is put back gives no offset twice", async () => {
+  await using site = new Site();
+  const node = site.machine(undefined, site.newFolder()), offsets = new Set();
+  for (const text of ["first", "second"]) {
+    node.putBack(fileURLToPath(new URL("../raft/storage/fixtures/format-3", import.meta.url)));
+    await site.start(node);
+    const room = node.cluster.channel("room:shelf");
+    offsets.add((await site.settle(room.publish(text))).offset);
+    expect((await site.settle(room.history())).length).toBeGreaterThan(1);
+    await site.stop(node);
+  }
+  expect(offsets.size).toBe(2);
 });
 
 test("the last voter catches up from another node if its own folder was put back", async () => {

@@ -41,6 +41,7 @@ import type { LogTable } from "./table.ts";
 
 /** The producers of existing logs may fill this multiple of `headBytesMax`, so that new logs cannot lock them out. */
 const RESERVE = 1.25;
+const LEAP_ERAS = 10_000 * ERAS_PER_MS;
 
 /** Executes the changes of one batch. */
 export class Execution {
@@ -239,7 +240,9 @@ export class Execution {
   /** The random part keeps apart the eras of two clusters that were recovered from the same one. */
   #newEra(): number {
     const { counters } = this.#table, { time, id } = this.#batch;
-    return counters.lastEra = Math.max(counters.lastEra + 1, time * ERAS_PER_MS + id % ERAS_PER_MS);
+    const { lastEra, termFloor = 0 } = counters, era = time * ERAS_PER_MS + id % ERAS_PER_MS;
+    // While the clock is behind, two starts from one copy would count up to the same eras.
+    return counters.lastEra = era > lastEra ? era : lastEra + 1 + (lastEra < termFloor ? id % LEAP_ERAS : 0);
   }
 
   #remember(head: Head, { id, epoch, sequence, checksum, previous }: ProducerMark): void {

@@ -393,7 +393,7 @@ function forAnnex(
   { envelope, result, repeated }: Applied,
   state: ReplicatedState,
 ): AnnexCommand | undefined {
-  if (envelope?.command.kind === "mark" && state.annexIndex === index) {
+  if (envelope?.command.kind !== "annex" && state.annexIndex === index) {
     return { index, data: new Uint8Array() };
   }
   if (envelope?.command.kind !== "annex" || repeated || result?.kind !== "done") return undefined;

@@ -527,7 +527,7 @@ export class Membership implements MemberHolder {
     const { nodeId: self, clock, logger, peers } = this.#context;
     const mayLackWrites = this.identity().nodesToReform > 0, isRecovery = this.#isRecovering;
     const capabilities = this.#context.capabilities().filter((name) =>
-      name !== MARKS_CAPABILITY &&
+      (name !== MARKS_CAPABILITY || this.#storage?.durable === true) &&
       members.every(({ nodeId }) => nodeId === self || peers.get(nodeId)?.session.capabilities.has(name))
     );
     const records = members.map((member) => this.#record(member));

@@ -62,6 +62,8 @@ export function execute(parts: Parts, index: number, command: Command): Effect {
       return done(parts);
     case "enable":
       parts.capabilities.add(command.capability);
+      // The next write must not wait for the leader's first mark to get a new era.
+      if (command.capability === MARKS_CAPABILITY && parts.annexIndex > 0) parts.annexIndex = index;
       return done(parts);
     case "mark": {
       const { term, time, id } = command;

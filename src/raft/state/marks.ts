@@ -4,7 +4,7 @@
  */
 import { type Codec, record, whole } from "../../lib/codec/codec.ts";
 
-/** The first mark enables this capability. A node that has it also announces its marks (../peers/identity.ts). */
+/** A node that has this capability also announces its marks (../peers/identity.ts). */
 export const MARKS_CAPABILITY = "raft:marks";
 /** How many of the latest marks a member remembers. */
 export const MARKS_MAX = 128;
