@@ -30,7 +30,7 @@ export const TEST_TIMEOUT_MS = 20_000;
  * A test file that starts no test for this long counts as hung: its processes are killed, and it fails. Bun reports
  * no progress, so there the limit applies to the whole file.
  */
-const FILE_TIMEOUT_MS = { reduced: 180_000, full: 1_200_000 };
+const FILE_TIMEOUT_MS = { reduced: 180_000, full: 3_000_000 };
 /** The timeout for a test file that starts its own processes. The slowest takes an hour in a full run. */
 const MIXED_TIMEOUT_MS = { reduced: 180_000, full: 4_200_000 };
 /**

@@ -33,7 +33,7 @@ import { startWorker } from "../support/workerd.ts";
 
 const TEST_TIMEOUT_MS = 60_000;
 /** Long enough to build this package and download other packages, even on a busy machine. */
-const INSTALL_TIMEOUT_MS = 120_000;
+const INSTALL_TIMEOUT_MS = 170_000;
 
 /**
  * How long a browser test may take. This must be less than the default `heartbeatTimeoutMs` of 25 s. After

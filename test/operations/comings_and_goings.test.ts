@@ -1,4 +1,5 @@
 import { describe, expect, test } from "bun:test";
+import { longTest } from "../support/long_test.ts";
 import { Site } from "./site.ts";
 
 const warningsOf = ({ cluster }) => cluster.warnings.join();
@@ -42,7 +43,7 @@ describe("nodes with disks", () => {
     expect(await site.history(all[0])).toEqual(["a", "b", "c"]);
   });
 
-  test("are forgotten when many have been replaced, and join anew if they return", async () => {
+  longTest("are forgotten when many have been replaced, and join anew if they return", async () => {
     await using site = new Site();
     site.options.voterReplaceAfterMs = 1_000;
     const [keeper] = await site.formWithDisks("keeper");

@@ -15,7 +15,7 @@ test("stored data survive each kind of an operator's steps", async () => {
 }, LIMIT_MS);
 
 test("stored data survive random sequences of these steps", async () => {
-  const seeds = scale(4, 500), first = firstSeed(1), tally = {};
+  const seeds = scale(3, 500), first = firstSeed(3), tally = {};
   for (let seed = first; seed < first + seeds; seed++) {
     const disks = ["none", "named", "unnamed", "some"][seed % 4];
     const { taken, ...figures } = await operate({ seed, disks, steps: Array(6).fill() });

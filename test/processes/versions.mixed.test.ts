@@ -15,7 +15,7 @@ import { BrokerNode, flagsOf } from "./broker_nodes.ts";
 const START_MS = 120_000;
 const PATIENCE_MS = 60_000;
 const NEXT_VERSION = PROTOCOL_VERSION + 1;
-const SOURCES = ["src", "transports", "examples", "mod.ts", "package.json", "deno.json"];
+const SOURCES = ["src", "transports", "cli", "examples", "mod.ts", "package.json", "deno.json"];
 
 describe.skipIf(withoutBrokers)("two nodes with different protocol versions", () => {
   let brokers: Awaited<ReturnType<typeof startBrokers>>;
