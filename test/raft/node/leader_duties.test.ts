@@ -44,7 +44,8 @@ describe("LeaderDuties", () => {
         raftId: 1,
         dataVoters: [1, 2],
         matchOf: () => match,
-        state: { members: () => [], leases: () => [], isRemoved: () => false },
+        marks: [],
+        state: { members: () => [], leases: () => [], isRemoved: () => false, capabilities: new Set() },
         raw: {
           status: () => ({ applied: 9, commit: 9, lastIndex: 9, term: 3, configuration }),
           termAt: () => 3,
