@@ -80,7 +80,7 @@ export type {
   ServedCluster,
 } from "./src/gateway/serving.ts";
 
-export type { Deletion } from "./src/client_protocol.ts";
+export type { Deletion } from "./src/protocol/values.ts";
 export { connect, createClient } from "./src/client/connect.ts";
 export type {
   ClientChannel,

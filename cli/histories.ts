@@ -1,6 +1,6 @@
 /** The commands `histories`, `history`, `delete-message`, `clear-history` and `erase-user`. */
 import type { Erased, EraseProgress, HistorySummary } from "../mod.ts";
-import type { MessageInfo } from "../src/client_protocol.ts";
+import type { MessageInfo } from "../src/protocol/values.ts";
 import { linesOf } from "../src/lib/codec/json_lines.ts";
 import { erasedLines } from "../src/observe/erased.ts";
 import { bytesText } from "../src/observe/rates.ts";

@@ -1,7 +1,7 @@
 /** The views of connections, users and channels. */
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
-import type { Member } from "../src/client_protocol.ts";
+import type { Member } from "../src/protocol/values.ts";
 import type { ConnectionInfo } from "../src/cluster/contract.ts";
 import type { Trace } from "../src/observe/contract.ts";
 import { bytesText } from "../src/observe/rates.ts";

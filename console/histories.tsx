@@ -1,7 +1,7 @@
 /** The list of histories, and the messages of one. */
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
-import type { MessageInfo } from "../src/client_protocol.ts";
+import type { MessageInfo } from "../src/protocol/values.ts";
 import type { Erased, EraseProgress, HistorySummary } from "../src/cluster/contract.ts";
 import { erasedLines } from "../src/observe/erased.ts";
 import { bytesText } from "../src/observe/rates.ts";

@@ -217,8 +217,8 @@ export function servable(
   address: OwnAddress = new OwnAddress(options),
 ): ServableCluster {
   const { secret, nodeTls, dev, messageBytesMax, clock, random, logger } = options;
-  const door = BackDoor.of(cluster);
   const serving: Serving = {
+    ...BackDoor.of(cluster),
     secured: secret !== undefined,
     dev,
     nodeTls,
@@ -227,21 +227,7 @@ export function servable(
     clock,
     random,
     logger,
-    turnAway: door.turnAway,
-    makeRoomForClient: () => door.makeRoomForClient(),
-    clientFrame: (connectionId, sink, frame) => door.clientFrame(connectionId, sink, frame),
-    reply: (connectionId, sink, frame, pace) => door.reply(connectionId, sink, frame, pace),
     replies: new Replies(clock),
-    handling: (handled) => door.handling(handled),
-    beforeStop: (flush) => door.beforeStop(flush),
-    isolateRequests: (name) => door.isolateRequests(name),
-    channels: door.channels,
-    arrivals: door.arrivals,
-    logs: door.logs,
-    tally: door.tally,
-    traffic: () => door.traffic(),
-    hasStopped: door.hasStopped,
-    countRejection: (kind) => door.countRejection(kind),
     listening(port, usesTls = false, forNodes = { port, usesTls }) {
       // If the option `nodePort` is 0 or equals the client port, advertises the port on which this node
       // listens for peers. Any other `nodePort` is advertised unchanged, because it may be a proxy's port.

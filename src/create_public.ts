@@ -1,7 +1,7 @@
 /** `createCluster()` as applications import it: with the options of earlier releases, and safe to hot-reload. */
 import type { ClusterOptions as CurrentOptions } from "./cluster/options.ts";
 import { createNode, type ServableCluster } from "./create.ts";
-import { currentClusterOptions, type DeprecatedClusterOptions, trustingIds } from "./deprecated/options.ts";
+import { currentClusterOptions, type DeprecatedClusterOptions, trustingIds } from "./old_options.ts";
 import { nodeIdBeforeReload, replaceAfterReload } from "./server/hot_reload.ts";
 
 /** The options of `createCluster()`. All have defaults. */

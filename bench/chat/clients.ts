@@ -8,7 +8,13 @@
 import { Buffer } from "node:buffer";
 import process from "node:process";
 import { setTimeout as sleep } from "node:timers/promises";
-import { encodePublish, encodeRequest, SENDER_BYTES, SUBPROTOCOL, TOPIC } from "../../src/client_protocol.ts";
+import {
+  encodePublish,
+  encodeRequest,
+  SENDER_BYTES,
+  SUBPROTOCOL,
+  TOPIC,
+} from "../../src/protocol/sdk/frames.ts";
 import { until } from "../../test/support/until.ts";
 import { percentile } from "../support/numbers.ts";
 import { clientFrame, openRawSocket, type RawSocket } from "../support/raw_socket.ts";

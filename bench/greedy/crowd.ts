@@ -3,7 +3,7 @@
  * `CrowdOrder` as JSON.
  */
 import process from "node:process";
-import { encodeSubscribe, KIND, TOPIC } from "../../src/client_protocol.ts";
+import { encodeSubscribe, KIND, TOPIC } from "../../src/protocol/sdk/frames.ts";
 import { connectRawClients } from "../support/raw_clients.ts";
 import { serveCommands } from "../support/worker.ts";
 import { type CrowdOrder, ROOM } from "./contract.ts";

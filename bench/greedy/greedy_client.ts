@@ -3,7 +3,7 @@
  * process is ready when its loop has begun, and the loop runs until the process is told to end.
  */
 import process from "node:process";
-import { encodeSubscribe, KIND, TOPIC } from "../../src/client_protocol.ts";
+import { encodeSubscribe, KIND, TOPIC } from "../../src/protocol/sdk/frames.ts";
 import { serveCommands } from "../support/worker.ts";
 import { type Counts, type GreedyOrder, type Loop, ROOM } from "./contract.ts";
 import { ScriptedClient } from "./scripted_client.ts";

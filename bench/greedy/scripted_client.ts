@@ -9,7 +9,7 @@ import {
   KIND,
   SENDER_BYTES,
   SUBPROTOCOL,
-} from "../../src/client_protocol.ts";
+} from "../../src/protocol/sdk/frames.ts";
 import { getUint32 } from "../../src/lib/bytes.ts";
 import {
   clientFrame,

@@ -8,7 +8,7 @@ import {
   encodeFinished,
   KIND,
   SUBPROTOCOL,
-} from "../../src/client_protocol.ts";
+} from "../../src/protocol/sdk/frames.ts";
 import { type Bytes, concatBytes, viewOf } from "../../src/lib/bytes.ts";
 import { FrameReader, OPCODE, openRawSocket, type RawFrame, type RawSocket } from "../support/raw_socket.ts";
 import { SMALL_BYTES } from "./contract.ts";

@@ -16,8 +16,8 @@ import { Replication } from "../replica/replication.ts";
 import { type ChannelOptions, type ChannelsOptions, LEAVE_DELAY_MS_DEFAULT } from "./contract.ts";
 import { Partitions } from "./partitions.ts";
 import { matcherOf } from "../lib/pattern.ts";
-import { Presence } from "./presence.ts";
-import type { StoredMember } from "./stored_member.ts";
+import { Presence } from "./presence/presence.ts";
+import type { StoredMember } from "../protocol/members.ts";
 import { type Subscription, Subscriptions, subscriptionWeight } from "./subscriptions.ts";
 
 /** On Node.js, a subscription takes about as long as encoding this many characters of a member list. */

@@ -3,7 +3,8 @@ import { FlotillaError } from "../lib/errors.ts";
 import { Scheduler } from "../load/scheduler.ts";
 import type { Joined, RouterOptions } from "../router/contract.ts";
 import { type Audiences, channelAudience } from "./audiences.ts";
-import { type ChannelRequests, skipUnreachable } from "./channel_requests.ts";
+import { skipUnreachable } from "./channel_requests.ts";
+import type { ListRequests } from "./member_queries.ts";
 
 /** Selects the first `limit` channels whose names begin with `prefix` and sort after `after`. */
 export interface ChannelQuery {
@@ -30,12 +31,12 @@ interface ChannelListContext {
 export class ChannelList {
   readonly #context: ChannelListContext;
   readonly #audiences: KnownAudiences;
-  readonly #requests: Pick<ChannelRequests, "call">;
+  readonly #requests: Pick<ListRequests, "call">;
 
   constructor(
     context: ChannelListContext,
     audiences: KnownAudiences,
-    requests: Pick<ChannelRequests, "call">,
+    requests: Pick<ListRequests, "call">,
   ) {
     this.#context = context;
     this.#audiences = audiences;
@@ -54,7 +55,7 @@ export class ChannelList {
     await this.#context.joined();
     const counts = new Map(names.map((name) => [name, 0]));
     const count = async (nodeId: string): Promise<void> => {
-      const here = await this.#requests.call(nodeId, "counts", names) as number[];
+      const here = await this.#requests.call(nodeId, "counts", names);
       names.forEach((name, index) => counts.set(name, (counts.get(name) ?? 0) + (here[index] ?? 0)));
     };
     const nodeIds = new Set(names.flatMap((name) => this.#audiences.nodesOf(name)));

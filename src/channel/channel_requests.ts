@@ -2,7 +2,10 @@ import { FlotillaError, hasCode, knownErrorCode } from "../lib/errors.ts";
 import { type NodeRequestOptions, NodeRequests, type NodeRequestsContext } from "../router/node_requests.ts";
 
 /** By the name of the request. */
-export type Handlers = Readonly<Record<string, (args: unknown) => unknown>>;
+export type Handlers = Readonly<Record<string, (args: never) => unknown>>;
+
+export type ArgsOf<Of extends Handlers, Name extends keyof Of> = Parameters<Of[Name]>[0];
+export type AnswerOf<Of extends Handlers, Name extends keyof Of> = Awaited<ReturnType<Of[Name]>>;
 
 type Answer =
   | { readonly value?: unknown }
@@ -12,12 +15,12 @@ type Answer =
  * Node-to-node RPC for channel operations. Arguments and results are JSON values. If the called handler
  * throws a `FlotillaError`, the calling node gets an error with the same code and message.
  */
-export class ChannelRequests {
+export class ChannelRequests<Of extends Handlers> {
   readonly #nodeId: string;
-  readonly #handlers: Handlers;
+  readonly #handlers: Of;
   readonly #requests: NodeRequests;
 
-  constructor(context: NodeRequestsContext, handlers: Handlers) {
+  constructor(context: NodeRequestsContext, handlers: Of) {
     this.#nodeId = context.links.nodeId;
     this.#handlers = handlers;
     this.#requests = new NodeRequests(context);
@@ -25,7 +28,7 @@ export class ChannelRequests {
       this.#requests.handle(name, async (data) => {
         let answer: Answer;
         try {
-          answer = { value: await handler(JSON.parse(String(data))) };
+          answer = { value: await handler(JSON.parse(String(data)) as never) };
         } catch (thrown) {
           if (!(thrown instanceof FlotillaError)) throw thrown;
           answer = { error: { code: thrown.code, message: thrown.message } };
@@ -36,18 +39,23 @@ export class ChannelRequests {
   }
 
   /** Calls the handler `name` of a node, which may be this one. */
-  async call(nodeId: string, name: string, args: unknown, options?: NodeRequestOptions): Promise<unknown> {
+  async call<Name extends keyof Of & string>(
+    nodeId: string,
+    name: Name,
+    args: ArgsOf<Of, Name>,
+    options?: NodeRequestOptions,
+  ): Promise<AnswerOf<Of, Name>> {
     if (nodeId === this.#nodeId) {
       // Defer the handler, because it may change a channel's members. The caller may be a `message` listener
       // or a sink, which runs while this node is delivering a publication to those members.
       await Promise.resolve();
-      return await this.#handlers[name]?.(args);
+      return await this.#handlers[name]?.(args as never) as AnswerOf<Of, Name>;
     }
     const answer = JSON.parse(
       String(await this.#requests.request(nodeId, name, JSON.stringify(args), options)),
     ) as Answer;
     if ("error" in answer) throw new FlotillaError(knownErrorCode(answer.error.code), answer.error.message);
-    return answer.value;
+    return answer.value as AnswerOf<Of, Name>;
   }
 
   stop(): void {

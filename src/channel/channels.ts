@@ -1,7 +1,6 @@
 /**
- * See README.md. This folder may import lib, link, replica, directory, connection, router and client_protocol.
+ * See README.md. This folder may import lib, link, replica, directory, connection, router and protocol.
  */
-import { encodeRemoved } from "../client_protocol.ts";
 import type { ClientMemory } from "../connection/client_memory.ts";
 import type { LocalConnection } from "../connection/local_connection.ts";
 import { MESSAGE_MEMORY_BYTES, type Outbox } from "../connection/outbox.ts";
@@ -19,21 +18,22 @@ import { type Job, Scheduler } from "../load/scheduler.ts";
 import { Tally } from "../load/tally.ts";
 import type { TimeShare } from "../load/time_share.ts";
 import type { ProducerMark } from "../log/store.ts";
+import type { Frame } from "../protocol/contract.ts";
 import type { Joined, Published, PublishOptions, RouterOptions } from "../router/contract.ts";
 import { EVERYONE, Publisher, type Sender } from "../router/publisher.ts";
 import { Audiences, channelAudience, type ChannelPresence, isChannel, userAudience } from "./audiences.ts";
 import { ChannelList, type ChannelQuery, type ListedChannel } from "./channel_list.ts";
 import { ChannelRequests } from "./channel_requests.ts";
 import { type ChannelPublishOptions, type ChannelsOptions, checkChannelName } from "./contract.ts";
-import { Feeds } from "./feeds.ts";
+import { Feeds } from "./presence/feeds.ts";
 import { Handles } from "./handles.ts";
 import { Histories, type HistoriesContext } from "./history/histories.ts";
 import { MemberLists } from "./member_lists.ts";
-import { MemberQueries, type PageQuery } from "./member_queries.ts";
+import { type ListCalls, type ListRequests, MemberQueries } from "./member_queries.ts";
 import { MessageListeners } from "./message_listeners.ts";
 import { MissedFrames } from "./missed_frames.ts";
-import { noConnection, OwnerRequests, type OwnerRequestsContext } from "./owner_requests.ts";
-import { PresenceListeners } from "./presence_listeners.ts";
+import { type Membership, noConnection, OwnerRequests, type OwnerRequestsContext } from "./owner_requests.ts";
+import { PresenceListeners } from "./presence/listeners.ts";
 import { PublicationBarrier } from "./publication_barrier.ts";
 import { PublicationCount } from "./publication_count.ts";
 import { RecentCloses } from "./recent_closes.ts";
@@ -110,7 +110,7 @@ export class Channels {
    * The requests that list or count members. Clients can cause thousands of them. If they shared
    * the limits of `#ownerRequests`, a client could block its own removal.
    */
-  readonly #listRequests: ChannelRequests;
+  readonly #listRequests: ListRequests;
   readonly #userCloser: UserCloser;
   readonly #missedFrames: MissedFrames;
   readonly #feeds: Feeds;
@@ -134,7 +134,7 @@ export class Channels {
     const account = (name: AccountName): ByteBudget => openAccount(name, bytesOf(name));
     this.requestBudget = openAccount("requests", Math.max(bytesOf("requests"), REQUEST_BYTES_MIN));
     this.rightsBudget = account("rights");
-    this.#missedFrames = new MissedFrames(clock, () => this.#subscribedSdkClients());
+    this.#missedFrames = new MissedFrames(clock, () => this.#subscribedClients());
     this.#audiences = new Audiences(context, () => this.#missedFrames.sendToAll(), account("departed"));
     const histories = this.histories = new Histories({ ...context, recoveries: tally.recoveries });
     if (histories.rules.hasAny) this.#audiences.watcher = histories;
@@ -153,17 +153,14 @@ export class Channels {
       options,
       joined,
     });
-    const thawed = (args: unknown, change: () => unknown): unknown =>
-      this.transfers.whenThawed((args as { connectionId: string }).connectionId, change);
     this.#ownerRequests = new OwnerRequests(context, {
-      add: (args) =>
-        thawed(args, () => this.#addHere(args as { connectionId: string; name: string; info: string })),
-      remove: (args) => thawed(args, () => this.#removeHere(args as { connectionId: string; name: string })),
+      add: (args) => this.transfers.whenThawed(args.connectionId, () => this.#addHere(args)),
+      remove: (args) => this.transfers.whenThawed(args.connectionId, () => this.#removeHere(args)),
     });
     this.#userCloser = new UserCloser(context, this.#audiences, this.recentCloses);
-    this.#listRequests = new ChannelRequests({ ...context, port: CHANNEL_LISTS_PORT }, {
-      members: (args) => queries.answer(args as PageQuery),
-      counts: (args) => (args as string[]).map((audience) => this.#audiences.countOf(audience)),
+    this.#listRequests = new ChannelRequests<ListCalls>({ ...context, port: CHANNEL_LISTS_PORT }, {
+      members: (query) => queries.answer(query),
+      counts: (audiences) => audiences.map((audience) => this.#audiences.countOf(audience)),
     });
     this.barrier = new PublicationBarrier(context, this.#publisher, this.#listRequests);
     const queries = new MemberQueries(context, this.#audiences, this.#listRequests);
@@ -273,14 +270,14 @@ export class Channels {
     return this.#memberLists.forHttp(name, before, after);
   }
 
-  /** Resolves with a channel's members as JSON text for a client. See `MemberLists.forClient`. */
-  membersJson(
+  /** Resolves with a channel's members, as the client's protocol encodes them. See `MemberLists.forClient`. */
+  membersForClient(
     connectionId: string,
     sink: ConnectionSink,
     name: string,
     share: TimeShare,
     checkWanted: () => void,
-  ): Promise<string> {
+  ): Promise<Frame> {
     const list = this.#memberLists.forClient(name, sink, share, checkWanted);
     list.then(({ length }) => {
       const connection = this.#connectionOf(connectionId, sink);
@@ -447,11 +444,9 @@ export class Channels {
   #removeAndNotify(outbox: Outbox, name: string, by: RemovedBy): boolean {
     const wasSubscribed = this.#leave(channelAudience(name), outbox, true);
     const wasWanted = outbox.sink.removedFrom?.(name, by) === true;
-    if (outbox.sink.envelope !== undefined && (wasSubscribed || wasWanted)) {
-      const frame = encodeRemoved(name);
-      // A full outbox must not drop this frame, or the client would believe that it is still subscribed.
-      outbox.send(frame, frame.byteLength, () => {}, Infinity, false);
-    }
+    const frames = outbox.protocol.channels;
+    // A full outbox must not drop this frame, or the client would believe that it is still subscribed.
+    if (frames !== undefined && (wasSubscribed || wasWanted)) outbox.sendFrame(frames.removed(name));
     return wasSubscribed;
   }
 
@@ -471,11 +466,10 @@ export class Channels {
     return this.#audiences.leave(audience, outbox, isFinal);
   }
 
-  /** Yields the outboxes of the SDK clients that are in at least one channel. */
-  *#subscribedSdkClients(): Iterable<Outbox> {
+  /** Yields the outboxes of the clients that are in at least one channel. */
+  *#subscribedClients(): Iterable<Outbox> {
     for (const { outbox } of this.#context.directory.localConnections()) {
-      const isInChannel = [...this.#audiences.audiencesOf(outbox)].some(isChannel);
-      if (isInChannel && outbox.sink.envelope !== undefined) yield outbox;
+      if ([...this.#audiences.audiencesOf(outbox)].some(isChannel)) yield outbox;
     }
   }
 
@@ -483,7 +477,7 @@ export class Channels {
 
   /** Does not await, because a suspended call would keep a closed connection in memory. */
   #addHere(
-    { connectionId, name, info }: { connectionId: string; name: string; info: string },
+    { connectionId, name, info }: Membership & { readonly info: string | undefined },
   ): Promise<void> {
     const connection = this.#context.directory.localConnection(connectionId);
     if (connection === undefined) throw noConnection(connectionId);
@@ -496,7 +490,7 @@ export class Channels {
     return this.#confirmed(name, connection.outbox).finally(this.#endAdd);
   }
 
-  #removeHere({ connectionId, name }: { connectionId: string; name: string }): boolean {
+  #removeHere({ connectionId, name }: Membership): boolean {
     const outbox = this.#context.directory.localConnection(connectionId)?.outbox;
     if (outbox === undefined) throw noConnection(connectionId);
     return this.#removeAndNotify(outbox, name, "application");

@@ -1,5 +1,5 @@
 /** The types, limits and defaults of channels. */
-import type { HistoryMessage, HistoryOptions, Member, MessageInfo, Published } from "../client_protocol.ts";
+import type { HistoryMessage, HistoryOptions, Member, MessageInfo, Published } from "../protocol/values.ts";
 import type { Bytes } from "../lib/bytes.ts";
 import { FlotillaError, shown } from "../lib/errors.ts";
 import type { Unsubscribe } from "../lib/events.ts";

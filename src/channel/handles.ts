@@ -1,4 +1,4 @@
-import { HISTORY_LAST_DEFAULT } from "../client_protocol.ts";
+import { HISTORY_LAST_DEFAULT } from "../protocol/values.ts";
 import { FlotillaError, hasCode, shown } from "../lib/errors.ts";
 import type { Unsubscribe } from "../lib/events.ts";
 import { isConnectionId } from "../lib/ids.ts";
@@ -26,7 +26,7 @@ import { infoOf } from "./member_info.ts";
 import type { MemberLists } from "./member_lists.ts";
 import type { MessageListener, MessageListeners } from "./message_listeners.ts";
 import type { OwnerRequests } from "./owner_requests.ts";
-import type { PresenceListeners } from "./presence_listeners.ts";
+import type { PresenceListeners } from "./presence/listeners.ts";
 import type { PublicationCount } from "./publication_count.ts";
 import type { UserCloser } from "./user_closer.ts";
 
@@ -165,7 +165,7 @@ export class Handles {
 
   async #remove(name: string, connectionId: string): Promise<boolean> {
     try {
-      return await this.#parts.ownerRequests.call(connectionId, "remove", { connectionId, name }) === true;
+      return await this.#parts.ownerRequests.call(connectionId, "remove", { connectionId, name });
     } catch (thrown) {
       if (hasCode(thrown, "not-found")) return false;
       throw thrown;

@@ -3,7 +3,7 @@ import { utf8 } from "../lib/bytes.ts";
 import type { Clock, Timer } from "../lib/clock.ts";
 import { FlotillaError } from "../lib/errors.ts";
 import { Scheduler } from "../load/scheduler.ts";
-import { memberJson, type StoredMember } from "./stored_member.ts";
+import { memberJson, type StoredMember } from "../protocol/members.ts";
 
 /** How many members are encoded at a time. */
 const CHUNK_MEMBERS = 128;

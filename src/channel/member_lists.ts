@@ -6,13 +6,15 @@ import { NameMap } from "../lib/collections/name_map.ts";
 import { isLonger } from "../lib/codec/utf8_length.ts";
 import { Scheduler } from "../load/scheduler.ts";
 import type { TimeShare } from "../load/time_share.ts";
+import type { Frame } from "../protocol/contract.ts";
 import type { Joined } from "../router/contract.ts";
 import { type Audiences, channelAudience, userAudience } from "./audiences.ts";
 import { checkChannelName, type Member } from "./contract.ts";
-import { type Feeds, FRAME_STEPS } from "./feeds.ts";
+import { type Feeds, FRAME_STEPS } from "./presence/feeds.ts";
 import { listStream } from "./list_stream.ts";
 import type { MemberQueries } from "./member_queries.ts";
-import { listJson, type StoredMember, withParsedInfo } from "./stored_member.ts";
+import { withParsedInfo } from "./stored_member.ts";
+import { listJson, type StoredMember } from "../protocol/members.ts";
 
 /** What the scheduler counts for a client's request, and for copying a member for the application. */
 const REQUEST_STEPS = 100;
@@ -109,7 +111,7 @@ export class MemberLists {
   }
 
   /**
-   * Resolves with a channel's members as JSON text for a client. Concurrent calls are spread over many turns
+   * Resolves with a channel's members, as the client's protocol encodes them. Concurrent calls are spread over many turns
    * of the event loop, because their replies can add up to gigabytes.
    *
    * `checkWanted` runs before the query and before the encoding, and must throw if the client has disconnected.
@@ -120,7 +122,7 @@ export class MemberLists {
     sink: ConnectionSink,
     share: TimeShare,
     checkWanted: () => void,
-  ): Promise<string> {
+  ): Promise<Frame> {
     checkChannelName(name);
     await this.#scheduler.admit("request", share, REQUEST_STEPS);
     checkWanted();
@@ -134,7 +136,8 @@ export class MemberLists {
       checkWanted();
       // Sends the pending `join` and `leave` events first, because the list already includes these changes.
       const events = this.#feeds.flush(name, sink);
-      const text = listJson(presence?.members() ?? listed, LIST_BYTES_MAX);
+      const encode = sink.protocol?.channels?.members ?? listJson;
+      const text = encode(presence?.members() ?? listed, LIST_BYTES_MAX);
       const steps = text.length / STEP_CHARACTERS + events * FRAME_STEPS;
       share.charge(Math.max(steps - paid, 0));
       return { result: text, steps };

@@ -7,7 +7,7 @@ import { Scheduler } from "../load/scheduler.ts";
 import type { Joined } from "../router/contract.ts";
 import type { Audiences } from "./audiences.ts";
 import { type ChannelRequests, skipUnreachable } from "./channel_requests.ts";
-import type { StoredMember } from "./stored_member.ts";
+import type { StoredMember } from "../protocol/members.ts";
 
 /**
  * The asking node does not know the length of a list yet. So the first page is small, which lets many short lists
@@ -56,13 +56,21 @@ interface Page {
   readonly next: Cursor | null;
 }
 
+export type ListCalls = {
+  readonly members: (query: PageQuery) => Promise<Page>;
+  /** Returns how many connections a node has in each audience. */
+  readonly counts: (audiences: readonly string[]) => number[];
+};
+
+export type ListRequests = ChannelRequests<ListCalls>;
+
 /** Asks the nodes for their connections in an audience, page by page, and answers such queries. */
 export class MemberQueries {
   readonly #nodeId: string;
   readonly #clock: Clock;
   readonly #joined: Joined;
   readonly #audiences: Audiences;
-  readonly #requests: ChannelRequests;
+  readonly #requests: ListRequests;
   // Without these limits, the replies to a burst of queries would overflow a peer's send queue, or time out in it.
   readonly #firstPages = new Slots(IN_FLIGHT_BYTES);
   readonly #laterPages = new Slots(IN_FLIGHT_BYTES);
@@ -76,7 +84,7 @@ export class MemberQueries {
       joined: Joined;
     },
     audiences: Audiences,
-    requests: ChannelRequests,
+    requests: ListRequests,
   ) {
     this.#nodeId = links.nodeId;
     this.#clock = clock;
@@ -93,7 +101,7 @@ export class MemberQueries {
     let held = 0;
     const readPage = async (nodeId: string, cursor: Cursor): Promise<Cursor | null> => {
       if (refusals.length > 0) return null;
-      const page = await this.#requests.call(nodeId, "members", { audience, ...cursor }) as Page;
+      const page = await this.#requests.call(nodeId, "members", { audience, ...cursor });
       held += page.members.length;
       this.#heldMembers += page.members.length;
       for (const member of page.members) {

@@ -1,4 +1,4 @@
-import { decodePublication } from "../client_protocol.ts";
+import { decodePublication } from "../protocol/relayed.ts";
 import type { Bytes } from "../lib/bytes.ts";
 import { Emitter, type Unsubscribe } from "../lib/events.ts";
 import type { Logger } from "../lib/logger.ts";

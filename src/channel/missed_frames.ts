@@ -1,6 +1,6 @@
-import { encodeMissed } from "../client_protocol.ts";
 import type { Outbox } from "../connection/outbox.ts";
 import type { Clock, Timer } from "../lib/clock.ts";
+import { sizeOf } from "../protocol/contract.ts";
 
 /**
  * The shortest time between two rounds of `missed` frames, in ms. A node that was cut off reconnects to all its
@@ -8,7 +8,7 @@ import type { Clock, Timer } from "../lib/clock.ts";
  */
 const PAUSE_MS = 1_000;
 
-/** Tells SDK clients that they may have missed publications. */
+/** Tells clients that they may have missed publications, if their protocol can say that. */
 export class MissedFrames {
   readonly #clock: Pick<Clock, "timer">;
   readonly #recipients: () => Iterable<Outbox>;
@@ -39,8 +39,9 @@ export class MissedFrames {
   }
 
   #send(outbox: Outbox): void {
-    const frame = encodeMissed();
-    outbox.sendOnce(frame, frame.byteLength, (outcome) => {
+    const frame = outbox.protocol.channels?.missed;
+    if (frame === undefined) return;
+    outbox.sendOnce(frame, sizeOf(frame), (outcome) => {
       if (outcome !== "backpressure" || this.#lagging.has(outbox)) return;
       this.#lagging.add(outbox);
       outbox.whenWritable(() => {

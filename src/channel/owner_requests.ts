@@ -4,7 +4,7 @@ import { FlotillaError, hasCode, shown } from "../lib/errors.ts";
 import { CHANNEL_REQUESTS_PORT } from "../link/ports.ts";
 import { checkId } from "../router/checks.ts";
 import type { NodeRequestOptions, NodeRequestsContext } from "../router/node_requests.ts";
-import { ChannelRequests, type Handlers } from "./channel_requests.ts";
+import { type AnswerOf, type ArgsOf, ChannelRequests } from "./channel_requests.ts";
 
 /** The maximum number of attempts of one request if the client keeps reconnecting. */
 const ATTEMPTS_MAX = 5;
@@ -15,15 +15,25 @@ export interface OwnerRequestsContext extends Omit<NodeRequestsContext, "port"> 
   readonly missingHost: (silentPeers: readonly string[]) => string | undefined;
 }
 
+export interface Membership {
+  readonly connectionId: string;
+  readonly name: string;
+}
+
+type Calls = {
+  readonly add: (args: Membership & { readonly info: string | undefined }) => void | Promise<void>;
+  readonly remove: (args: Membership) => boolean | Promise<boolean>;
+};
+
 /**
  * Sends requests about a connection to the node that owns it. Handlers must throw `noConnection()` if the connection
  * is gone.
  */
 export class OwnerRequests {
   readonly #context: OwnerRequestsContext;
-  readonly #requests: ChannelRequests;
+  readonly #requests: ChannelRequests<Calls>;
 
-  constructor(context: OwnerRequestsContext, handlers: Handlers) {
+  constructor(context: OwnerRequestsContext, handlers: Calls) {
     this.#context = context;
     this.#requests = new ChannelRequests({ ...context, port: CHANNEL_REQUESTS_PORT }, handlers);
   }
@@ -32,12 +42,12 @@ export class OwnerRequests {
    * Sends a request to the node that owns the connection, and retries if the client moves to another node in
    * the meantime. Rejects with `not-found` if no node owns the connection.
    */
-  async call(
+  async call<Name extends keyof Calls>(
     connectionId: string,
-    request: string,
-    args: unknown,
+    request: Name,
+    args: ArgsOf<Calls, Name>,
     options?: NodeRequestOptions,
-  ): Promise<unknown> {
+  ): Promise<AnswerOf<Calls, Name>> {
     checkId(`${request} a member`, connectionId);
     const { directory } = this.#context;
     let denied: number | undefined;

@@ -5,6 +5,7 @@ import { BARRIER_PORT } from "../link/ports.ts";
 import type { NodeRequestsContext } from "../router/node_requests.ts";
 import type { Publisher } from "../router/publisher.ts";
 import { ChannelRequests } from "./channel_requests.ts";
+import type { ListRequests } from "./member_queries.ts";
 
 /** The audience of a marker. It is neither a channel nor a user, so nobody gets the marker. */
 const NOBODY = "-";
@@ -16,8 +17,8 @@ const NOBODY = "-";
 export class PublicationBarrier {
   readonly #links: Pick<Links, "nodeId" | "sessions">;
   readonly #publisher: Publisher;
-  readonly #requests: ChannelRequests;
-  readonly #listRequests: ChannelRequests;
+  readonly #requests: ChannelRequests<{ readonly mark: (nodeId: string) => Promise<void> }>;
+  readonly #listRequests: ListRequests;
   /** Settles when the latest round of markers has ended. */
   #latest: Promise<void> = Promise.resolve();
   /** The round that has not begun yet. Thousands of moving clients share it. */
@@ -26,13 +27,13 @@ export class PublicationBarrier {
   constructor(
     context: Omit<NodeRequestsContext, "port"> & { readonly links: Pick<Links, "sessions"> },
     publisher: Publisher,
-    listRequests: ChannelRequests,
+    listRequests: ListRequests,
   ) {
     this.#links = context.links;
     this.#publisher = publisher;
     this.#listRequests = listRequests;
     this.#requests = new ChannelRequests({ ...context, port: BARRIER_PORT }, {
-      mark: (nodeId) => this.#mark(nodeId as string),
+      mark: (nodeId: string) => this.#mark(nodeId),
     });
   }
 

@@ -1,7 +1,7 @@
 import type { LocalConnection } from "../connection/local_connection.ts";
 import type { Outbox } from "../connection/outbox.ts";
 import { type Audiences, channelAudience, isChannel, userAudience } from "./audiences.ts";
-import type { Feeds } from "./feeds.ts";
+import type { Feeds } from "./presence/feeds.ts";
 
 /** A subscription that a moving client takes to its next node. Travels as JSON. */
 export interface CarriedSubscription {
@@ -58,7 +58,7 @@ export class Transfers {
   }
 
   /** Calls `change` as soon as the connection is not frozen, usually at once. */
-  whenThawed(connectionId: string, change: () => unknown): unknown {
+  whenThawed<Result>(connectionId: string, change: () => Result | Promise<Result>): Result | Promise<Result> {
     const thawed = this.#frozen.get(connectionId);
     return thawed === undefined ? change() : thawed.then(() => this.whenThawed(connectionId, change));
   }

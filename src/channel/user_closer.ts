@@ -19,6 +19,8 @@ interface CloseRequest extends Close {
 }
 
 /** One call of `User.close()`. */
+type CloseRequests = ChannelRequests<{ readonly close: (requests: readonly CloseRequest[]) => number[] }>;
+
 interface Call {
   readonly request: CloseRequest;
   /** The nodes that are known to have connections of the user. */
@@ -43,12 +45,12 @@ export class UserCloser {
   readonly #audiences: Audiences;
   readonly #recentCloses: RecentCloses;
   /** The requests to nodes that are known to have connections of the user. */
-  readonly #requests: ChannelRequests;
+  readonly #requests: CloseRequests;
   /**
    * The requests to all other nodes. If they shared the limits of `#requests`, closing many offline users
    * could leave a connected user open.
    */
-  readonly #notices: ChannelRequests;
+  readonly #notices: CloseRequests;
   /** The batch that further calls can still join. It is sent in the next microtask. */
   #batch: { readonly calls: Call[]; readonly sent: Promise<Notices> } | undefined;
 
@@ -63,7 +65,7 @@ export class UserCloser {
     this.#audiences = audiences;
     this.#recentCloses = recentCloses;
     const handlers = {
-      close: (args: unknown) => (args as CloseRequest[]).map((each) => this.#closeHere(each)),
+      close: (requests: readonly CloseRequest[]) => requests.map((each) => this.#closeHere(each)),
     };
     this.#requests = new ChannelRequests({ ...context, port: CLOSE_REQUESTS_PORT }, handlers);
     this.#notices = new ChannelRequests({ ...context, port: CLOSE_NOTICES_PORT }, handlers);
@@ -132,9 +134,9 @@ export class UserCloser {
 }
 
 /** Sends the calls to a node in one request, and adds the node's counts to them. */
-async function tell(requests: ChannelRequests, nodeId: string, calls: readonly Call[]): Promise<void> {
+async function tell(requests: CloseRequests, nodeId: string, calls: readonly Call[]): Promise<void> {
   try {
-    const counts = await requests.call(nodeId, "close", calls.map(({ request }) => request)) as number[];
+    const counts = await requests.call(nodeId, "close", calls.map(({ request }) => request));
     for (const [index, call] of calls.entries()) call.closed += counts[index] ?? 0;
   } catch (thrown) {
     skipUnreachable(thrown);

@@ -1,6 +1,6 @@
+import { encodeSubscribe, TOPIC } from "../protocol/sdk/frames.ts";
 import {
   type Deletion,
-  encodeSubscribe,
   HISTORY_LAST_DEFAULT,
   type HistoryMessage,
   type HistoryOptions,
@@ -8,9 +8,8 @@ import {
   type MessageInfo,
   personOf,
   type Published,
-  TOPIC,
-} from "../client_protocol.ts";
-import { AS_SUBSCRIBER, HAS_HISTORY, LOG_TOPIC } from "../client_protocol/logs.ts";
+} from "../protocol/values.ts";
+import { AS_SUBSCRIBER, HAS_HISTORY, LOG_TOPIC } from "../protocol/sdk/logs.ts";
 import { Backoff } from "../lib/backoff.ts";
 import type { Bytes } from "../lib/bytes.ts";
 import { sleep, type Timer } from "../lib/clock.ts";

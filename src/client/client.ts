@@ -1,5 +1,6 @@
-import { encodeMessage, replyOf, TOPIC } from "../client_protocol.ts";
-import type { FeedFrame } from "../client_protocol/logs.ts";
+import { encodeMessage, TOPIC } from "../protocol/sdk/frames.ts";
+import { replyOf } from "../protocol/values.ts";
+import type { FeedFrame } from "../protocol/sdk/logs.ts";
 import type { Bytes } from "../lib/bytes.ts";
 import { sleep, type Timer } from "../lib/clock.ts";
 import { ABNORMAL, CLOSE, EXPIRED } from "../net/close_codes.ts";

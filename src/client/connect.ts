@@ -2,7 +2,7 @@ import { systemClock } from "../lib/clock.ts";
 import { FlotillaError, shown } from "../lib/errors.ts";
 import { given } from "../lib/given.ts";
 import { systemJitter, systemRandom } from "../lib/random.ts";
-import { SENDER_BYTES } from "../client_protocol.ts";
+import { SENDER_BYTES } from "../protocol/sdk/frames.ts";
 import { checkNumber } from "./checks.ts";
 import { Client } from "./client.ts";
 import {

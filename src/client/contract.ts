@@ -16,7 +16,7 @@ import type {
   Member,
   MessageInfo,
   Published,
-} from "../client_protocol.ts";
+} from "../protocol/values.ts";
 import type { Bytes } from "../lib/bytes.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { ErrorCode, FlotillaError } from "../lib/errors.ts";

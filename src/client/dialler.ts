@@ -1,4 +1,4 @@
-import { MOVE_SUBPROTOCOL, SUBPROTOCOL } from "../client_protocol.ts";
+import { MOVE_SUBPROTOCOL, SUBPROTOCOL } from "../protocol/sdk/frames.ts";
 import { ABNORMAL } from "../net/close_codes.ts";
 import { FlotillaError, hasCode, reasonOf } from "../lib/errors.ts";
 import { withParameters } from "../lib/query.ts";

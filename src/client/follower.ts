@@ -1,5 +1,5 @@
-import type { Deletion } from "../client_protocol.ts";
-import { encodeLogRequest, type FeedFrame, LOG_TOPIC, type ReceivedEntry } from "../client_protocol/logs.ts";
+import type { Deletion } from "../protocol/values.ts";
+import { encodeLogRequest, type FeedFrame, LOG_TOPIC, type ReceivedEntry } from "../protocol/sdk/logs.ts";
 import type { Clock } from "../lib/clock.ts";
 import { FlotillaError, knownErrorCode } from "../lib/errors.ts";
 import { TIMER_MS_MAX } from "../lib/limits.ts";

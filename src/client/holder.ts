@@ -1,4 +1,4 @@
-import type { Deletion, MessageInfo } from "../client_protocol.ts";
+import type { Deletion, MessageInfo } from "../protocol/values.ts";
 import type { Bytes } from "../lib/bytes.ts";
 import { sleep } from "../lib/clock.ts";
 import { FlotillaError, shown } from "../lib/errors.ts";

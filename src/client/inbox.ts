@@ -1,5 +1,5 @@
-import type { Deletion, MessageInfo } from "../client_protocol.ts";
-import type { FeedFrame } from "../client_protocol/logs.ts";
+import type { Deletion, MessageInfo } from "../protocol/values.ts";
+import type { FeedFrame } from "../protocol/sdk/logs.ts";
 import type { Bytes } from "../lib/bytes.ts";
 import { reasonOf } from "../lib/errors.ts";
 import { isOffset, ZERO_OFFSET } from "../lib/offset.ts";

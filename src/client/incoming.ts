@@ -1,5 +1,5 @@
 import { type Bytes, fromUtf8, joinBytes } from "../lib/bytes.ts";
-import type { StreamHead } from "../client_protocol.ts";
+import type { StreamHead } from "../protocol/values.ts";
 import { type ErrorCode, FlotillaError, reasonOf } from "../lib/errors.ts";
 import { Emitter, type Unsubscribe } from "../lib/events.ts";
 import { Rate } from "../lib/rate.ts";

@@ -4,9 +4,9 @@ import {
   type FeedFrame,
   LOG_TOPIC,
   type LogRequest,
-  READER_WINDOW_BYTES,
   type ReceivedEntry,
-} from "../client_protocol/logs.ts";
+} from "../protocol/sdk/logs.ts";
+import { READER_WINDOW_BYTES } from "../protocol/values.ts";
 import type { Bytes } from "../lib/bytes.ts";
 import type { Clock } from "../lib/clock.ts";
 import { Deque } from "../lib/collections/deque.ts";

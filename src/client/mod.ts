@@ -39,7 +39,7 @@ export type {
   Member,
   MessageInfo,
   Published,
-} from "../client_protocol.ts";
+} from "../protocol/values.ts";
 export { CompactedError } from "../lib/compacted.ts";
 export { type ErrorCode, FlotillaError } from "../lib/errors.ts";
 export type { Unsubscribe } from "../lib/events.ts";

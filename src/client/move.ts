@@ -1,4 +1,5 @@
-import { encodeStay, encodeTicket, personOf, TOPIC } from "../client_protocol.ts";
+import { encodeStay, encodeTicket, TOPIC } from "../protocol/sdk/frames.ts";
+import { personOf } from "../protocol/values.ts";
 import { TIMER_MS_MAX } from "../lib/limits.ts";
 import { CLOSE } from "../net/close_codes.ts";
 import { afterClose } from "./after_close.ts";

@@ -1,4 +1,4 @@
-import { decodeToClient, SUBPROTOCOL } from "../client_protocol.ts";
+import { decodeToClient, SUBPROTOCOL } from "../protocol/sdk/frames.ts";
 import type { Bytes } from "../lib/bytes.ts";
 import type { Timer } from "../lib/clock.ts";
 import { CLOSE, NOWHERE } from "../net/close_codes.ts";

@@ -1,5 +1,6 @@
-import { encodePublish, type Published, TOPIC } from "../client_protocol.ts";
-import { encodeLogRequest, LOG_TOPIC } from "../client_protocol/logs.ts";
+import { encodePublish, TOPIC } from "../protocol/sdk/frames.ts";
+import type { Published } from "../protocol/values.ts";
+import { encodeLogRequest, LOG_TOPIC } from "../protocol/sdk/logs.ts";
 import type { Clock } from "../lib/clock.ts";
 import { type ErrorCode, FlotillaError } from "../lib/errors.ts";
 import { checkRequestOptions } from "./checks.ts";

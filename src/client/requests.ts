@@ -1,4 +1,5 @@
-import { encodeRequest, type ReplyData, TOPIC } from "../client_protocol.ts";
+import { encodeRequest, TOPIC } from "../protocol/sdk/frames.ts";
+import type { ReplyData } from "../protocol/values.ts";
 import type { Bytes } from "../lib/bytes.ts";
 import { type ErrorCode, FlotillaError } from "../lib/errors.ts";
 import { checkRequestOptions } from "./checks.ts";

@@ -1,4 +1,4 @@
-import type { PublicationId } from "../client_protocol.ts";
+import type { PublicationId } from "../protocol/relayed.ts";
 
 /**
  * The maximum number of publishing nodes that a client remembers. Each restart of a node counts as a new

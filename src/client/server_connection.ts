@@ -6,16 +6,16 @@ import {
   encodeCredit,
   encodeFinished,
   encodeRenewal,
-  encodeReply,
   KIND,
   LONG_UPLOAD_BYTES,
-  malformed,
   MOVE,
   RENEWAL_BYTES_MAX,
-  type ReplyData,
   type ToClient,
-} from "../client_protocol.ts";
-import { type FeedFrame, HISTORY } from "../client_protocol/logs.ts";
+} from "../protocol/sdk/frames.ts";
+import { malformed } from "../protocol/fields.ts";
+import { encodeReply } from "../protocol/relayed.ts";
+import type { ReplyData } from "../protocol/values.ts";
+import { type FeedFrame, HISTORY } from "../protocol/sdk/logs.ts";
 import { type Bytes, utf8 } from "../lib/bytes.ts";
 import { ABNORMAL, CLOSE } from "../net/close_codes.ts";
 import { type ErrorCode, FlotillaError, knownErrorCode, reasonOf } from "../lib/errors.ts";

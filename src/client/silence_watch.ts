@@ -1,4 +1,4 @@
-import { encodePing } from "../client_protocol.ts";
+import { encodePing } from "../protocol/sdk/frames.ts";
 import type { Clock, Timer } from "../lib/clock.ts";
 import { CLIENT_PING_SHARE } from "../net/heartbeat.ts";
 import type { Socket } from "../net/socket.ts";

@@ -10,13 +10,18 @@ import type { Links } from "../link/contract.ts";
 import type { OwnConnections } from "./own_connections.ts";
 import { type Bearer, HANDOVER_MS_MAX, issuerOf, type Redemption } from "./tickets.ts";
 
+/** Calls `Departures.redeem` and `Departures.release` of other nodes. */
+export type MoveRequests = ChannelRequests<{
+  readonly redeem: (redemption: Redemption) => CarriedConnection;
+  readonly release: (ticket: string) => Promise<void>;
+}>;
+
 interface Parts {
   readonly links: Pick<Links, "nodeId" | "session">;
   readonly outboxes: Pick<Outboxes, "open">;
   readonly channels: Pick<Channels, "transfers" | "closed">;
   readonly connections: Pick<OwnConnections, "adopt">;
-  /** Calls `Departures.redeem` and `Departures.release` of other nodes. */
-  readonly requests: ChannelRequests;
+  readonly requests: MoveRequests;
   readonly takesClients: () => boolean;
 }
 
@@ -39,7 +44,7 @@ export class Arrivals {
       throw new FlotillaError("not-found", `cannot move: ${shown(issuer)} is not another node; try again`);
     }
     const redemption: Redemption = { ...bearer, ticket, nodeId: links.nodeId };
-    return await requests.call(issuer, "redeem", redemption) as CarriedConnection;
+    return await requests.call(issuer, "redeem", redemption);
   }
 
   /**

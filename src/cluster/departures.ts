@@ -1,18 +1,17 @@
 import type { Channels } from "../channel/channels.ts";
 import type { CarriedConnection } from "../channel/transfers.ts";
-import { encodeMove, encodeMoved, MOVE } from "../client_protocol.ts";
 import type { LocalConnection } from "../connection/local_connection.ts";
 import type { Outbox } from "../connection/outbox.ts";
 import type { ConnectionSink } from "../connection/sink.ts";
 import type { Directory } from "../directory/directory.ts";
 import { Backoff } from "../lib/backoff.ts";
-import type { Bytes } from "../lib/bytes.ts";
 import { type Clock, every, type Timer } from "../lib/clock.ts";
 import { FlotillaError } from "../lib/errors.ts";
 import type { Random } from "../lib/random.ts";
 import { MOVE_CAPABILITY } from "../link/capabilities.ts";
 import type { Links } from "../link/contract.ts";
 import { CLOSE, NOWHERE } from "../net/close_codes.ts";
+import type { MoveFrames } from "../protocol/contract.ts";
 import type { ClusterStreams } from "../stream/streams.ts";
 import type { NodeStatus, NodeStatuses } from "./node_status.ts";
 import type { Redirects } from "./redirects.ts";
@@ -30,6 +29,7 @@ export type NextUrl = () => string | undefined;
 /** A client that this node wants to move. */
 interface Departure {
   readonly connection: LocalConnection;
+  readonly frames: MoveFrames;
   readonly nextUrl: NextUrl;
   readonly onGiveUp: (() => void) | undefined;
   readonly backoff: Backoff;
@@ -88,7 +88,7 @@ export class Departures {
     const { links, statuses } = this.#parts;
     const isTarget = ({ publicUrl }: NodeStatus): boolean =>
       nodeId === undefined ? publicUrl !== null : publicUrl === statuses.of(nodeId).publicUrl;
-    return outbox.sink.capabilities?.includes(MOVE) === true &&
+    return outbox.protocol.moves !== undefined &&
       [...links.sessions()].every((peer) =>
         peer.capabilities.has(MOVE_CAPABILITY) || !isTarget(statuses.of(peer.nodeId))
       );
@@ -99,13 +99,14 @@ export class Departures {
   }
 
   /**
-   * Tells a client to move to `url`, and serves it until it has. After each failure, `nextUrl` is asked. If it has no
+   * Tells a client that `canMove()` to move to `url`, and serves it until it has. After each failure, `nextUrl` is asked. If it has no
    * URL, `onGiveUp` is called.
    */
   start(connection: LocalConnection, url: string, nextUrl: NextUrl, onGiveUp?: () => void): void {
     const { outbox } = connection;
     const departure: Departure = {
       connection,
+      frames: outbox.protocol.moves as MoveFrames,
       nextUrl,
       onGiveUp,
       backoff: new Backoff(this.#parts.random, RETRY_MS, RETRY_MS_MAX),
@@ -140,7 +141,7 @@ export class Departures {
     departure.attempt = { ticket };
     this.#byTicket.set(ticket, departure);
     this.#after(departure, TICKET_MS, () => this.#retry(departure));
-    sendFrame(departure.connection.outbox, encodeMove(url, ticket));
+    departure.connection.outbox.sendFrame(departure.frames.move(url, ticket));
   }
 
   /** Must be called when a client reports that it could not move with `ticket`. */
@@ -217,7 +218,7 @@ export class Departures {
     this.#end(departure);
     outbox.sink.movedAway?.();
     channels.transfers.flushEvents(outbox);
-    sendFrame(outbox, encodeMoved());
+    outbox.sendFrame(departure.frames.moved);
     this.#handedOver.set(outbox.sink, connection);
     this.#sweeps ??= every(clock, SWEEP_MS, () => this.#sweep());
     return true;
@@ -254,11 +255,6 @@ export class Departures {
     this.#sweeps?.cancel();
     this.#sweeps = undefined;
   }
-}
-
-/** Sends a frame behind all queued messages, even if the queue is full. */
-function sendFrame(outbox: Outbox, frame: Bytes): void {
-  outbox.send(frame, frame.byteLength, () => {}, Infinity, false);
 }
 
 function invalidTicket(): FlotillaError {

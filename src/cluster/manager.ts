@@ -27,7 +27,7 @@ import { NodeRequests } from "../router/node_requests.ts";
 import type { ClusterRouter } from "../router/router.ts";
 import { ClusterStreams } from "../stream/streams.ts";
 import { Admittance } from "./admittance.ts";
-import { Arrivals } from "./arrivals.ts";
+import { Arrivals, type MoveRequests } from "./arrivals.ts";
 import { BackDoor } from "./back_door.ts";
 import type {
   BroadcastOptions,
@@ -78,7 +78,7 @@ export class ClusterManager implements Cluster, AsyncDisposable {
   readonly #channels: Channels;
   readonly #retention: QuietRetention | undefined;
   readonly #nodeRequests: NodeRequests;
-  readonly #moveRequests: ChannelRequests;
+  readonly #moveRequests: MoveRequests;
   readonly #statuses: NodeStatuses;
   readonly #overview: Overview;
   readonly #connections: OwnConnections;
@@ -171,8 +171,8 @@ export class ClusterManager implements Cluster, AsyncDisposable {
       options: routerOptions,
       joined: (options) => this.#joined("move a client", options),
     }, {
-      redeem: (redemption) => departures.redeem(redemption as Redemption),
-      release: (ticket) => departures.release(ticket as string),
+      redeem: (redemption: Redemption) => departures.redeem(redemption),
+      release: (ticket: string) => departures.release(ticket),
     });
     this.#joining = new Joining(() => this.isDiscovering, directory, this.#channels, clock);
     this.#admittance = new Admittance(links, clock);

@@ -100,7 +100,7 @@ export class Rebalance {
       // A slow upload could outlast the time that a redirected client gets for its last messages.
       if (outbox.sink.isUploading === true || departures.isMoving(connection)) continue;
       const url = redirects.urlAt(target, endpoint, ownId ? connectionId : null);
-      if (!redirects.canSend(outbox.sink, url)) continue;
+      if (!redirects.canSend(outbox, url)) continue;
       if (canMove && url !== undefined) {
         let attempts = 1;
         departures.start(connection, url, () => attempts++ < ATTEMPTS_MAX ? url : undefined);

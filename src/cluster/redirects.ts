@@ -1,10 +1,9 @@
-import { encodeGoodbye } from "../client_protocol.ts";
 import type { LocalConnection } from "../connection/local_connection.ts";
 import type { Outbox } from "../connection/outbox.ts";
-import type { ConnectionSink } from "../connection/sink.ts";
 import type { Clock } from "../lib/clock.ts";
 import { CLOSE } from "../net/close_codes.ts";
 import { Deadlines } from "../load/deadlines.ts";
+import type { Frame } from "../protocol/contract.ts";
 import type { NodeStatuses } from "./node_status.ts";
 import type { Overview } from "./overview.ts";
 import { closeReason, isRedirect, redirectUrl } from "./redirect.ts";
@@ -65,12 +64,12 @@ export class Redirects {
   }
 
   /**
-   * Whether `send()` can tell the client of `sink` to connect to `url`. If not, `send()` disconnects the
+   * Whether `send()` can tell the client of `outbox` to connect to `url`. If not, `send()` disconnects the
    * client without a redirect.
    */
-  canSend(sink: ConnectionSink, url: string | undefined): boolean {
-    if (sink.envelope !== undefined) return url !== undefined;
-    return isRedirect(this.reason(url, sink.requestUrl));
+  canSend(outbox: Outbox, url: string | undefined): boolean {
+    if (outbox.protocol.session !== undefined) return url !== undefined;
+    return isRedirect(this.reason(url, outbox.sink.requestUrl));
   }
 
   /**
@@ -82,7 +81,8 @@ export class Redirects {
     url: string | undefined,
     deadline: number = this.#clock.now() + UPLOAD_MS_MAX,
   ): void {
-    if (outbox.sink.envelope !== undefined) this.#sayGoodbye(outbox, url, deadline);
+    const goodbye = outbox.protocol.session?.goodbye(url ?? null);
+    if (goodbye !== undefined) this.#sayGoodbye(outbox, goodbye, url, deadline);
     else outbox.close(CLOSE.leaving, this.reason(url, outbox.sink.requestUrl));
   }
 
@@ -95,10 +95,9 @@ export class Redirects {
    * Redirects an SDK client with a `goodbye` frame, because the URL may be too long for a close reason. The
    * client closes its socket itself, after it has sent its last message.
    */
-  #sayGoodbye(outbox: Outbox, url: string | undefined, deadline: number): void {
-    const goodbye = encodeGoodbye(url ?? null);
+  #sayGoodbye(outbox: Outbox, goodbye: Frame, url: string | undefined, deadline: number): void {
     // The queue limit does not apply here, because a client with a full queue must get the URL, too.
-    outbox.send(goodbye, goodbye.byteLength, () => {}, Infinity, false);
+    outbox.sendFrame(goodbye);
     outbox.finish();
     this.#await({ outbox, reason: closeReason(url), deadline, messagesIn: outbox.sink.messagesIn });
   }

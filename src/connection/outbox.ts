@@ -3,8 +3,10 @@ import type { Clock } from "../lib/clock.ts";
 import { CLOSE } from "../net/close_codes.ts";
 import { Deque } from "../lib/collections/deque.ts";
 import type { Unsubscribe } from "../lib/events.ts";
+import { type ClientProtocol, type Frame, sizeOf } from "../protocol/contract.ts";
 import { type ClientMemory, type Consumer, SLOW_MS } from "./client_memory.ts";
 import { Fill, type Pace } from "./fill.ts";
+import { impliedProtocol } from "./implied_protocol.ts";
 import type { ConnectionSink } from "./sink.ts";
 
 /** The outcome of one `send()`. A subset of `Outcome` in `lib/outcome.ts`. */
@@ -147,6 +149,11 @@ export class Outbox implements Consumer {
     this.#memory = memory;
   }
 
+  /** What the client understands. May change when the client names its capabilities. */
+  get protocol(): ClientProtocol {
+    return this.sink.protocol ?? impliedProtocol(this.sink);
+  }
+
   /** Created on first use, to save memory. */
   get #fill(): Fill {
     return this.#ownFill ??= new Fill(this, this.#clock, this.#memory);
@@ -285,10 +292,10 @@ export class Outbox implements Consumer {
    * waits for its last replies. Returns false if the reply is refused because of backpressure. The caller
    * must then pass a short reply to `queueReply()`.
    */
-  sendReply(frame: Bytes, pace: Pace = "burst"): boolean {
+  sendReply(frame: Frame, pace: Pace = "burst"): boolean {
     let isRefused = false;
     const done = (outcome: SendOutcome): void => void (isRefused = outcome === "backpressure");
-    if (this.#takesReplies) this.#accept(frame, frame.byteLength, done, Infinity, true, pace);
+    if (this.#takesReplies) this.#accept(frame, sizeOf(frame), done, Infinity, true, pace);
     return !isRefused;
   }
 
@@ -297,20 +304,23 @@ export class Outbox implements Consumer {
    * that keeps asking without reading gets evicted. Resolves when the reply is delivered or lost. The caller
    * must limit how many replies wait.
    */
-  queueReply(frame: Bytes): Promise<void> {
-    this.#memory.makeRoom(frame.byteLength + MESSAGE_MEMORY_BYTES);
+  queueReply(frame: Frame): Promise<void> {
+    const bytes = sizeOf(frame);
+    this.#memory.makeRoom(bytes + MESSAGE_MEMORY_BYTES);
     if (!this.#takesReplies) return Promise.resolve();
-    return new Promise((resolve) => this.#accept(frame, frame.byteLength, () => resolve(), Infinity, false));
+    return new Promise((resolve) => this.#accept(frame, bytes, () => resolve(), Infinity, false));
   }
 
   get #takesReplies(): boolean {
     return this.open || this.departing;
   }
 
-  /**
-   * Like `send()`, for an application message. If the client uses the SDK, a binary message is wrapped in an
-   * envelope (see `ConnectionSink.envelope`).
-   */
+  /** Sends a frame behind all queued messages, even if the queue is full. The caller must limit how many it sends. */
+  sendFrame(frame: Frame): void {
+    this.send(frame, sizeOf(frame), ignore, Infinity, false);
+  }
+
+  /** Like `send()`, for a message of the application, which the client's protocol encodes. */
   sendMessage(
     data: string | Bytes,
     bytes: number,
@@ -318,10 +328,8 @@ export class Outbox implements Consumer {
     remainingMs?: number,
     bounded?: boolean,
   ): void {
-    const { envelope } = this.sink;
-    const enveloped = envelope === undefined || typeof data === "string" ? undefined : envelope(data);
-    if (enveloped === undefined) this.send(data, bytes, done, remainingMs, bounded);
-    else this.send(enveloped, enveloped.byteLength, done, remainingMs, bounded);
+    const frame = this.protocol.message(data);
+    this.send(frame, frame === data ? bytes : sizeOf(frame), done, remainingMs, bounded);
   }
 
   /**

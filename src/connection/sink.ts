@@ -1,5 +1,6 @@
 import type { Bytes } from "../lib/bytes.ts";
 import type { Socket } from "../net/socket.ts";
+import type { ClientProtocol } from "../protocol/contract.ts";
 
 /** The socket of one connection, as this node's outbox uses it. Two connections cannot share a sink. */
 export interface ConnectionSink
@@ -23,14 +24,16 @@ export interface ConnectionSink
   movedAway?(): void;
   /** Whether the client's identity names a connectionId. */
   readonly hasGivenId?: boolean | undefined;
+  /** What the client understands. Default: the SDK's protocol if there is an `envelope`, and otherwise plain messages. */
+  readonly protocol?: ClientProtocol | undefined;
   /**
-   * Wraps a binary message of the application, so that an SDK client can distinguish it from frames of the
-   * protocol (`client_protocol.ts`). Undefined for other clients, which get plain messages.
+   * For a sink without `protocol`: wraps a binary message of the application, so that an SDK client can distinguish it
+   * from other frames.
    */
   readonly envelope?: ((message: Bytes) => Bytes) | undefined;
-  /** The additions to the protocol that an SDK client has named. Undefined if it has named none so far. */
+  /** For a sink with `envelope`: the additions to the protocol that its SDK has named. */
   readonly capabilities?: readonly string[] | undefined;
-  /** Calls `listener` once `capabilities` is final. Without this method, it is final from the start. */
+  /** Calls `listener` once the client's protocol is final. Without this method, it is final from the start. */
   whenIntroduced?(listener: () => void): void;
   /**
    * A count that grows whenever a message, a request or a long reply arrives from the client. After redirecting an

@@ -13,7 +13,7 @@ import {
   type DeprecatedClusterOptions,
   trustingIds,
   withoutAllowInsecure,
-} from "./options.ts";
+} from "../old_options.ts";
 
 type Insecure = Pick<DeprecatedClusterOptions, "allowInsecure">;
 type Transport = transports.ClusterTransport;

@@ -1,6 +1,6 @@
 /** The types of `flotilla/events`. */
 import type { FlotillaClient, RequestOptions, Subscription, SubscriptionOptions } from "../client/mod.ts";
-import type { MessageInfo, Published } from "../client_protocol.ts";
+import type { MessageInfo, Published } from "../protocol/values.ts";
 import type { Cluster } from "../cluster/contract.ts";
 import type { Identity, RouteOptions } from "../gateway/serving.ts";
 import type { Unsubscribe } from "../lib/events.ts";

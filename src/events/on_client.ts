@@ -1,5 +1,5 @@
 import type { ClientChannel, FlotillaError } from "../client/mod.ts";
-import type { Published } from "../client_protocol.ts";
+import type { Published } from "../protocol/values.ts";
 import type { EventClient, Events, TypedClient } from "./contract.ts";
 import { decode, decodeError, encode, listenerFor } from "./wire.ts";
 

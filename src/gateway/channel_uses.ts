@@ -1,7 +1,5 @@
 import { channelAudience } from "../channel/audiences.ts";
 import { Slots } from "../channel/slots.ts";
-import { decodePublish } from "../client_protocol.ts";
-import type { LogRequest } from "../client_protocol/logs.ts";
 import type { ConnectionSink } from "../connection/sink.ts";
 import { type Bytes, hex } from "../lib/bytes.ts";
 import { OrderedNameMap } from "../lib/collections/name_map.ts";
@@ -9,6 +7,8 @@ import { FlotillaError, shown } from "../lib/errors.ts";
 import { Scheduler } from "../load/scheduler.ts";
 import { withoutDetails } from "../log/refusals.ts";
 import type { ProducerMark } from "../log/store.ts";
+import type { PublishCall, Result } from "../protocol/commands.ts";
+import type { Frame } from "../protocol/contract.ts";
 import { ANSWER_STEPS, type ClientRights, VERBS } from "./client_rights.ts";
 import type { PublishGate } from "./publish_gate.ts";
 import type { Serving } from "./serving.ts";
@@ -57,45 +57,33 @@ export class ChannelUses {
     this.#client = client;
   }
 
-  async publish(request: string | Bytes): Promise<string> {
-    if (typeof request === "string") {
-      throw new FlotillaError("malformed", "cannot publish: the request must be binary, not text");
-    }
-    const { channel, data } = decodePublish(request);
-    return await this.#publish(channel, data);
-  }
-
-  /** See `LOG_TOPIC.publishOnce`. `client` identifies the client on all its connections. */
-  async publishOnce({ name, data, number, count, offset }: LogRequest, client: Bytes): Promise<string> {
+  /** `client` identifies the client on all its connections. */
+  async publish({ channel, data: sent, once }: PublishCall, client: Bytes): Promise<Result> {
+    const { serving, sender, gate } = this.#client;
     if (
-      offset !== "" &&
-      this.#client.serving.channels.histories.rules.forPublishing(channelAudience(name)) === undefined
+      once?.isRetry && serving.channels.histories.rules.forPublishing(channelAudience(channel)) === undefined
     ) {
       throw new FlotillaError(
         "unsupported",
-        `cannot repeat a publication in ${shown(name)}: it has no history`,
+        `cannot repeat a publication in ${shown(channel)}: it has no history`,
       );
     }
-    const id = this.#producerId ??= hex(client);
-    return await this.#publish(name, data, {
-      id,
-      epoch: 0,
-      sequence: number,
-      previous: count - 1,
-      checksum: 0,
-    });
-  }
-
-  async #publish(channel: string, sent: string | Uint8Array, mark?: ProducerMark): Promise<string> {
+    const mark: ProducerMark | undefined = once &&
+      {
+        id: this.#producerId ??= hex(client),
+        epoch: 0,
+        sequence: once.sequence,
+        previous: once.previous,
+        checksum: 0,
+      };
     await this.#checkPublishing(channel);
-    const { serving, sender, gate } = this.#client;
-    const data = gate === undefined ? sent : await gate.pass(channel, sent as string | Bytes);
+    const data = gate === undefined ? sent : await gate.pass(channel, sent);
     const publish = () => Promise.allSettled([serving.channels.publish(channel, data, {}, sender, mark)]);
     const [result] = await this.#underWay.run("", this.#recentCopies, publish);
     if (result.status === "rejected") throw withoutDetails(result.reason);
     const copies = Math.max(result.value.connections, Math.floor(this.#recentCopies * 0.9), COPIES_RANGE.min);
     this.#recentCopies = Math.min(copies, COPIES_RANGE.max);
-    return JSON.stringify(result.value);
+    return { kind: "published", published: result.value };
   }
 
   /**
@@ -103,7 +91,7 @@ export class ChannelUses {
    * after the other. A reply may have megabytes, so answering a burst of requests at once would
    * block the node and fill its memory.
    */
-  async members(channel: string): Promise<string> {
+  async members(channel: string): Promise<Frame> {
     const checkRight = async (): Promise<void> => {
       if (!this.#client.hasEnded()) await this.#client.rights.check("presence", channel);
     };
@@ -123,7 +111,7 @@ export class ChannelUses {
     return await list;
   }
 
-  async #members(channel: string): Promise<string> {
+  async #members(channel: string): Promise<Frame> {
     const checkConnected = (): void => {
       if (!this.#client.hasEnded()) return;
       throw new FlotillaError(
@@ -133,7 +121,7 @@ export class ChannelUses {
     };
     checkConnected();
     const { channels } = this.#client.serving;
-    return await channels.membersJson(
+    return await channels.membersForClient(
       this.#client.sender.connectionId,
       this.#client.sink,
       channel,

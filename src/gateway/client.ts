@@ -1,21 +1,4 @@
 import type { CarriedSubscription } from "../channel/transfers.ts";
-import {
-  announcementOf,
-  checkErrorLength,
-  decodeCapabilities,
-  decodeFromClient,
-  encodeMessage,
-  encodeReply,
-  encodeRequest,
-  isLong,
-  KIND,
-  LONG_BYTES,
-  replyOf,
-  type RequestFrame,
-  SENDER_BYTES,
-  TOPIC,
-} from "../client_protocol.ts";
-import { LOG_TOPIC } from "../client_protocol/logs.ts";
 import type { ConnectionSink, RemovedBy } from "../connection/sink.ts";
 import type { Bytes } from "../lib/bytes.ts";
 import type { Happening } from "../load/traces.ts";
@@ -23,6 +6,9 @@ import { ABNORMAL, CLOSE } from "../net/close_codes.ts";
 import { describeThrown, FlotillaError, reasonOf } from "../lib/errors.ts";
 import type { Socket, SocketEvents } from "../net/socket.ts";
 import { isLonger } from "../lib/codec/utf8_length.ts";
+import { type Call, type Command, DONE, failed, type Request, type Result } from "../protocol/commands.ts";
+import { type ClientProtocol, type Frame, type RequestFrames, sizeOf } from "../protocol/contract.ts";
+import { replyOf } from "../protocol/values.ts";
 import type { IdentityCopy } from "./admission.ts";
 import { asChannelError, ClientChannels } from "./client_channels.ts";
 import type { Expiry } from "./expiry.ts";
@@ -30,16 +16,8 @@ import type { RouteOptions, ServedCluster } from "./serving.ts";
 import { tooLongReason } from "../sockets/server_socket.ts";
 import { Turns } from "./turns.ts";
 
-/** The requests whose replies are kept, because the SDK may repeat them, and they must not be handled twice. */
-const REMEMBERED: readonly number[] = [
-  TOPIC.message,
-  TOPIC.application,
-  TOPIC.publish,
-  LOG_TOPIC.publishOnce,
-  LOG_TOPIC.append,
-];
-/** A request with a topic that no release has. Its reply matches no call. */
-const PROBE = { number: 0, ageMs: 0, sender: new Uint8Array(SENDER_BYTES), topic: 255, data: "" };
+/** The calls whose replies are kept, because a client may repeat them, and they must not be handled twice. */
+const REMEMBERED: readonly Call["kind"][] = ["message", "application", "publish", "append"];
 
 /** The application's handlers for client messages and requests. */
 export type ClientHandlers = Pick<
@@ -76,10 +54,10 @@ export class Client implements ConnectionSink {
   onDrain: (() => void) | undefined = undefined;
   messagesIn = 0;
   isUploading = false;
-  capabilities: readonly string[] | undefined = undefined;
+  /** Changes when the client names its capabilities. */
+  protocol: ClientProtocol;
   /** Undefined if the client's credentials do not expire. */
   expiry: Expiry | undefined = undefined;
-  readonly envelope: ((message: Bytes) => Bytes) | undefined;
   readonly requestUrl: string | undefined;
   readonly #cluster: ServedCluster;
   readonly #options: ClientHandlers;
@@ -104,13 +82,13 @@ export class Client implements ConnectionSink {
     connectionId: string,
     socket: Socket,
     identity: IdentityCopy,
-    { isSdk, requestUrl, messageBytesMax }: {
-      isSdk: boolean;
+    { protocol, requestUrl, messageBytesMax }: {
+      protocol: ClientProtocol;
       requestUrl: string | undefined;
       messageBytesMax: number;
     },
   ) {
-    this.envelope = isSdk ? encodeMessage : undefined;
+    this.protocol = protocol;
     this.requestUrl = requestUrl;
     this.#cluster = cluster;
     this.#options = options;
@@ -149,13 +127,16 @@ export class Client implements ConnectionSink {
   }
 
   send(data: string | Uint8Array<ArrayBuffer>): boolean {
-    const announcement = this.envelope === undefined ? undefined : announcementOf(data, LONG_BYTES);
-    if (announcement !== undefined) this.#socket.send(announcement);
+    const { session } = this.protocol;
+    if (session !== undefined && isLonger(data, session.longBytes)) {
+      this.#socket.send(session.announcement(sizeOf(data)));
+    }
     return this.#socket.send(data);
   }
 
   offer(data: string | Bytes, bytes: number): boolean {
-    return bytes <= LONG_BYTES && this.#socket.offer?.(data, bytes) === true;
+    return bytes <= (this.protocol.session?.longBytes ?? Infinity) &&
+      this.#socket.offer?.(data, bytes) === true;
   }
 
   close(code: number, reason: string): void {
@@ -165,7 +146,7 @@ export class Client implements ConnectionSink {
     if (code === CLOSE.replaced && this.isPaused) this.#channels.ended();
     // If the process ended now, the client would lose its last messages and the close code. A leaving node
     // waits for SDK clients before it closes their sockets, so it waits again only for held-back messages.
-    if (this.envelope !== undefined && !this.isPaused) return;
+    if (this.protocol.session !== undefined && !this.isPaused) return;
     this.#cluster.serving.handling((this.#end ??= Promise.withResolvers()).promise);
   }
 
@@ -179,42 +160,52 @@ export class Client implements ConnectionSink {
 
   /** An SDK names its capabilities in its first message. An older one would stay silent, so it is asked something. */
   whenIntroduced(listener: () => void): void {
-    if (this.envelope === undefined || this.#awaitingIntroduction === null) return listener();
-    if (this.#awaitingIntroduction === undefined) this.#socket.send(encodeRequest(PROBE));
+    const { session } = this.protocol;
+    if (session === undefined || this.#awaitingIntroduction === null) return listener();
+    if (this.#awaitingIntroduction === undefined) this.#socket.send(session.probe);
     (this.#awaitingIntroduction ??= []).push(listener);
   }
 
-  #introduced(): void {
+  /** Must be called when the client's protocol is final. Its first message does that. */
+  introduced(): void {
     const listeners = this.#awaitingIntroduction;
     this.#awaitingIntroduction = null;
     // The message that names the capabilities is handled first.
     if (listeners) queueMicrotask(() => listeners.forEach((listener) => listener()));
   }
 
-  /** Handles one WebSocket message: an application message, or an SDK client's request or stream frame. */
-  received(data: string | Bytes): unknown {
-    if (this.envelope === undefined) {
-      this.#count(data);
-      return this.#message(data);
-    }
-    if (this.#awaitingIntroduction !== null) this.#introduced();
+  /** Handles one WebSocket message. Returns a promise while the application handles it. */
+  received(frame: Frame): unknown {
+    if (this.#awaitingIntroduction !== null) this.introduced();
     // Counts the end of every upload, because `#accepts()` does not count a long reply.
     if (this.isUploading) this.messagesIn++;
-    this.isUploading = typeof data !== "string" && isLong(data);
-    if (this.isUploading) return;
-    if (typeof data === "string" || data[0] === KIND.message) {
-      const message = typeof data === "string" ? data : data.subarray(1);
-      return this.#accepts(message) ? this.#message(message) : undefined;
-    }
+    this.isUploading = false;
     try {
-      if (data[0] === KIND.capabilities) return void (this.capabilities = decodeCapabilities(data));
-      const frame = data[0] === KIND.request ? decodeFromClient(data) : undefined;
-      if (frame?.kind === "request") return this.#accepts(frame.data) ? this.#request(frame) : undefined;
-      checkErrorLength(data);
-      this.#cluster.serving.clientFrame(this.#connectionId, this, data);
+      return this.#handle(this.protocol.decode(frame));
     } catch (thrown) {
       this.#cluster.serving.countRejection("bad-request");
       this.#socket.close(CLOSE.protocolError, reasonOf(thrown));
+    }
+  }
+
+  /** @throws FlotillaError `malformed` */
+  #handle(command: Command): unknown {
+    switch (command.kind) {
+      case "message":
+        return this.#accepts(command.data) ? this.#message(command.data) : undefined;
+      case "request":
+        return this.#accepts(command.payload) ? this.#request(command) : undefined;
+      case "upload":
+        return void (this.isUploading = true);
+      case "capabilities":
+        return void (this.protocol = this.protocol.session?.withCapabilities(command.names) ?? this.protocol);
+      case "renewal":
+        if (this.expiry?.takes(command.query) === true) return;
+        throw new FlotillaError("malformed", "the server has not asked for new credentials");
+      case "ticket":
+        throw new FlotillaError("malformed", "only a moving client may show a ticket");
+      default:
+        return this.#cluster.serving.reported(this.#connectionId, this, command);
     }
   }
 
@@ -266,9 +257,8 @@ export class Client implements ConnectionSink {
   }
 
   /**
-   * Increments `messagesIn` and checks the length of an SDK client's message. If the message is too long,
-   * closes the socket and returns false. The socket itself accepts slightly longer messages, to leave room
-   * for the SDK's framing.
+   * Increments `messagesIn` and checks the length of a message. If the message is too long, closes the socket and
+   * returns false. The socket itself may accept slightly longer messages, to leave room for the protocol's framing.
    */
   #accepts(data: string | Bytes): boolean {
     this.messagesIn++;
@@ -278,41 +268,51 @@ export class Client implements ConnectionSink {
     return false;
   }
 
-  #request(request: RequestFrame): Promise<void> {
-    const isMemberList = request.topic === TOPIC.members;
+  #request(request: Request): Promise<void> {
+    const { serving } = this.#cluster,
+      { kind } = request.call,
+      frames = this.protocol.requests as RequestFrames;
     // A client that repeats a request for a list or a page after a reconnect needs the current one.
-    const frame = !REMEMBERED.includes(request.topic)
-      ? replyFrame(request.number, this.#answer(request))
-      : this.#cluster.serving.replies.to(request, this.#connectedAt, () => this.#answer(request));
+    const frame = !REMEMBERED.includes(kind)
+      ? replyFrame(frames, request.number, this.#answer(request))
+      : serving.replies.to(request, this.#connectedAt, frames, () => this.#answer(request));
     // A shutdown must wait for the handler even if the client disconnects before the reply.
-    this.#cluster.serving.handling(frame);
+    serving.handling(frame);
     // The node spreads member lists over several turns, which must not count as slowness of the client.
-    return this.#cluster.serving.reply(this.#connectionId, this, frame, isMemberList ? "delayed" : "burst");
+    return serving.reply(this.#connectionId, this, frame, kind === "members" ? "delayed" : "burst");
   }
 
-  #answer(request: RequestFrame): Promise<string | Uint8Array | FlotillaError> {
-    const { topic, data } = request;
+  #answer({ call, payload, sender }: Request): Promise<Result> {
     const { onRequest } = this.#options;
-    const id = this.#connectionId;
-    const isAboutLogs = topic >= LOG_TOPIC.resume && topic <= LOG_TOPIC.stop;
-    if (isAboutLogs || (topic >= TOPIC.subscribe && topic <= TOPIC.members)) {
-      return this.#channels.answer(request).catch(asChannelError);
+    switch (call.kind) {
+      case "invalid":
+        return Promise.resolve(failed(call.error));
+      case "fence":
+        return Promise.resolve(this.#inTurn(() => {})).then(() => DONE);
+      case "message":
+        this.#trace("received", call.data);
+        return this.#ask(() => this.#confirmed(call.data));
+      case "application":
+        this.#trace("received", call.data, "as a request");
+        return this.#ask(
+          onRequest &&
+            (() => onRequest(this.#connectionId, call.data, this.#cluster, this.#identity.original)),
+        );
+      default:
+        return this.#channels.answer(call, payload.length, sender).catch(channelFailure);
     }
-    if (topic === TOPIC.fence) return Promise.resolve(this.#inTurn(() => {})).then(() => "");
-    this.#trace("received", data, topic === TOPIC.application ? "as a request" : undefined);
-    const handler = topic === TOPIC.message
-      ? () => this.#confirmed(data)
-      : topic === TOPIC.application && onRequest !== undefined
-      ? () => onRequest(id, data, this.#cluster, this.#identity.original)
-      : undefined;
+  }
+
+  /** Resolves with what a handler of the application answers. */
+  #ask(handler: (() => unknown) | undefined): Promise<Result> {
     return replyOf(handler, (thrown) => {
       const { serving } = this.#cluster;
       serving.countRejection("handler-failed");
       serving.logger.error("the handler of a request failed", {
-        connectionId: id,
+        connectionId: this.#connectionId,
         ...describeThrown(thrown),
       });
-    });
+    }).then((data) => data instanceof FlotillaError ? failed(data) : { kind: "data", data });
   }
 
   // --- Channels ---
@@ -362,6 +362,7 @@ export class Client implements ConnectionSink {
   }
 
   ended(code: number): void {
+    this.expiry?.end();
     this.#cluster.serving.tally.countClose(code);
     this.#trace("closed", undefined, `${code}`);
     if (code === CLOSE.tooLarge) this.#cluster.serving.countRejection("too-large");
@@ -385,6 +386,10 @@ export class Client implements ConnectionSink {
 }
 
 /** Encodes the reply once it is ready. A closure in `Client.#request()` would keep the whole request in memory. */
-function replyFrame(number: number, answer: Promise<string | Uint8Array | FlotillaError>): Promise<Bytes> {
-  return answer.then((data) => encodeReply(number, data));
+function replyFrame(frames: RequestFrames, number: number, answer: Promise<Result>): Promise<Frame> {
+  return answer.then((result) => frames.reply(number, result));
+}
+
+function channelFailure(thrown: unknown): Result {
+  return failed(asChannelError(thrown));
 }

@@ -1,16 +1,14 @@
 import { channelAudience } from "../channel/audiences.ts";
 import { checkChannelName } from "../channel/contract.ts";
 import type { CarriedSubscription } from "../channel/transfers.ts";
-import { decodeSubscribe, type RequestFrame, TOPIC } from "../client_protocol.ts";
-import { decodeLogRequest, HAS_HISTORY, LOG_TOPIC } from "../client_protocol/logs.ts";
 import type { ConnectionSink, RemovedBy } from "../connection/sink.ts";
 import type { Bytes } from "../lib/bytes.ts";
 import { OrderedNameMap } from "../lib/collections/name_map.ts";
 import { FlotillaError, hasCode, reasonOf, shown } from "../lib/errors.ts";
-import { CHANNEL_BYTES_MAX } from "../lib/limits.ts";
 import { Scheduler } from "../load/scheduler.ts";
 import type { TimeShare } from "../load/time_share.ts";
 import { CLOSE } from "../net/close_codes.ts";
+import { type ChannelCall, DONE, type LogCall, type Result } from "../protocol/commands.ts";
 import type { Grant, IdentityCopy } from "./admission.ts";
 import { ChannelUses } from "./channel_uses.ts";
 import { ClientLogs } from "./client_logs.ts";
@@ -19,8 +17,6 @@ import { type JudgePublication, PublishGate } from "./publish_gate.ts";
 import { RequestWindow } from "./request_window.ts";
 import type { RouteOptions, Serving } from "./serving.ts";
 
-/** The maximum length of a request that names a channel. A longer one is refused before its name is examined. */
-const REQUEST_CHARACTERS_MAX = 4_096;
 /** What the scheduler counts for a channel of an identity, for a requested subscription, and for leaving a channel. */
 export const JOIN_STEPS = 30;
 const SUBSCRIBE_STEPS = 100;
@@ -161,32 +157,33 @@ export class ClientChannels {
     this.#sink.close(code, reason);
   }
 
-  /** Handles an SDK client's channel request. Rejects with the error to send to the client. */
-  async answer({ topic, data, sender }: RequestFrame): Promise<string | Bytes> {
-    switch (topic) {
-      case TOPIC.subscribe: {
-        const { channel, presence } = decodeSubscribe(textOf(data));
+  /**
+   * Handles a call whose payload has this `length`. `sender` identifies the client on all its connections. Rejects with
+   * the error to send to the client.
+   */
+  async answer(call: ChannelCall | LogCall, length: number, sender: Bytes): Promise<Result> {
+    switch (call.kind) {
+      case "subscribe": {
+        const { channel, presence } = call;
         checkChannelName(channel);
         const hasHistory = this.#serving.channels.histories.rules.own(channelAudience(channel)) !== undefined;
         // Avoids `await`: a suspended function takes memory, and an unresponsive peer can delay the reply for seconds.
         return this.#subscribeCounted(channel, presence, SUBSCRIBE_STEPS).then(
-          hasHistory ? historyReply : emptyReply,
+          hasHistory ? withHistory : withoutHistory,
         );
       }
-      case TOPIC.unsubscribe:
-        this.#unsubscribe(textOf(data));
+      case "unsubscribe":
+        this.#unsubscribe(call.channel);
         this.#rights.requests.charge(LEAVE_STEPS);
-        return "";
-      case TOPIC.publish:
-        return await this.#counted(data.length, () => this.#uses.publish(data));
-      case TOPIC.members:
-        return await this.#counted(data.length, () => this.#uses.members(textOf(data)));
-      case LOG_TOPIC.publishOnce:
-        return await this.#counted(data.length, () => this.#uses.publishOnce(decodeLogRequest(data), sender));
-      case LOG_TOPIC.credit:
-        return await this.#logs.answer(topic, decodeLogRequest(data));
+        return DONE;
+      case "publish":
+        return await this.#counted(length, () => this.#uses.publish(call, sender));
+      case "members":
+        return { kind: "members", list: await this.#counted(length, () => this.#uses.members(call.channel)) };
+      case "credit":
+        return await this.#logs.answer(call);
       default:
-        return await this.#counted(data.length, () => this.#logs.answer(topic, decodeLogRequest(data)));
+        return await this.#counted(length, () => this.#logs.answer(call));
     }
   }
 
@@ -491,22 +488,10 @@ function newInfoOf({ grant, applied }: Wish): string | undefined {
   return grant?.info === undefined && applied?.info !== undefined ? "null" : grant?.info;
 }
 
-function historyReply(): string {
-  return HAS_HISTORY;
+function withHistory(): Result {
+  return { kind: "subscribed", hasHistory: true };
 }
 
-function emptyReply(): string {
-  return "";
-}
-
-function textOf(data: string | Bytes): string {
-  if (typeof data !== "string") {
-    throw new FlotillaError("malformed", "cannot answer a channel request: its payload must be text");
-  }
-  if (data.length <= REQUEST_CHARACTERS_MAX) return data;
-  const rule = `its name may have at most ${CHANNEL_BYTES_MAX} bytes`;
-  throw new FlotillaError(
-    "invalid-option",
-    `cannot use a channel: ${rule}, and the request has ${data.length} characters`,
-  );
+function withoutHistory(): Result {
+  return { kind: "subscribed", hasHistory: false };
 }

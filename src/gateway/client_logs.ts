@@ -1,12 +1,11 @@
 import { channelAudience } from "../channel/audiences.ts";
 import { type Publication, publicationOf } from "../channel/history/page.ts";
-import { AS_SUBSCRIBER, encodeEntries, LOG_TOPIC, type LogRequest } from "../client_protocol/logs.ts";
 import type { Outbox } from "../connection/outbox.ts";
-import type { Bytes } from "../lib/bytes.ts";
 import { FlotillaError, shown } from "../lib/errors.ts";
 import { Scheduler } from "../load/scheduler.ts";
 import { checkPageSize, offsetIn } from "../log/options.ts";
 import { withoutDetails } from "../log/refusals.ts";
+import { DONE, type LogCall, type Result } from "../protocol/commands.ts";
 import type { ClientRights } from "./client_rights.ts";
 import { LogReader } from "./log_reader.ts";
 import type { RequestWindow } from "./request_window.ts";
@@ -19,6 +18,8 @@ export const CLIENT_PAGE_BYTES_MAX = 1_048_576;
 /** What a client is charged for a search in a log, and for each entry and each KiB of a page. */
 const SEARCH_STEPS = 100;
 const PAGE_STEPS = 4;
+
+type CallOf<Kind> = Extract<LogCall, { readonly kind: Kind }>;
 
 interface LogUser {
   readonly serving: Serving;
@@ -43,41 +44,41 @@ export class ClientLogs {
   }
 
   /** Rejects with the error to send to the client. */
-  async answer(topic: number, request: LogRequest): Promise<string | Bytes> {
-    const { serving: { channels, logs }, rights, connectionId } = this.#client, { name, count } = request;
-    const offset = request.offset === "" ? undefined : request.offset;
-    if (topic === LOG_TOPIC.resume) return await this.#resume(request);
-    if (topic === LOG_TOPIC.history) {
-      const isNewest = request.number === AS_SUBSCRIBER && offset === undefined;
-      await rights.check(isNewest ? "subscribe" : "history", name);
-      channels.histories.demand(channelAudience(name));
+  async answer(call: LogCall): Promise<Result> {
+    const { serving: { channels, logs }, rights, connectionId } = this.#client;
+    if (call.kind === "resume") return await this.#resume(call);
+    if (call.kind === "history") {
+      const audience = channelAudience(call.name);
+      await rights.check(call.asSubscriber ? "subscribe" : "history", call.name);
+      channels.histories.demand(audience);
       return await this.#page(async () =>
-        (await channels.histories.page(channelAudience(name), count, offset, CLIENT_PAGE_BYTES_MAX))
+        (await channels.histories.page(audience, call.last, call.before, CLIENT_PAGE_BYTES_MAX))
           .filter(({ except }) => except !== connectionId)
       );
     }
+    const { name } = call;
     if (!logs.clients) {
       const rule = "the server must set the option logs: { clients: true } (--client-logs)";
       throw new FlotillaError("unsupported", `cannot use the log ${shown(name)}: ${rule}`);
     }
-    switch (topic) {
-      case LOG_TOPIC.read:
-        return await this.#read(request);
-      case LOG_TOPIC.credit:
-        if (count === 0) this.#readers.get(request.number)?.end();
-        else this.#readers.get(request.number)?.credit(count);
-        return "";
-      case LOG_TOPIC.last:
+    switch (call.kind) {
+      case "read":
+        return await this.#read(call);
+      case "credit":
+        if (call.bytes === 0) this.#readers.get(call.reader)?.end();
+        else this.#readers.get(call.reader)?.credit(call.bytes);
+        return DONE;
+      case "last":
         await rights.check("read", name);
         return await this.#page(async () =>
-          (await logs.page(name, count, offset, CLIENT_PAGE_BYTES_MAX)).map(publicationOf)
+          (await logs.page(name, call.last, call.before, CLIENT_PAGE_BYTES_MAX)).map(publicationOf)
         );
-      case LOG_TOPIC.append:
-        return await this.#append(request);
-      default:
+      case "append":
+        return await this.#append(call);
+      case "stop":
         await rights.check("stop", name);
         await logs.log(name).stop().catch(hide);
-        return "";
+        return DONE;
     }
   }
 
@@ -101,33 +102,34 @@ export class ClientLogs {
   }
 
   /** Needs no right of its own: a subscriber may have all that its channel keeps. */
-  async #resume({ name, offset, count, number }: LogRequest): Promise<string> {
-    if (offset === "") checkPageSize(count, "last");
-    else offsetIn(offset, "after");
+  async #resume({ feed, after, last, token }: CallOf<"resume">): Promise<Result> {
+    if (after === undefined) checkPageSize(last, "last");
+    else offsetIn(after, "after");
     await this.#admit();
     const outbox = this.#client.outbox();
-    const subscriber = outbox && this.#client.serving.channels.histories.subscriberOf(name, outbox);
+    const subscriber = outbox && this.#client.serving.channels.histories.subscriberOf(feed, outbox);
     if (subscriber === undefined) {
       throw new FlotillaError("not-found", "cannot resume: there is no such subscription");
     }
-    subscriber.resume(offset, count, number);
-    return "";
+    subscriber.resume(after ?? "", last, token);
+    return DONE;
   }
 
-  #page(read: () => Promise<Publication[]>): Promise<Bytes> {
-    const page = this.#paging.then(async () => {
+  #page(read: () => Promise<Publication[]>): Promise<Result> {
+    const page = this.#paging.then(async (): Promise<Result> => {
       await this.#admit();
       if (this.#client.outbox() === undefined) throw connectionLost();
-      const entries = await read().catch(hide), frame = encodeEntries("", "", "", entries);
-      this.#client.rights.requests.charge((entries.length + (frame.byteLength >> 10)) * PAGE_STEPS);
-      return frame;
+      const entries = await read().catch(hide);
+      const bytes = entries.reduce((sum, { payload }) => sum + payload.byteLength, 0);
+      this.#client.rights.requests.charge((entries.length + (bytes >> 10)) * PAGE_STEPS);
+      return { kind: "page", entries };
     });
     this.#paging = page.then(() => {}, () => {});
     return page;
   }
 
-  async #read({ name, number, offset, count }: LogRequest): Promise<string> {
-    const { serving, rights, window } = this.#client, after = offsetIn(offset || undefined, "after");
+  async #read({ name, reader: number, after: offset, isLive }: CallOf<"read">): Promise<Result> {
+    const { serving, rights, window } = this.#client, after = offsetIn(offset, "after");
     const outbox = this.#client.outbox();
     if (outbox === undefined) throw connectionLost();
     if (this.#readers.has(number) || this.#readers.size >= READERS_MAX || !window.take(0)) {
@@ -149,17 +151,17 @@ export class ClientLogs {
       forget();
       throw thrown;
     }
-    void reader.run(after, count === 0).then(forget);
-    return "";
+    void reader.run(after, isLive).then(forget);
+    return DONE;
   }
 
   /** Keeps the order of the appends, although their checks may finish in another. */
-  async #append({ name, data }: LogRequest): Promise<string> {
+  async #append({ name, data }: CallOf<"append">): Promise<Result> {
     const { rights, serving } = this.#client;
     const begun = this.#appending.then(() => rights.check("append", name))
       .then(() => ({ appended: serving.logs.log(name).append(data).catch(hide) }));
     this.#appending = begun.then(() => {}, () => {});
-    return (await (await begun).appended).offset;
+    return { kind: "appended", offset: (await (await begun).appended).offset };
   }
 }
 

@@ -1,9 +1,8 @@
-import { decodeRenewal, encodeRenew, KIND } from "../client_protocol.ts";
 import type { Timer } from "../lib/clock.ts";
 import { CLOSE, EXPIRED } from "../net/close_codes.ts";
-import { reasonOf } from "../lib/errors.ts";
 import { withParameters } from "../lib/query.ts";
-import type { Socket, SocketEvents } from "../net/socket.ts";
+import type { Socket } from "../net/socket.ts";
+import type { Frame } from "../protocol/contract.ts";
 import { type Admission, type IdentityCopy, refusalOfUrl } from "./admission.ts";
 import type { Serving } from "./serving.ts";
 
@@ -52,6 +51,8 @@ export interface Authorization {
   /** The URL and headers of the client's handshake. */
   readonly url: string;
   readonly headers: Headers;
+  /** Asks the client for new credentials. Undefined if its protocol cannot. */
+  readonly request: Frame | undefined;
   /** Authenticates renewed credentials. Undefined if the client cannot renew its credentials. */
   readonly identify: ((request: Request) => Promise<Admission>) | undefined;
   /**
@@ -62,15 +63,14 @@ export interface Authorization {
 }
 
 /**
- * Closes a client with 4001 when its authorization expires, and forwards all socket events to `events`.
+ * Closes a client with 4001 when its authorization expires.
  *
  * Before an SDK client's authorization expires, the node asks the client for new credentials. The client
  * calls its `query` function and sends the resulting parameters. The node puts these parameters into the URL
  * of the original handshake request and calls `authenticate` again. If `authenticate` accepts the request,
  * the connection stays open.
  */
-export class Expiry implements SocketEvents {
-  readonly #events: SocketEvents;
+export class Expiry {
   readonly #socket: Socket;
   readonly #authorization: Authorization;
   readonly #serving: Pick<Serving, "clock" | "countRejection">;
@@ -91,12 +91,10 @@ export class Expiry implements SocketEvents {
   #ended = false;
 
   constructor(
-    events: SocketEvents,
     socket: Socket,
     authorization: Authorization,
     serving: Pick<Serving, "clock" | "countRejection">,
   ) {
-    this.#events = events;
     this.#socket = socket;
     this.#authorization = authorization;
     this.#serving = serving;
@@ -105,27 +103,18 @@ export class Expiry implements SocketEvents {
     this.#wait();
   }
 
-  message(data: string | Uint8Array<ArrayBuffer>): void {
-    if (typeof data === "string" || data[0] !== KIND.renewal || this.#authorization.identify === undefined) {
-      return this.#events.message(data);
-    }
-    if (this.#unanswered === 0) return this.#refuse("the server has not asked for new credentials");
+  /** Handles the client's new credentials. Returns false, and does nothing, if the client may not send any now. */
+  takes(query: string): boolean {
+    if (this.#unanswered === 0) return false;
     this.#unanswered--;
-    try {
-      void this.#renew(decodeRenewal(data));
-    } catch (thrown) {
-      this.#refuse(reasonOf(thrown));
-    }
+    void this.#renew(query);
+    return true;
   }
 
-  drain(): void {
-    this.#events.drain?.();
-  }
-
-  close(code: number, reason: string): void {
+  /** Must be called when the socket has closed. */
+  end(): void {
     this.#ended = true;
     this.#timer?.cancel();
-    this.#events.close(code, reason);
   }
 
   /** Must be called when the application has removed the client from a channel. */
@@ -141,13 +130,14 @@ export class Expiry implements SocketEvents {
     const halfwayMs = Math.min(leftMs / 2, RENEW_BEFORE_MS);
     // If the halfway point is close to the final renewal request, only the final request is sent.
     const untilRenewalMs = leftMs - (halfwayMs < 2 * lastRequestMs ? lastRequestMs : halfwayMs);
-    const mayRenew = this.#authorization.identify !== undefined && untilRenewalMs >= RENEW_MS_MIN;
+    const { request, identify } = this.#authorization;
+    const mayRenew = request !== undefined && identify !== undefined && untilRenewalMs >= RENEW_MS_MIN;
     this.#callAt(mayRenew ? now + untilRenewalMs : this.#expiresAt, () => {
       if (this.#serving.clock.wallTime() >= this.#expiresAt) {
         this.#serving.countRejection("unauthorized");
         return this.#socket.close(CLOSE.unauthorized, EXPIRED);
       }
-      if (mayRenew && this.#socket.send(encodeRenew()) && this.#unanswered < SAVED_RENEWALS_MAX) {
+      if (mayRenew && this.#socket.send(request) && this.#unanswered < SAVED_RENEWALS_MAX) {
         this.#unanswered++;
       }
       this.#wait();
@@ -202,10 +192,5 @@ export class Expiry implements SocketEvents {
     // Credentials with a short lifetime gain only the time since they were last renewed. That is not jitter.
     const ageMs = this.#serving.clock.wallTime() - this.#acceptedAt;
     return Math.abs(expiresAt - this.#expiresAt) <= Math.min(EXPIRY_JITTER_MS, ageMs / 2);
-  }
-
-  #refuse(reason: string): void {
-    this.#serving.countRejection("bad-request");
-    this.#socket.close(CLOSE.protocolError, reason);
   }
 }

@@ -1,13 +1,13 @@
 import { publicationOf } from "../channel/history/page.ts";
-import { encodeEntries, encodeOver, READER_WINDOW_BYTES } from "../client_protocol/logs.ts";
 import type { Outbox } from "../connection/outbox.ts";
-import type { Bytes } from "../lib/bytes.ts";
 import { sleep } from "../lib/clock.ts";
 import { CompactedError } from "../lib/compacted.ts";
 import { FlotillaError, reasonOf } from "../lib/errors.ts";
 import { Scheduler } from "../load/scheduler.ts";
 import { endOf, slicesOf } from "../log/reading.ts";
 import { withoutDetails } from "../log/refusals.ts";
+import { type FeedFrames, type Frame, sizeOf } from "../protocol/contract.ts";
+import { READER_WINDOW_BYTES } from "../protocol/values.ts";
 import type { Serving } from "./serving.ts";
 
 /** A reader gets nothing more while so many bytes wait for its client. */
@@ -20,6 +20,7 @@ export class LogReader {
   readonly name: string;
   readonly #serving: Pick<Serving, "logs" | "clock" | "channels">;
   readonly #outbox: Outbox;
+  readonly #frames: FeedFrames;
   readonly #feed: string;
   readonly #ended = new AbortController();
   #credit: number = READER_WINDOW_BYTES;
@@ -34,6 +35,7 @@ export class LogReader {
     this.name = name;
     this.#serving = serving;
     this.#outbox = outbox;
+    this.#frames = outbox.protocol.logs as FeedFrames;
     this.#feed = `r${number}`;
   }
 
@@ -48,7 +50,7 @@ export class LogReader {
           await Scheduler.of(clock).admit("delivery", this.#outbox, slice.entries.length * ENTRY_STEPS);
           const to = endOf(slice);
           isDone = this.#hasRoom &&
-            this.#offer(encodeEntries(this.#feed, slice.start, to, slice.entries.map(publicationOf)));
+            this.#offer(this.#frames.entries(this.#feed, slice.start, to, slice.entries.map(publicationOf)));
           if (!isDone) break;
           after = to;
           // The next slice would be read in vain.
@@ -79,8 +81,8 @@ export class LogReader {
     this.#wake?.();
     if (error === undefined) return;
     const offset = error instanceof CompactedError ? error.firstOffset : "";
-    this.#send(
-      encodeOver({ feed: this.#feed, code: error?.code ?? "", message: error?.message ?? "", offset }),
+    this.#outbox.sendFrame(
+      this.#frames.over({ feed: this.#feed, code: error?.code ?? "", message: error?.message ?? "", offset }),
     );
   }
 
@@ -96,14 +98,11 @@ export class LogReader {
     } while (!this.#hasRoom && !this.#ended.signal.aborted);
   }
 
-  #offer(frame: Bytes): boolean {
-    if (!this.#serving.channels.makeRoom(frame.byteLength)) return false;
-    this.#credit -= frame.byteLength;
-    this.#send(frame);
+  #offer(frame: Frame): boolean {
+    const bytes = sizeOf(frame);
+    if (!this.#serving.channels.makeRoom(bytes)) return false;
+    this.#credit -= bytes;
+    this.#outbox.sendFrame(frame);
     return true;
-  }
-
-  #send(frame: Bytes): void {
-    this.#outbox.send(frame, frame.byteLength, () => {}, Infinity, false);
   }
 }

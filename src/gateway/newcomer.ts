@@ -1,5 +1,4 @@
 import type { CarriedConnection } from "../channel/transfers.ts";
-import { decodeTicket, encodePong, isPing, KIND, malformed } from "../client_protocol.ts";
 import type { ConnectionDetails } from "../connection/sink.ts";
 import type { Bytes } from "../lib/bytes.ts";
 import type { Timer } from "../lib/clock.ts";
@@ -7,6 +6,7 @@ import { FlotillaError, hasCode, reasonOf } from "../lib/errors.ts";
 import { Scheduler } from "../load/scheduler.ts";
 import { CLOSE } from "../net/close_codes.ts";
 import type { Socket, SocketEvents } from "../net/socket.ts";
+import type { ClientProtocol } from "../protocol/contract.ts";
 import type { Client } from "./client.ts";
 import { JOIN_STEPS, NODE_IS_FULL, OWN_CHANNELS } from "./client_channels.ts";
 import type { Serving } from "./serving.ts";
@@ -20,7 +20,10 @@ export interface Applicant {
   readonly givenId: string | null;
   readonly details: ConnectionDetails;
   /** Creates the client, and the handlers for the events of its socket. */
-  open(connectionId: string): { readonly client: Client; readonly events: SocketEvents };
+  open(
+    connectionId: string,
+    protocol: ClientProtocol,
+  ): { readonly client: Client; readonly events: SocketEvents };
 }
 
 /**
@@ -33,15 +36,15 @@ export class Newcomer implements SocketEvents {
   readonly #timer: Timer;
   /** Undefined once the client has shown its ticket. */
   #applicant: Applicant | undefined;
-  /** The client's `capabilities` frame, until there is a `Client` to read it. */
-  #capabilities: Bytes | undefined;
+  #protocol: ClientProtocol;
   /** Set once the ticket is redeemed. */
   #opened:
     | { readonly connectionId: string; readonly client: Client; readonly events: SocketEvents }
     | undefined;
   #state: "waiting" | "registered" | "closed" = "waiting";
 
-  constructor(serving: Serving, socket: Socket, applicant: Applicant) {
+  constructor(serving: Serving, socket: Socket, protocol: ClientProtocol, applicant: Applicant) {
+    this.#protocol = protocol;
     this.#serving = serving;
     this.#socket = socket;
     this.#applicant = applicant;
@@ -70,15 +73,15 @@ export class Newcomer implements SocketEvents {
   }
 
   #frame(data: string | Bytes): void {
-    const applicant = this.#applicant;
-    if (typeof data !== "string" && isPing(data)) {
-      if (this.#socket.bufferedBytes === 0) this.#socket.send(encodePong());
-    } else if (typeof data !== "string" && data[0] === KIND.capabilities && applicant !== undefined) {
-      this.#capabilities = data;
-    } else if (typeof data !== "string" && data[0] === KIND.ticket && applicant !== undefined) {
+    const applicant = this.#applicant, { decode, session } = this.#protocol, command = decode(data);
+    if (command.kind === "ping" && session !== undefined) {
+      if (this.#socket.bufferedBytes === 0) this.#socket.send(session.heartbeat);
+    } else if (command.kind === "capabilities" && session !== undefined && applicant !== undefined) {
+      this.#protocol = session.withCapabilities(command.names);
+    } else if (command.kind === "ticket" && applicant !== undefined) {
       this.#applicant = undefined;
-      this.#takeOver(decodeTicket(data), applicant).catch((thrown) => this.#failed(thrown));
-    } else throw malformed("a moving client may only send one ticket");
+      this.#takeOver(command.ticket, applicant).catch((thrown) => this.#failed(thrown));
+    } else throw new FlotillaError("malformed", "a moving client may only send one ticket");
   }
 
   async #takeOver(ticket: string, { givenId, details, open }: Applicant): Promise<void> {
@@ -87,10 +90,9 @@ export class Newcomer implements SocketEvents {
     await this.#makeRoom(redeemed);
     if (this.#state === "closed") return;
     const { connectionId, connectedAt, subscriptions } = redeemed;
-    const { client, events } = open(connectionId);
+    const { client, events } = open(connectionId, this.#protocol);
     this.#opened = { connectionId, client, events };
-    if (this.#capabilities !== undefined) events.message(this.#capabilities);
-    this.#capabilities = undefined;
+    client.introduced();
     const ownId = details.ownId && givenId === connectionId;
     await serving.arrivals.takeOver(ticket, redeemed, { ...details, connectedAt, ownId }, client, () => {
       this.#state = "registered";

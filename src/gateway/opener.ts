@@ -1,29 +1,25 @@
 /** Turns the socket of an admitted client into a connection of the cluster. */
-import { encodeHello, encodePong, sdkMessageBytesMax } from "../client_protocol.ts";
 import { distinctNames } from "../lib/collections/name_map.ts";
 import { CLOSE } from "../net/close_codes.ts";
 import { NO_EVENTS, type Socket, type SocketEvents } from "../net/socket.ts";
+import type { ClientProtocol } from "../protocol/contract.ts";
 import { hostAndPort } from "../sockets/address.ts";
 import type { OpenSocket, RemoteAddress, UpgradeOptions } from "../sockets/contract.ts";
 import { decoded } from "../sockets/plain_path.ts";
 import type { Admission } from "./admission.ts";
 import { Client, ClientEvents, type ClientHandlers } from "./client.ts";
-import { Expiry } from "./expiry.ts";
+import { type Authorization, Expiry } from "./expiry.ts";
 import { Newcomer } from "./newcomer.ts";
 import type { ServedCluster } from "./serving.ts";
 
 /** All clients without tags share this empty object, to save memory. */
 const NO_TAGS: Readonly<Record<string, string>> = Object.freeze({});
-/** This node sends this frame to tell an SDK client that the node is alive. */
-const HEARTBEAT = encodePong();
 
-/**
- * Returns the options for the socket of a client. An SDK client gets a higher message limit, to allow for the
- * SDK's framing overhead.
- */
-export function socketOptions({ isSdk, messageBytesMax }: Arrival): UpgradeOptions {
-  if (!isSdk) return { messageBytesMax };
-  return { messageBytesMax: sdkMessageBytesMax(messageBytesMax), heartbeat: HEARTBEAT };
+/** Returns the options for the socket of a client. Its limit leaves room for the protocol's framing. */
+export function socketOptions({ protocol: { session }, messageBytesMax }: Arrival): UpgradeOptions {
+  if (session === undefined) return { messageBytesMax };
+  const { heartbeat, isAnnouncement, frameBytesMax } = session;
+  return { messageBytesMax: frameBytesMax(messageBytesMax), heartbeat, isAnnouncement };
 }
 
 /**
@@ -58,22 +54,22 @@ function eventsFor(
     identity: admission.identity,
     url: arrival.url,
     headers: new Headers(arrival.headers),
-    identify: arrival.isSdk ? identifyAgain : undefined,
+    request: arrival.protocol.session?.renew,
+    identify: identifyAgain,
   };
-  return (client, socket) =>
-    client.expiry = new Expiry(new ClientEvents(client), socket, {
-      ...authorization,
-      renewed: (identity, removed) => client.renewed(identity, removed),
-    }, cluster.serving);
+  return (client, socket) => {
+    const renewed: Authorization["renewed"] = (identity, removed) => client.renewed(identity, removed);
+    client.expiry = new Expiry(socket, { ...authorization, renewed }, cluster.serving);
+    return new ClientEvents(client);
+  };
 }
 
 /** The details of a client's handshake. */
 export interface Arrival {
   readonly url: string;
   readonly headers: Headers;
-  /** Whether the client speaks the protocol in `client_protocol.ts`. */
-  readonly isSdk: boolean;
-  /** Whether the client says that it is moving here from another node: see `MOVE_SUBPROTOCOL`. */
+  readonly protocol: ClientProtocol;
+  /** Whether the client says that it is moving here from another node. */
   readonly isMoving: boolean;
   /** The client's address. Undefined if it is unknown. */
   readonly remote: Pick<RemoteAddress, "address" | "port"> | undefined;
@@ -99,9 +95,8 @@ function admit(
     socket.close(admission.code, admission.reason);
     return NO_EVENTS;
   }
-  const { url, isSdk, remote, messageBytesMax } = arrival;
-  // SDK clients subscribe to channels by sending requests. Other clients list their channels in the URL.
-  const names = isSdk ? [] : channelsIn(url);
+  const { url, protocol, remote, messageBytesMax } = arrival, { session } = protocol;
+  const names = session !== undefined ? [] : channelsIn(url);
   if (names === undefined) {
     cluster.serving.countRejection("bad-request");
     socket.close(CLOSE.unauthorized, "cannot use a channel: its name must be percent-encoded UTF-8");
@@ -110,7 +105,7 @@ function admit(
   const endpoint = new URL(url).pathname;
   const { connectionId, ownId, identity } = admission;
   // A redirect must keep the `channel` parameters, so a URL that has some needs no further check.
-  const requestUrl = isSdk ? undefined : names.length > 0 ? url : urlToRepeat(url, ownId);
+  const requestUrl = session !== undefined ? undefined : names.length > 0 ? url : urlToRepeat(url, ownId);
   const { userId = null, tags = NO_TAGS, channels } = identity;
   const { recentCloses } = cluster.serving.channels;
   const close = userId === null ? undefined : recentCloses.since(arrival.closeCount, userId);
@@ -119,27 +114,21 @@ function admit(
     socket.close(close.code, close.reason);
     return NO_EVENTS;
   }
-  // An SDK client adds its id to the redirect URL itself. For other clients, this node adds the id.
-  const idToKeep = ownId && !isSdk ? connectionId : null;
+  // A client with a session adds its id to the redirect URL itself. For other clients, this node adds the id.
+  const idToKeep = ownId && session === undefined ? connectionId : null;
   const goodbye = cluster.serving.turnAway(endpoint, idToKeep, requestUrl);
   if (goodbye !== null) {
     socket.close(CLOSE.leaving, goodbye);
     return NO_EVENTS;
   }
   // The `hello` frame must reach the client first, so it is sent before the client is registered.
-  if (isSdk) {
-    socket.send(
-      encodeHello(
-        connectionId,
-        cluster.nodeId,
-        messageBytesMax,
-        cluster.serving.channels.histories.rules.hasAny,
-      ),
-    );
+  if (session !== undefined) {
+    const hasHistory = cluster.serving.channels.histories.rules.hasAny;
+    socket.send(session.hello({ connectionId, nodeId: cluster.nodeId, messageBytesMax, hasHistory }));
   }
   cluster.serving.replies.clientConnected();
-  const clientAs = (id: string): Client =>
-    new Client(cluster, options, id, socket, identity, { ...arrival, requestUrl });
+  const clientAs = (id: string, spoken: ClientProtocol): Client =>
+    new Client(cluster, options, id, socket, identity, { protocol: spoken, messageBytesMax, requestUrl });
   const details = {
     endpoint,
     remoteAddress: remote === undefined ? null : hostAndPort(remote.address, remote.port),
@@ -148,17 +137,17 @@ function admit(
     ownId,
     tags,
   };
-  if (isSdk && arrival.isMoving) {
-    return new Newcomer(cluster.serving, socket, {
+  if (arrival.isMoving) {
+    return new Newcomer(cluster.serving, socket, protocol, {
       givenId: ownId ? connectionId : identity.connectionId ?? null,
       details,
-      open(id) {
-        const client = clientAs(id);
+      open(id, spoken) {
+        const client = clientAs(id, spoken);
         return { client, events: eventsOf(client, socket) };
       },
     });
   }
-  const client = clientAs(connectionId);
+  const client = clientAs(connectionId, protocol);
   cluster.registerConnection(connectionId, details, client);
   if (names.length > 0 || channels !== undefined) client.enter(names);
   return eventsOf(client, socket);

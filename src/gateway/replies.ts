@@ -1,10 +1,11 @@
-import { encodeReply, type RequestFrame } from "../client_protocol.ts";
-import { type Bytes, hex } from "../lib/bytes.ts";
+import { hex } from "../lib/bytes.ts";
 import type { Clock } from "../lib/clock.ts";
 import { Deque } from "../lib/collections/deque.ts";
 import { FlotillaError } from "../lib/errors.ts";
 import { NameMap, OrderedNameMap } from "../lib/collections/name_map.ts";
 import { openAccount } from "../load/ledger.ts";
+import { failed, type Request, type Result } from "../protocol/commands.ts";
+import { type Frame, type RequestFrames, sizeOf } from "../protocol/contract.ts";
 
 /** How long a reply is remembered, in milliseconds. */
 const REMEMBER_MS = 60_000;
@@ -19,11 +20,11 @@ interface Remembered {
   readonly id: string;
   readonly at: number;
   /** Resolves with the frame that contains the reply. Never rejects. */
-  readonly frame: Promise<Bytes>;
+  readonly frame: Promise<Frame>;
   bytes: number;
   isAnswered: boolean;
   /** The retry that waits for `frame`, if there is one. */
-  retry: { readonly connectedAt: number; readonly answer: (frame: Bytes) => void } | undefined;
+  retry: { readonly connectedAt: number; readonly answer: (frame: Frame) => void } | undefined;
 }
 
 /**
@@ -65,25 +66,27 @@ export class Replies {
    * @param connectedAt when the request's connection opened, in `Clock.now()` milliseconds
    */
   to(
-    { sender, number, ageMs }: RequestFrame,
+    { sender, number, ageMs }: Pick<Request, "sender" | "number" | "ageMs">,
     connectedAt: number,
-    answer: () => Promise<string | Uint8Array | FlotillaError>,
-  ): Promise<Bytes> {
+    { reply: encode }: Pick<RequestFrames, "reply">,
+    answer: () => Promise<Result>,
+  ): Promise<Frame> {
     this.#forgetOld();
+    const lost = (why: string): Frame => lostReply(encode, number, why);
     const client = hex(sender);
     const id = `${client} ${number}`;
     const known = this.#replies.get(id);
-    if (known !== undefined) return frameForRetry(known, number, connectedAt);
+    if (known !== undefined) return frameForRetry(known, connectedAt, lost);
     // Counts `ageMs` back from the earliest time at which the client can have sent the retry. The arrival time
     // would be too late, because the network can delay a retry for many seconds.
     if (ageMs > 0 && connectedAt - ageMs - AGE_TOLERANCE_MS <= this.#completeSince) {
-      return Promise.resolve(lost(number, "the node no longer knows whether it has handled the request"));
+      return Promise.resolve(lost("the node no longer knows whether it has handled the request"));
     }
     if (connectedAt < (this.#retriedOn.get(client) ?? -Infinity)) {
-      return Promise.resolve(lost(number, "the client has a newer connection"));
+      return Promise.resolve(lost("the client has a newer connection"));
     }
     if (ageMs > 0) this.#recordRetry(client, connectedAt);
-    const frame = answer().then((data) => encodeReply(number, data));
+    const frame = answer().then((result) => encode(number, result));
     const remembered: Remembered = {
       id,
       at: this.#clock.now(),
@@ -100,8 +103,8 @@ export class Replies {
       remembered.retry?.answer(reply);
       remembered.retry = undefined;
       if (this.#replies.get(id) !== remembered) return;
-      remembered.bytes += reply.byteLength;
-      this.#account.add(reply.byteLength);
+      remembered.bytes += sizeOf(reply);
+      this.#account.add(sizeOf(reply));
       // Evicts old replies as soon as this reply's size is known. If eviction waited for the next request,
       // the replies to a burst of requests could fill gigabytes.
       this.#forgetOld();
@@ -135,15 +138,15 @@ export class Replies {
  * client could otherwise fill the node's memory by repeating one slow request. The SDK has given up its older
  * connections.
  */
-function frameForRetry(known: Remembered, number: number, connectedAt: number): Promise<Bytes> {
+function frameForRetry(known: Remembered, connectedAt: number, lost: (why: string) => Frame): Promise<Frame> {
   const { isAnswered, frame, retry } = known;
   if (isAnswered) return frame;
-  const replaced = lost(number, "the client has sent the request again");
+  const replaced = lost("the client has sent the request again");
   if (retry !== undefined && retry.connectedAt > connectedAt) return Promise.resolve(replaced);
   retry?.answer(replaced);
   return new Promise((answer) => known.retry = { connectedAt, answer });
 }
 
-function lost(number: number, why: string): Bytes {
-  return encodeReply(number, new FlotillaError("node-lost", `cannot get a reply: ${why}`));
+function lostReply(encode: RequestFrames["reply"], number: number, why: string): Frame {
+  return encode(number, failed(new FlotillaError("node-lost", `cannot get a reply: ${why}`)));
 }

@@ -11,6 +11,8 @@ import type { Random } from "../lib/random.ts";
 import type { Tally } from "../load/tally.ts";
 import type { Logs } from "../log/logs.ts";
 import type { TlsFiles } from "../net/tls_files.ts";
+import type { Report } from "../protocol/commands.ts";
+import type { Frame } from "../protocol/contract.ts";
 import type { SocketAcceptor } from "../transport.ts";
 import type { RemoteAddress } from "../sockets/contract.ts";
 import type { Replies } from "./replies.ts";
@@ -56,12 +58,12 @@ export interface Serving {
    */
   makeRoomForClient(): boolean;
   /**
-   * Handles a ping, a reply or a stream frame from an SDK client. Ignores the frame if `sink` is no longer the
+   * Handles a ping, a reply or a report about a stream or a move. Ignores it if `sink` is no longer the
    * connection's socket.
    *
    * @throws FlotillaError `malformed`
    */
-  clientFrame(connectionId: string, sink: ConnectionSink, frame: Bytes): void;
+  reported(connectionId: string, sink: ConnectionSink, report: Report): void;
   /**
    * Sends the reply to an SDK client's request once `frame` resolves. While the reply is pending, the client
    * is not moved to another node. Resolves when the reply is queued or the client has disconnected. If the
@@ -70,7 +72,7 @@ export interface Serving {
   reply(
     connectionId: string,
     sink: ConnectionSink,
-    frame: Promise<Bytes>,
+    frame: Promise<Frame>,
     pace?: Pace,
   ): Promise<void>;
   /**
@@ -102,7 +104,7 @@ export interface Serving {
     | "unsubscribe"
     | "revoke"
     | "publish"
-    | "membersJson"
+    | "membersForClient"
     | "membersForHttp"
     | "list"
     | "recentCloses"

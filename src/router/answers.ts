@@ -1,4 +1,4 @@
-import type { ReplyData } from "../client_protocol.ts";
+import type { ReplyData } from "../protocol/values.ts";
 import type { Bytes } from "../lib/bytes.ts";
 import type { Outcome } from "../lib/outcome.ts";
 import { CONTROL, type Session } from "../link/contract.ts";

@@ -1,11 +1,10 @@
-import { encodeRequest, type ReplyFrame, SENDER_BYTES, TOPIC } from "../client_protocol.ts";
+import { type RequestFrames, sizeOf } from "../protocol/contract.ts";
+import type { ReplyFrame } from "../protocol/relayed.ts";
 import type { Outbox } from "../connection/outbox.ts";
 import type { Clock } from "../lib/clock.ts";
 import { Deadlines } from "../load/deadlines.ts";
 import type { RouterOptions } from "./contract.ts";
 import type { Done, Message } from "./delivery.ts";
-
-const NO_SENDER = new Uint8Array(SENDER_BYTES);
 
 interface ClientCall {
   readonly outbox: Outbox;
@@ -30,7 +29,12 @@ export class ClientCalls {
    * Sends a message to an SDK client and calls `done` once with the outcome. The outcome is `acknowledged` if
    * the client has answered.
    */
-  send(outbox: Outbox, { data, wants, remainingMs, messageId }: Message, done: Done): void {
+  send(
+    outbox: Outbox,
+    requests: RequestFrames,
+    { data, wants, remainingMs, messageId }: Message,
+    done: Done,
+  ): void {
     if (!outbox.open) return done("closed");
     const number = this.#lastNumber = (this.#lastNumber + 1) >>> 0;
     const end: Done = (answer, reply) => {
@@ -50,9 +54,8 @@ export class ClientCalls {
     const waitMs = messageId === undefined ? remainingMs : Math.max(remainingMs, this.#rememberMs);
     const deadline = this.#deadlines.add(call, this.#clock.now() + waitMs);
     const unsubscribe = outbox.whenClosed(() => end("closed"));
-    const topic = wants === "reply" ? TOPIC.application : TOPIC.message;
-    const frame = encodeRequest({ number, ageMs: 0, sender: NO_SENDER, topic, data });
-    outbox.send(frame, frame.byteLength, (outcome) => outcome !== "delivered" && end(outcome), remainingMs);
+    const frame = requests.request(number, wants === "reply", data);
+    outbox.send(frame, sizeOf(frame), (outcome) => outcome !== "delivered" && end(outcome), remainingMs);
   }
 
   /** Handles a reply from the client of `outbox`. Ignores the reply if its call has already ended. */

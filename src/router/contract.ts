@@ -6,9 +6,9 @@
  * connections. A `Flow` keeps the order of the calls to one connection while any of them is waiting or in
  * flight.
  *
- * This folder may import lib, link, directory, connection and client_protocol.
+ * This folder may import lib, link, directory, connection and protocol.
  */
-import type { Published } from "../client_protocol.ts";
+import type { Published } from "../protocol/values.ts";
 import { MESSAGE_BYTES_MAX_DEFAULT, TIMER_MS_MAX } from "../lib/limits.ts";
 
 export type { Published };

@@ -1,5 +1,5 @@
 import type { ByteBudget } from "../lib/byte_budget.ts";
-import type { ReplyData } from "../client_protocol.ts";
+import type { ReplyData } from "../protocol/values.ts";
 import { type Bytes, fromUtf8, utf8 } from "../lib/bytes.ts";
 import type { Deadline } from "../load/deadlines.ts";
 import { FlotillaError } from "../lib/errors.ts";

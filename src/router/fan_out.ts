@@ -2,7 +2,6 @@
 import type { ClientMemory } from "../connection/client_memory.ts";
 import type { LocalConnection } from "../connection/local_connection.ts";
 import { MESSAGE_MEMORY_BYTES, type SendOutcome } from "../connection/outbox.ts";
-import type { ConnectionSink } from "../connection/sink.ts";
 import { ByteBudget } from "../lib/byte_budget.ts";
 import type { Bytes } from "../lib/bytes.ts";
 import type { Clock } from "../lib/clock.ts";
@@ -10,6 +9,8 @@ import { Deque } from "../lib/collections/deque.ts";
 import { Callbacks, type CallOutcome } from "../load/callbacks.ts";
 import { openAccount } from "../load/ledger.ts";
 import { type Job, Scheduler } from "../load/scheduler.ts";
+import { type ClientProtocol, type Frame, type Publication, sizeOf } from "../protocol/contract.ts";
+import { Encodings } from "../protocol/encodings.ts";
 import type { Published, RouterOptions } from "./contract.ts";
 import { CALL_OVERHEAD_BYTES } from "./delivery.ts";
 
@@ -165,8 +166,9 @@ export class FanOut {
     let taken = 0, rest: Recipient[] | undefined;
     for (const connection of this.#context.recipients(audience)) {
       if (except !== "" && connection.connectionId === except) continue;
-      const { outbox } = connection, copy = copies.for(outbox.sink);
-      if (outbox.offer(copy, typeof copy === "string" ? copies.bytes : copy.byteLength)) taken++;
+      const { outbox } = connection, copy = copies.for(outbox.protocol);
+      if (copy === undefined) continue;
+      if (outbox.offer(copy.frame, copy.bytes)) taken++;
       else (rest ??= []).push(connection);
     }
     if (taken > 0) this.#countInTurn(taken, rest === undefined ? copies.bytes + head.byteLength : 0);
@@ -220,16 +222,16 @@ export class FanOut {
       let steps = taken;
       let waiting: Recipient[] | undefined;
       for (const connection of rest) {
-        const { outbox } = connection;
+        const { outbox } = connection, copy = copies.for(outbox.protocol);
+        if (copy === undefined) continue;
         const mayUseReserve = this.#share.fits(copyBytes);
         if (waiting === undefined && (memory.makeRoom(copyBytes, mayUseReserve) || isLate)) {
           steps++;
           tally.add();
-          const copy = copies.for(outbox.sink);
           // Sends without a deadline: the message is already counted as accepted, so it must not expire in
           // the outbox.
-          const bytes = typeof copy === "string" ? copies.bytes : copy.byteLength;
-          outbox.sendOnce(copy, bytes, tally.done, this.#queue.size > 0 ? "delayed" : "burst", mayUseReserve);
+          const pace = this.#queue.size > 0 ? "delayed" : "burst";
+          outbox.sendOnce(copy.frame, copy.bytes, tally.done, pace, mayUseReserve);
         } else (waiting ??= []).push(connection);
       }
       if (steps > taken) this.#countInTurn(steps - taken, copies.bytes + head.byteLength);
@@ -291,24 +293,33 @@ class Tally {
   };
 }
 
-/** The encodings of one message for plain clients and SDK clients. Each is created only once. */
-export class Copies {
+interface Copy {
+  readonly frame: Frame;
+  readonly bytes: number;
+}
+
+/** One message, encoded once for each protocol of its recipients. */
+export class Copies implements Publication {
   readonly data: string | Bytes;
   /** The length of the message in bytes. Text is measured as UTF-8. */
   readonly bytes: number;
   readonly to: ResolvedAddress;
-  readonly #frame: () => Bytes;
-  #framed: Bytes | undefined;
+  readonly relayed: () => Bytes;
+  readonly #copies = new Encodings<Copy>();
 
-  /** `frame` returns the message as encoded for SDK clients. It is called at most once. */
-  constructor(data: string | Bytes, bytes: number, frame: () => Bytes, to: ResolvedAddress) {
+  constructor(data: string | Bytes, bytes: number, relayed: () => Bytes, to: ResolvedAddress) {
     this.data = data;
     this.bytes = bytes;
     this.to = to;
-    this.#frame = frame;
+    this.relayed = relayed;
   }
 
-  for({ envelope }: ConnectionSink): string | Bytes {
-    return envelope === undefined ? this.data : this.#framed ??= this.#frame();
+  /** Returns undefined if the protocol has no publications. */
+  for({ publication: encode }: ClientProtocol): Copy | undefined {
+    if (encode === undefined) return undefined;
+    const known = this.#copies.get(encode);
+    if (known !== undefined) return known;
+    const frame = encode(this);
+    return this.#copies.set(encode, { frame, bytes: frame === this.data ? this.bytes : sizeOf(frame) });
   }
 }

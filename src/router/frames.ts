@@ -19,7 +19,8 @@
  * Answers are run-length encoded: consecutive targets with the same answer share one entry (a run), even if
  * the targets were sent in different frames.
  */
-import { decodeFromClient, encodeReply, type ReplyData } from "../client_protocol.ts";
+import { decodeReply, encodeReply } from "../protocol/relayed.ts";
+import type { ReplyData } from "../protocol/values.ts";
 import { type Bytes, fromUtf8, utf8 } from "../lib/bytes.ts";
 import { allocate } from "../lib/slab.ts";
 import { sendableCode } from "../net/close_frame.ts";
@@ -167,9 +168,8 @@ export function encodeClientReply(number: number, data: ReplyData): Bytes {
 /** Decodes a client's reply. Returns undefined for all other frames. */
 export function decodeClientReply(frame: Bytes): { number: number; data: ReplyData } | undefined {
   if (frame[0] !== REPLY) return undefined;
-  const reply = decodeFromClient(frame.subarray(REPLY_BYTES));
-  if (reply.kind !== "reply") throw malformed("a client's reply", frame);
-  return { number: take(frame, 1, 6), data: reply.data };
+  const { data } = decodeReply(frame.subarray(REPLY_BYTES));
+  return { number: take(frame, 1, 6), data };
 }
 
 /**

@@ -197,8 +197,8 @@ export class LocalDelivery implements Carrier {
       if (peer !== undefined) this.#hold(outbox, handle, peer);
       done("held");
     };
-    const isSdk = outbox.sink.envelope !== undefined;
-    if (message.wants !== "nothing" && isSdk) this.clientCalls.send(outbox, message, sent);
+    const requests = message.wants === "nothing" ? undefined : outbox.protocol.requests;
+    if (requests !== undefined) this.clientCalls.send(outbox, requests, message, sent);
     else if (message.wants === "reply") done("unauthorized");
     else outbox.sendMessage(message.data, message.bytes, sent, message.remainingMs);
   }

@@ -12,7 +12,7 @@
  * request to all nodes costs nothing on nodes that do not handle it. Refusals and offers both travel on the
  * CONTROL lane, so they arrive in order.
  */
-import { replyOf } from "../client_protocol.ts";
+import { replyOf } from "../protocol/values.ts";
 import { type Bytes, sharedUtf8 } from "../lib/bytes.ts";
 import type { Clock } from "../lib/clock.ts";
 import { describeThrown, type ErrorCode, FlotillaError, knownErrorCode, shown } from "../lib/errors.ts";

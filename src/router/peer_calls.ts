@@ -1,4 +1,4 @@
-import type { ReplyData } from "../client_protocol.ts";
+import type { ReplyData } from "../protocol/values.ts";
 import { ByteBudget } from "../lib/byte_budget.ts";
 import { type Bytes, compactBytes } from "../lib/bytes.ts";
 import type { Clock } from "../lib/clock.ts";

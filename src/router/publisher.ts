@@ -9,10 +9,10 @@
  *   answer        number | how many connections the message was passed to
  *                 | 1 if the node has dropped the message for an open connection, else 0
  *
- * Plain clients get the payload. SDK clients get the head and the payload together, as a `publication` frame
- * of `client_protocol.ts`. So only the node that publishes has to encode that frame.
+ * The head is that of `protocol/relayed.ts`. Each node encodes the publication once for each protocol of its clients.
  */
-import { encodePublicationHead, type MessageInfo } from "../client_protocol.ts";
+import { encodePublicationHead } from "../protocol/relayed.ts";
+import type { MessageInfo } from "../protocol/values.ts";
 import { type Bytes, compactBytes, getUint48, unhex } from "../lib/bytes.ts";
 import { FlotillaError } from "../lib/errors.ts";
 import { isPromise } from "../lib/is_promise.ts";

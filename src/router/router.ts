@@ -1,4 +1,4 @@
-import type { ReplyFrame } from "../client_protocol.ts";
+import type { ReplyFrame } from "../protocol/relayed.ts";
 import type { Outbox } from "../connection/outbox.ts";
 import type { Directory } from "../directory/directory.ts";
 import type { Bytes } from "../lib/bytes.ts";

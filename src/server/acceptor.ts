@@ -1,4 +1,3 @@
-import { offersMove, SUBPROTOCOL } from "../client_protocol.ts";
 import { FlotillaError, shown } from "../lib/errors.ts";
 import { checkOptions } from "../lib/option_rules.ts";
 import { identifyAccepted } from "../gateway/admission.ts";
@@ -16,7 +15,7 @@ import { remoteAddress, type WantedUpgrade } from "../sockets/exchange.ts";
 import { OpenSockets } from "../sockets/open_sockets.ts";
 import { hasLongHost } from "../sockets/plain_path.ts";
 import { openStandard, type ServerWebSocket } from "../sockets/standard_sockets.ts";
-import { firstOffer } from "./upgrade.ts";
+import { negotiate } from "./negotiation.ts";
 
 const CONNECTING = 0;
 const UNKNOWN_HOST = "http://unknown.invalid/";
@@ -75,19 +74,19 @@ export function acceptor(
   const messageBytesMax = Math.min(settings.limits.messageBytes, serving.messageBytesMax);
   const take = (
     webSocket: ServerWebSocket | BunWebSocket,
-    { url, remote, offer, isMoving }: ReadHandshake,
+    { url, remote, offers }: ReadHandshake,
     identity: Identity | null,
     closeCount: number,
   ): void => {
     // On Deno and Bun, the socket does not show which subprotocol the application accepted, so fall back to
     // the first subprotocol that the client offered.
-    const isSdk = (("protocol" in webSocket && webSocket.protocol) || offer) === SUBPROTOCOL;
+    const { protocol, isMoving } = negotiate(offers, (webSocket as { protocol?: string }).protocol);
     const arrival: Arrival = {
       url,
       headers: new Headers(),
       remote,
       messageBytesMax,
-      isSdk,
+      protocol,
       isMoving,
       closeCount,
     };
@@ -116,9 +115,9 @@ export function acceptor(
   };
 }
 
-interface ReadHandshake extends Pick<Arrival, "url" | "remote" | "isMoving"> {
-  /** The first subprotocol that the client has offered. */
-  readonly offer: string | undefined;
+interface ReadHandshake extends Pick<Arrival, "url" | "remote"> {
+  /** The header `Sec-WebSocket-Protocol`. */
+  readonly offers: string | null;
 }
 
 function readHandshake({ url = "/", headers, socket = {} }: Handshake, proxies: Proxies): ReadHandshake {
@@ -130,7 +129,6 @@ function readHandshake({ url = "/", headers, socket = {} }: Handshake, proxies: 
     // The client may have sent an invalid URL or `Host` header.
     url: (URL.parse(url, base) ?? URL.parse(url, UNKNOWN_HOST))?.href ?? UNKNOWN_HOST,
     remote: address === undefined ? undefined : proxies.clientOf(remoteAddress({ address, port }), { get }),
-    offer: firstOffer(get("sec-websocket-protocol") ?? ""),
-    isMoving: offersMove(get("sec-websocket-protocol")),
+    offers: get("sec-websocket-protocol"),
   };
 }

@@ -1,4 +1,3 @@
-import { offersMove, SUBPROTOCOL } from "../client_protocol.ts";
 import { type Admission, identify, NO_MEMORY, originAllowed, remedyForOrigin } from "../gateway/admission.ts";
 import { JOIN_STEPS } from "../gateway/client_channels.ts";
 import { opener, socketOptions } from "../gateway/opener.ts";
@@ -8,7 +7,8 @@ import { Scheduler } from "../load/scheduler.ts";
 import { NO_EVENTS } from "../net/socket.ts";
 import { RETRY_AFTER } from "../sockets/connection_limiter.ts";
 import { errorResponse } from "../sockets/errors.ts";
-import { firstOffer, type HttpContext, requestContext, upgrade, wantsWebSocket } from "./upgrade.ts";
+import { negotiate } from "./negotiation.ts";
+import { type HttpContext, requestContext, upgrade, wantsWebSocket } from "./upgrade.ts";
 
 /**
  * Returns the handler of the WebSocket endpoint for clients.
@@ -46,8 +46,7 @@ export function clientRoute(
       cluster.serving.countRejection("too-many");
       return refusal;
     }
-    const offers = c.req.header("sec-websocket-protocol"), protocol = firstOffer(offers);
-    const isSdk = protocol === SUBPROTOCOL;
+    const { protocol, isMoving, subprotocol } = negotiate(c.req.header("sec-websocket-protocol"));
     const messageBytesMax = Math.min(context.messageBytes, serving.messageBytesMax);
     const identifyIn = (request: Request): Promise<Admission> =>
       identify(request, context.remote, serving, options.authenticate);
@@ -60,11 +59,11 @@ export function clientRoute(
     if (subscriptions > 0) await scheduler.admit("request", serving, subscriptions * JOIN_STEPS);
     const identifyAgain = (request: Request): Promise<Admission> =>
       identifyIn(request).finally(() => scheduler.admit("request", request, JOIN_STEPS));
-    const { remote } = context, isMoving = offersMove(offers);
-    const arrival = { url: c.req.url, headers, isSdk, isMoving, remote, messageBytesMax, closeCount };
+    const { remote } = context;
+    const arrival = { url: c.req.url, headers, protocol, isMoving, remote, messageBytesMax, closeCount };
     return upgrade(c, opener(cluster, options, admission, arrival, identifyAgain), {
       ...socketOptions(arrival),
-      protocol,
+      protocol: subprotocol,
     });
   };
 }

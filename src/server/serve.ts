@@ -1,4 +1,4 @@
-import { currentServerOptions, type DeprecatedServerOptions } from "../deprecated/options.ts";
+import { currentServerOptions, type DeprecatedServerOptions } from "../old_options.ts";
 import { FlotillaError, shown } from "../lib/errors.ts";
 import { isLoopback } from "../net/loopback.ts";
 import type { Listener } from "../sockets/contract.ts";

@@ -16,7 +16,7 @@
  * The limits for clients (`limits.ts`): `ConnectionLimiter` refuses clients, `Pace` throttles those that send
  * too fast, and `UnfinishedMessages` closes those that do not finish their messages.
  */
-import type { DeprecatedListenOptions } from "../deprecated/options.ts";
+import type { DeprecatedListenOptions } from "../old_options.ts";
 import type { Bytes } from "../lib/bytes.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { Logger } from "../lib/logger.ts";
@@ -46,6 +46,8 @@ export interface UpgradeOptions {
    * cannot read in time: throttled clients, and clients whose pings may wait behind a slow upload.
    */
   readonly heartbeat?: Bytes | undefined;
+  /** Recognizes a message that only announces a long one. The two count as one towards `limits.messagesPerSecond`. */
+  readonly isAnnouncement?: ((data: string | Bytes) => boolean) | undefined;
   /** Whether the remote end is a cluster node. Nodes are exempt from `ListenOptions.limits`. */
   readonly isNode?: boolean | undefined;
 }

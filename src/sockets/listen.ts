@@ -1,6 +1,6 @@
 import { briefLogger } from "../lib/brief_logger.ts";
-import { sdkMessageBytesMax } from "../client_protocol.ts";
-import { currentListenOptions, type DeprecatedListenOptions } from "../deprecated/options.ts";
+import { FRAMING_BYTES_MAX } from "../protocol/contract.ts";
+import { currentListenOptions, type DeprecatedListenOptions } from "../old_options.ts";
 import { systemClock } from "../lib/clock.ts";
 import { FlotillaError } from "../lib/errors.ts";
 import { HEARTBEAT_TIMEOUT_MS_DEFAULT } from "../net/heartbeat.ts";
@@ -139,7 +139,7 @@ export function clientSettings(
     proxies: new Proxies(options.trustProxy),
     // Higher than `limits.messageBytes`, to leave room for the SDK's framing and for packets from other
     // nodes.
-    messageBytesMax: Math.max(sdkMessageBytesMax(limits.messageBytes), PACKET_BYTES_MAX),
+    messageBytesMax: Math.max(limits.messageBytes + FRAMING_BYTES_MAX, PACKET_BYTES_MAX),
     heartbeatTimeoutMs: options.heartbeatTimeoutMs ?? HEARTBEAT_TIMEOUT_MS_DEFAULT,
   };
 }

@@ -1,4 +1,3 @@
-import { isLong } from "../client_protocol.ts";
 import type { Timer } from "../lib/clock.ts";
 import { ABNORMAL, CLOSE } from "../net/close_codes.ts";
 import { cutReason, sendableCode } from "../net/close_frame.ts";
@@ -115,6 +114,7 @@ export class ServerSocket implements Socket {
   /** The number of heartbeat checks since the server last sent a message. */
   #checksSinceSend = 0;
   readonly #heartbeat: Bytes | undefined;
+  readonly #isAnnouncement: WantedUpgrade["isAnnouncement"];
   /**
    * How much the client may send now. To save memory, this object is created only when the client first sends
    * something.
@@ -163,6 +163,7 @@ export class ServerSocket implements Socket {
     this.#compresses = raw.compresses === true;
     this.#messageBytesMax = upgrade.messageBytesMax;
     this.#heartbeat = upgrade.heartbeat;
+    this.#isAnnouncement = upgrade.isAnnouncement;
     this.#open = upgrade.open;
     this.#settings = settings;
     this.#onEnd = onEnd;
@@ -350,7 +351,7 @@ export class ServerSocket implements Socket {
   received(data: string | Uint8Array<ArrayBuffer>): void {
     if (this.#state !== "open") return;
     this.#silentChecks = 0;
-    if (this.#heartbeat !== undefined) this.#allowance?.received(typeof data !== "string" && isLong(data));
+    if (this.#isAnnouncement !== undefined) this.#allowance?.received(this.#isAnnouncement(data));
     const pace = this.#pace;
     if (pace !== undefined && (this.#backlog !== undefined || !pace.scheduler.isFree)) {
       return this.#postpone(data, pace);

@@ -6,7 +6,9 @@ import { compressing } from "./compression.ts";
 /** Binary messages above this size bypass `Frames`, which would have to copy them. */
 const FRAMED_BYTES_MAX = 16_384;
 
-/** How many messages up to this length `Frames` remembers besides the latest two. */
+/** How many of the latest long messages `Frames` remembers. A publication has one form for each protocol in its room. */
+const LONG_MAX = 8;
+/** How many messages up to this length `Frames` remembers. */
 const RECENT_MAX = 1_000;
 const RECENT_LENGTH_MAX = 4_096;
 
@@ -23,9 +25,10 @@ interface Framed {
  * message, and would write the header and the payload separately.
  */
 export class Frames {
-  /** The cache has two entries, because a publication has one form for SDK clients and one for plain clients. */
   #latest: Framed | undefined = undefined;
   #previous: Framed | undefined = undefined;
+  /** Newest first. A list, because a map would hash each long text. */
+  #long: Framed[] = [];
   /** A history sends a whole run of messages to one plain client, and then the same run to the next. */
   #recent = new Map<string | Bytes, Framed>();
   /** Maps each long message to the copy that `compact()` has made of it. */
@@ -81,6 +84,7 @@ export class Frames {
    */
   forget(): void {
     this.#latest = this.#previous = undefined;
+    if (this.#long.length > 0) this.#long = [];
     if (this.#recent.size > 0) this.#recent = new Map();
     if (this.#copies.size > 0) this.#copies.clear();
   }
@@ -89,9 +93,12 @@ export class Frames {
     if (this.#latest?.data === data) return this.#latest;
     if (this.#previous?.data === data) return this.#previous;
     this.#previous = this.#latest;
-    const isShort = data.length <= RECENT_LENGTH_MAX, known = isShort ? this.#recent.get(data) : undefined;
+    const isShort = data.length <= RECENT_LENGTH_MAX;
+    const known = isShort ? this.#recent.get(data) : this.#long.find((each) => each.data === data);
     const framed = this.#latest = known ?? { data, frame: this.#encode(data) };
-    if (isShort && known === undefined && this.#recent.size < RECENT_MAX) this.#recent.set(data, framed);
+    if (known !== undefined) return framed;
+    if (!isShort) this.#long = [framed, ...this.#long.slice(0, LONG_MAX - 1)];
+    else if (this.#recent.size < RECENT_MAX) this.#recent.set(data, framed);
     return framed;
   }
 

@@ -9,7 +9,7 @@
  * `StreamPeer`s. For flow control, owners send credit back to the caller. A credit says how much the clients
  * have consumed, and how much more may be in flight (the window).
  *
- * This folder may import lib, link, directory, connection and client_protocol.
+ * This folder may import lib, link, directory, connection and protocol.
  */
 import type { Outcome } from "../lib/outcome.ts";
 

@@ -19,10 +19,10 @@
  * In a credit, `bytes` and `chunks` say how much the clients have consumed since the stream began. `window`
  * is how many bytes may be in flight. Each chunk takes up its length plus CHUNK_OVERHEAD_BYTES of the window.
  *
- * A `data` frame has the same header as in `client_protocol.ts`, so the owner can pass it to SDK clients
+ * A `data` frame has the same header as in `protocol/sdk/frames.ts`, so the owner can pass it to SDK clients
  * without a copy.
  */
-import { DATA_HEADER_BYTES } from "../client_protocol.ts";
+import { DATA_HEADER_BYTES } from "../protocol/sdk/frames.ts";
 import { type Bytes, setUint32 } from "../lib/bytes.ts";
 import { cutText } from "../lib/codec/cut_text.ts";
 import { type ErrorCode, FlotillaError } from "../lib/errors.ts";

@@ -1,10 +1,8 @@
-import { decodeFromClient } from "../client_protocol.ts";
 import type { ClientMemory } from "../connection/client_memory.ts";
 import type { Outbox } from "../connection/outbox.ts";
 import type { Directory } from "../directory/directory.ts";
 import type { Clock } from "../lib/clock.ts";
-import type { Bytes } from "../lib/bytes.ts";
-import { FlotillaError } from "../lib/errors.ts";
+import type { StreamReport } from "../protocol/commands.ts";
 import type { StreamsOptions } from "./contract.ts";
 import { Outlet } from "./outlet.ts";
 import type { StallWatch } from "./stall_watch.ts";
@@ -73,14 +71,7 @@ export class LocalStreams {
    *
    * @throws FlotillaError `malformed` for a frame that breaks the protocol.
    */
-  clientFrame(outbox: Outbox, frame: Bytes): void {
-    const said = decodeFromClient(frame);
-    if (!("stream" in said)) {
-      throw new FlotillaError(
-        "malformed",
-        `cannot read a client's frame: expected a stream frame, not ${said.kind}`,
-      );
-    }
+  reported(outbox: Outbox, said: StreamReport): void {
     const stream = this.#outlets.get(outbox)?.framed.get(said.stream);
     if (stream === undefined) return;
     if (said.kind === "credit") stream.credited(said.bytes, said.chunks);

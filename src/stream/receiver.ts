@@ -1,4 +1,5 @@
-import { encodeData, stampData, type StreamHead } from "../client_protocol.ts";
+import { encodeData, stampData } from "../protocol/sdk/frames.ts";
+import type { StreamHead } from "../protocol/values.ts";
 import { type Bytes, fromUtf8 } from "../lib/bytes.ts";
 import type { Timer } from "../lib/clock.ts";
 import { FlotillaError } from "../lib/errors.ts";
@@ -224,9 +225,9 @@ export class Receiver implements TargetHost {
     const outbox = this.#local.outbox(handle);
     if (outbox === undefined) return this.#refuse(index, "not-found", "");
     if (!outbox.open) return this.#refuse(index, "closed", "the connection is closing");
-    const isSdkClient = outbox.sink.envelope !== undefined;
-    const delivery = this.#opening.delivery ?? (isSdkClient ? "framed" : "message");
-    if (delivery === "framed" && !isSdkClient) {
+    const { hasStreams } = outbox.protocol;
+    const delivery = this.#opening.delivery ?? (hasStreams ? "framed" : "message");
+    if (delivery === "framed" && !hasStreams) {
       const instead = 'use delivery: "chunks" or "message"';
       return this.#refuse(index, "unauthorized", `only SDK clients can receive framed streams: ${instead}`);
     }

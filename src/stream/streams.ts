@@ -15,6 +15,7 @@ import { type CallingNode, StreamCall } from "./call.ts";
 import { checkStreamOptions, copyMetadata } from "./checks.ts";
 import type { StreamOptions, StreamProgress, StreamResult, StreamsOptions } from "./contract.ts";
 import { LocalPeer } from "./local_peer.ts";
+import type { StreamReport } from "../protocol/commands.ts";
 import { LocalStreams } from "./local_streams.ts";
 import { OutgoingStream } from "./outgoing.ts";
 import { type OpenedSource, openSource, type StreamSource } from "./source.ts";
@@ -182,8 +183,8 @@ export class ClusterStreams implements LinkService {
    *
    * @throws FlotillaError `malformed` for a frame that breaks the protocol.
    */
-  clientFrame(outbox: Outbox, frame: Bytes): void {
-    if (!this.#stopped) this.#local.clientFrame(outbox, frame);
+  reported(outbox: Outbox, report: StreamReport): void {
+    if (!this.#stopped) this.#local.reported(outbox, report);
   }
 
   /**

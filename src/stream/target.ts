@@ -1,4 +1,5 @@
-import { encodeAbort, encodeEnd, encodeOpen, type StreamHead } from "../client_protocol.ts";
+import { encodeAbort, encodeEnd, encodeOpen } from "../protocol/sdk/frames.ts";
+import type { StreamHead } from "../protocol/values.ts";
 import type { ClientMemory, Consumer } from "../connection/client_memory.ts";
 import type { SendOutcome } from "../connection/outbox.ts";
 import type { Bytes } from "../lib/bytes.ts";

@@ -2,22 +2,22 @@
 import { describe, expect, test } from "bun:test";
 import { Buffer } from "node:buffer";
 import { type ChannelAccess, type ClusterOptions, connect, silentLogger } from "../../mod.ts";
-import { Feeds } from "../../src/channel/feeds.ts";
+import { Feeds } from "../../src/channel/presence/feeds.ts";
 import { infoOf } from "../../src/channel/member_info.ts";
 import { MemberQueries } from "../../src/channel/member_queries.ts";
-import type { StoredMember } from "../../src/channel/stored_member.ts";
+import type { StoredMember } from "../../src/protocol/members.ts";
 import {
   decodeRenewal,
   decodeToClient,
   encodePublish,
   encodeRenewal,
-  encodeReply,
   encodeRequest,
   encodeSubscribe,
-  type Member,
   type RequestFrame,
   TOPIC,
-} from "../../src/client_protocol.ts";
+} from "../../src/protocol/sdk/frames.ts";
+import { encodeReply } from "../../src/protocol/relayed.ts";
+import type { Member } from "../../src/protocol/values.ts";
 import { SLOW_MS } from "../../src/connection/client_memory.ts";
 import type { Outbox } from "../../src/connection/outbox.ts";
 import { type Bytes, utf8 } from "../../src/lib/bytes.ts";
@@ -27,7 +27,8 @@ import { saltedKey } from "../../src/lib/collections/name_map.ts";
 import { Scheduler } from "../../src/load/scheduler.ts";
 import { TimeShare } from "../../src/load/time_share.ts";
 import { admissionOf, copyIdentity } from "../../src/gateway/admission.ts";
-import { ClientChannels } from "../../src/gateway/client_channels.ts";
+import { SDK } from "../../src/protocol/sdk/protocol.ts";
+import { SdkChannels } from "../support/sdk_channels.ts";
 import { ClientRights, RIGHT_BYTES } from "../../src/gateway/client_rights.ts";
 import type { RouteOptions } from "../../src/gateway/serving.ts";
 import { codeOf } from "../support/code_of.ts";
@@ -47,8 +48,8 @@ function request(topic: number, data: string | Uint8Array<ArrayBuffer>): Request
 }
 
 /** Connects a client without an identity to `node`, and returns the handler of its channel requests. */
-function clientOf(node: SimClusterNode, id: string, authorize?: RouteOptions["authorize"]): ClientChannels {
-  return new ClientChannels(node.cluster.serving, authorize, id, node.connect(id), copyIdentity({}));
+function clientOf(node: SimClusterNode, id: string, authorize?: RouteOptions["authorize"]): SdkChannels {
+  return new SdkChannels(node.cluster.serving, authorize, id, node.connect(id), copyIdentity({}));
 }
 
 /** Begins a burst with one message to a client that is not reading, and waits until the burst times out. */
@@ -162,7 +163,7 @@ describe("a client", () => {
     const cluster = new FakeCluster();
     cluster.clock = clock.view();
     const never = (): Promise<boolean> => new Promise(() => {});
-    const channels = new ClientChannels(
+    const channels = new SdkChannels(
       cluster.serving,
       never,
       "alice",
@@ -208,7 +209,7 @@ describe("a client", () => {
   ])("a client that sends %s in a request about channels gets an error", async (_, frame) => {
     const cluster = new FakeCluster();
     const sink = new FakeSink(cluster.clock);
-    const channels = new ClientChannels(cluster.serving, undefined, "alice", sink, copyIdentity({}));
+    const channels = new SdkChannels(cluster.serving, undefined, "alice", sink, copyIdentity({}));
     expect(["malformed", "invalid-option"]).toContain(await codeOf(channels.answer(frame)));
   });
 
@@ -356,7 +357,7 @@ describe("a client", () => {
     const client = (id: string) => {
       const sink = new FakeSink(sim.clock);
       node.cluster.registerConnection(id, { userId: id }, sink);
-      const channels = new ClientChannels(node.cluster.serving, undefined, id, sink, copyIdentity({}));
+      const channels = new SdkChannels(node.cluster.serving, undefined, id, sink, copyIdentity({}));
       return (index: number): Promise<string> => {
         const frame = request(TOPIC.subscribe, encodeSubscribe(`${index}`));
         return sim.settle(codeOf(channels.answer(frame)));
@@ -381,7 +382,7 @@ describe("a client", () => {
     const node = await sim.node("a", { nodeSubscriptionsMax: 20 });
     const names = Array.from({ length: 25 }, (_, index) => `${index}`);
     const identity = copyIdentity({ channels: Object.fromEntries(names.map((name) => [name, {}])) });
-    const client = new ClientChannels(node.cluster.serving, undefined, "ann", node.connect("ann"), identity);
+    const client = new SdkChannels(node.cluster.serving, undefined, "ann", node.connect("ann"), identity);
     const subscribe = (): Promise<string> =>
       sim.settle(codeOf(client.answer(request(TOPIC.subscribe, encodeSubscribe("0")))));
     client.subscribeInitially(names, []);
@@ -483,7 +484,7 @@ describe("a client", () => {
     for (const id of ["first", "second"]) {
       const sink = new FakeSink(sim.clock);
       cluster.registerConnection(id, { userId: "ann" }, sink);
-      const client = new ClientChannels(cluster.serving, undefined, id, sink, copyIdentity({}));
+      const client = new SdkChannels(cluster.serving, undefined, id, sink, copyIdentity({}));
       for (let index = 0; index < 20; index++) {
         const frame = request(TOPIC.subscribe, encodeSubscribe(`${index}`));
         expect(await sim.settle(codeOf(client.answer(frame)))).toBe("resolved");
@@ -573,9 +574,9 @@ describe("a client", () => {
       const { serving } = node.cluster;
       const alice = node.connect("alice", 125); // reads 1 Mbit/s
       await sim.settle(
-        new ClientChannels(serving, undefined, "alice", alice, copyIdentity({})).subscribe("room", true),
+        new SdkChannels(serving, undefined, "alice", alice, copyIdentity({})).subscribe("room", true),
       );
-      const mallory = new ClientChannels(
+      const mallory = new SdkChannels(
         serving,
         undefined,
         "mallory",
@@ -635,7 +636,7 @@ describe("a client", () => {
     const node = await sim.node("a", { channels: { room: { presence: true } } });
     const { serving } = node.cluster;
     const clients = Array.from({ length: 50 }, (_, index) => `client-${index}`)
-      .map((id) => new ClientChannels(serving, undefined, id, node.connect(id), copyIdentity({})));
+      .map((id) => new SdkChannels(serving, undefined, id, node.connect(id), copyIdentity({})));
     await sim.settle(Promise.all(clients.map((client) => client.subscribe("room", true))));
     const mallory = node.connect("mallory");
     for (let count = 0; count < 1_000; count++) {
@@ -774,7 +775,7 @@ describe("a client", () => {
     await sim.settle(Promise.all(ids.map((id) => node.cluster.channel("room").add(id))));
     const alice = node.connect("alice", 0);
     await sim.settle(
-      new ClientChannels(node.cluster.serving, undefined, "alice", alice, copyIdentity({})).subscribe(
+      new SdkChannels(node.cluster.serving, undefined, "alice", alice, copyIdentity({})).subscribe(
         "room",
         true,
       ),
@@ -814,7 +815,7 @@ describe("a client", () => {
     const names = Array.from({ length: 100 }, (_, index) => `${index}`);
     b.connect("bob");
     await sim.settle(Promise.all(names.slice(50).map((name) => b.cluster.channel(name).add("bob"))));
-    const alice = new ClientChannels(
+    const alice = new SdkChannels(
       a.cluster.serving,
       undefined,
       "alice",
@@ -834,7 +835,7 @@ describe("a client", () => {
     const node = await sim.node("a", { channels: { room: { presence: true } } });
     const { serving } = node.cluster;
     const identity = copyIdentity({ channels: { given: {} } });
-    const eve = new ClientChannels(serving, undefined, "eve", node.connect("eve"), identity);
+    const eve = new SdkChannels(serving, undefined, "eve", node.connect("eve"), identity);
     const subscribing = eve.subscribe("room", true);
     eve.ended();
     await sim.settle(subscribing);
@@ -906,7 +907,7 @@ describe("a node on which too many channel requests wait", () => {
     const authorize = ({ name }: { name: string }) => name === "lobby" || verdict.promise;
     const client = (id: string) => {
       const sink = node.connect(id);
-      const channels = new ClientChannels(node.cluster.serving, authorize, id, sink, copyIdentity({}));
+      const channels = new SdkChannels(node.cluster.serving, authorize, id, sink, copyIdentity({}));
       const ask = (topic: keyof typeof PAYLOADS, count: number, data = PAYLOADS[topic]("room")) =>
         Promise.all(
           Array.from({ length: count }, () => codeOf(channels.answer(request(TOPIC[topic], data)))),
@@ -989,7 +990,7 @@ describe("a node on which too many channel requests wait", () => {
     serving.channels.subscribe = (connectionId, sink, name, options) =>
       subscribe(connectionId, sink, name, options).then(() => void finished.push(name));
     const identity = copyIdentity({ channels: { news: {} } });
-    const eve = new ClientChannels(serving, () => true, "eve", node.connect("eve"), identity);
+    const eve = new SdkChannels(serving, () => true, "eve", node.connect("eve"), identity);
     eve.subscribeInitially(["news"], []);
     void eve.answer(request(TOPIC.subscribe, PAYLOADS.subscribe("sports")));
     await sim.clock.advance(100);
@@ -1087,7 +1088,7 @@ describe("a node on which too many channel requests wait", () => {
     await sim.whole();
     const { serving } = node.cluster;
     const identity = copyIdentity({ channels: { news: {} } });
-    const ann = new ClientChannels(serving, undefined, "ann", node.connect("ann"), identity);
+    const ann = new SdkChannels(serving, undefined, "ann", node.connect("ann"), identity);
     ann.subscribeInitially(["news"], []);
     await sim.clock.advance(100);
     sim.hub.partition([["b"]], { cut: true });
@@ -1236,7 +1237,7 @@ describe("a client that reads more slowly than members join and leave", () => {
     await using it = await watching(rooms);
     for (const room of rooms) for (let visits = 0; visits < 1_000; visits++) await it.visit(room);
     for (const room of rooms) {
-      await it.cluster.serving.channels.membersJson(
+      await it.cluster.serving.channels.membersForClient(
         "alice",
         it.alice,
         room,
@@ -1257,7 +1258,9 @@ describe("a client that reads more slowly than members join and leave", () => {
     for (const room of rooms) await it.visit(room);
     const { channels } = it.cluster.serving;
     const lists = Promise.all(
-      rooms.map((room) => channels.membersJson("alice", it.alice, room, new TimeShare(it.clock), () => {})),
+      rooms.map((room) =>
+        channels.membersForClient("alice", it.alice, room, new TimeShare(it.clock), () => {})
+      ),
     );
     await Promise.all([lists, it.clock.advance(900)]);
     expect(it.cluster.stats().queuedBytes).toBeLessThan(1_500_000);
@@ -1324,7 +1327,7 @@ describe("a client that reads more slowly than members join and leave", () => {
 /** Returns the parts of an outbox that `Feeds` uses. The outbox never runs out of room. */
 function unlimitedOutbox(clock: SimClock, send: Outbox["send"]): Outbox {
   const options = { outboxBytesMax: Infinity, sinkBytesMax: Infinity };
-  return { sink: new FakeSink(clock), options, queuedBytes: 0, send } as unknown as Outbox;
+  return { sink: new FakeSink(clock), protocol: SDK, options, queuedBytes: 0, send } as unknown as Outbox;
 }
 
 /** A fake `ChannelPresence`. `emit` calls the listener that was passed to `watch`. */

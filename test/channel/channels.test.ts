@@ -1,10 +1,13 @@
 import { describe, expect, test } from "bun:test";
 import { type ClusterOptions, silentLogger } from "../../mod.ts";
-import { Attendance } from "../../src/channel/attendance.ts";
+import { Attendance } from "../../src/channel/presence/attendance.ts";
 import { MemberLists } from "../../src/channel/member_lists.ts";
 import { MemberQueries, type PageQuery } from "../../src/channel/member_queries.ts";
-import { type StoredMember, withParsedInfo } from "../../src/channel/stored_member.ts";
-import { decodeToClient, encodeReply, KIND, type Member } from "../../src/client_protocol.ts";
+import { withParsedInfo } from "../../src/channel/stored_member.ts";
+import type { StoredMember } from "../../src/protocol/members.ts";
+import { decodeToClient, KIND } from "../../src/protocol/sdk/frames.ts";
+import { encodeReply } from "../../src/protocol/relayed.ts";
+import type { Member } from "../../src/protocol/values.ts";
 import { QUESTIONS_MAX } from "../../src/directory/options.ts";
 import type { Bytes } from "../../src/lib/bytes.ts";
 import { type Clock, sleep } from "../../src/lib/clock.ts";
@@ -12,6 +15,7 @@ import { FlotillaError } from "../../src/lib/errors.ts";
 import { utf8Length } from "../../src/lib/codec/utf8_length.ts";
 import { TimeShare } from "../../src/load/time_share.ts";
 import { ROUTER_DEFAULTS } from "../../src/router/contract.ts";
+import { SDK } from "../../src/protocol/sdk/protocol.ts";
 import { codeOf } from "../support/code_of.ts";
 import { FakeSink } from "../support/fake_sink.ts";
 import { longTest } from "../support/long_test.ts";
@@ -724,8 +728,8 @@ describe("members", () => {
     await sim.settle(Promise.all(ids.map((id) => a.cluster.channel("room:large").add(id, { info }))));
     const answered: string[] = [];
     const ask = (id: string, sink: FakeSink, name: string): Promise<unknown> =>
-      a.cluster.serving.channels.membersJson(id, sink, name, new TimeShare(sim.clock), () => {}).then(() =>
-        answered.push(name)
+      a.cluster.serving.channels.membersForClient(id, sink, name, new TimeShare(sim.clock), () => {}).then(
+        () => answered.push(name),
       );
     const burst = sinks.map((sink, index) => ask(`member-${index}`, sink, "room:large"));
     await sim.settle(Promise.all([...burst, ask("alice", a.connect("alice"), "room:small")]));
@@ -1678,7 +1682,7 @@ describe("members", () => {
     for (const id of lost) b.connect(id);
     await sim.settle(Promise.all(lost.map((id) => b.cluster.channel("room:1").add(id))));
     const ids = [...lost.map((_, index) => `watcher-${index}`), "asker", "quitter"];
-    const sinks = ids.map((id) => a.connect(id));
+    const sinks = ids.map((id) => Object.assign(a.connect(id), { protocol: SDK }));
     for (const presence of [false, true]) {
       await sim.settle(
         Promise.all(
@@ -1694,7 +1698,7 @@ describe("members", () => {
     // Checks that `asker` gets all earlier events before its member list, and that `quitter` gets no events
     // after it unsubscribes.
     const [asker, quitter] = sinks.splice(-2) as [FakeSink, FakeSink];
-    await sim.settle(channels.membersJson("asker", asker, "room:1", new TimeShare(sim.clock), () => {}));
+    await sim.settle(channels.membersForClient("asker", asker, "room:1", new TimeShare(sim.clock), () => {}));
     expect(asker.received.length).toBe(200);
     const beforeQuitting = quitter.received.length;
     channels.unsubscribe("quitter", quitter, "room:1");

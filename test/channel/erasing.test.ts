@@ -1,7 +1,7 @@
 /** What applications and subscribers see of listing and erasing, with either store. */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { Page } from "../../src/channel/history/page.ts";
-import { decodeFeedFrame } from "../../src/client_protocol/logs.ts";
+import { decodeFeedFrame } from "../../src/protocol/sdk/logs.ts";
 import { silentLogger } from "../../src/lib/logger.ts";
 import { offsetOf } from "../../src/lib/offset.ts";
 import { seededRandom } from "../../src/lib/random.ts";
@@ -9,6 +9,7 @@ import { ClusterLinks } from "../../src/link/links.ts";
 import { HISTORY_PORT } from "../../src/link/ports.ts";
 import { noticeOf, TOMBSTONE } from "../../src/log/deletions.ts";
 import { encodeEntry } from "../../src/log/entry.ts";
+import { sdkProtocol } from "../../src/protocol/sdk/protocol.ts";
 import { failureOf, LogNodes, numbers, record } from "../support/log_nodes.ts";
 import { someRedis, withoutBrokers } from "../support/redis.ts";
 import { backupOf, chunksOf, SimStores } from "../support/sim_stores.ts";
@@ -200,8 +201,9 @@ test("an SDK that does not know deletions gets only the messages of a page, and 
     from,
     contents.map((bytes, at) => ({ offset: offsets[at], time: 1, bytes })),
   );
-  expect(decodeFeedFrame(page.frameFor("c", ["history", "deleted"])).entries.length).toBe(2);
-  expect(decodeFeedFrame(page.frameFor("c", ["history"]))).toMatchObject({
+  expect(decodeFeedFrame(page.frameFor("c", sdkProtocol(["history", "deleted"]).histories)).entries.length)
+    .toBe(2);
+  expect(decodeFeedFrame(page.frameFor("c", sdkProtocol(["history"]).histories))).toMatchObject({
     from,
     to: offsets[2],
     entries: [{ data: "stays", offset: offsets[1] }],

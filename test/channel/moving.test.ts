@@ -1,13 +1,14 @@
 /** Tests publications and subscriptions that are in flight while a node is drained or shuts down. */
 import { expect, test } from "bun:test";
 import { type Cluster, connect, type FlotillaClient, type Published, silentLogger } from "../../mod.ts";
-import { encodePublish, encodeRequest, encodeSubscribe, TOPIC } from "../../src/client_protocol.ts";
+import { encodePublish, encodeRequest, encodeSubscribe, TOPIC } from "../../src/protocol/sdk/frames.ts";
 import { systemClock } from "../../src/lib/clock.ts";
 import { seededRandom } from "../../src/lib/random.ts";
 import type { SocketEvents } from "../../src/net/socket.ts";
 import { copyIdentity } from "../../src/gateway/admission.ts";
 import { opener } from "../../src/gateway/opener.ts";
 import { MemoryHub } from "../../transports/memory.ts";
+import { PLAIN } from "../../src/protocol/plain/protocol.ts";
 import { openClient } from "../support/open_client.ts";
 import { type ServedNode, serveNode } from "../support/served_node.ts";
 import { SimClock } from "../support/sim_clock.ts";
@@ -133,7 +134,7 @@ test("a node that shuts down while joining does not close a subscribing client a
     {
       url: "ws://b/ws?channel=news",
       headers: new Headers(),
-      isSdk: false,
+      protocol: PLAIN,
       remote: undefined,
       messageBytesMax: 100,
       closeCount: 0,

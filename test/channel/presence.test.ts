@@ -1,7 +1,7 @@
 /** Tests `Presence` without a cluster, so that a test controls the order of changes that would otherwise race. */
 import { expect, test } from "bun:test";
 import { silentLogger } from "../../mod.ts";
-import { Presence } from "../../src/channel/presence.ts";
+import { Presence } from "../../src/channel/presence/presence.ts";
 import { encodeMember } from "../../src/channel/stored_member.ts";
 import { Claims } from "../../src/replica/claims.ts";
 import type { Owner } from "../../src/replica/table.ts";

@@ -7,7 +7,8 @@ import { expect, test } from "bun:test";
 import { type ChannelAccess, silentLogger } from "../../mod.ts";
 import { connect } from "../../src/client/connect.ts";
 import type { FlotillaClient } from "../../src/client/contract.ts";
-import { encodePong, isPing, type Member } from "../../src/client_protocol.ts";
+import { encodePong, isPing } from "../../src/protocol/sdk/frames.ts";
+import type { Member } from "../../src/protocol/values.ts";
 import type { Bytes } from "../../src/lib/bytes.ts";
 import { sleep } from "../../src/lib/clock.ts";
 import { hasCode } from "../../src/lib/errors.ts";
@@ -15,6 +16,7 @@ import { type Random, randomBelow, seededRandom } from "../../src/lib/random.ts"
 import { type Admission, admissionOf } from "../../src/gateway/admission.ts";
 import { opener } from "../../src/gateway/opener.ts";
 import { FakeSocket } from "../client/fake_node.ts";
+import { SDK } from "../../src/protocol/sdk/protocol.ts";
 import { firstSeed, report } from "../support/measure.ts";
 import { scale } from "../support/scale.ts";
 import { SimCluster, type SimClusterNode } from "../support/sim_cluster.ts";
@@ -290,7 +292,7 @@ class World {
     const arrival = {
       url,
       headers: new Headers(),
-      isSdk: true,
+      protocol: SDK,
       remote: undefined,
       messageBytesMax: 9_999,
       closeCount: 0,

@@ -8,7 +8,7 @@ import {
   encodeSubscribe,
   SUBPROTOCOL,
   TOPIC,
-} from "../../src/client_protocol.ts";
+} from "../../src/protocol/sdk/frames.ts";
 import type { SocketEvents } from "../../src/net/socket.ts";
 import type { OpenSocket } from "../../src/sockets/contract.ts";
 import { FakeSink } from "../support/fake_sink.ts";

@@ -3,17 +3,15 @@ import { describe, expect, test } from "bun:test";
 import { type ChannelAccess, type Identity, silentLogger } from "../../mod.ts";
 import {
   encodePublish,
-  encodeRenewal,
+  encodeRenew,
   encodeSubscribe,
   type RequestFrame,
   TOPIC,
-} from "../../src/client_protocol.ts";
+} from "../../src/protocol/sdk/frames.ts";
 import { admissionOf, copyIdentity } from "../../src/gateway/admission.ts";
-import { ClientChannels } from "../../src/gateway/client_channels.ts";
+import { SdkChannels } from "../support/sdk_channels.ts";
 import { Expiry } from "../../src/gateway/expiry.ts";
-import { concatBytes, utf8 } from "../../src/lib/bytes.ts";
 import { sleep } from "../../src/lib/clock.ts";
-import { NO_EVENTS } from "../../src/net/socket.ts";
 import { codeOf } from "../support/code_of.ts";
 import { FakeSink } from "../support/fake_sink.ts";
 import { SimClock } from "../support/sim_clock.ts";
@@ -24,7 +22,7 @@ interface World extends AsyncDisposable {
   readonly sim: SimCluster;
   readonly node: SimClusterNode;
   readonly sink: FakeSink;
-  readonly channels: ClientChannels;
+  readonly channels: SdkChannels;
   /** The errors that the node has logged. */
   readonly errors: string[];
   request(topic: number, data: string | Uint8Array): Promise<string>;
@@ -42,7 +40,7 @@ async function world(
   const node = await sim.node("a", { logger, channels: { "room:*": { presence: true } } });
   await sim.clock.runUntil(() => node.cluster.ready);
   const sink = node.connect("alice");
-  const channels = new ClientChannels(node.cluster.serving, authorize, "alice", sink, copyIdentity(identity));
+  const channels = new SdkChannels(node.cluster.serving, authorize, "alice", sink, copyIdentity(identity));
   return {
     sim,
     node,
@@ -68,16 +66,19 @@ async function world(
   };
 }
 
+const queryOf = (parameters: Record<string, string>): string => `${new URLSearchParams(parameters)}`;
+
 /** Makes the credentials of the client `alice` expire in one second. Each renewal calls `authenticate`. */
 function expiryOf(
   { node, sink, channels }: World,
   authenticate: (request: Request) => Identity | Promise<Identity>,
 ): Expiry {
   const { serving } = node.cluster;
-  return new Expiry(NO_EVENTS, Object.assign(sink, { terminate: () => {} }), {
+  return new Expiry(Object.assign(sink, { terminate: () => {} }), {
     identity: copyIdentity({ connectionId: "alice", expiresAt: node.clock.wallTime() + 1_000 }),
     url: "ws://node.test/ws?app=1&app=2&token=first",
     headers: new Headers(),
+    request: encodeRenew(),
     identify: async (request) => admissionOf(await authenticate(request), null, serving),
     renewed: (identity) => void channels.renewed(identity),
   }, serving);
@@ -307,7 +308,7 @@ test.each<[string, unknown]>([
 test("a client cannot subscribe if the server has neither authorize nor the option `dev`", async () => {
   await using it = await world(() => true);
   const serving = { ...it.node.cluster.serving, dev: false };
-  const channels = new ClientChannels(serving, undefined, "alice", it.sink, copyIdentity({}));
+  const channels = new SdkChannels(serving, undefined, "alice", it.sink, copyIdentity({}));
   expect(await codeOf(it.sim.settle(channels.subscribe("news")))).toBe("unauthorized");
   expect(await it.members("news")).toEqual([]);
 });
@@ -463,19 +464,20 @@ describe("new credentials", () => {
     const renewed: unknown[] = [];
     let userId = "ann";
     const identity = () => copyIdentity({ userId, expiresAt: clock.wallTime() + 200_000 });
-    const expiry = new Expiry(NO_EVENTS, sink, {
+    const expiry = new Expiry(sink, {
       identity: identity(),
       url: "ws://node.test/ws",
       headers: new Headers(),
+      request: encodeRenew(),
       identify: async () => ({ admitted: true, connectionId: "2", ownId: false, identity: identity() }),
       renewed: ({ userId }) => void renewed.push(userId),
     }, { clock, countRejection: () => {} });
     await clock.advance(150_000);
-    expiry.message(encodeRenewal({}));
+    expiry.takes(queryOf({}));
     await clock.advance(150_000);
     expect([renewed, sink.closedWith]).toEqual([["ann"], undefined]);
     userId = "bob";
-    expiry.message(encodeRenewal({}));
+    expiry.takes(queryOf({}));
     await clock.advance(60_000);
     expect([renewed.length, sink.closedWith?.code]).toEqual([1, 4001]);
   });
@@ -494,16 +496,17 @@ describe("new credentials", () => {
     const sink = Object.assign(new FakeSink(clock), {
       terminate: () => {},
       send() {
-        clock.timer(0, () => expiry.message(encodeRenewal(query(firstExpiresAt - clock.wallTime()))));
+        clock.timer(0, () => expiry.takes(queryOf(query(firstExpiresAt - clock.wallTime()))));
         return true;
       },
     });
     const firstExpiresAt = clock.wallTime() + lifetimeMs;
     const accepted: number[] = [];
-    const expiry: Expiry = new Expiry(NO_EVENTS, sink, {
+    const expiry: Expiry = new Expiry(sink, {
       identity: copyIdentity({ expiresAt: firstExpiresAt }),
       url: "ws://node.test/ws",
       headers: new Headers(),
+      request: encodeRenew(),
       identify: async () => {
         const expiresAt = firstExpiresAt + gainMs(firstExpiresAt - clock.wallTime());
         return { admitted: true, connectionId: "1", ownId: false, identity: copyIdentity({ expiresAt }) };
@@ -552,10 +555,11 @@ describe("new credentials", () => {
     const clock = new SimClock();
     const view = clock.view();
     const sink = Object.assign(new FakeSink(view), { terminate: () => {} });
-    new Expiry(NO_EVENTS, sink, {
+    new Expiry(sink, {
       identity: copyIdentity({ expiresAt: view.wallTime() + 3_601_000 }),
       url: "ws://node.test/ws",
       headers: new Headers(),
+      request: encodeRenew(),
       identify: () => new Promise(() => {}),
       renewed: () => {},
     }, { clock: view, countRejection: () => {} });
@@ -579,7 +583,7 @@ describe("new credentials", () => {
     const keepRenewing = async (pauseMs: number): Promise<void> => {
       for (let renewal = 0; renewal < 30; renewal++) {
         await it.sim.clock.advance(pauseMs);
-        expiry.message(encodeRenewal({}));
+        expiry.takes(queryOf({}));
       }
     };
     await keepRenewing(990);
@@ -611,33 +615,17 @@ describe("new credentials", () => {
       const urls: string[] = [];
       const expiry = expiryOf(it, ({ url }) => (urls.push(url), {}));
       await it.sim.clock.advance(800);
-      expiry.message(concatBytes(encodeRenewal({}), utf8(part.repeat(count))));
+      expiry.takes(part.repeat(count));
       await it.sim.clock.advance(1);
       expect([urls, it.sink.closedWith]).toEqual([[], undefined]);
     },
   );
 
-  test("a client is closed with 1002 if its new credentials are longer than a URL may be", async () => {
-    await using it = await world(() => true);
-    const queries: string[] = [];
-    const expiry = expiryOf(it, ({ url }) => {
-      queries.push(new URL(url).search);
-      return {};
-    });
-    await it.sim.clock.advance(800);
-    const token = "x".repeat(16_384 - encodeRenewal({ token: "" }).byteLength);
-    expiry.message(encodeRenewal({ token }));
-    expiry.message(encodeRenewal({ token: `${token}x` }));
-    await it.sim.clock.advance(1);
-    expect(it.sink.closedWith?.code).toBe(1002);
-    expect(queries).toEqual([`?app=1&app=2&token=${token}`]);
-  });
-
   test("a signed-in client cannot extend its session by renewing with anonymous credentials", async () => {
     await using it = await world(() => true);
     const expiry = expiryOf(it, () => ({}));
     await it.sim.clock.advance(600);
-    expiry.message(encodeRenewal({}));
+    expiry.takes(queryOf({}));
     await it.sim.clock.advance(600);
     expect(it.sink.closedWith?.code).toBe(4001);
   });
@@ -648,8 +636,8 @@ describe("new credentials", () => {
     const answers = [old.promise];
     const expiry = expiryOf(it, () => answers.shift() ?? { connectionId: "alice", channels: { new: {} } });
     await it.sim.clock.advance(800);
-    expiry.message(encodeRenewal({ token: "old" }));
-    expiry.message(encodeRenewal({ token: "new" }));
+    expiry.takes(queryOf({ token: "old" }));
+    expiry.takes(queryOf({ token: "new" }));
     await it.sim.clock.advance(1);
     old.resolve({ connectionId: "alice", channels: { old: {} } });
     await it.sim.clock.advance(1);

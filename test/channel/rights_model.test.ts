@@ -16,13 +16,14 @@ import {
   isPing,
   KIND,
   TOPIC,
-} from "../../src/client_protocol.ts";
+} from "../../src/protocol/sdk/frames.ts";
 import type { Bytes } from "../../src/lib/bytes.ts";
 import { sleep } from "../../src/lib/clock.ts";
 import { type Random, randomBelow, seededRandom } from "../../src/lib/random.ts";
 import { type Admission, identify } from "../../src/gateway/admission.ts";
 import { opener } from "../../src/gateway/opener.ts";
 import { FakeSocket } from "../client/fake_node.ts";
+import { SDK } from "../../src/protocol/sdk/protocol.ts";
 import { firstSeed, report } from "../support/measure.ts";
 import { scale } from "../support/scale.ts";
 import { SimCluster, type SimClusterNode } from "../support/sim_cluster.ts";
@@ -318,7 +319,7 @@ class World {
     const arrival = {
       url: socket.url,
       headers: new Headers(),
-      isSdk: true,
+      protocol: SDK,
       remote: REMOTE,
       messageBytesMax: 999,
       closeCount: 0,

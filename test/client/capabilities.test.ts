@@ -1,6 +1,7 @@
 import { afterEach, expect, test } from "bun:test";
 import { connect, silentLogger } from "../../mod.ts";
-import { CAPABILITIES, decodeToClient, encodeHello, KIND } from "../../src/client_protocol.ts";
+import { CAPABILITIES, decodeToClient, encodeHello, KIND } from "../../src/protocol/sdk/frames.ts";
+import { sdkProtocol } from "../../src/protocol/sdk/protocol.ts";
 import { utf8 } from "../../src/lib/bytes.ts";
 import { serveNode } from "../support/served_node.ts";
 
@@ -19,7 +20,7 @@ test("a node learns which of its capabilities an SDK client has, before the clie
   const client = await connect(`${node.url}/ws`);
   await client.request("");
   client.close();
-  expect(sinks.map(({ capabilities }) => capabilities)).toEqual([CAPABILITIES]);
+  expect(sinks.map(({ protocol }) => protocol)).toEqual([sdkProtocol(CAPABILITIES)]);
 });
 
 test("the SDK uses no capability that the node has not named, and ignores those that it does not know", () => {

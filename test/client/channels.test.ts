@@ -7,14 +7,13 @@ import {
   encodeMissed,
   encodePong,
   encodePresence,
-  encodePublicationHead,
   encodeRemoved,
-  encodeReply,
   encodeSkipped,
-  type Member,
   type RequestFrame,
   TOPIC,
-} from "../../src/client_protocol.ts";
+} from "../../src/protocol/sdk/frames.ts";
+import { encodePublicationHead, encodeReply } from "../../src/protocol/relayed.ts";
+import type { Member } from "../../src/protocol/values.ts";
 import { ORIGINS_MAX } from "../../src/client/seen_publications.ts";
 import { concatBytes, utf8 } from "../../src/lib/bytes.ts";
 import { every } from "../../src/lib/clock.ts";

@@ -9,11 +9,11 @@ import {
   encodeHello,
   encodeMessage,
   encodeOpen,
-  encodeReply,
   encodeRequest,
   type RequestFrame,
   TOPIC,
-} from "../../src/client_protocol.ts";
+} from "../../src/protocol/sdk/frames.ts";
+import { encodeReply } from "../../src/protocol/relayed.ts";
 import type { NewConnection } from "../../src/client/contract.ts";
 import { type Bytes, concatBytes, utf8 } from "../../src/lib/bytes.ts";
 import { type Logger, silentLogger } from "../../src/lib/logger.ts";

@@ -6,7 +6,7 @@ import {
   encodeHello,
   encodeRenew,
   SUBPROTOCOL,
-} from "../../src/client_protocol.ts";
+} from "../../src/protocol/sdk/frames.ts";
 import { connect } from "../../src/client/connect.ts";
 import type { ConnectOptions, WebSocketConstructor } from "../../src/client/contract.ts";
 import type { Bytes } from "../../src/lib/bytes.ts";

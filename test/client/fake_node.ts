@@ -14,9 +14,9 @@ import {
   isLong,
   isPing,
   KIND,
-  type StreamHead,
   SUBPROTOCOL,
-} from "../../src/client_protocol.ts";
+} from "../../src/protocol/sdk/frames.ts";
+import type { StreamHead } from "../../src/protocol/values.ts";
 import { connect } from "../../src/client/connect.ts";
 import type {
   ConnectOptions,

@@ -4,7 +4,7 @@
  */
 import { afterEach, beforeEach, expect, test } from "bun:test";
 import type { FlotillaClient } from "../../src/client/contract.ts";
-import { encodePresence } from "../../src/client_protocol.ts";
+import { encodePresence } from "../../src/protocol/sdk/frames.ts";
 import { SimClock } from "../support/sim_clock.ts";
 import { FakeNode } from "./fake_node.ts";
 

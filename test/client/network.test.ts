@@ -1,7 +1,7 @@
 /** How a client notices that the network or its node is gone, although the socket does not close. */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { connect } from "../../src/client/connect.ts";
-import { encodeGoodbye, encodeLong } from "../../src/client_protocol.ts";
+import { encodeGoodbye, encodeLong } from "../../src/protocol/sdk/frames.ts";
 import type { Clock } from "../../src/lib/clock.ts";
 import type { ConnectOptions, FlotillaClient } from "../../src/client/contract.ts";
 import { codeOf } from "../support/code_of.ts";

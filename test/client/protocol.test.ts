@@ -17,7 +17,7 @@ import {
   type FromClient,
   KIND,
   type ToClient,
-} from "../../src/client_protocol.ts";
+} from "../../src/protocol/sdk/frames.ts";
 import { type Bytes, concatBytes, utf8 } from "../../src/lib/bytes.ts";
 import { FlotillaError } from "../../src/lib/errors.ts";
 import { randomBelow, seededRandom } from "../../src/lib/random.ts";

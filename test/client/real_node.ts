@@ -9,9 +9,9 @@ import {
   type FromClient,
   isLong,
   KIND,
-  type StreamHead,
   SUBPROTOCOL,
-} from "../../src/client_protocol.ts";
+} from "../../src/protocol/sdk/frames.ts";
+import type { StreamHead } from "../../src/protocol/values.ts";
 import type { Bytes } from "../../src/lib/bytes.ts";
 import type { Socket, SocketEvents } from "../../src/net/socket.ts";
 import type { Listener } from "../../src/sockets/contract.ts";

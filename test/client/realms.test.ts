@@ -1,7 +1,7 @@
 /** An iframe has its own `Uint8Array` and `ArrayBuffer` classes, and so has an application's test that uses jsdom. */
 import { expect, test } from "bun:test";
 import { runInNewContext } from "node:vm";
-import { encodeMessage, encodeRequest, SENDER_BYTES, TOPIC } from "../../src/client_protocol.ts";
+import { encodeMessage, encodeRequest, SENDER_BYTES, TOPIC } from "../../src/protocol/sdk/frames.ts";
 import type { Bytes } from "../../src/lib/bytes.ts";
 import { until } from "../support/until.ts";
 import { connected } from "./fake_node.ts";

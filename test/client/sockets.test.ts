@@ -2,7 +2,7 @@
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { createHash } from "node:crypto";
 import { type AddressInfo, createServer } from "node:net";
-import { encodeData, encodeOpen } from "../../src/client_protocol.ts";
+import { encodeData, encodeOpen } from "../../src/protocol/sdk/frames.ts";
 import { connect } from "../../src/client/connect.ts";
 import type { IncomingStream } from "../../src/client/contract.ts";
 import type { Bytes } from "../../src/lib/bytes.ts";

@@ -1,6 +1,6 @@
 /** Receiving and reading streams. Uses sockets in memory. */
 import { describe, expect, test } from "bun:test";
-import { encodeEnd, encodeMessage } from "../../src/client_protocol.ts";
+import { encodeEnd, encodeMessage } from "../../src/protocol/sdk/frames.ts";
 import type { FlotillaClient, IncomingStream } from "../../src/client/contract.ts";
 import { type Bytes, utf8 } from "../../src/lib/bytes.ts";
 import { until } from "../support/until.ts";

@@ -3,7 +3,8 @@ import { describe, expect, test } from "bun:test";
 import type { DrainOptions, DrainReport } from "../../src/cluster/contract.ts";
 import type { ClusterOptions } from "../../src/cluster/options.ts";
 import { createCluster } from "../../src/create.ts";
-import { encodeMessage, encodeReply } from "../../src/client_protocol.ts";
+import { encodeMessage } from "../../src/protocol/sdk/frames.ts";
+import { encodeReply } from "../../src/protocol/relayed.ts";
 import { sleep } from "../../src/lib/clock.ts";
 import { every } from "../../src/lib/clock.ts";
 import { silentLogger } from "../../src/lib/logger.ts";
@@ -802,7 +803,7 @@ describe("a leaving node with members of presence channels", () => {
         void a.cluster.channel(room).add(id, { info });
         if (loads(room)) {
           await sim.settle(
-            a.cluster.serving.channels.membersJson(id, sink, room, new TimeShare(sim.clock), () => {}),
+            a.cluster.serving.channels.membersForClient(id, sink, room, new TimeShare(sim.clock), () => {}),
           );
         }
       }

@@ -7,7 +7,7 @@ const MEMORY_BYTES = 256_000_000;
 // The library computes its defaults when it is imported.
 process.constrainedMemory = () => MEMORY_BYTES;
 const { copyIdentity } = await import("../../src/gateway/admission.ts");
-const { ClientChannels } = await import("../../src/gateway/client_channels.ts");
+const { SdkChannels } = await import("../support/sdk_channels.ts");
 const { SimCluster } = await import("../support/sim_cluster.ts");
 
 const sim = new SimCluster(1);
@@ -19,7 +19,7 @@ gc();
 const before = process.memoryUsage().heapUsed;
 while (!serving.channels.isFull) {
   const id = `client-${clients.length}`;
-  const client = new ClientChannels(serving, () => true, id, node.connect(id), copyIdentity({}));
+  const client = new SdkChannels(serving, () => true, id, node.connect(id), copyIdentity({}));
   clients.push(client);
   // With one character such as €, a string takes two bytes for each character.
   const names = Array.from({ length: 500 }, (_, index) => `€${id}:${index}`.padEnd(250, "x"));

@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { createCluster, type Listener, type ServableCluster, serve } from "../../mod.ts";
-import { KIND } from "../../src/client_protocol.ts";
+import { KIND } from "../../src/protocol/sdk/frames.ts";
 import { MemoryHub, seededRandom } from "../../src/testing.ts";
 import { codeOf } from "../support/code_of.ts";
 import { pendingCrypto } from "../support/pending_crypto.ts";

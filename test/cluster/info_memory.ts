@@ -1,7 +1,7 @@
 /** Prints the memory of a member whose `info` is large when it is parsed. Run by `memory.mixed.test.ts`. */
 import process from "node:process";
 import { copyIdentity } from "../../src/gateway/admission.ts";
-import { ClientChannels } from "../../src/gateway/client_channels.ts";
+import { SdkChannels } from "../support/sdk_channels.ts";
 import { SimCluster } from "../support/sim_cluster.ts";
 
 declare function gc(): void;
@@ -17,7 +17,7 @@ const sim = new SimCluster(3);
 const node = await sim.node("a", { channels: { "*": { presence: true } } });
 const sink = node.connectSdk("eve");
 const authorize = () => ({ info: Array.from({ length: 340 }, () => ({})) });
-const client = new ClientChannels(node.cluster.serving, authorize, "eve", sink, copyIdentity({}));
+const client = new SdkChannels(node.cluster.serving, authorize, "eve", sink, copyIdentity({}));
 const before = heapBytes();
 const bytesEach = (): number => Math.round((heapBytes() - before) / CHANNELS);
 for (let index = 0; index < CHANNELS; index++) await sim.settle(client.subscribe(`${index}`, true));

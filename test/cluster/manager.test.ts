@@ -1,12 +1,6 @@
 import { describe, expect, test } from "bun:test";
-import {
-  decodeToClient,
-  encodeGoodbye,
-  encodeMessage,
-  encodePing,
-  encodePong,
-  encodeReply,
-} from "../../src/client_protocol.ts";
+import { decodeToClient, encodeGoodbye, encodeMessage, encodePong } from "../../src/protocol/sdk/frames.ts";
+import { encodeReply } from "../../src/protocol/relayed.ts";
 import type { ConnectionSink } from "../../src/connection/sink.ts";
 import { createCluster } from "../../src/create.ts";
 import { FlotillaError } from "../../src/lib/errors.ts";
@@ -215,11 +209,11 @@ describe("a node of the cluster", () => {
   test("a node answers an SDK client's ping only if nothing is queued for that client", async () => {
     const sim = new SimCluster(7);
     const node = await sim.node("a");
-    const sink = node.connect("alice");
-    node.cluster.serving.clientFrame("alice", sink, encodePing());
+    const sink = node.connectSdk("alice");
+    node.cluster.serving.reported("alice", sink, { kind: "ping" });
     expect(sink.received).toEqual([encodePong()]);
     sink.bytesPerMs = 0;
-    for (let ping = 0; ping < 3; ping++) node.cluster.serving.clientFrame("alice", sink, encodePing());
+    for (let ping = 0; ping < 3; ping++) node.cluster.serving.reported("alice", sink, { kind: "ping" });
     expect(sink.bufferedBytes).toBe(1);
     await sim.stop();
   });
@@ -229,7 +223,7 @@ describe("a node of the cluster", () => {
     const node = await sim.node("a");
     const sink = node.connectSdk("alice");
     await sim.settle(node.cluster.drain({ force: true }));
-    node.cluster.serving.clientFrame("alice", sink, encodePing());
+    node.cluster.serving.reported("alice", sink, { kind: "ping" });
     expect(sink.received).toEqual([encodeGoodbye(null), encodePong()]);
     await sim.stop();
   });

@@ -4,7 +4,8 @@
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { connect } from "../../src/client/connect.ts";
-import { encodeHello, encodePresence, encodeReply } from "../../src/client_protocol.ts";
+import { encodeHello, encodePresence } from "../../src/protocol/sdk/frames.ts";
+import { encodeReply } from "../../src/protocol/relayed.ts";
 import { FakeSocket } from "../client/fake_node.ts";
 import { SimClock } from "../support/sim_clock.ts";
 

@@ -1,7 +1,8 @@
 /** Answers a burst of 100 requests with 1 MB each, and prints how many replies stay cached. Needs `gc()`. */
 import { setTimeout as sleep } from "node:timers/promises";
-import { type RequestFrame, TOPIC } from "../../src/client_protocol.ts";
+import { type RequestFrame, TOPIC } from "../../src/protocol/sdk/frames.ts";
 import { systemClock } from "../../src/lib/clock.ts";
+import { SDK } from "../../src/protocol/sdk/protocol.ts";
 import { Replies } from "../../src/gateway/replies.ts";
 
 declare function gc(): void;
@@ -18,7 +19,14 @@ const replies = await Promise.all(Array.from({ length: 100 }, async (_, number) 
     topic: TOPIC.application,
     data: "",
   };
-  return new WeakRef(await cache.to(request, 0, () => Promise.resolve(new Uint8Array(1_000_000))));
+  return new WeakRef(
+    await cache.to(
+      request,
+      0,
+      SDK.requests,
+      () => Promise.resolve({ kind: "data", data: new Uint8Array(1_000_000) }),
+    ),
+  );
 }));
 // A WeakRef keeps its target alive until the current turn of the event loop ends.
 await sleep(0);

@@ -1,6 +1,6 @@
 /** Sends 100 long replies to a client that never reads, and prints how many stay in memory. Needs `gc()`. */
 import { setTimeout as sleep } from "node:timers/promises";
-import { encodeReply } from "../../src/client_protocol.ts";
+import { encodeReply } from "../../src/protocol/relayed.ts";
 import { SimCluster } from "../support/sim_cluster.ts";
 
 declare function gc(): void;

@@ -1,8 +1,8 @@
 /** Tests how a node handles bursts if its listeners, request handlers or `authorize` are slow. Runs in virtual time. */
 import { describe, expect, test } from "bun:test";
-import { encodePublish, TOPIC } from "../../src/client_protocol.ts";
+import { encodePublish, TOPIC } from "../../src/protocol/sdk/frames.ts";
 import { copyIdentity } from "../../src/gateway/admission.ts";
-import { ClientChannels } from "../../src/gateway/client_channels.ts";
+import { SdkChannels } from "../support/sdk_channels.ts";
 import { codeOf } from "../support/code_of.ts";
 import { SimCluster, type SimClusterNode } from "../support/sim_cluster.ts";
 import { longTest } from "../support/long_test.ts";
@@ -240,12 +240,12 @@ describe("a slow onNodeRequest handler", () => {
 
 describe("a slow `authorize`", () => {
   /** Connects a client to node `b`. The client may use all channels, but each check runs the slow code. */
-  function clientOf({ b, slow }: Awaited<ReturnType<typeof world>>, id: string): ClientChannels {
+  function clientOf({ b, slow }: Awaited<ReturnType<typeof world>>, id: string): SdkChannels {
     const authorize = ({ name }: { name: string }): boolean => (slow.run(name), true);
-    return new ClientChannels(b.cluster.serving, authorize, id, b.connect(id), copyIdentity({}));
+    return new SdkChannels(b.cluster.serving, authorize, id, b.connect(id), copyIdentity({}));
   }
 
-  function publish(client: ClientChannels, channel: string, text: string): Promise<string> {
+  function publish(client: SdkChannels, channel: string, text: string): Promise<string> {
     const request = { kind: "request", number: 1, ageMs: 0, sender: new Uint8Array(12) } as const;
     return client.answer({ ...request, topic: TOPIC.publish, data: encodePublish(channel, text) });
   }
@@ -318,7 +318,7 @@ describe("a slow `authorize`", () => {
     let mustHang = false;
     const authorize = ({ action }: { action: string }): boolean | Promise<boolean> =>
       mustHang && action === "subscribe" ? new Promise(() => {}) : true;
-    const ann = new ClientChannels(cluster.serving, authorize, "ann", it.b.connect("ann"), copyIdentity({}));
+    const ann = new SdkChannels(cluster.serving, authorize, "ann", it.b.connect("ann"), copyIdentity({}));
     await it.sim.settle(ann.subscribe("room"));
     mustHang = true;
     void ann.renewed(copyIdentity({}));

@@ -1,8 +1,8 @@
 /** Prints the extra memory that a subscribe request takes while it waits for a silent peer. Needs `gc()`. */
 import process from "node:process";
-import { encodeSubscribe, TOPIC } from "../../src/client_protocol.ts";
+import { encodeSubscribe, TOPIC } from "../../src/protocol/sdk/frames.ts";
 import { copyIdentity } from "../../src/gateway/admission.ts";
-import { ClientChannels } from "../../src/gateway/client_channels.ts";
+import { SdkChannels } from "../support/sdk_channels.ts";
 import { SimCluster } from "../support/sim_cluster.ts";
 
 declare function gc(): void;
@@ -21,7 +21,7 @@ async function heapAfter(ms: number): Promise<number> {
   return process.memoryUsage().heapUsed;
 }
 
-const eve = new ClientChannels(
+const eve = new SdkChannels(
   node.cluster.serving,
   () => true,
   "eve",

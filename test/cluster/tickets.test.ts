@@ -12,7 +12,7 @@ import {
   SUBPROTOCOL,
   type ToClient,
   TOPIC,
-} from "../../src/client_protocol.ts";
+} from "../../src/protocol/sdk/frames.ts";
 import { TICKET_MS } from "../../src/cluster/tickets.ts";
 import { type Clock, systemClock } from "../../src/lib/clock.ts";
 import { MoveCluster } from "../support/move_cluster.ts";

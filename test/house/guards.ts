@@ -215,7 +215,7 @@ export const GUARDS: readonly Guard[] = [
   {
     harm: "a node does not recognize a repeated request",
     file: "src/gateway/replies.ts",
-    guard: "if (known !== undefined) return frameForRetry(known, number, connectedAt);",
+    guard: "if (known !== undefined) return frameForRetry(known, connectedAt, lost);",
     instead: "",
     testFile: "test/server/sdk_clients.test.ts",
     testName:
@@ -328,7 +328,7 @@ export const GUARDS: readonly Guard[] = [
   {
     harm: "a client reads a history without the right",
     file: "src/gateway/client_logs.ts",
-    guard: 'await rights.check(isNewest ? "subscribe" : "history", name);',
+    guard: 'await rights.check(call.asSubscriber ? "subscribe" : "history", call.name);',
     instead: "",
     testFile: "test/channel/history.test.ts",
     testName:

@@ -41,7 +41,7 @@ const BELOW_CLUSTER = [
   "directory",
   "connection",
   "router",
-  "client_protocol",
+  "protocol",
   "channel",
   "stream",
   "log",
@@ -63,7 +63,9 @@ const ROOMS: readonly Room[] = [
   },
   { room: "load", may: ["lib"], because: "shares the time and memory of a process between all other rooms" },
   { room: "transport", may: ["lib"], because: "the contract between links and transports" },
-  { room: "client_protocol", may: ["lib"], because: "the contract between nodes and SDK clients" },
+  { room: "protocol", may: ["lib"], because: "the contract between a node and the protocols of its clients" },
+  { room: "protocol plain", may: ["lib", "protocol"], because: "only encodes and decodes" },
+  { room: "protocol sdk", may: ["lib", "protocol"], because: "only encodes and decodes, also in browsers" },
   {
     room: "transports",
     may: ["lib", "transport"],
@@ -76,7 +78,7 @@ const ROOMS: readonly Room[] = [
   },
   {
     room: "connection",
-    may: ["lib", "load"],
+    may: ["lib", "load", "protocol", "protocol plain", "protocol sdk"],
     because: "manages this node's own sockets, independently of the cluster",
   },
   {
@@ -92,8 +94,8 @@ const ROOMS: readonly Room[] = [
   },
   {
     room: "router",
-    may: ["lib", "load", "link", "directory", "connection", "client_protocol"],
-    because: "belongs to the data plane, which must not depend on Raft",
+    may: ["lib", "load", "link", "directory", "connection", "protocol"],
+    because: "belongs to the data plane, which must not depend on Raft or on a client's encoding",
   },
   {
     room: "log",
@@ -119,12 +121,12 @@ const ROOMS: readonly Room[] = [
   },
   {
     room: "channel",
-    may: ["lib", "load", "link", "replica", "directory", "connection", "router", "client_protocol", "log"],
-    because: "belongs to the data plane, which must not depend on Raft",
+    may: ["lib", "load", "link", "replica", "directory", "connection", "router", "protocol", "log"],
+    because: "belongs to the data plane, which must not depend on Raft or on a client's encoding",
   },
   {
     room: "stream",
-    may: ["lib", "load", "link", "directory", "connection", "client_protocol"],
+    may: ["lib", "load", "link", "directory", "connection", "protocol", "protocol sdk"],
     because: "belongs to the data plane, which must not depend on Raft",
   },
   {
@@ -180,12 +182,12 @@ const ROOMS: readonly Room[] = [
   },
   {
     room: "sockets",
-    may: ["lib", "load", "transport", "connection", "client_protocol", "old options"],
+    may: ["lib", "load", "transport", "connection", "protocol", "old options"],
     because: "listens and carries WebSocket messages on each runtime, without knowing the cluster",
   },
   {
     room: "gateway",
-    may: ["lib", "load", "sockets", "channel", "log", "client_protocol"],
+    may: ["lib", "load", "sockets", "channel", "log", "protocol"],
     types: ["cluster contract", "connection", "transport"],
     because: "serves one client, whatever has accepted its socket",
   },
@@ -209,7 +211,9 @@ const ROOMS: readonly Room[] = [
       "cluster",
       "link",
       "transport",
-      "client_protocol",
+      "protocol",
+      "protocol plain",
+      "protocol sdk",
       "old options",
     ],
     types: ["cluster contract", "router", "stream", "raft contract", "transports"],
@@ -217,7 +221,7 @@ const ROOMS: readonly Room[] = [
   },
   {
     room: "client",
-    may: ["lib", "client_protocol"],
+    may: ["lib", "protocol", "protocol sdk"],
     because: "runs in browsers, where the server's code cannot run",
   },
   {
@@ -268,7 +272,7 @@ const ROOMS: readonly Room[] = [
   {
     room: "events",
     may: ["lib", "client"],
-    types: ["client_protocol", "cluster contract", "gateway"],
+    types: ["protocol", "cluster contract", "gateway"],
     because: "also runs in browsers, and uses a cluster only through its public methods",
   },
   { room: "react", may: ["lib", "client", "events"], because: "runs in browsers" },
@@ -338,11 +342,13 @@ function roomOf(file: string): string {
   if (file === "mod.ts") return "mod";
   if (file === "src/cluster/contract.ts") return "cluster contract";
   if (file === "src/create_public.ts") return "create";
-  if (file === "src/deprecated/options.ts") return "old options";
+  if (file === "src/old_options.ts") return "old options";
   if (file.startsWith("transports/")) return "transports";
   if (/^src\/raft\/(contract|options|annex)\.ts$/.test(file)) return "raft contract";
   const raftRoom = /^src\/raft\/(\w+)\//.exec(file)?.[1];
   if (raftRoom !== undefined) return `raft ${raftRoom}`;
+  const protocol = /^src\/protocol\/(\w+)\//.exec(file)?.[1];
+  if (protocol !== undefined) return `protocol ${protocol}`;
   const logRoom = /^src\/log\/(\w+)\//.exec(file)?.[1];
   if (logRoom !== undefined) return `log ${logRoom}`;
   const [, first = "", second] = file.split("/");

@@ -2,11 +2,11 @@
 import { AsyncLocalStorage } from "node:async_hooks";
 import { describe, expect, test } from "bun:test";
 import { silentLogger } from "../../mod.ts";
-import { encodePublish, encodeSubscribe, TOPIC } from "../../src/client_protocol.ts";
+import { encodePublish, encodeSubscribe, TOPIC } from "../../src/protocol/sdk/frames.ts";
 import { sleep, systemClock } from "../../src/lib/clock.ts";
 import { ACCOUNTS, defaultBytes } from "../../src/load/ledger.ts";
 import { copyIdentity } from "../../src/gateway/admission.ts";
-import { ClientChannels } from "../../src/gateway/client_channels.ts";
+import { SdkChannels } from "../support/sdk_channels.ts";
 import { OPCODE, RawClient } from "../server/raw_client.ts";
 import { codeOf } from "../support/code_of.ts";
 import { FakeSink } from "../support/fake_sink.ts";
@@ -30,7 +30,7 @@ async function world({ members = 0, info = null, ...options } = {}) {
 
   function client(id, authorize = () => true) {
     const sink = node.connect(id);
-    const channels = new ClientChannels(node.cluster.serving, authorize, id, sink, copyIdentity({}));
+    const channels = new SdkChannels(node.cluster.serving, authorize, id, sink, copyIdentity({}));
     const ask = (topic, data) =>
       channels.answer({ kind: "request", number: 1, ageMs: 0, sender: new Uint8Array(12), topic, data });
     return {

@@ -1,10 +1,11 @@
 /** Tests how the current runtime's adapter closes sockets and listeners. */
 import net from "node:net";
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
-import { encodeLong, encodePong } from "../../src/client_protocol.ts";
+import { encodeLong, encodePong } from "../../src/protocol/sdk/frames.ts";
 import { type Clock, sleep, systemClock } from "../../src/lib/clock.ts";
 import { silentLogger } from "../../src/lib/logger.ts";
 import { NO_EVENTS } from "../../src/net/socket.ts";
+import { SDK } from "../../src/protocol/sdk/protocol.ts";
 import { resolveLimits, type ServerLimits } from "../../src/sockets/limits.ts";
 import { listen } from "../../src/sockets/listen.ts";
 import { Pace } from "../../src/sockets/pace.ts";
@@ -222,7 +223,13 @@ function sdkSocket(limits: ServerLimits = { bytesPerSecond: 100 }) {
   };
   const settings = { clock: new SimClock(), logger: silentLogger };
   const pace = new Pace(settings.clock, resolveLimits(limits));
-  const upgrade = { open: () => NO_EVENTS, messageBytesMax: 9, heartbeat: encodePong(), visit: undefined };
+  const upgrade = {
+    open: () => NO_EVENTS,
+    messageBytesMax: 9,
+    heartbeat: encodePong(),
+    isAnnouncement: SDK.session.isAnnouncement,
+    visit: undefined,
+  };
   const socket = new ServerSocket(raw, upgrade, settings, pace, nothing);
   socket.start();
   const checked = (times: number): unknown[] => {

@@ -5,7 +5,7 @@ import type { Duplex } from "node:stream";
 import { setImmediate } from "node:timers";
 import { WebSocketServer } from "ws";
 import { connect } from "../../src/client/connect.ts";
-import { encodeMessage } from "../../src/client_protocol.ts";
+import { encodeMessage } from "../../src/protocol/sdk/frames.ts";
 import type { ConnectionSink } from "../../src/connection/sink.ts";
 import { systemClock } from "../../src/lib/clock.ts";
 import { NO_EVENTS, type Socket } from "../../src/net/socket.ts";

@@ -10,7 +10,7 @@ import {
   SENDER_BYTES,
   SUBPROTOCOL,
   TOPIC,
-} from "../../src/client_protocol.ts";
+} from "../../src/protocol/sdk/frames.ts";
 import { utf8 } from "../../src/lib/bytes.ts";
 import { sleep, systemClock } from "../../src/lib/clock.ts";
 import { CLOSE } from "../../src/net/close_codes.ts";
@@ -542,10 +542,10 @@ describe("limits", () => {
     }
     // Counts credit frames to find out how many messages the server has read. One credit frame follows each
     // message, and credit frames bypass the onMessage queue. The limit of 16 MiB is reached after 963 messages.
-    const { clientFrames } = cluster;
-    await until("the server reads messages", () => clientFrames.length >= 963);
+    const { reports } = cluster;
+    await until("the server reads messages", () => reports.length >= 963);
     for (let trips = 0; trips < 10; trips++) await (await fetch(`${listener.url}/healthz`)).text();
-    expect(clientFrames.length).toBeLessThan(total / 2);
+    expect(reports.length).toBeLessThan(total / 2);
     release();
     await until("all messages were handled", () => handled === total);
     client.destroy();

@@ -5,13 +5,13 @@ import {
   encodeCredit,
   encodeLong,
   encodeMessage,
-  encodeReply,
   encodeRequest,
-  type ReplyFrame,
   type RequestFrame,
   SUBPROTOCOL,
   TOPIC,
-} from "../../src/client_protocol.ts";
+} from "../../src/protocol/sdk/frames.ts";
+import { SDK } from "../../src/protocol/sdk/protocol.ts";
+import { encodeReply, type ReplyFrame } from "../../src/protocol/relayed.ts";
 import { connect } from "../../src/client/connect.ts";
 import type { ClientClose, FlotillaClient } from "../../src/client/contract.ts";
 import { FlotillaError } from "../../src/lib/errors.ts";
@@ -64,7 +64,7 @@ describe("an SDK client", () => {
       nodeId: "fake",
       messageBytesMax: cluster.messageBytesMax,
     });
-    expect(cluster.connections.get("alice")?.sink?.envelope?.(new Uint8Array([9]))).toEqual(
+    expect(cluster.connections.get("alice")?.sink?.protocol.message(new Uint8Array([9]))).toEqual(
       new Uint8Array([0, 9]),
     );
   });
@@ -81,15 +81,18 @@ describe("an SDK client", () => {
     const { socket } = await connectSdk({
       async onMessage(id, data) {
         heard.push([id, data]);
-        await until("the frame about a stream has arrived", () => cluster.clientFrames.length === 1);
+        await until("the frame about a stream has arrived", () => cluster.reports.length === 1);
       },
     });
     socket.send("hello");
     socket.send(encodeMessage(new Uint8Array([1, 2])));
     socket.send(encodeCredit(7, 100, 1));
-    await until("everything has arrived", () => heard.length === 2 && cluster.clientFrames.length === 1);
+    await until("everything has arrived", () => heard.length === 2 && cluster.reports.length === 1);
     expect(heard).toEqual([["alice", "hello"], ["alice", new Uint8Array([1, 2])]]);
-    expect(cluster.clientFrames).toEqual([{ connectionId: "alice", frame: encodeCredit(7, 100, 1) }]);
+    expect(cluster.reports).toEqual([{
+      connectionId: "alice",
+      report: { kind: "credit", stream: 7, bytes: 100, chunks: 1 },
+    }]);
     expect(cluster.connections.get("alice")?.sink).toMatchObject({ messagesIn: 2, isPaused: false });
   });
 
@@ -248,15 +251,15 @@ describe("an SDK client", () => {
     client.socket.send(encodeReply(2, new FlotillaError("handler-failed", long)));
     await until(
       "both replies are handled",
-      () => client.closed !== undefined || cluster.clientFrames.length === 2,
+      () => client.closed !== undefined || cluster.reports.length === 2,
     );
-    expect([client.closed?.code, cluster.clientFrames.length]).toEqual([1002, 1]);
+    expect([client.closed?.code, cluster.reports.length]).toEqual([1002, 1]);
   });
 
   test("an SDK client is closed with 1002 when it breaks the protocol", async () => {
     const client = await connectSdk();
     cluster.failure = new Error("a frame that no SDK sends");
-    client.socket.send(new Uint8Array([99]));
+    client.socket.send(encodeCredit(7, 100, 1));
     await until("it is closed", () => client.closed !== undefined);
     expect(client.closed).toEqual({ code: 1002, reason: "a frame that no SDK sends" });
     expect(cluster.rejected["bad-request"]).toBe(1);
@@ -273,7 +276,12 @@ test("a node rejects a request with `node-lost` if the request is too old to be 
     const sender = new Uint8Array(12);
     const request: RequestFrame = { kind: "request", number, ageMs, sender, topic: 1, data: "" };
     const frame = decodeToClient(
-      await replies.to(request, clock.now(), () => Promise.resolve(`${++handled}`)),
+      await replies.to(
+        request,
+        clock.now(),
+        SDK.requests,
+        () => Promise.resolve({ kind: "data", data: `${++handled}` }),
+      ),
     );
     return frame.kind === "reply" && frame.data instanceof FlotillaError ? frame.data.code : frame;
   };
@@ -291,13 +299,13 @@ test("a node does not handle a request again if its retry has overtaken it and i
   const replies = new Replies(clock);
   replies.clientConnected();
   let handled = 0;
-  const answer = (): Promise<string> => Promise.resolve(`${++handled}`);
+  const answer = () => Promise.resolve({ kind: "data", data: `${++handled}` });
   const sender = new Uint8Array(12);
   const original: RequestFrame = { kind: "request", number: 1, ageMs: 0, sender, topic: 1, data: "" };
   await clock.advance(5_000);
-  await replies.to({ ...original, ageMs: 500 }, clock.now(), answer);
+  await replies.to({ ...original, ageMs: 500 }, clock.now(), SDK.requests, answer);
   await clock.advance(61_000);
-  const frame = decodeToClient(await replies.to(original, 0, answer));
+  const frame = decodeToClient(await replies.to(original, 0, SDK.requests, answer));
   expect([handled, frame]).toMatchObject([1, { data: { code: "node-lost" } }]);
 });
 
@@ -308,7 +316,14 @@ test("a restarted node that begins to listen late refuses a retry that its previ
   replies.clientConnected();
   const sender = new Uint8Array(12);
   const retry: RequestFrame = { kind: "request", number: 1, ageMs: 2_000, sender, topic: 1, data: "" };
-  const frame = decodeToClient(await replies.to(retry, clock.now(), () => Promise.resolve("handled")));
+  const frame = decodeToClient(
+    await replies.to(
+      retry,
+      clock.now(),
+      SDK.requests,
+      () => Promise.resolve({ kind: "data", data: "handled" }),
+    ),
+  );
   expect(frame).toMatchObject({ data: { code: "node-lost" } });
 });
 
@@ -317,16 +332,18 @@ test("only the latest retry of a request waits for the reply, so that retries ca
   const replies = new Replies(clock);
   const sender = new Uint8Array(12);
   const request: RequestFrame = { kind: "request", number: 1, ageMs: 0, sender, topic: 1, data: "" };
-  const answer = Promise.withResolvers<string>();
+  const answer = Promise.withResolvers();
   const results: unknown[] = [];
   const ask = async (name: string): Promise<void> => {
-    const { data } = decodeToClient(await replies.to(request, 0, () => answer.promise)) as ReplyFrame;
+    const { data } = decodeToClient(
+      await replies.to(request, 0, SDK.requests, () => answer.promise),
+    ) as ReplyFrame;
     results.push(`${name}: ${data instanceof FlotillaError ? data.code : data}`);
   };
   const asked = ["original", "first retry", "second retry"].map(ask);
   await clock.advance(1);
   expect(results.splice(0)).toEqual(["first retry: node-lost"]);
-  answer.resolve("done");
+  answer.resolve({ kind: "data", data: "done" });
   await Promise.all([...asked, ask("third retry")]);
   await Promise.all([ask("late retry"), ask("later retry")]);
   expect(results.sort()).toEqual([
@@ -342,9 +359,11 @@ test("a delayed retry from an older connection does not take the reply from a ne
   const replies = new Replies(new SimClock());
   const sender = new Uint8Array(12);
   const request: RequestFrame = { kind: "request", number: 1, ageMs: 0, sender, topic: 1, data: "" };
-  const answer = Promise.withResolvers<string>();
-  const frames = [0, 20, 10].map((connectedAt) => replies.to(request, connectedAt, () => answer.promise));
-  answer.resolve("done");
+  const answer = Promise.withResolvers();
+  const frames = [0, 20, 10].map((connectedAt) =>
+    replies.to(request, connectedAt, SDK.requests, () => answer.promise)
+  );
+  answer.resolve({ kind: "data", data: "done" });
   expect((await Promise.all(frames)).map((frame) => decodeToClient(frame))).toMatchObject([
     { data: "done" },
     { data: "done" },
@@ -363,5 +382,5 @@ test("a client without the SDK gets no hello frame, and its binary messages are 
   await new Promise((resolve) => socket.onopen = resolve);
   socket.send(new Uint8Array([16, 1, 2]));
   await until("it is heard", () => heard.length === 1);
-  expect([heard, received, cluster.clientFrames]).toEqual([[new Uint8Array([16, 1, 2])], 0, []]);
+  expect([heard, received, cluster.reports]).toEqual([[new Uint8Array([16, 1, 2])], 0, []]);
 });

@@ -1,12 +1,13 @@
 /** Tests how the replies that wait for a slow SDK client count towards the limits of unhandled messages. */
 import { expect, test } from "bun:test";
-import { encodeRequest, TOPIC } from "../../src/client_protocol.ts";
+import { encodeRequest, TOPIC } from "../../src/protocol/sdk/frames.ts";
 import { silentLogger } from "../../src/lib/logger.ts";
 import { copyIdentity } from "../../src/gateway/admission.ts";
 import { opener } from "../../src/gateway/opener.ts";
 import { resolveLimits } from "../../src/sockets/limits.ts";
 import { Pace } from "../../src/sockets/pace.ts";
 import { HEARTBEAT_CHECKS, ServerSocket } from "../../src/sockets/server_socket.ts";
+import { SDK } from "../../src/protocol/sdk/protocol.ts";
 import { SimCluster } from "../support/sim_cluster.ts";
 import { longTest } from "../support/long_test.ts";
 
@@ -38,7 +39,7 @@ async function clientWithUnreadReplies() {
     {
       url: "ws://a/ws",
       headers: new Headers(),
-      isSdk: true,
+      protocol: SDK,
       remote: undefined,
       messageBytesMax,
       closeCount: 0,

@@ -1,6 +1,6 @@
 /** Clients that close, stop reading, cancel, break the protocol or move to another node during a stream. */
 import { describe, expect, test } from "bun:test";
-import { encodeCancel, encodeCredit, encodeFinished } from "../../src/client_protocol.ts";
+import { encodeCancel, encodeCredit, encodeFinished } from "../../src/protocol/sdk/frames.ts";
 import type { FakeSdk } from "../support/fake_sdk.ts";
 import { both, cameTo, endless, PLACES, Source, StreamWorld, zeros } from "../support/stream_world.ts";
 

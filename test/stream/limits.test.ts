@@ -1,6 +1,6 @@
 /** Tests the limits on streams: memory per connection and per node, message length, and chunk size. */
 import { describe, expect, test } from "bun:test";
-import { encodeCredit } from "../../src/client_protocol.ts";
+import { encodeCredit } from "../../src/protocol/sdk/frames.ts";
 import { parts, pattern, Source, StreamWorld, zeros } from "../support/stream_world.ts";
 
 const MIB = 1_048_576;

@@ -1,6 +1,7 @@
 /** Tests `StreamPeer` with a lane that is full, and with a peer that breaks the protocol. */
+import { decodeCommand } from "../../src/protocol/sdk/commands.ts";
 import { describe, expect, test } from "bun:test";
-import { encodeCredit } from "../../src/client_protocol.ts";
+import { encodeCredit } from "../../src/protocol/sdk/frames.ts";
 import { ClientMemory } from "../../src/connection/client_memory.ts";
 import { Outbox, OUTBOX_DEFAULTS } from "../../src/connection/outbox.ts";
 import { type Bytes, concatBytes } from "../../src/lib/bytes.ts";
@@ -357,7 +358,7 @@ describe("a caller that breaks the protocol", () => {
   test("a node leaks nothing when a peer streams to unknown or duplicate connections and aborts each stream twice", async () => {
     const fixture = new Fixture();
     const sdk = fixture.connect(new FakeSdk(fixture.clock));
-    sdk.say = (frame) => fixture.local.clientFrame(fixture.outboxes[0] as Outbox, frame);
+    sdk.say = (frame) => fixture.local.reported(fixture.outboxes[0] as Outbox, decodeCommand(frame));
     fixture.peer.fromCaller(encodeOpen(0, { ...OPENING, handles: [5, 6, 7] }));
     fixture.peer.fromCaller(encodeOpen(1, { ...OPENING, handles: Array<number>(1_000).fill(0) }));
     fixture.peer.fromCaller(dataFrame(1, pattern(10)));
@@ -471,7 +472,7 @@ test("a node stops buffering a stream's chunks once the last non-SDK recipient h
   const reservedBytes = fixture.memory.used;
   for (let chunks = 1; chunks <= 20; chunks++) {
     fixture.peer.fromCaller(dataFrame(0, pattern(30_000)));
-    fixture.local.clientFrame(sdk, encodeCredit(0, chunks * 30_000, chunks));
+    fixture.local.reported(sdk, decodeCommand(encodeCredit(0, chunks * 30_000, chunks)));
     await fixture.clock.advance(0);
   }
   expect(fixture.memory.used).toBe(reservedBytes);

@@ -101,7 +101,7 @@ export class FakeCluster implements ServedCluster {
   readonly streamed: StreamOptions[] = [];
   /** The filters of all calls of `listConnections()`. */
   readonly filters: Omit<ListOptions, "limit" | "after">[] = [];
-  readonly clientFrames: { connectionId: string; frame: Bytes }[] = [];
+  readonly reports: { connectionId: string; report: unknown }[] = [];
   readonly shutdowns: DrainOptions[] = [];
   readonly drains: (DrainOptions | "ended")[] = [];
   readonly rejected: Record<RejectionKind, number> = zeros(REJECTIONS);
@@ -125,9 +125,9 @@ export class FakeCluster implements ServedCluster {
       logger: this.logger,
       makeRoomForClient: () => this.hasRoomForClient,
       turnAway: () => this.goodbye ?? (this.running ? null : NOWHERE),
-      clientFrame: (connectionId, _sink, frame) => {
+      reported: (connectionId, _sink, report) => {
         if (this.failure !== undefined) throw this.failure;
-        this.clientFrames.push({ connectionId, frame });
+        this.reports.push({ connectionId, report });
       },
       reply: async (_connectionId, sink, frame) => void sink.send(await frame),
       replies: this.#replies ??= new Replies(this.clock),
@@ -142,7 +142,7 @@ export class FakeCluster implements ServedCluster {
         unsubscribe: () => false,
         revoke: withoutChannels,
         publish: withoutChannels,
-        membersJson: withoutChannels,
+        membersForClient: withoutChannels,
         membersForHttp: withoutChannels,
         list: withoutChannels,
         recentCloses: new RecentCloses(),

@@ -4,11 +4,11 @@ import {
   encodeCredit,
   encodeFinished,
   encodeMessage,
-  encodeReply,
   type RequestFrame,
-  type StreamHead,
   TOPIC,
-} from "../../src/client_protocol.ts";
+} from "../../src/protocol/sdk/frames.ts";
+import { encodeReply } from "../../src/protocol/relayed.ts";
+import type { StreamHead } from "../../src/protocol/values.ts";
 import { type Bytes, concatBytes, fromUtf8 } from "../../src/lib/bytes.ts";
 import type { Clock } from "../../src/lib/clock.ts";
 import { Checksum } from "../../src/lib/codec/checksum.ts";
@@ -33,7 +33,7 @@ export interface SdkStream {
 export type Say = (frame: Bytes) => void;
 
 /**
- * The socket of a fake SDK client, which speaks the protocol in `client_protocol.ts`. While `reading` is
+ * The socket of a fake SDK client, which speaks the protocol in `protocol/sdk/frames.ts`. While `reading` is
  * true, the client reads incoming data in the next event loop turn, and then sends a credit frame to the
  * node.
  */

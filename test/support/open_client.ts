@@ -3,6 +3,8 @@ import { copyIdentity } from "../../src/gateway/admission.ts";
 import type { ClientHandlers } from "../../src/gateway/client.ts";
 import { opener } from "../../src/gateway/opener.ts";
 import type { Identity, ServedCluster } from "../../src/gateway/serving.ts";
+import { PLAIN } from "../../src/protocol/plain/protocol.ts";
+import { SDK } from "../../src/protocol/sdk/protocol.ts";
 
 interface ClientOptions {
   readonly isSdk: boolean;
@@ -26,7 +28,7 @@ export function openClient(
   const arrival = {
     url,
     headers: new Headers(),
-    isSdk,
+    protocol: isSdk ? SDK : PLAIN,
     remote: undefined,
     messageBytesMax: 100,
     closeCount: 0,

@@ -5,6 +5,7 @@ import type { ConnectionDetails } from "../../src/connection/sink.ts";
 import { seededRandom } from "../../src/lib/random.ts";
 import { CLOSE } from "../../src/net/close_codes.ts";
 import { silentLogger } from "../../src/lib/logger.ts";
+import { decodeCommand } from "../../src/protocol/sdk/commands.ts";
 import { FakeSdk } from "./fake_sdk.ts";
 import { FakeSink } from "./fake_sink.ts";
 import { SimBase } from "./sim_base.ts";
@@ -50,7 +51,7 @@ export class SimClusterNode {
     const sdk = new FakeSdk(this.clock, bytesPerMs);
     sdk.say = (frame) => {
       try {
-        this.cluster.serving.clientFrame(connectionId, sdk, frame);
+        this.cluster.serving.reported(connectionId, sdk, decodeCommand(frame));
       } catch {
         sdk.close(CLOSE.protocolError, "");
         this.cluster.unregisterConnection(connectionId, sdk);

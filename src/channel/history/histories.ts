@@ -1,4 +1,4 @@
-import type { Published } from "../../client_protocol.ts";
+import type { Published } from "../../protocol/values.ts";
 import type { ClientMemory } from "../../connection/client_memory.ts";
 import type { Outbox } from "../../connection/outbox.ts";
 import { type Bytes, getUint48 } from "../../lib/bytes.ts";

@@ -1,6 +1,9 @@
-import { encodePublicationHead, type MessageInfo } from "../../client_protocol.ts";
-import { DELETED, encodeEntries, type WireEntry } from "../../client_protocol/logs.ts";
-import { type Bytes, concatBytes } from "../../lib/bytes.ts";
+import { encodePublicationHead } from "../../protocol/relayed.ts";
+import type { MessageInfo } from "../../protocol/values.ts";
+import type { ClientProtocol, Frame, Publication as Encodable } from "../../protocol/contract.ts";
+import { Encodings } from "../../protocol/encodings.ts";
+import type { WireEntry } from "../../protocol/values.ts";
+import { concatBytes } from "../../lib/bytes.ts";
 import { isMessage, TOMBSTONE } from "../../log/deletions.ts";
 import { type Content, dataOf, decodeEntry } from "../../log/entry.ts";
 import type { StoredEntry } from "../../log/store.ts";
@@ -35,10 +38,9 @@ export class Page {
   readonly #from: string;
   readonly #to: string;
   readonly #hasExceptions: boolean;
-  #frame: Bytes | undefined;
-  #frameWithNotices: Bytes | undefined;
-  #plain: (string | Bytes)[] | undefined;
-  #numbered: Bytes[] | undefined;
+  readonly #frames = new Encodings<Frame>();
+  #framesWithNotices: Encodings<Frame> | undefined;
+  #singleFrames: Encodings<readonly Frame[]> | undefined;
 
   /** `entries` must not be empty. */
   constructor(audience: string, from: string, entries: readonly StoredEntry[]) {
@@ -52,35 +54,31 @@ export class Page {
     this.#hasExceptions = this.publications.some(({ except }) => except !== "");
   }
 
-  /** The `entries` frame for a connection. */
-  frameFor(connectionId: string, capabilities: readonly string[] | undefined): Bytes {
-    const all = this.#withNotices !== undefined && capabilities?.includes(DELETED) === true
-      ? this.#withNotices
-      : this.publications;
+  /** The whole page in one frame, for a connection that knows offsets. */
+  frameFor(
+    connectionId: string,
+    { entries: encode, tellsDeletions }: NonNullable<ClientProtocol["histories"]>,
+  ): Frame {
+    const all = tellsDeletions ? this.#withNotices ?? this.publications : this.publications;
     const isFor = ({ except }: Publication): boolean => except !== connectionId;
     if (this.#hasExceptions && !all.every(isFor)) {
-      return encodeEntries(this.#audience, this.#from, this.#to, all.filter(isFor));
+      return encode(this.#audience, this.#from, this.#to, all.filter(isFor));
     }
-    if (all !== this.publications) {
-      return this.#frameWithNotices ??= encodeEntries(this.#audience, this.#from, this.#to, all);
-    }
-    return this.#frame ??= encodeEntries(this.#audience, this.#from, this.#to, all);
+    const frames = all === this.publications ? this.#frames : this.#framesWithNotices ??= new Encodings();
+    return frames.get(encode) ?? frames.set(encode, encode(this.#audience, this.#from, this.#to, all));
   }
 
-  /** The messages for clients without the SDK. */
-  get plain(): readonly (string | Bytes)[] {
-    return this.#plain ??= this.publications.map(dataOf);
-  }
-
-  /** The `publication` frames for SDKs that know no offsets. */
-  numbered(numbering: Numbering): readonly Bytes[] {
+  /** A frame for each publication, for the connections that know no offsets. */
+  singleFrames(encode: (publication: Encodable) => Frame, numbering: Numbering): readonly Frame[] {
+    const frames = this.#singleFrames ??= new Encodings();
     const channel = isChannel(this.#audience) ? this.#audience.slice(1) : "", { origin } = numbering;
-    return this.#numbered ??= this.publications.map((each) => {
-      const head = encodePublicationHead(
-        { origin, number: ++numbering.last, channel, info: infoOf(each) },
-        each.isText,
-      );
-      return concatBytes(head, each.payload);
+    const encodable = (each: Publication): Encodable => ({
+      data: dataOf(each),
+      relayed() {
+        const head = { origin, number: ++numbering.last, channel, info: infoOf(each) };
+        return concatBytes(encodePublicationHead(head, each.isText), each.payload);
+      },
     });
+    return frames.get(encode) ?? frames.set(encode, this.publications.map((each) => encode(encodable(each))));
   }
 }

@@ -1,11 +1,11 @@
-import { encodeOver, encodePosition, HISTORY, type Position } from "../../client_protocol/logs.ts";
 import type { ClientMemory } from "../../connection/client_memory.ts";
 import { MESSAGE_MEMORY_BYTES, type Outbox } from "../../connection/outbox.ts";
-import type { Bytes } from "../../lib/bytes.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { FlotillaError } from "../../lib/errors.ts";
 import { OUTAGE_MS } from "../../lib/limits.ts";
 import { withoutDetails } from "../../log/refusals.ts";
+import { type Frame, sizeOf } from "../../protocol/contract.ts";
+import type { Position } from "../../protocol/values.ts";
 import type { Feed, Follower, Group } from "./feed.ts";
 import type { Numbering, Page } from "./page.ts";
 import type { Step } from "./positions.ts";
@@ -74,18 +74,17 @@ export class Subscriber implements Follower {
   }
 
   take(page: Page): number {
-    const { publications } = page, { envelope } = this.#outbox.sink;
-    if (this.#knowsOffsets) {
-      if (!this.#hasRoom) return -1;
-      const frame = page.frameFor(this.#connectionId, this.#outbox.sink.capabilities);
-      return this.#offer(frame, frame.byteLength) ? publications.length : -1;
+    const { publications } = page, { histories, publication } = this.#outbox.protocol;
+    if (histories !== undefined) {
+      return this.#hasRoom && this.#offer(page.frameFor(this.#connectionId, histories))
+        ? publications.length
+        : -1;
     }
-    const messages = envelope === undefined ? page.plain : page.numbered(this.#context.numbering);
-    const refused = publications.findIndex(({ except, payload }, at) => {
-      const message = messages[at] as string | Bytes;
-      const bytes = typeof message === "string" ? payload.byteLength : message.byteLength;
-      return except !== this.#connectionId && !(this.#hasRoom && this.#offer(message, bytes));
-    });
+    if (publication === undefined) return publications.length;
+    const frames = page.singleFrames(publication, this.#context.numbering);
+    const refused = publications.findIndex(({ except }, at) =>
+      except !== this.#connectionId && !(this.#hasRoom && this.#offer(frames[at] as Frame))
+    );
     return refused < 0 ? publications.length : refused;
   }
 
@@ -98,8 +97,9 @@ export class Subscriber implements Follower {
     const { start, tail, generation } = step;
     const isGap = step.isGap && !(step.isMereDoubt === true && generation === this.#undoubted);
     if (isGap) this.#undoubted = generation;
-    if (this.#knowsOffsets) this.#tell({ from, to: start, tail, token: 0, isGap });
-    else if (isGap && step.isMereDoubt !== true) this.#outbox.overrun();
+    const { histories, publication } = this.#outbox.protocol;
+    if (histories !== undefined) this.#tell({ from, to: start, tail, token: 0, isGap });
+    else if (publication !== undefined && isGap && step.isMereDoubt !== true) this.#outbox.overrun();
   }
 
   async #seek(find: () => Promise<Step>, token: number, isNew: boolean, settled?: () => void): Promise<void> {
@@ -126,20 +126,15 @@ export class Subscriber implements Follower {
   }
 
   #tell(position: Omit<Position, "feed">): void {
-    if (!this.#knowsOffsets) return;
-    const frame = encodePosition({ ...position, feed: this.feed.audience });
-    this.#send(frame, frame.byteLength);
+    const { histories } = this.#outbox.protocol;
+    if (histories !== undefined) this.#send(histories.position({ ...position, feed: this.feed.audience }));
   }
 
   #tellOutage(thrown: unknown): void {
-    if (!(thrown instanceof FlotillaError) || !this.#knowsOffsets || !this.#hasRoom) return;
+    const { histories } = this.#outbox.protocol;
+    if (!(thrown instanceof FlotillaError) || histories === undefined || !this.#hasRoom) return;
     const { code, message } = withoutDetails(thrown);
-    const frame = encodeOver({ feed: this.feed.audience, code, message, offset: "" });
-    this.#send(frame, frame.byteLength);
-  }
-
-  get #knowsOffsets(): boolean {
-    return this.#outbox.sink.capabilities?.includes(HISTORY) === true;
+    this.#send(histories.over({ feed: this.feed.audience, code, message, offset: "" }));
   }
 
   get #hasRoom(): boolean {
@@ -147,14 +142,15 @@ export class Subscriber implements Follower {
     return outbox.open && outbox.queuedBytes < QUEUED_BYTES_MAX && this.#inFlight < IN_FLIGHT_MAX;
   }
 
-  #offer(message: string | Bytes, bytes: number): boolean {
+  #offer(message: Frame): boolean {
+    const bytes = sizeOf(message);
     if (this.#outbox.offer(message, bytes)) return true;
     const fits = this.#context.memory.makeRoom(bytes + MESSAGE_MEMORY_BYTES, false);
     if (fits) this.#send(message, bytes);
     return fits;
   }
 
-  #send(message: string | Bytes, bytes: number): void {
+  #send(message: Frame, bytes: number = sizeOf(message)): void {
     this.#inFlight++;
     this.#outbox.send(message, bytes, this.#sent, Infinity, false);
   }

@@ -1,6 +1,6 @@
 import { channelAudience, userAudience } from "../../channel/audiences.ts";
 import { infoOf, type Publication, publicationOf } from "../../channel/history/page.ts";
-import { HISTORY_LAST_DEFAULT } from "../../client_protocol.ts";
+import { HISTORY_LAST_DEFAULT } from "../../protocol/values.ts";
 import type { ServedCluster } from "../../gateway/serving.ts";
 import type { Bytes } from "../../lib/bytes.ts";
 import { toBase64 } from "../../lib/codec/base64.ts";

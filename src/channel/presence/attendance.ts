@@ -1,5 +1,5 @@
-import { personOf } from "../client_protocol.ts";
-import type { StoredMember } from "./stored_member.ts";
+import { personOf } from "../../protocol/values.ts";
+import type { StoredMember } from "../../protocol/members.ts";
 
 /**
  * Turns one channel's connection changes into `join` and `leave` events for people (see `personOf()`). A

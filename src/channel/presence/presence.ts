@@ -1,18 +1,19 @@
-import { personOf } from "../client_protocol.ts";
-import type { ByteBudget } from "../lib/byte_budget.ts";
-import type { Clock } from "../lib/clock.ts";
-import { type Deadline, Deadlines } from "../load/deadlines.ts";
-import type { Unsubscribe } from "../lib/events.ts";
-import { NONE } from "../lib/collections/id_index.ts";
-import { NameMap } from "../lib/collections/name_map.ts";
-import { openAccount } from "../load/ledger.ts";
-import type { Claims } from "../replica/claims.ts";
-import type { Owner, WinnerChange } from "../replica/table.ts";
+import { personOf } from "../../protocol/values.ts";
+import type { ByteBudget } from "../../lib/byte_budget.ts";
+import type { Clock } from "../../lib/clock.ts";
+import { type Deadline, Deadlines } from "../../load/deadlines.ts";
+import type { Unsubscribe } from "../../lib/events.ts";
+import { NONE } from "../../lib/collections/id_index.ts";
+import { NameMap } from "../../lib/collections/name_map.ts";
+import { openAccount } from "../../load/ledger.ts";
+import type { Claims } from "../../replica/claims.ts";
+import type { Owner, WinnerChange } from "../../replica/table.ts";
 import { Attendance } from "./attendance.ts";
-import type { Member } from "./contract.ts";
+import type { Member } from "../contract.ts";
 import { GracePeriods } from "./grace_periods.ts";
-import { decodeMember, encodeMember, type StoredMember } from "./stored_member.ts";
-import { type Subscription, subscriptionWeight } from "./subscriptions.ts";
+import { decodeMember, encodeMember } from "../stored_member.ts";
+import type { StoredMember } from "../../protocol/members.ts";
+import { type Subscription, subscriptionWeight } from "../subscriptions.ts";
 
 /**
  * A member's key in the `claims` table is `channel + SEPARATOR + connectionId`. No connectionId contains this

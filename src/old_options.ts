@@ -2,10 +2,10 @@
  * Translates the options of earlier releases into today's, so that no other module has to handle them. If a
  * program gives both an old option and its successor, the successor applies. docs/upgrading.md lists them.
  */
-import { FlotillaError } from "../lib/errors.ts";
-import type { Logger } from "../lib/logger.ts";
-import { checkObject, checkOptions, oneOf, whole } from "../lib/option_rules.ts";
-import type { Secret } from "../lib/secret.ts";
+import { FlotillaError } from "./lib/errors.ts";
+import type { Logger } from "./lib/logger.ts";
+import { checkObject, checkOptions, oneOf, whole } from "./lib/option_rules.ts";
+import type { Secret } from "./lib/secret.ts";
 
 /** The deprecated options of `createCluster()`. */
 export interface DeprecatedClusterOptions {

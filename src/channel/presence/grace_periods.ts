@@ -1,9 +1,9 @@
-import { personOf } from "../client_protocol.ts";
-import type { ByteBudget } from "../lib/byte_budget.ts";
-import type { Clock } from "../lib/clock.ts";
-import { type Deadline, Deadlines } from "../load/deadlines.ts";
-import { NameMap } from "../lib/collections/name_map.ts";
-import type { StoredMember } from "./stored_member.ts";
+import { personOf } from "../../protocol/values.ts";
+import type { ByteBudget } from "../../lib/byte_budget.ts";
+import type { Clock } from "../../lib/clock.ts";
+import { type Deadline, Deadlines } from "../../load/deadlines.ts";
+import { NameMap } from "../../lib/collections/name_map.ts";
+import type { StoredMember } from "../../protocol/members.ts";
 
 /** The memory that a grace period takes in addition to its texts, in bytes. */
 const PERIOD_BYTES = 500;

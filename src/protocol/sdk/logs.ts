@@ -1,5 +1,5 @@
 /**
- * What histories, inboxes and logs add to the protocol of ../client_protocol.ts. Numbers are varints, and each text has
+ * What histories, inboxes and logs add to the protocol of frames.ts. Numbers are varints, and each text has
  * its length in front. A _feed_ is `c` and a channel, `u` and a userId, or `r` and the number of a log's reader.
  *
  *   entries   48 | feed | from | to | entries          what lies between the offsets `from` and `to`
@@ -16,9 +16,10 @@
  * A client accepts `entries` only if `from` is its own offset, and otherwise asks to `resume` there. So whatever
  * happens to connections and nodes, it gets each entry once.
  */
-import { type Bytes, fromUtf8 } from "../lib/bytes.ts";
-import { ByteReader, ByteWriter } from "../lib/codec/varint.ts";
-import { nextOffset } from "../lib/offset.ts";
+import { type Bytes, fromUtf8 } from "../../lib/bytes.ts";
+import { ByteReader, ByteWriter } from "../../lib/codec/varint.ts";
+import { nextOffset } from "../../lib/offset.ts";
+import type { Over, Position, WireEntry } from "../values.ts";
 
 /** The capability for these frames in channels, and for the topic `publishOnce`. A node names it only if it has histories. */
 export const HISTORY = "history";
@@ -53,9 +54,6 @@ export const LOG_TOPIC = {
   stop: 23,
 } as const;
 
-/** How many bytes of frames a reader may get before it gives credit. */
-export const READER_WINDOW_BYTES = 262_144;
-
 const [TEXT, HAS_OFFSET, HAS_SENDER, NOTICE] = [1, 2, 4, 8];
 const NAME_BYTES_MAX = 1_024;
 
@@ -67,17 +65,6 @@ export interface LogRequest {
   readonly data: string | Uint8Array;
 }
 
-export interface WireEntry {
-  readonly offset: string;
-  readonly time: number;
-  /** Empty unless a client has published the entry. */
-  readonly connectionId: string;
-  readonly userId: string;
-  readonly isText: boolean;
-  readonly payload: Uint8Array;
-  readonly isNotice?: boolean;
-}
-
 export interface ReceivedEntry {
   readonly data: string | Bytes;
   readonly offset: string;
@@ -85,24 +72,6 @@ export interface ReceivedEntry {
   readonly connectionId: string | null;
   readonly userId: string | null;
   readonly isNotice?: true;
-}
-
-export interface Position {
-  readonly feed: string;
-  readonly from: string;
-  readonly to: string;
-  /** The end of the log at this moment. */
-  readonly tail: string;
-  readonly token: number;
-  readonly isGap: boolean;
-}
-
-export interface Over {
-  readonly feed: string;
-  readonly code: string;
-  readonly message: string;
-  /** For `compacted`, the log's first offset. */
-  readonly offset: string;
 }
 
 export type FeedFrame =

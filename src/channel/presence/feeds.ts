@@ -1,14 +1,14 @@
-import { encodeMissed, encodePresence, encodeSkipped } from "../client_protocol.ts";
-import type { ClientMemory } from "../connection/client_memory.ts";
-import type { Outbox } from "../connection/outbox.ts";
-import type { ConnectionSink } from "../connection/sink.ts";
-import type { Bytes } from "../lib/bytes.ts";
-import type { Unsubscribe } from "../lib/events.ts";
-import { NameMap } from "../lib/collections/name_map.ts";
-import { entered } from "../load/ledger.ts";
-import type { Job, Scheduler } from "../load/scheduler.ts";
-import type { ChannelPresence } from "./audiences.ts";
-import { memberJson } from "./stored_member.ts";
+import type { ClientMemory } from "../../connection/client_memory.ts";
+import type { Outbox } from "../../connection/outbox.ts";
+import type { ConnectionSink } from "../../connection/sink.ts";
+import type { Unsubscribe } from "../../lib/events.ts";
+import { NameMap } from "../../lib/collections/name_map.ts";
+import { entered } from "../../load/ledger.ts";
+import type { Job, Scheduler } from "../../load/scheduler.ts";
+import type { ChannelPresence } from "../audiences.ts";
+import { type ChannelFrames, type Frame, type PresenceEvent, sizeOf } from "../../protocol/contract.ts";
+import { Encodings } from "../../protocol/encodings.ts";
+import type { StoredMember } from "../../protocol/members.ts";
 
 /** What a frame, and the write to a watcher's socket later in the turn, count for the scheduler. */
 export const FRAME_STEPS = 2;
@@ -20,6 +20,8 @@ const WRITE_STEPS = 8;
 const LAG_BYTES_MAX = 8_388_608;
 /** The memory that an event takes in addition to its frame. */
 const EVENT_OVERHEAD_BYTES = 256;
+/** About what the frame of an event takes in addition to its texts. */
+const FRAME_OVERHEAD_BYTES = 110;
 /**
  * Events may fill a quarter of an outbox, and a quarter of the memory for all outboxes. Further events wait in their
  * feed. Otherwise, anybody who may join and leave a channel could get its slower watchers closed as slow consumers.
@@ -32,7 +34,14 @@ const OWN_BYTES = 4_096;
 interface Position {
   /** The total size of all earlier events, in bytes. */
   readonly offset: number;
-  event?: { readonly frame: Bytes; readonly next: Position };
+  event?: Event;
+}
+
+interface Event {
+  readonly kind: PresenceEvent;
+  readonly member: StoredMember;
+  readonly frames: Encodings<Frame>;
+  readonly next: Position;
 }
 
 /**
@@ -40,6 +49,7 @@ interface Position {
  * garbage collected once it has been sent to every watcher.
  */
 interface Feed {
+  readonly channel: string;
   readonly watchers: Map<ConnectionSink, Watcher>;
   /** The watchers without pending events. */
   readonly upToDate: Set<Watcher>;
@@ -60,6 +70,7 @@ interface Watcher {
 /** The state that all watchers of one client share. */
 interface Client {
   readonly outbox: Outbox;
+  readonly frames: ChannelFrames;
   /** The total size of the events in the outbox. */
   queuedBytes: number;
   /** The watchers that wait for room in the outbox, oldest first. Created on first use, to save memory. */
@@ -71,7 +82,7 @@ interface Client {
 type Memory = Pick<ClientMemory, "used" | "bytesMax">;
 
 /**
- * Sends `join` and `leave` events to SDK clients, spread over turns of the event loop. If a node with 3,000
+ * Sends `join` and `leave` events to clients, spread over turns of the event loop. If a node with 3,000
  * members dies while 3,000 clients watch, there are nine million frames to send. Sending them in one turn
  * could block this node until its peers declare it down too.
  */
@@ -102,21 +113,22 @@ export class Feeds {
     return this.#feeds.values().reduce((sum, feed) => sum + backlogOf(feed), 0);
   }
 
-  /** Starts sending a channel's future events to a client. Idempotent. */
+  /** Starts sending a channel's future events to a client. Idempotent. Does nothing if its protocol has no such events. */
   add(name: string, presence: Pick<ChannelPresence, "watch">, outbox: Outbox): void {
+    const frames = outbox.protocol.channels;
+    if (frames === undefined) return;
     const feed: Feed = this.#feeds.get(name) ?? {
+      channel: name,
       watchers: new Map(),
       upToDate: new Set(),
       behind: new Set(),
       hasJob: false,
-      stop: presence.watch((event, member) =>
-        this.#append(feed, encodePresence(name, event, memberJson(member)))
-      ),
+      stop: presence.watch((kind, member) => this.#append(feed, kind, member)),
       end: { offset: 0 },
     };
     if (feed.watchers.has(outbox.sink)) return;
     this.#feeds.set(name, feed);
-    const client = this.#clients.get(outbox) ?? { outbox, queuedBytes: 0, hasMissed: false };
+    const client = this.#clients.get(outbox) ?? { outbox, frames, queuedBytes: 0, hasMissed: false };
     this.#clients.set(outbox, client);
     const watcher = { feed, client, position: feed.end };
     feed.watchers.set(outbox.sink, watcher);
@@ -150,7 +162,7 @@ export class Feeds {
     const bytesMax = Math.max(this.#hasMemory ? client.outbox.options.outboxBytesMax : 0, OWN_BYTES);
     if (lagOf(watcher) > Math.max(bytesMax - client.queuedBytes, 0)) {
       watcher.position = feed.end;
-      this.#sendTo(client, encodeSkipped(name));
+      this.#sendTo(client, client.frames.skipped(name));
     }
     return this.#catchUp(watcher, () => true);
   }
@@ -163,10 +175,10 @@ export class Feeds {
     }
   }
 
-  #append(feed: Feed, frame: Bytes): void {
-    const bytes = frame.byteLength + EVENT_OVERHEAD_BYTES;
+  #append(feed: Feed, kind: PresenceEvent, member: StoredMember): void {
+    const bytes = bytesOf(feed.channel, member);
     const next = { offset: feed.end.offset + bytes };
-    feed.end.event = { frame, next };
+    feed.end.event = { kind, member, frames: new Encodings(), next };
     feed.end = next;
     this.#nodeOffset += bytes;
     if (next.offset % LAG_BYTES_MAX < bytes) {
@@ -228,19 +240,22 @@ export class Feeds {
     const { client } = watcher;
     if (client.hasMissed) {
       client.hasMissed = false;
-      this.#sendTo(client, encodeMissed());
+      this.#sendTo(client, client.frames.missed);
     }
     let frames = 0;
     for (; watcher.position.event !== undefined && maySend(); frames++) {
-      const { frame, next } = watcher.position.event;
+      const { kind, member, frames: known, next } = watcher.position.event, { presence } = client.frames;
       watcher.position = next;
-      this.#sendTo(client, frame);
+      this.#sendTo(
+        client,
+        known.get(presence) ?? known.set(presence, presence(watcher.feed.channel, kind, member)),
+      );
     }
     return frames;
   }
 
-  #sendTo(client: Client, frame: Bytes): void {
-    const bytes = frame.byteLength + EVENT_OVERHEAD_BYTES;
+  #sendTo(client: Client, frame: Frame): void {
+    const size = sizeOf(frame), bytes = size + EVENT_OVERHEAD_BYTES;
     client.queuedBytes += bytes;
     const done = (): void => {
       client.queuedBytes -= bytes;
@@ -252,7 +267,7 @@ export class Feeds {
       queueMicrotask(() => this.#scheduler.run("delivery", this.#resume()));
     };
     // Bypasses the outbox's own limit, at which an event would close the connection.
-    client.outbox.send(frame, frame.byteLength, done, Infinity, false);
+    client.outbox.send(frame, size, done, Infinity, false);
   }
 
   #hasRoom({ outbox, queuedBytes }: Client): boolean {
@@ -281,6 +296,12 @@ export class Feeds {
       }
     }
   }
+}
+
+/** Estimates the size of an event, which is only encoded when a watcher takes it. */
+function bytesOf(channel: string, { connectionId, userId, nodeId, info }: StoredMember): number {
+  const texts = sizeOf(channel + connectionId + (userId ?? "") + nodeId) + sizeOf(info);
+  return texts + FRAME_OVERHEAD_BYTES + EVENT_OVERHEAD_BYTES;
 }
 
 /** Returns the size of the events that a feed keeps in memory, in bytes. */

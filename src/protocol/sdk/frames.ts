@@ -51,7 +51,7 @@
  *                                                        streams that have begun still arrive on this one
  *   stay      37 | ticket                                client → old node: the new connection has failed
  *
- * client_protocol/logs.ts has the kinds from 48 and the topics from 16.
+ * logs.ts has the kinds from 48 and the topics from 16.
  *
  * The format is 0 for bytes, 1 for text, and 2 for an error: its code, a space, and its message. The topics are in
  * `TOPIC`.
@@ -66,22 +66,35 @@
  * Clients send no JSON. `JSON.parse()` keeps keys and short strings in one hash table for the whole process. On
  * Bun, Deno 2.9 and Node 22.21, a client could block a node with strings that collide in that table.
  */
+import { type Bytes, getUint32, getUint48, setUint32, setUint48, utf8 } from "../../lib/bytes.ts";
+import { cutText } from "../../lib/codec/cut_text.ts";
+import { mayBeLonger, utf8Length } from "../../lib/codec/utf8_length.ts";
+import { FlotillaError, shown } from "../../lib/errors.ts";
+import { CHANNEL_BYTES_MAX } from "../../lib/limits.ts";
+import type { StreamReport } from "../commands.ts";
 import {
-  type Bytes,
-  fromUtf8,
-  getUint32,
-  getUint48,
-  isBytes,
-  setUint32,
-  setUint48,
-  utf8,
-  viewOf,
-} from "./lib/bytes.ts";
-import { decodeFeedFrame, DELETED, type FeedFrame, HISTORY } from "./client_protocol/logs.ts";
-import { cutText } from "./lib/codec/cut_text.ts";
-import { FlotillaError, knownErrorCode, shown } from "./lib/errors.ts";
-import { CHANNEL_BYTES_MAX } from "./lib/limits.ts";
-import { mayBeLonger, utf8Length } from "./lib/codec/utf8_length.ts";
+  atLeast,
+  dataIn,
+  FORMAT,
+  headed,
+  malformed,
+  numbered,
+  sized,
+  splitAtSpace,
+  textIn,
+  withData,
+  withText,
+} from "../fields.ts";
+import {
+  decodePublication,
+  decodeReply,
+  encodeReply,
+  type PublicationFrame,
+  REPLY_HEADER_BYTES,
+  type ReplyFrame,
+} from "../relayed.ts";
+import type { Member, StreamHead } from "../values.ts";
+import { decodeFeedFrame, DELETED, type FeedFrame, HISTORY } from "./logs.ts";
 
 /** The name of the subprotocol. */
 export const SUBPROTOCOL = "flotilla.v1";
@@ -167,25 +180,12 @@ export const SENDER_BYTES = 12;
 const END_BYTES = 15;
 const CREDIT_BYTES = 17;
 const LONG_FRAME_BYTES = 5;
-const PUBLICATION_HEADER_BYTES = 20;
 const REQUEST_HEADER_BYTES = 23;
-const REPLY_HEADER_BYTES = 6;
 /**
  * If a client's outbox is full, replies longer than this are replaced with a `too-large` error. Error replies
  * such as `unauthorized` must fit within this size, because the SDK needs their original error code.
  */
 const SHORT_REPLY_BYTES_MAX = 512;
-const FORMAT = { bytes: 0, text: 1, error: 2 } as const;
-
-/** Describes a stream in its `open` message. */
-export interface StreamHead {
-  /** Whether the whole stream is UTF-8 text. The protocol allows chunks that end within a character. */
-  readonly text: boolean;
-  /** The length of the whole stream in bytes; null if the sender did not give it. */
-  readonly totalBytes: number | null;
-  /** The JSON value that the sender attached; null if there is none. */
-  readonly metadata: unknown;
-}
 
 /** The fields of a `request` frame. */
 export interface Request {
@@ -199,113 +199,11 @@ export interface Request {
   readonly data: string | Uint8Array;
 }
 
-/** Metadata that listeners receive with a channel message: who published it, and when. */
-export interface MessageInfo {
-  /** The id of the publishing connection. Null if a server published the message. */
-  readonly connectionId: string | null;
-  /** The userId of the publishing connection. Null if there is none. */
-  readonly userId: string | null;
-  /** In milliseconds since the Unix epoch. */
-  readonly time: number;
-  /** The position after this message in the channel's history. Undefined if the channel has no history. */
-  readonly offset?: string;
-}
-
-/** A message from the history of a channel or a user. */
-export interface HistoryMessage extends MessageInfo {
-  readonly data: string | Bytes;
-  readonly offset: string;
-}
-
-/** Says that a message of a history or an inbox was deleted. The client may never have got it. */
-export interface Deletion {
-  readonly offset: string;
-  /** Whether the history was cleared. All messages whose offsets sort before `offset` are then deleted. */
-  readonly cleared: boolean;
-}
-
-/** Selects a page of a history. */
-export interface HistoryOptions {
-  /** How many messages to get: 1 to 10,000. Default 50. A page that would be too large has fewer. */
-  readonly last?: number | undefined;
-  /** Gets the messages before the one with this offset. Default: the newest ones. */
-  readonly before?: string | undefined;
-}
-
-export const HISTORY_LAST_DEFAULT = 50;
-
-/** Identifies a publication in the whole cluster. */
-export interface PublicationId {
-  /** A random number that identifies the publishing node. It changes when the node restarts. */
-  readonly origin: number;
-  /** The sequence number of the publication on the publishing node, from 1. */
-  readonly number: number;
-}
-
-/** The fields of a `publication` frame before its payload. */
-export interface PublicationHead extends PublicationId {
-  /**
-   * The channel's name. Empty if the publication is a broadcast or is addressed to a user; the client then
-   * emits it as an ordinary message.
-   */
-  readonly channel: string;
-  readonly info: MessageInfo;
-}
-
-/** The result of sending one message to many connections. */
-export interface Published {
-  /**
-   * The number of connections for which the message was written to the socket or queued. A client that is moving to
-   * another node can briefly have two connections, and then counts twice.
-   */
-  readonly connections: number;
-  /**
-   * The number of nodes that did not confirm delivery to all their recipients, because they timed out or
-   * dropped the message on reaching a limit. Some or all of those recipients may still get the message.
-   * Also counts nodes that have a long backlog of new subscriptions on a congested link.
-   * Does not count nodes that were already cut off from the publishing node, although they may have subscribers.
-   */
-  readonly unknown: number;
-  /**
-   * The message's position in the history, if there is one. Subscribers then fetch the message from there, so
-   * `connections` does not count them. May be missing if the SDK had to repeat the publication.
-   */
-  readonly offset?: string;
-}
-
-/**
- * A connection that is subscribed to a channel. In a channel with `presence`, a closed connection remains a
- * member for `leaveDelayMs`.
- */
-export interface Member {
-  readonly connectionId: string;
-  /** The userId that `authenticate` returned for the connection. Null if there is none. */
-  readonly userId: string | null;
-  /** The `info` that the server supplied when it subscribed the connection. Null if there is none. */
-  readonly info: unknown;
-  /** The id of the node that owns the connection. */
-  readonly nodeId: string;
-  /** When the connection joined the channel, in milliseconds since the Unix epoch. */
-  readonly joinedAt: number;
-}
-
-/**
- * Returns the key by which `join` and `leave` events are grouped: the member's user, or its connection if it
- * has no user.
- */
-export function personOf({ connectionId, userId }: Member): string {
-  return userId === null ? `connection ${connectionId}` : `user ${userId}`;
-}
-
-/** The data or the error that answers a request. */
-export type ReplyData = string | Bytes | FlotillaError;
-
 export type RequestFrame = Request & {
   readonly kind: "request";
   readonly sender: Bytes;
   readonly data: string | Bytes;
 };
-export type ReplyFrame = { readonly kind: "reply"; readonly number: number; readonly data: ReplyData };
 
 export type ToClient =
   | FeedFrame
@@ -335,7 +233,7 @@ export type ToClient =
   | { readonly kind: "pong" }
   | { readonly kind: "renew" }
   | { readonly kind: "missed" }
-  | PublicationHead & { readonly kind: "publication"; readonly data: string | Bytes }
+  | PublicationFrame
   | { readonly kind: "removed" | "skipped"; readonly channel: string }
   | {
     readonly kind: "presence";
@@ -347,10 +245,8 @@ export type ToClient =
 export type FromClient =
   | RequestFrame
   | ReplyFrame
-  | { readonly kind: "message"; readonly payload: Bytes }
-  | { readonly kind: "credit"; readonly stream: number; readonly bytes: number; readonly chunks: number }
-  | { readonly kind: "cancel"; readonly stream: number; readonly reason: string }
-  | { readonly kind: "finished"; readonly stream: number };
+  | StreamReport
+  | { readonly kind: "message"; readonly payload: Bytes };
 
 /**
  * Returns the maximum size of a WebSocket message from an SDK client, in bytes: the application's limit
@@ -376,14 +272,6 @@ export function encodeRequest({ number, ageMs, sender, topic, data }: Request): 
   return frame;
 }
 
-export function encodeReply(number: number, data: string | Uint8Array | FlotillaError): Bytes {
-  if (!(data instanceof FlotillaError)) return withData(KIND.reply, REPLY_HEADER_BYTES, number, data);
-  const { code, message } = data;
-  const frame = withData(KIND.reply, REPLY_HEADER_BYTES, number, `${code} ${message}`);
-  frame[REPLY_HEADER_BYTES - 1] = FORMAT.error;
-  return frame;
-}
-
 /**
  * Replaces a long reply with a `too-large` error, to save memory while a client's outbox is full. Returns a
  * short reply unchanged.
@@ -395,42 +283,9 @@ export function withoutData(reply: Bytes): Bytes {
   return encodeReply(getUint32(reply, 1), error);
 }
 
-/**
- * Calls the application's `handler` of a request and returns the data of the reply. If the handler throws,
- * passes the error to `failed` and returns a generic `handler-failed` error. Without a handler, returns the
- * error `unsupported`.
- */
-export async function replyOf(
-  handler: (() => unknown) | undefined,
-  failed: (thrown: unknown) => void,
-): Promise<string | Bytes | FlotillaError> {
-  if (handler === undefined) {
-    return new FlotillaError("unsupported", "cannot get a reply: the other side does not answer requests");
-  }
-  try {
-    const returned = handler();
-    // If the handler returns a Uint8Array, it may reuse the array for the next request. So the array is
-    // copied before any `await`.
-    const reply = isBytes(returned) ? returned : await returned ?? "";
-    if (isBytes(reply)) return new Uint8Array(reply);
-    if (typeof reply === "string") return reply;
-    const rule = "its handler must return text or a Uint8Array";
-    throw new FlotillaError("invalid-option", `cannot answer a request: ${rule}, not ${shown(reply)}`);
-  } catch (thrown) {
-    failed(thrown);
-    return new FlotillaError("handler-failed", "cannot get a reply: the handler of the request failed");
-  }
-}
-
 /** Decodes a `request` or a `reply`. Returns undefined for all other frames. @throws FlotillaError `malformed` */
 function decodeExchange(frame: Bytes): RequestFrame | ReplyFrame | undefined {
-  if (frame[0] === KIND.reply) {
-    const view = viewOf(atLeast(frame, REPLY_HEADER_BYTES));
-    const data = frame[REPLY_HEADER_BYTES - 1] === FORMAT.error
-      ? errorIn(frame)
-      : dataIn(frame, REPLY_HEADER_BYTES);
-    return { kind: "reply", number: view.getUint32(1), data };
-  }
+  if (frame[0] === KIND.reply) return decodeReply(frame);
   if (frame[0] !== KIND.request) return undefined;
   atLeast(frame, REQUEST_HEADER_BYTES);
   return {
@@ -521,66 +376,6 @@ export function announcementOf(data: string | Bytes, bytesMax: number): Bytes | 
   // Avoids `isLonger()`, after which some texts would have to be measured again.
   const bytes = typeof data === "string" && mayBeLonger(data, bytesMax) ? utf8Length(data) : data.length;
   return bytes > bytesMax ? encodeLong(bytes) : undefined;
-}
-
-/**
- * Encodes a `publication` frame without its payload. The publishing node does this once, and all nodes send
- * the same bytes to their clients.
- */
-export function encodePublicationHead(
-  { origin, number, channel, info }: PublicationHead,
-  isText: boolean,
-): Bytes {
-  const texts = [channel, info.connectionId ?? "", info.userId ?? ""];
-  let bytes = PUBLICATION_HEADER_BYTES;
-  for (const text of texts) bytes += 2 + (text === "" ? 0 : utf8Length(text));
-  const frame = headed(KIND.publication, bytes);
-  frame[1] = isText ? FORMAT.text : FORMAT.bytes;
-  setUint48(frame, 2, info.time);
-  setUint48(frame, 8, origin);
-  setUint48(frame, 14, number);
-  let at = PUBLICATION_HEADER_BYTES;
-  for (const text of texts) {
-    const length = writeText(frame, at + 2, text);
-    frame[at] = length >>> 8;
-    frame[at + 1] = length;
-    at += 2 + length;
-  }
-  return frame;
-}
-
-/** Writes `text` as UTF-8, and returns the number of bytes. For a short name, the loop is faster than an encoder. */
-function writeText(frame: Bytes, start: number, text: string): number {
-  for (let at = 0; at < text.length; at++) {
-    const code = text.charCodeAt(at);
-    if (code > 0x7f) {
-      const encoded = utf8(text);
-      frame.set(encoded, start);
-      return encoded.byteLength;
-    }
-    frame[start + at] = code;
-  }
-  return text.length;
-}
-
-/** Decodes a `publication`, with or without its payload. @throws FlotillaError `malformed` */
-export function decodePublication(frame: Bytes): Extract<ToClient, { kind: "publication" }> {
-  const view = viewOf(frame);
-  let at = PUBLICATION_HEADER_BYTES;
-  const next = (): string => {
-    const start = at + 2;
-    at = start + (start <= frame.byteLength ? view.getUint16(at) : 0);
-    return textIn(atLeast(frame, at).subarray(0, at), start);
-  };
-  const [channel, connectionId, userId] = [next(), next(), next()];
-  return {
-    kind: "publication",
-    origin: getUint48(frame, 8),
-    number: getUint48(frame, 14),
-    channel,
-    info: { connectionId: connectionId || null, userId: userId || null, time: getUint48(frame, 2) },
-    data: dataIn(frame, at, 1),
-  };
 }
 
 /** Encodes the payload of a subscribe request: `presence` or nothing, a space, and the channel name. */
@@ -752,11 +547,6 @@ export function decodeTicket(frame: Bytes): string {
   return textIn(frame, 1);
 }
 
-/** Whether the header `Sec-WebSocket-Protocol` of a handshake says that the client is moving from another node. */
-export function offersMove(subprotocols: string | null | undefined): boolean {
-  return subprotocols?.split(",", 2)[1]?.trim() === MOVE_SUBPROTOCOL;
-}
-
 export function encodeRenewal(query: Readonly<Record<string, string>>): Bytes {
   // JavaScript callers may pass numbers or null. They become text, as they do in the URL of a handshake.
   return withText(headed(KIND.renewal), new URLSearchParams(query).toString());
@@ -771,9 +561,6 @@ export function decodeRenewal(frame: Bytes): string {
 /**
  * Throws `malformed` if `frame` is a reply with an oversized error. The error's message may be logged, or sent
  * to another node.
- *
- * `decodeFromClient` must not make this check, because it also decodes replies that a peer has encoded again.
- * Such a reply may be longer than the original.
  */
 export function checkErrorLength(frame: Bytes): void {
   if (isErrorReply(frame) && frame.byteLength > ERROR_REPLY_BYTES_MAX) {
@@ -807,78 +594,8 @@ export function decodeFromClient(frame: Bytes): FromClient {
   }
 }
 
-function headed(kind: number, bytes = 1): Bytes {
-  const frame = new Uint8Array(bytes);
-  frame[0] = kind;
-  return frame;
-}
-
-function numbered(kind: number, stream: number, bytes = 5): Bytes {
-  const frame = headed(kind, bytes);
-  setUint32(frame, 1, stream);
-  return frame;
-}
-
-function withText(head: Bytes, text: string): Bytes {
-  const encoded = utf8(text);
-  const frame = new Uint8Array(head.byteLength + encoded.byteLength);
-  frame.set(head);
-  frame.set(encoded, head.byteLength);
-  return frame;
-}
-
-/**
- * Encodes a request or reply frame. Writes `kind`, `number`, the format (the last header byte) and `data`.
- * The caller fills in any other header fields.
- */
-function withData(kind: number, headerBytes: number, number: number, data: string | Uint8Array): Bytes {
-  const payload = typeof data === "string" ? utf8(data) : data;
-  const frame = numbered(kind, number, headerBytes + payload.byteLength);
-  frame[headerBytes - 1] = typeof data === "string" ? FORMAT.text : FORMAT.bytes;
-  frame.set(payload, headerBytes);
-  return frame;
-}
-
-/** Decodes the payload that begins at offset `at`. The byte at offset `formatAt` gives its format. */
-function dataIn(frame: Bytes, at: number, formatAt = at - 1): string | Bytes {
-  const format = frame[formatAt] as number;
-  if (format === FORMAT.text) return textIn(frame, at);
-  if (format !== FORMAT.bytes) throw malformed(`its format ${format} is unknown`);
-  return frame.subarray(at);
-}
-
-function errorIn(frame: Bytes): FlotillaError {
-  const [code, message] = splitAtSpace(textIn(frame, REPLY_HEADER_BYTES));
-  return new FlotillaError(knownErrorCode(code), message);
-}
-
-/** Returns the parts of `text` before and after its first space. */
-function splitAtSpace(text: string): [string, string] {
-  const at = text.indexOf(" ");
-  if (at < 0) throw malformed(`${shown(text)} has no space`);
-  return [text.slice(0, at), text.slice(at + 1)];
-}
-
-function atLeast(frame: Bytes, bytes: number): Bytes {
-  if (frame.byteLength < bytes) throw malformed(`it has ${frame.byteLength} bytes`);
-  return frame;
-}
-
 function streamOf(frame: Bytes): number {
   return getUint32(atLeast(frame, 5), 1);
-}
-
-function sized(frame: Bytes, bytes: number): Bytes {
-  if (frame.byteLength !== bytes) throw malformed(`it has ${frame.byteLength} bytes, not ${bytes}`);
-  return frame;
-}
-
-function textIn(frame: Bytes, at: number): string {
-  try {
-    return fromUtf8(frame.subarray(at));
-  } catch (cause) {
-    throw malformed("its text is not UTF-8", cause);
-  }
 }
 
 function jsonIn(frame: Bytes, at: number): Readonly<Record<string, unknown>> {
@@ -904,9 +621,4 @@ function headIn({ text, totalBytes, metadata }: Readonly<Record<string, unknown>
 function text(name: string, value: unknown): string {
   if (typeof value !== "string") throw malformed(`its ${name} is ${shown(value)}, not a string`);
   return value;
-}
-
-/** Returns the error for a binary message that breaks the protocol. */
-export function malformed(problem: string, cause?: unknown): FlotillaError {
-  return new FlotillaError("malformed", `cannot read a binary message: ${problem}`, { cause });
 }

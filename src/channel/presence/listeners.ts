@@ -1,9 +1,10 @@
-import { Emitter, type Unsubscribe } from "../lib/events.ts";
-import type { Logger } from "../lib/logger.ts";
-import { NameMap } from "../lib/collections/name_map.ts";
-import type { ChannelPresence } from "./audiences.ts";
-import type { Member } from "./contract.ts";
-import { type StoredMember, withParsedInfo } from "./stored_member.ts";
+import { Emitter, type Unsubscribe } from "../../lib/events.ts";
+import type { Logger } from "../../lib/logger.ts";
+import { NameMap } from "../../lib/collections/name_map.ts";
+import type { ChannelPresence } from "../audiences.ts";
+import type { Member } from "../contract.ts";
+import { withParsedInfo } from "../stored_member.ts";
+import type { StoredMember } from "../../protocol/members.ts";
 
 type PresenceEvent = "join" | "leave";
 type Listener = (event: PresenceEvent, member: StoredMember) => void;

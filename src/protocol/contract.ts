@@ -1,0 +1,114 @@
+/** The contract between a node and the protocols of its clients: see README.md. */
+import type { Bytes } from "../lib/bytes.ts";
+import { utf8Length } from "../lib/codec/utf8_length.ts";
+import type { Command, Result } from "./commands.ts";
+import type { StoredMember } from "./members.ts";
+import type { Over, Position, WireEntry } from "./values.ts";
+
+/** One WebSocket message. */
+export type Frame = string | Bytes;
+
+/** A protocol may add this many bytes to a client's message of the maximum size. */
+export const FRAMING_BYTES_MAX = 23;
+
+/**
+ * What one kind of client understands. All such clients share the object. A client has a feature if its protocol has
+ * the frames for it. Encoders are pure and do not use `this`: the node keeps one result for each function.
+ */
+export interface ClientProtocol {
+  /** @throws FlotillaError `malformed`, which ends the connection */
+  readonly decode: (frame: Frame) => Command;
+  /** Encodes a message of the application to this client alone. */
+  readonly message: (data: Frame) => Frame;
+  /** Encodes a message to many clients. Without it, the client gets none. */
+  readonly publication?: ((publication: Publication) => Frame) | undefined;
+  /** Without them, the client names its channels in its URL, and is redirected by a close reason. */
+  readonly session?: SessionFrames | undefined;
+  readonly requests?: RequestFrames | undefined;
+  readonly channels?: ChannelFrames | undefined;
+  /** Without them, the messages of a history arrive as publications, and the client cannot resume. */
+  readonly histories?: FeedFrames & { readonly tellsDeletions: boolean } | undefined;
+  readonly logs?: FeedFrames | undefined;
+  readonly moves?: MoveFrames | undefined;
+  /** Whether the client takes the stream frames of sdk/frames.ts, which nodes pass on unchanged. */
+  readonly hasStreams: boolean;
+}
+
+/** A message to many clients. */
+export interface Publication {
+  readonly data: Frame;
+  /** Returns the message with its channel and sender, for `decodePublication()`. */
+  relayed(): Bytes;
+}
+
+/** What a client is told when a node has accepted it. */
+export interface Welcome {
+  readonly connectionId: string;
+  readonly nodeId: string;
+  readonly messageBytesMax: number;
+  /** Whether the node has any history or inbox. */
+  readonly hasHistory: boolean;
+}
+
+/** For clients that look after their connection: they ping, renew their credentials, and leave when they are asked. */
+export interface SessionFrames {
+  /** Returns the protocol of a client that has named these additions. */
+  readonly withCapabilities: (names: readonly string[]) => ClientProtocol;
+  /** Returns the size of the longest frame from a client whose messages may have `messageBytesMax` bytes. */
+  readonly frameBytesMax: (messageBytesMax: number) => number;
+  readonly hello: (welcome: Welcome) => Frame;
+  /** Makes a client say something, so that the node knows whether it has capabilities. */
+  readonly probe: Frame;
+  /** Answers a ping, and shows that the node is alive. */
+  readonly heartbeat: Bytes;
+  /** Asks for new credentials. */
+  readonly renew: Frame;
+  /** Asks the client to finish its requests, and then to connect to `redirect`, or else anywhere. */
+  readonly goodbye: (redirect: string | null) => Frame;
+  /** A frame of more than this many bytes needs an announcement. */
+  readonly longBytes: number;
+  readonly announcement: (bytes: number) => Frame;
+  /** Whether `decode` would return the command `upload`. Such a frame does not count towards the rate of messages. */
+  readonly isAnnouncement: (frame: Frame) => boolean;
+}
+
+export interface RequestFrames {
+  /** Encodes a message that the client must acknowledge, or a request that its application must answer. */
+  readonly request: (number: number, isQuestion: boolean, data: Frame) => Frame;
+  readonly reply: (number: number, result: Result) => Frame;
+  readonly isFailure: (reply: Frame) => boolean;
+  /** Replaces a long reply with a `too-large` error. Returns a short one unchanged. */
+  readonly shortened: (reply: Frame) => Frame;
+}
+
+export type PresenceEvent = "join" | "leave";
+
+export interface ChannelFrames {
+  readonly presence: (channel: string, event: PresenceEvent, member: StoredMember) => Frame;
+  /** Encodes a list for a `Result`. May stop early once the result is longer than `bytesMax`. */
+  readonly members: (members: readonly StoredMember[], bytesMax: number) => Frame;
+  /** The client is no longer subscribed, and must not subscribe again by itself. */
+  readonly removed: (channel: string) => Frame;
+  /** The node has dropped presence events, because the next list of members replaces them. */
+  readonly skipped: (channel: string) => Frame;
+  /** The client may have missed publications or presence events, although it stayed connected. */
+  readonly missed: Frame;
+}
+
+export interface FeedFrames {
+  /** Encodes what lies between the offsets `from` and `to`. */
+  readonly entries: (feed: string, from: string, to: string, entries: readonly WireEntry[]) => Frame;
+  readonly position: (position: Position) => Frame;
+  readonly over: (over: Over) => Frame;
+}
+
+export interface MoveFrames {
+  /** Asks the client to open a second connection to `url`, and to show `ticket` there. */
+  readonly move: (url: string, ticket: string) => Frame;
+  /** The new node has taken the connection over. */
+  readonly moved: Frame;
+}
+
+export function sizeOf(frame: Frame): number {
+  return typeof frame === "string" ? utf8Length(frame) : frame.byteLength;
+}

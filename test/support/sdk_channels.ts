@@ -1,0 +1,27 @@
+import { ClientChannels } from "../../src/gateway/client_channels.ts";
+import { PLAIN } from "../../src/protocol/plain/protocol.ts";
+import { decodeCall } from "../../src/protocol/sdk/commands.ts";
+import { payloadOf, SDK } from "../../src/protocol/sdk/protocol.ts";
+
+/** Tests read the publications of a plain sink as they were sent. */
+const BARE = { ...PLAIN, channels: SDK.channels };
+
+/** The channels of an SDK client without a socket. Takes requests and gives replies as the SDK's frames have them. */
+export class SdkChannels extends ClientChannels {
+  constructor(serving, authorize, connectionId, sink, ...rest) {
+    super(
+      serving,
+      authorize,
+      connectionId,
+      Object.assign(sink, { protocol: sink.envelope ? SDK : BARE }),
+      ...rest,
+    );
+  }
+
+  answer({ topic, data, sender }) {
+    const call = decodeCall(topic, data);
+    return call.kind === "invalid"
+      ? Promise.reject(call.error)
+      : super.answer(call, data.length, sender).then(payloadOf);
+  }
+}
