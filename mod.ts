@@ -86,8 +86,10 @@ export type {
   ClientChannel,
   ClientClose,
   ClientEvents,
+  ClientListenOptions,
   ClientLog,
   ClientLogEntry,
+  ClientPublishOptions,
   ClientReadOptions,
   ConnectOptions,
   FlotillaClient,
@@ -99,6 +101,7 @@ export type {
   SubscribeOptions,
   Subscription,
   SubscriptionOptions,
+  Token,
   WebSocketConstructor,
 } from "./src/client/contract.ts";
 

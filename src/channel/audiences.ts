@@ -8,9 +8,11 @@ import { FlotillaError, shown } from "../lib/errors.ts";
 import type { Unsubscribe } from "../lib/events.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { Random } from "../lib/random.ts";
+import { MEMBER_STATE } from "../link/capabilities.ts";
 import { type Links, type LinkService, MESSAGES } from "../link/contract.ts";
 import { MEMBERS_PORT, SUBSCRIPTIONS_PORT } from "../link/ports.ts";
 import { Tally } from "../load/tally.ts";
+import type { PresenceEvent } from "../protocol/values.ts";
 import { Claims } from "../replica/claims.ts";
 import { Replication } from "../replica/replication.ts";
 import { type ChannelOptions, type ChannelsOptions, LEAVE_DELAY_MS_DEFAULT } from "./contract.ts";
@@ -18,7 +20,7 @@ import { Partitions } from "./partitions.ts";
 import { matcherOf } from "../lib/pattern.ts";
 import { Presence } from "./presence/presence.ts";
 import type { StoredMember } from "../protocol/members.ts";
-import { type Subscription, Subscriptions, subscriptionWeight } from "./subscriptions.ts";
+import { type MemberChange, type Subscription, Subscriptions, subscriptionWeight } from "./subscriptions.ts";
 
 /** On Node.js, a subscription takes about as long as encoding this many characters of a member list. */
 const SUBSCRIPTION_COST = 6_000;
@@ -28,7 +30,7 @@ export const userAudience = (userId: string): string => `u${userId}`;
 export const isChannel = (audience: string): boolean => audience.startsWith("c");
 
 export interface AudiencesContext {
-  readonly links: Pick<Links, "nodeId" | "register">;
+  readonly links: Pick<Links, "nodeId" | "register" | "sessions">;
   readonly directory: Pick<Directory, "localConnection">;
   readonly clock: Clock;
   readonly random: Random;
@@ -52,7 +54,7 @@ export interface ChannelPresence {
   count(): number;
   /** See `Presence.watchCostOf`. */
   watchCost(): number;
-  watch(listener: (event: "join" | "leave", member: StoredMember) => void): Unsubscribe;
+  watch(listener: (event: PresenceEvent, member: StoredMember) => void): Unsubscribe;
 }
 
 /**
@@ -65,6 +67,7 @@ export interface ChannelPresence {
 export class Audiences {
   watcher: AudienceWatcher | undefined;
   readonly #directory: Pick<Directory, "localConnection">;
+  readonly #links: Pick<Links, "sessions">;
   readonly #clock: Clock;
   readonly #options: AudiencesContext["options"];
   readonly #patterns: readonly (readonly [(name: string) => boolean, ChannelOptions])[];
@@ -89,6 +92,7 @@ export class Audiences {
     departed?: ByteBudget,
   ) {
     this.#directory = directory;
+    this.#links = links;
     this.#clock = clock;
     this.#options = options;
     this.#patterns = Object.entries(options.channels).map(([pattern, each]) => [matcherOf(pattern), each]);
@@ -105,7 +109,7 @@ export class Audiences {
       this.#memberClaims,
       clock,
       (nodeId) => this.#isLearning(nodeId),
-      (channel) => this.#optionsOf(channel).leaveDelayMs ?? LEAVE_DELAY_MS_DEFAULT,
+      (channel) => this.optionsOf(channel).leaveDelayMs ?? LEAVE_DELAY_MS_DEFAULT,
       departed,
     );
     this.#memberReplication = new Replication(MEMBERS_PORT, this.#memberClaims, clock, logger);
@@ -247,7 +251,7 @@ export class Audiences {
 
   /** Returns an object for listing and watching a channel's members, or undefined if `presence` is off. */
   presenceOf(channel: string): ChannelPresence | undefined {
-    if (this.#optionsOf(channel).presence !== true) return undefined;
+    if (this.optionsOf(channel).presence !== true) return undefined;
     return {
       members: () => this.#presence.members(channel),
       count: () => this.#presence.countOf(channel),
@@ -259,23 +263,28 @@ export class Audiences {
   /**
    * Adds a local connection to an audience (the connections of a channel or of a user). If the connection is
    * already a member, updates its userId and, if `newInfo` is given, its `info`. Throws `backpressure` if the
-   * connection is in too many channels. `since` is when a connection that has moved here joined on its first node.
+   * connection is in too many channels. `brought` replaces the member's state, and has the `joinedAt` of a moved connection.
    */
-  join(audience: string, connection: LocalConnection, newInfo: string | undefined, since?: number): void {
+  join(
+    audience: string,
+    connection: LocalConnection,
+    newInfo: string | undefined,
+    brought?: MemberChange & { readonly joinedAt?: number },
+  ): void {
     const { connectionId, details, outbox } = connection;
     const earlier = this.#subscriptions.get(audience, outbox);
     const info = newInfo ?? earlier?.info ?? "null";
-    if (earlier?.info === info && earlier.userId === details.userId) return;
+    if (earlier?.info === info && earlier.userId === details.userId && brought === undefined) return;
     const { connectionChannelsMax } = this.#options;
     const channels = this.audiencesOf(outbox).size - (details.userId === null ? 0 : 1);
     if (earlier === undefined && channels >= connectionChannelsMax) {
       const rule = `it is in ${connectionChannelsMax} channels, which is the limit (connectionChannelsMax)`;
       throw new FlotillaError("backpressure", `cannot subscribe connection ${shown(connectionId)}: ${rule}`);
     }
-    const joinedAt = earlier?.joinedAt ?? since ?? this.#clock.wallTime();
+    const joinedAt = earlier?.joinedAt ?? brought?.joinedAt ?? this.#clock.wallTime();
     const number = earlier?.number ?? ++this.#lastNumber;
     const memberLength = earlier?.memberLength ?? 0;
-    const subscription = {
+    const subscription: Subscription = {
       connectionId,
       userId: details.userId,
       outbox,
@@ -283,14 +292,37 @@ export class Audiences {
       joinedAt,
       number,
       memberLength,
+      ...this.#changeOf(audience, info, earlier, brought),
     };
     this.#subscriptions.add(audience, subscription);
     if (earlier === undefined) this.watcher?.joined(audience, connectionId, outbox);
     if (isChannel(audience)) {
       if (earlier === undefined) Tally.of(this.#directory).subscriptions++;
-      this.#weight += subscriptionWeight(info) - subscriptionWeight(earlier?.info ?? "");
+      this.#weight += subscriptionWeight(subscription) -
+        (earlier === undefined ? 0 : subscriptionWeight(earlier));
     }
     if (this.#hasPresence(audience)) this.#presence.put(audience.slice(1), subscription);
+  }
+
+  #changeOf(
+    audience: string,
+    info: string,
+    earlier?: Subscription,
+    brought?: MemberChange,
+  ): MemberChange | undefined {
+    const isNewInfo = earlier !== undefined && earlier.info !== info && this.#hasPresence(audience) &&
+      this.olderPeer === undefined;
+    const updatedAt = isNewInfo ? this.#clock.wallTime() : brought?.updatedAt ?? earlier?.updatedAt;
+    const state = brought?.state ?? earlier?.state;
+    return updatedAt === undefined ? undefined : { updatedAt, ...state !== undefined && { state } };
+  }
+
+  /** The id of a peer whose release knows no `MemberChange`. */
+  get olderPeer(): string | undefined {
+    for (const { nodeId, capabilities } of this.#links.sessions()) {
+      if (capabilities.size > 0 && !capabilities.has(MEMBER_STATE)) return nodeId;
+    }
+    return undefined;
   }
 
   /**
@@ -303,7 +335,7 @@ export class Audiences {
     this.watcher?.left(audience, outbox);
     if (isChannel(audience)) {
       Tally.of(this.#directory).subscriptions--;
-      this.#weight -= subscriptionWeight(subscription.info);
+      this.#weight -= subscriptionWeight(subscription);
     }
     // A newer connection with the same id may have joined already, and the two share one entry in the member table.
     if (this.#hasPresence(audience) && !this.includes(audience, subscription.connectionId)) {
@@ -378,10 +410,10 @@ export class Audiences {
   }
 
   #hasPresence(audience: string): boolean {
-    return isChannel(audience) && this.#optionsOf(audience.slice(1)).presence === true;
+    return isChannel(audience) && this.optionsOf(audience.slice(1)).presence === true;
   }
 
-  #optionsOf(channel: string): ChannelOptions {
+  optionsOf(channel: string): ChannelOptions {
     return this.#patterns.find(([matches]) => matches(channel))?.[1] ?? {};
   }
 }

@@ -18,6 +18,7 @@ import { type Job, Scheduler } from "../load/scheduler.ts";
 import { Tally } from "../load/tally.ts";
 import type { TimeShare } from "../load/time_share.ts";
 import type { ProducerMark } from "../log/store.ts";
+import type { StateChange } from "../protocol/commands.ts";
 import type { Frame } from "../protocol/contract.ts";
 import type { Joined, Published, PublishOptions, RouterOptions } from "../router/contract.ts";
 import { EVERYONE, Publisher, type Sender } from "../router/publisher.ts";
@@ -28,6 +29,7 @@ import { type ChannelPublishOptions, type ChannelsOptions, checkChannelName } fr
 import { Feeds } from "./presence/feeds.ts";
 import { Handles } from "./handles.ts";
 import { Histories, type HistoriesContext } from "./history/histories.ts";
+import { stateOf } from "./member_info.ts";
 import { MemberLists } from "./member_lists.ts";
 import { type ListCalls, type ListRequests, MemberQueries } from "./member_queries.ts";
 import { MessageListeners } from "./message_listeners.ts";
@@ -37,6 +39,7 @@ import { PresenceListeners } from "./presence/listeners.ts";
 import { PublicationBarrier } from "./publication_barrier.ts";
 import { PublicationCount } from "./publication_count.ts";
 import { RecentCloses } from "./recent_closes.ts";
+import type { MemberChange } from "./subscriptions.ts";
 import { Transfers } from "./transfers.ts";
 import { UserCloser } from "./user_closer.ts";
 
@@ -84,6 +87,8 @@ export interface SubscribeOptions {
   readonly info?: string | undefined;
   /** Whether to send the client `join` and `leave` events. Only for SDK clients. */
   readonly presence?: boolean;
+  /** From `stateChange()`. Ignored if the member has this state already. */
+  readonly state?: MemberChange | undefined;
   /** Whether the call waits until the peers have confirmed the subscription. Default true. */
   readonly confirm?: boolean;
 }
@@ -350,8 +355,40 @@ export class Channels {
     if (connection === undefined) {
       throw new FlotillaError("closed", `cannot subscribe connection ${shown(connectionId)}: it has closed`);
     }
-    this.#subscribe(connection, name, options.info, options.presence === true);
+    this.#subscribe(connection, name, options.info, options.presence === true, options.state);
     return options.confirm === false ? Promise.resolve() : this.#confirmed(name, connection.outbox);
+  }
+
+  /** Throws `unsupported` unless the option `feature` of the channel lets clients use that feature. */
+  demand(name: string, feature: "ephemeral" | "state"): void {
+    if (this.#audiences.optionsOf(name)[feature] === true) return;
+    const rule = `set the option channels: { "…": { ${feature}: true } } of createCluster() for it`;
+    throw new FlotillaError("unsupported", `cannot use ${feature} in channel ${shown(name)}: ${rule}`);
+  }
+
+  /** Checks a client's new state. Throws `unsupported`, `too-large` or `invalid-option`. */
+  stateChange(name: string, { json, ageMs }: StateChange): MemberChange {
+    this.demand(name, "state");
+    const { olderPeer } = this.#audiences;
+    if (olderPeer !== undefined) {
+      const why = `node ${shown(olderPeer)} is of an older release; upgrade it`;
+      throw new FlotillaError("unsupported", `cannot use state in channel ${shown(name)}: ${why}`);
+    }
+    return { state: stateOf(json), updatedAt: Math.max(this.#context.clock.wallTime() - ageMs, 1) };
+  }
+
+  /** Gives a member of this node a state from `stateChange()`. Throws `not-found` unless it is subscribed. */
+  setState(connectionId: string, sink: ConnectionSink, name: string, change: MemberChange): void {
+    const connection = this.#connectionOf(connectionId, sink);
+    if (connection === undefined || !this.isSubscribed(connectionId, name)) {
+      throw new FlotillaError("not-found", `cannot set the state in channel ${shown(name)}: subscribe first`);
+    }
+    this.#audiences.join(channelAudience(name), connection, undefined, change);
+  }
+
+  /** See `Outbox.addressedOnly`. Does nothing unless this node has the connection. */
+  addressedOnly(connectionId: string): void {
+    this.#context.directory.localConnection(connectionId)?.outbox.addressedOnly();
   }
 
   /** What it costs to send a client the `join` and `leave` events of channel `name`. A first watcher reads all members. */
@@ -455,9 +492,12 @@ export class Channels {
     name: string,
     info: string | undefined,
     wantsPresence: boolean,
+    change?: MemberChange,
   ): void {
     const presence = wantsPresence ? this.#presenceOf(name) : undefined;
-    this.#audiences.join(channelAudience(name), connection, info);
+    const audience = channelAudience(name);
+    const isKnown = change?.state === this.#audiences.subscriptionOf(audience, connection.outbox)?.state;
+    this.#audiences.join(audience, connection, info, isKnown ? undefined : change);
     if (presence !== undefined) this.#feeds.add(name, presence, connection.outbox);
   }
 

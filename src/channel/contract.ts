@@ -30,6 +30,10 @@ export interface ChannelOptions {
    * order, and an SDK client that comes back gets what it has missed. Default: nothing is kept.
    */
   readonly history?: Retention;
+  /** Whether clients may publish with `ephemeral`. Such messages pass `onPublish`, but no history has them. Default false. */
+  readonly ephemeral?: boolean;
+  /** Whether members that may publish may also call `setState()`, which does not pass `onPublish`. Needs `presence`. Default false. */
+  readonly state?: boolean;
 }
 
 /** The option `users` of `createCluster()`. */
@@ -65,6 +69,8 @@ export const LEAVE_DELAY_MS_DEFAULT = 5_000;
 export interface ChannelPublishOptions extends PublishOptions {
   /** The id of a connection to exclude, for example the sender's. */
   readonly except?: string;
+  /** Sends the message only to those who are connected now, for example a cursor. It is not kept, and needs no store. */
+  readonly ephemeral?: boolean | undefined;
 }
 
 export interface MemberOptions {
@@ -187,6 +193,11 @@ export interface Channel {
    * So do not add one listener per client in a large channel: millions of calls block this node for seconds.
    */
   on(event: "join" | "leave", listener: (member: Member) => void): Unsubscribe;
+  /**
+   * Calls `listener` when the `info` or `state` of a member changes, like the listeners of `join`. A user with several
+   * connections has those of the connection that was updated last.
+   */
+  on(event: "update", listener: (member: Member) => void): Unsubscribe;
 }
 
 /**
@@ -245,9 +256,16 @@ export function isChannelOptions(value: unknown): boolean {
   return typeof value === "object" && value !== null && !Array.isArray(value) &&
     Object.values(value).every((options) => {
       if (typeof options !== "object" || options === null) return false;
-      const { presence = false, leaveDelayMs = LEAVE_DELAY_MS_DEFAULT, history: _history, ...unknown } =
-        options;
-      return typeof presence === "boolean" && whole(0, TIMER_MS_MAX)(leaveDelayMs) &&
+      const {
+        presence = false,
+        leaveDelayMs = LEAVE_DELAY_MS_DEFAULT,
+        history: _history,
+        ephemeral = false,
+        state = false,
+        ...unknown
+      } = options;
+      return [presence, ephemeral, state].every((flag) => typeof flag === "boolean") &&
+        (presence || !state) && whole(0, TIMER_MS_MAX)(leaveDelayMs) &&
         Object.keys(unknown).length === 0;
     });
 }

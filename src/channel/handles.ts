@@ -120,7 +120,7 @@ export class Handles {
     mark?: ProducerMark,
   ): Promise<Published> {
     checkObject(options);
-    const { except } = options, { audiences, histories, publisher } = this.#parts;
+    const { except, ephemeral = false } = options, { audiences, histories, publisher } = this.#parts;
     if (except !== undefined && !isConnectionId(except)) {
       throw new FlotillaError(
         "invalid-option",
@@ -128,9 +128,16 @@ export class Handles {
       );
     }
     const to = except === undefined ? address : { ...address, except };
+    if (ephemeral === true) return publisher.publish({ ...to, isEphemeral: true }, data, audiences, options);
+    if (ephemeral !== false) {
+      throw new FlotillaError(
+        "invalid-option",
+        `cannot publish: ephemeral must be true or false, not ${shown(ephemeral)}`,
+      );
+    }
     const settings = histories.rules.forPublishing(address.audience);
     if (settings === undefined) return publisher.publish(to, data, audiences, options);
-    const { except: _, ...rest } = options;
+    const { except: _, ephemeral: _ephemeral, ...rest } = options;
     return histories.publish(to, settings, data, rest, this.#copier(to), mark);
   }
 
@@ -173,12 +180,12 @@ export class Handles {
   }
 
   #on(name: string, event: string, listener: (...args: never[]) => void): Unsubscribe {
-    if (event === "join" || event === "leave") {
+    if (event === "join" || event === "leave" || event === "update") {
       const call = listener as unknown as (member: Member) => void;
       return this.#parts.presenceListeners.on(name, this.#parts.presenceOf(name), event, call);
     }
     if (event !== "message") {
-      const rule = 'the events are "message", "join" and "leave"';
+      const rule = 'the events are "message", "join", "leave" and "update"';
       throw new FlotillaError("invalid-option", `cannot listen to ${shown(event)}: ${rule}`);
     }
     return this.#parts.messageListeners.on(channelAudience(name), listener as MessageListener);

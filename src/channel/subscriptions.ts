@@ -2,6 +2,7 @@ import type { Outbox } from "../connection/outbox.ts";
 import type { Clock } from "../lib/clock.ts";
 import { type Deadline, Deadlines } from "../load/deadlines.ts";
 import { NameMap } from "../lib/collections/name_map.ts";
+import type { StoredMember } from "../protocol/members.ts";
 import type { Claims } from "../replica/claims.ts";
 
 /**
@@ -13,8 +14,11 @@ const LINGER_MS = 1_000;
 /** A subscription counts once for each 256 characters of its `info`, because a node keeps several copies of it. */
 const COUNTED_INFO_LENGTH = 256;
 
+/** What a member has once it has changed: see `Member`. */
+export type MemberChange = Pick<StoredMember, "state" | "updatedAt">;
+
 /** A local connection's subscription to an audience (a channel or a user). */
-export interface Subscription {
+export interface Subscription extends MemberChange {
   readonly connectionId: string;
   readonly userId: string | null;
   readonly outbox: Outbox;
@@ -27,9 +31,9 @@ export interface Subscription {
   memberLength: number;
 }
 
-/** Returns how many times a subscription with this `info` counts towards `nodeSubscriptionsMax`. */
-export function subscriptionWeight(info: string): number {
-  return Math.ceil(info.length / COUNTED_INFO_LENGTH);
+/** Returns how many times a subscription counts towards `nodeSubscriptionsMax`. */
+export function subscriptionWeight({ info, state = "" }: Pick<StoredMember, "info" | "state">): number {
+  return Math.ceil((info.length + state.length) / COUNTED_INFO_LENGTH);
 }
 
 interface Audience {

@@ -2,9 +2,10 @@ import type { LocalConnection } from "../connection/local_connection.ts";
 import type { Outbox } from "../connection/outbox.ts";
 import { type Audiences, channelAudience, isChannel, userAudience } from "./audiences.ts";
 import type { Feeds } from "./presence/feeds.ts";
+import type { MemberChange } from "./subscriptions.ts";
 
 /** A subscription that a moving client takes to its next node. Travels as JSON. */
-export interface CarriedSubscription {
+export interface CarriedSubscription extends MemberChange {
   readonly channel: string;
   /** JSON text. */
   readonly info: string;
@@ -39,8 +40,15 @@ export class Transfers {
     return this.#channelsOf(outbox).flatMap((channel) => {
       const subscription = this.#audiences.subscriptionOf(channelAudience(channel), outbox);
       if (subscription === undefined) return [];
-      const { info, joinedAt } = subscription;
-      return { channel, info, joinedAt, wish: outbox.sink.wishFor?.(channel) };
+      const { info, joinedAt, state, updatedAt } = subscription;
+      return {
+        channel,
+        info,
+        joinedAt,
+        wish: outbox.sink.wishFor?.(channel),
+        ...updatedAt && { updatedAt },
+        ...state && { state },
+      };
     });
   }
 
@@ -87,8 +95,8 @@ export class Transfers {
     const { details: { userId }, outbox } = connection;
     this.#standbys.add(connection);
     if (userId !== null) this.#audiences.join(userAudience(userId), connection, "null");
-    for (const { channel, info, joinedAt, wish } of subscriptions) {
-      this.#audiences.join(channelAudience(channel), connection, info, joinedAt);
+    for (const { channel, info, wish, ...brought } of subscriptions) {
+      this.#audiences.join(channelAudience(channel), connection, info, brought);
       const presence = wish?.presence === true ? this.#audiences.presenceOf(channel) : undefined;
       if (presence !== undefined) this.#feeds.add(channel, presence, outbox);
     }

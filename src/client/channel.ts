@@ -1,4 +1,4 @@
-import { encodeSubscribe, TOPIC } from "../protocol/sdk/frames.ts";
+import { encodePublish, encodeSubscribe, TOPIC } from "../protocol/sdk/frames.ts";
 import {
   type Deletion,
   HISTORY_LAST_DEFAULT,
@@ -6,18 +6,26 @@ import {
   type HistoryOptions,
   type Member,
   type MessageInfo,
+  outranks,
   personOf,
+  type PresenceEvent,
   type Published,
 } from "../protocol/values.ts";
-import { AS_SUBSCRIBER, HAS_HISTORY, LOG_TOPIC } from "../protocol/sdk/logs.ts";
+import { AS_SUBSCRIBER, encodeLogRequest, HAS_HISTORY, LOG_TOPIC } from "../protocol/sdk/logs.ts";
 import { Backoff } from "../lib/backoff.ts";
 import type { Bytes } from "../lib/bytes.ts";
 import { sleep, type Timer } from "../lib/clock.ts";
-import { type ErrorCode, FlotillaError } from "../lib/errors.ts";
+import { type ErrorCode, FlotillaError, hasCode } from "../lib/errors.ts";
 import { Emitter, type Unsubscribe } from "../lib/events.ts";
 import { TIMER_MS_MAX } from "../lib/limits.ts";
-import { checkData, checkNames, checkNumber, offsetIn, unknownIn } from "./checks.ts";
-import type { ClientChannel, ClientSettings, RequestOptions, SubscribeOptions } from "./contract.ts";
+import { checkData, checkNames, checkNumber, jsonOf, offsetIn, unknownIn } from "./checks.ts";
+import type {
+  ClientChannel,
+  ClientPublishOptions,
+  ClientSettings,
+  RequestOptions,
+  SubscribeOptions,
+} from "./contract.ts";
 import { Follower } from "./follower.ts";
 import { pageOf } from "./logs.ts";
 import { Publications } from "./publications.ts";
@@ -55,11 +63,11 @@ export interface Hold {
   end(error: FlotillaError, isRemoved?: boolean): void;
 }
 
-/** A `join` or `leave` event. */
+/** A presence event. */
 interface Change {
   readonly person: string;
-  /** Null for `leave`. */
-  readonly member: Member | null;
+  readonly event: PresenceEvent;
+  readonly member: Member;
   next?: Change;
 }
 
@@ -68,10 +76,21 @@ interface Events {
   readonly deleted: Deletion;
   readonly join: Member;
   readonly leave: Member;
+  readonly update: Member;
   readonly subscribed: { readonly recovered: boolean };
   readonly removed: FlotillaError;
   /** Internal event: see `gap()`. */
   readonly gap: null;
+}
+
+/** What a channel needs to know of its client. */
+export interface ChannelHost {
+  /** See `Publications`. */
+  readonly canRetry: () => boolean;
+  /** See `ServerConnection.hasState`. Undefined without a connection. */
+  hasState(): boolean | undefined;
+  /** Resolves with true if the node has accepted a fresh token, which may have more rights. */
+  refresh(): Promise<boolean>;
 }
 
 const refuseName: Ask = () =>
@@ -90,7 +109,10 @@ export class Channel implements ClientChannel {
   /** The calls of `#enter()` that wait for earlier messages. They get false if the connection ends first. */
   #catchingUp: ((hasCaughtUp: boolean) => void)[] = [];
   readonly #ask: Ask;
-  readonly #settings: Pick<ClientSettings, "clock" | "logger" | "random">;
+  readonly #host: ChannelHost;
+  /** What the application has passed to `setState()`, and the `wallTime()` of the call. */
+  #state: { readonly json: string; readonly at: number } | undefined;
+  readonly #settings: Pick<ClientSettings, "clock" | "logger" | "random" | "token">;
   readonly #events: Emitter<Events>;
   /** Set while the application wants to be subscribed. */
   #wanted: Wanted | undefined;
@@ -123,13 +145,13 @@ export class Channel implements ClientChannel {
   #lastChange: Pick<Change, "next"> = {};
   readonly #reloads: Reloads;
 
-  /** For `canRetry`, see `Publications`. */
   constructor(
     name: string,
     ask: Ask,
     settings: Pick<ClientSettings, "clock" | "logger" | "random">,
-    canRetry: () => boolean,
+    host: ChannelHost,
   ) {
+    this.#host = host;
     this.name = name;
     // The node validates channel names, but the client must reject non-strings and lone surrogates. UTF-8
     // encoding would hide both from the node: null becomes the text "null", and a lone surrogate becomes
@@ -138,7 +160,7 @@ export class Channel implements ClientChannel {
     this.#settings = settings;
     this.#events = new Emitter(settings.logger);
     this.#reloads = new Reloads(settings, () => this.#mayHaveMissed());
-    this.#publications = new Publications(name, this.#ask, settings.clock, canRetry);
+    this.#publications = new Publications(name, this.#ask, settings.clock, host.canRetry);
     this.follower = new Follower(`c${String(name)}`, this.#ask, settings.clock, {
       entry: ({ data, ...info }) => void this.#events.emit("message", { data, info }),
       deleted: (deletion) => void this.#events.emit("deleted", deletion),
@@ -225,6 +247,7 @@ export class Channel implements ClientChannel {
   async unsubscribe(): Promise<void> {
     this.#isAskedFor = false;
     if (this.#holds.size > 0) return;
+    this.#state = undefined;
     this.#end(new FlotillaError("aborted", "cannot subscribe: unsubscribe() was called"));
     // Sends the unsubscribe request even if `subscribe()` was never called, because a server may have
     // subscribed the client. A disconnected client needs no request, because its subscriptions ended with the
@@ -240,9 +263,41 @@ export class Channel implements ClientChannel {
     return this.#ask(TOPIC.unsubscribe, this.name, NO_TIMEOUT, { isOnce: true, onReply }).catch(() => {});
   }
 
-  async publish(data: string | Uint8Array, options?: RequestOptions): Promise<Published> {
+  async publish(data: string | Uint8Array, options?: ClientPublishOptions): Promise<Published> {
     checkData("publish", data);
-    return await this.#publications.publish(data, options);
+    if (!options?.ephemeral) return await this.#publications.publish(data, options);
+    const reply = await this.#tell(TOPIC.ephemeral, encodePublish(this.name, data), options);
+    return reply ? JSON.parse(reply as string) : { connections: 0, unknown: 1 };
+  }
+
+  async setState(value: unknown): Promise<void> {
+    const earlier = this.#state,
+      state = this.#state = { json: jsonOf(value), at: this.#settings.clock.wallTime() };
+    try {
+      await this.#tell(TOPIC.state, this.#withState(state), NO_TIMEOUT);
+    } catch (thrown) {
+      // The client is not subscribed yet.
+      if (hasCode(thrown, "not-found")) return;
+      if (this.#state === state) this.#state = earlier;
+      throw thrown;
+    }
+  }
+
+  #withState({ json, at }: { readonly json: string; readonly at: number }): Bytes {
+    const count = Math.max(Math.floor(this.#settings.clock.wallTime() - at), 0);
+    return encodeLogRequest({ name: this.name, number: Number(this.#wantsPresence), count, data: json });
+  }
+
+  /** Makes a request that is only of use now. Resolves with nothing if there is no connection. */
+  async #tell(topic: number, data: Bytes, options: RequestOptions): Promise<string | Bytes | undefined> {
+    if (this.#host.hasState() === false) {
+      throw new FlotillaError("unsupported", "ephemeral and setState() need a node of release 0.4 or later");
+    }
+    try {
+      return await this.#ask(topic, data, options, { isOnce: true });
+    } catch (thrown) {
+      if (!hasCode(thrown, "node-lost")) throw thrown;
+    }
   }
 
   async history(options: HistoryOptions & RequestOptions = {}): Promise<HistoryMessage[]> {
@@ -269,18 +324,28 @@ export class Channel implements ClientChannel {
     // Waits for the next turn of the event loop, because Deno delivers messages between microtasks.
     // Otherwise, the application could get a `join` event, and then an older list without that member.
     await sleep(this.#settings.clock, 0);
-    const changes = new Map<string, Member | null>();
-    for (let each = start.next; each !== undefined; each = each.next) changes.set(each.person, each.member);
-    const stayed = listed.filter((member) => changes.get(personOf(member)) !== null);
-    for (const member of stayed) changes.delete(personOf(member));
-    return [...stayed, ...changes.values()].filter((member) => member !== null);
+    const changes = new Map<string, Change>();
+    for (let each = start.next; each !== undefined; each = each.next) changes.set(each.person, each);
+    const stayed = listed.filter((listed) => {
+      const { event, member } = changes.get(personOf(listed)) ?? {};
+      // An updated member stands for its person, so it replaces its own entry and those that would outrank it.
+      if (event === "update") {
+        return member?.connectionId !== listed.connectionId && outranks(member as Member, listed);
+      }
+      return event !== "leave";
+    });
+    const people = new Set(stayed.map(personOf));
+    const added = [...changes.values()].filter(({ event, person }) =>
+      event === "update" || (event === "join" && !people.has(person))
+    );
+    return [...stayed, ...added.map(({ member }) => member)];
   }
 
   on(event: keyof Events, listener: (...args: never[]) => void): Unsubscribe {
     const call = listener as (...args: unknown[]) => void;
     if (event === "message") return this.#events.on(event, ({ data, info }) => call(data, info));
     const stop = this.#events.on(event, call);
-    if (event !== "join" && event !== "leave") return stop;
+    if (event !== "join" && event !== "leave" && event !== "update") return stop;
     this.#presenceListeners.add(stop);
     if (!this.#wantsPresence) void this.#enter(false);
     return () => {
@@ -318,18 +383,19 @@ export class Channel implements ClientChannel {
    * Sends a subscribe request if the application still wants the subscription. `isNew` is false if the
    * request only updates an existing subscription. `recovered` is true if the client has missed nothing.
    */
-  async #enter(isNew = true, recovered = false): Promise<void> {
+  async #enter(isNew = true, recovered = false, mayRefresh = true): Promise<void> {
     const wanted = this.#wanted;
     if (wanted === undefined) return;
     if (isNew) this.#pause?.cancel();
     this.#isSubscribing ||= isNew;
     const wantsPresence = this.#wantsPresence = this.#presenceListeners.size > 0;
-    const request = encodeSubscribe(this.name, this.#wantsPresence);
+    const state = this.#host.hasState() && this.#state;
+    const request = state ? this.#withState(state) : encodeSubscribe(this.name, this.#wantsPresence);
     const number = ++this.#lastNumber;
     const misses = this.#misses;
     this.#inFlight++;
     try {
-      const reply = await this.#ask(TOPIC.subscribe, request, NO_TIMEOUT, {
+      const reply = await this.#ask(state ? TOPIC.subscribeWithState : TOPIC.subscribe, request, NO_TIMEOUT, {
         isOnce: true,
         // If the node refuses this request, it also ends the existing subscription and drops its pending events.
         onReply: (reply) => {
@@ -358,6 +424,14 @@ export class Channel implements ClientChannel {
       if (LOCAL_ERRORS.has(error.code)) await sleep(this.#settings.clock, 1);
       // `node-lost` means that the connection has ended. The client resubscribes when it reconnects.
       if (this.#wanted !== wanted || error.code === "node-lost") return;
+      if (error.code === "unauthorized" && mayRefresh && typeof this.#settings.token === "function") {
+        // The right may be newer than the token. A later request, or the next connection, decides instead of this one.
+        const isRenewed = number === this.#lastNumber && await this.#host.refresh();
+        if (this.#wanted !== wanted || number < this.#lastNumber || this.#host.hasState() === undefined) {
+          return;
+        }
+        if (isRenewed) return void this.#enter(true, false, false);
+      }
       if (error.code === "handler-failed" && wanted.backoff) this.#enterLater(wanted.backoff);
       else if (wantsPresence && this.#isHeldWithoutPresence) {
         // The other holders must not lose their messages because one may not see the members.
@@ -414,10 +488,7 @@ export class Channel implements ClientChannel {
     if (frame.kind === "publication") {
       this.#events.emit("message", frame);
     } else if (frame.kind === "presence") {
-      const change: Change = {
-        person: personOf(frame.member),
-        member: frame.event === "join" ? frame.member : null,
-      };
+      const change: Change = { ...frame, person: personOf(frame.member) };
       this.#lastChange = this.#lastChange.next = change;
       this.#events.emit(frame.event, frame.member);
     } else if (frame.kind === "skipped") {
@@ -427,7 +498,9 @@ export class Channel implements ClientChannel {
       this.gap();
       // Unsubscribes, because a pending subscribe request could put the client back into the channel.
       if (this.#inFlight > 0) void this.#leave();
-      this.#removed(new FlotillaError("unauthorized", "the server has ended the subscription"));
+      this.#removed(
+        new FlotillaError("unauthorized", "the server has ended the subscription"),
+      );
     }
   }
 

@@ -1,6 +1,6 @@
 /** Checks the values that an application passes. Each check throws `invalid-option` for an invalid value. */
 import { isBytes } from "../lib/bytes.ts";
-import { FlotillaError, shown } from "../lib/errors.ts";
+import { FlotillaError, reasonOf, shown } from "../lib/errors.ts";
 import { TIMER_MS_MAX } from "../lib/limits.ts";
 import { isOffset } from "../lib/offset.ts";
 import { checkObject } from "../lib/option_rules.ts";
@@ -53,4 +53,13 @@ export function offsetIn(value: unknown, name: string): string | undefined {
     "invalid-option",
     `${name} must be the offset of a message or entry, not ${shown(value)}`,
   );
+}
+
+/** Returns a member's state as JSON text. */
+export function jsonOf(state: unknown): string {
+  try {
+    return JSON.stringify(state) ?? "null";
+  } catch (cause) {
+    throw new FlotillaError("invalid-option", `cannot set the state: ${reasonOf(cause)}`, { cause });
+  }
 }

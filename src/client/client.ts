@@ -3,7 +3,7 @@ import { replyOf } from "../protocol/values.ts";
 import type { FeedFrame } from "../protocol/sdk/logs.ts";
 import type { Bytes } from "../lib/bytes.ts";
 import { sleep, type Timer } from "../lib/clock.ts";
-import { ABNORMAL, CLOSE, EXPIRED } from "../net/close_codes.ts";
+import { ABNORMAL, CLOSE, EXPIRED, USER_CHANGED } from "../net/close_codes.ts";
 import { type ErrorCode, FlotillaError, reasonOf } from "../lib/errors.ts";
 import { Emitter, type Unsubscribe } from "../lib/events.ts";
 import { TIMER_MS_MAX } from "../lib/limits.ts";
@@ -13,6 +13,7 @@ import { checkData } from "./checks.ts";
 import type {
   ClientClose,
   ClientEvents,
+  ClientListenOptions,
   ClientLog,
   ClientSettings,
   FlotillaClient,
@@ -24,10 +25,10 @@ import type {
 import { closeOf, type Dialler } from "./dialler.ts";
 import { requireStreams } from "./globals.ts";
 import { Holder } from "./holder.ts";
-import { Inbox } from "./inbox.ts";
+import { Inbox, type ReaderEvents } from "./inbox.ts";
 import { ClientLogs } from "./logs.ts";
 import { Move, presenceKeyOf, type SeenPresence } from "./move.ts";
-import { isReachable, onNetworkChange } from "./network.ts";
+import { isOffline, isReachable, onNetworkChange } from "./network.ts";
 import { type Ask, type Handling, Requests } from "./requests.ts";
 import { SeenPublications } from "./seen_publications.ts";
 import { type Send, SendQueue } from "./send_queue.ts";
@@ -43,7 +44,20 @@ const STABLE_MS = 5_000;
 /** How often an offline client polls `navigator.onLine`, in ms. Chromium fires no `online` event in workers. */
 const OFFLINE_CHECK_MS = 1_000;
 /** The client stops reconnecting after these errors, because a new attempt would fail in the same way. */
-const FINAL: ReadonlySet<ErrorCode> = new Set(["unauthorized", "unsupported", "malformed", "invalid-option"]);
+const FINAL: ReadonlySet<ErrorCode> = new Set([
+  "unauthorized",
+  "unsupported",
+  "malformed",
+  "invalid-option",
+  "too-large",
+]);
+/** How long a node on this machine may take to answer after the browser has gone offline, in ms. */
+const OFFLINE_PING_MS = 600;
+/** With a token function, the client ends when so many tokens in a row were refused. `connect()` gives up earlier. */
+const REFUSALS_MAX = 8;
+const FIRST_REFUSALS_MAX = 3;
+/** For this many milliseconds after a renewal, a refusal is no reason to ask for yet another token. */
+const FRESH_MS = 500;
 const FROZEN = "the browser has frozen the page";
 
 /**
@@ -62,7 +76,7 @@ export class Client implements FlotillaClient {
   readonly #channels = new Map<string, Channel>();
   readonly #asker: Ask = (...request) => this.#askAbout(...request);
   readonly #logs: ClientLogs;
-  #inbox: Inbox | undefined;
+  readonly #inbox: Inbox;
   /** Whether the latest node has channels with history. Assumed before the first one. */
   #hasHistory = true;
   readonly #seen = new SeenPublications();
@@ -75,6 +89,9 @@ export class Client implements FlotillaClient {
   #openedAt = 0;
   /** The number of attempts to reconnect since the last stable or deliberately replaced connection. */
   #attempts = 0;
+  /** The number of tokens that were refused since the last connection. */
+  #refusals = 0;
+  #renewedAt = -Infinity;
   /** The backoff timer for the next reconnect attempt. */
   #pause: Timer | undefined;
   /** The controller for aborting the current reconnect attempt. Undefined if no attempt is running. */
@@ -98,6 +115,7 @@ export class Client implements FlotillaClient {
     this.#events = new Emitter(settings.logger);
     this.#unsent = new SendQueue(settings.queueBytesMax);
     this.#requests = new Requests(settings, this.#unsent);
+    this.#inbox = new Inbox(this.#asker, settings, this.#events as unknown as ReaderEvents);
     this.#logs = new ClientLogs(this.#asker, settings.clock);
     this.closed = new Promise((resolve) => void (this.#resolve = resolve));
   }
@@ -105,7 +123,7 @@ export class Client implements FlotillaClient {
   /** Opens the first connection. Rejects with the same errors as `connect()`. */
   async open(signal: AbortSignal | undefined): Promise<void> {
     try {
-      const connection = await this.#connect(signal);
+      const connection = await this.#connectFirst(signal);
       this.#use(connection);
       this.#unsubscribe = onNetworkChange(() => this.#networkChanged(), () => this.#frozen());
       // Uses a timer, because a microtask could emit events before the caller of `connect()` has added its
@@ -115,6 +133,23 @@ export class Client implements FlotillaClient {
       this.#stop();
       throw thrown;
     }
+  }
+
+  async #connectFirst(signal: AbortSignal | undefined): Promise<ServerConnection> {
+    for (;;) {
+      try {
+        return await this.#connect(signal);
+      } catch (thrown) {
+        if (!this.#mayTryAnotherToken(thrown, FIRST_REFUSALS_MAX)) throw thrown;
+        await sleep(this.#settings.clock, Math.ceil(this.#delayMs()));
+      }
+    }
+  }
+
+  /** Counts a refusal. The endpoint for tokens may have had a passing fault. */
+  #mayTryAnotherToken(thrown: unknown, refusalsMax: number): boolean {
+    return typeof this.#settings.token === "function" && closeOf(thrown)?.code === CLOSE.unauthorized &&
+      !this.#ended && ++this.#refusals < refusalsMax;
   }
 
   /** Tries to open the first connection until it succeeds, a node refuses the client, or `signal` fires. */
@@ -134,6 +169,10 @@ export class Client implements FlotillaClient {
 
   get connectionId(): string {
     return this.#connectionId;
+  }
+
+  get userId(): string | null {
+    return this.#dialler.userId;
   }
 
   get nodeId(): string {
@@ -186,7 +225,13 @@ export class Client implements FlotillaClient {
   channel(name: string): Channel {
     let channel = this.#channels.get(name);
     if (channel === undefined) {
-      channel = new Channel(name, this.#asker, this.#settings, () => this.#hasHistory && !this.#ended);
+      channel = new Channel(name, this.#asker, this.#settings, {
+        canRetry: () => this.#hasHistory && !this.#ended,
+        hasState: () => this.#connection?.hasState,
+        refresh: async () =>
+          this.#settings.clock.now() > this.#renewedAt + FRESH_MS &&
+          await this.#connection?.refresh() === true,
+      });
       this.#channels.set(name, channel);
       if (this.#ended) channel.ended();
     }
@@ -195,6 +240,18 @@ export class Client implements FlotillaClient {
 
   subscribe(name: string, options: SubscriptionOptions = {}): Subscription {
     return new Holder(this.channel(name), options, this.#settings);
+  }
+
+  listen({ name, onMessage, onDeleted = () => {}, onCaughtUp = () => {} }: ClientListenOptions): Unsubscribe {
+    if (typeof onMessage !== "function") {
+      throw new FlotillaError("invalid-option", "listen() needs the function onMessage");
+    }
+    return this.#inbox.read(
+      name,
+      (
+        events,
+      ) => [events.on("message", onMessage), events.on("deleted", onDeleted), events.on("inbox", onCaughtUp)],
+    );
   }
 
   log(name: string): ClientLog {
@@ -207,7 +264,7 @@ export class Client implements FlotillaClient {
   ): Unsubscribe {
     if (name === "stream") requireStreams();
     const stop = this.#events.on(name, listener);
-    if (name === "message") this.#inbox?.goOn();
+    if (name === "message") void this.#inbox.goOn();
     return stop;
   }
 
@@ -271,7 +328,7 @@ export class Client implements FlotillaClient {
   #answer(topic: number, data: string | Bytes): Promise<string | Uint8Array | FlotillaError> {
     const answer = topic === TOPIC.application ? this.#onRequest : undefined;
     const handler = topic === TOPIC.message
-      ? () => void this.#events.emit("message", data)
+      ? () => this.#inbox.message(data)
       : answer && (() => answer(data));
     return replyOf(handler, (thrown) => {
       this.#settings.logger.error("the handler of a request failed", { reason: reasonOf(thrown) });
@@ -375,7 +432,8 @@ export class Client implements FlotillaClient {
     this.#nodeId = connection.nodeId;
     this.#hasHistory = connection.hasHistory;
     this.#openedAt = this.#settings.clock.now();
-    this.#inbox?.connected();
+    this.#refusals = 0;
+    this.#inbox.connected();
     for (const channel of this.#channels.values()) {
       if (hasMoved) channel.moved();
       else channel.connected();
@@ -388,7 +446,7 @@ export class Client implements FlotillaClient {
   #start(connection: ServerConnection): void {
     const isCurrent = (): boolean => !this.#former.has(connection);
     connection.start({
-      message: (data) => void this.#events.emit("message", data),
+      message: (data) => this.#inbox.message(data),
       stream: (stream) => this.#events.emit("stream", stream),
       request: (topic, data) => this.#answer(topic, data),
       channel: (frame) => isCurrent() && this.#received(frame),
@@ -401,6 +459,10 @@ export class Client implements FlotillaClient {
         this.#move?.abort();
         for (const channel of this.#channels.values()) channel.gap();
       },
+      renewed: () => {
+        this.#renewedAt = this.#settings.clock.now();
+        this.#events.emit("renew", null);
+      },
       move: (offer) => this.#beginMove(connection, offer),
       moved: () => void this.#moved(connection),
       ended: (close) => this.#former.delete(connection) || this.#lost(connection, close),
@@ -410,7 +472,7 @@ export class Client implements FlotillaClient {
   #received(frame: ChannelFrame): void {
     if (frame.kind === "publication") {
       if (!this.#seen.add(frame)) return;
-      if (frame.channel === "") return void this.#events.emit("message", frame.data);
+      if (frame.channel === "") return this.#inbox.message(frame.data);
     } else if (frame.kind === "presence" && this.#isRepeated(frame)) return;
     this.#channels.get(frame.channel)?.received(frame);
   }
@@ -419,13 +481,9 @@ export class Client implements FlotillaClient {
     const { feed } = frame;
     if (feed.startsWith("c")) return this.#channels.get(feed.slice(1))?.follower.received(frame);
     if (feed.startsWith("r")) return this.#logs.received(frame);
-    if (this.#inbox?.feed !== feed) {
-      this.#inbox = new Inbox(feed, this.#asker, this.#settings, {
-        isHeard: () => this.#events.has("message"),
-        message: (data, info) => void this.#events.emit("message", data, info),
-        deleted: (deletion) => void this.#events.emit("deleted", deletion),
-        caughtUp: (recovered) => void this.#events.emit("inbox", { recovered }),
-      });
+    // An older node names the user only here.
+    if ((this.#dialler.userId ??= feed.slice(1)) !== feed.slice(1)) {
+      return this.close(CLOSE.unauthorized, USER_CHANGED);
     }
     this.#inbox.received(frame);
   }
@@ -519,10 +577,11 @@ export class Client implements FlotillaClient {
       if (!isLatest()) return;
       this.#attempt = undefined;
       const code = thrown instanceof FlotillaError ? thrown.code : "node-lost";
-      // Expired credentials are not a final error if the application has a `query` callback. The callback may
-      // supply fresh credentials for the next attempt.
-      const hasExpired = closeOf(thrown)?.reason === EXPIRED && this.#settings.query !== undefined;
-      if (FINAL.has(code) && !hasExpired) {
+      // Expired credentials are not a final error if a function of the application may supply fresh ones.
+      const close = closeOf(thrown), { query, token } = this.#settings;
+      if (close?.reason === USER_CHANGED) return this.#end(close);
+      const hasExpired = close?.reason === EXPIRED && (query !== undefined || typeof token === "function");
+      if (FINAL.has(code) && !hasExpired && !this.#mayTryAnotherToken(thrown, REFUSALS_MAX)) {
         // The `close` event needs a close code. Errors that have none of their own are reported as 1002
         // (protocol error).
         const closeCode = code === "unauthorized" ? CLOSE.unauthorized : CLOSE.protocolError;
@@ -545,8 +604,9 @@ export class Client implements FlotillaClient {
   #networkChanged(): void {
     if (this.#connection === undefined) {
       if (this.#dialler.isAnyHomeReachable) void this.#try();
-    } else if (isReachable(this.#connection.url)) this.#connection.check();
-    else this.#connection.drop("this machine is offline");
+    } else if (isReachable(this.#connection.url)) {
+      this.#connection.check(isOffline() ? OFFLINE_PING_MS : undefined);
+    } else this.#connection.drop("this machine is offline");
   }
 
   /**
@@ -596,7 +656,7 @@ export class Client implements FlotillaClient {
   /** Whether the old connection of the latest move has delivered the same event. */
   #isRepeated(frame: Extract<ChannelFrame, { kind: "presence" }>): boolean {
     const move = this.#move?.isRunning === true ? this.#move : undefined;
-    if (move === undefined && !this.#seenPresence?.size) return false;
+    if (frame.event === "update" || (move === undefined && !this.#seenPresence?.size)) return false;
     const key = presenceKeyOf(frame), earlier = this.#seenPresence?.get(key);
     this.#seenPresence?.delete(key);
     move?.seenPresence.set(key, frame.event);

@@ -12,6 +12,7 @@ import {
   type FlotillaClient,
   type WebSocketConstructor,
 } from "./contract.ts";
+import { tokenTextOf } from "./credentials.ts";
 import { Dialler, requireSocketUrl } from "./dialler.ts";
 import { requireGlobals } from "./globals.ts";
 
@@ -20,7 +21,7 @@ import { requireGlobals } from "./globals.ts";
  * client reconnects by itself.
  *
  * @param url a `ws:` or `wss:` URL, or a list of them. If one URL cannot be reached, the client tries the
- * next one. Put credentials into the query of the URL, or use the `query` option if the credentials expire.
+ * next one. Pass credentials as the option `token`, or in the query of the URL.
  * @throws FlotillaError
  * - `unauthorized`: the node refused the client (close code 4001)
  * - `unsupported`: the server does not speak the subprotocol `flotilla.v1`, or the runtime lacks a global,
@@ -88,6 +89,8 @@ function settingsOf(options: ConnectOptions): ClientSettings {
     query: undefined,
     signal: undefined,
     storage: undefined,
+    token: undefined,
+    tokenIn: undefined,
   };
   for (const name in options) {
     if (!(name in defaults)) {
@@ -97,6 +100,14 @@ function settingsOf(options: ConnectOptions): ClientSettings {
   const sender = systemRandom.bytes(SENDER_BYTES);
   const settings = { ...defaults, sender, ...given(options) } as ClientSettings;
   for (const [name, least] of LEAST) checkNumber("connect", name, settings[name], least);
+  const { token, tokenIn = "frame" } = settings;
+  if (typeof token !== "function") tokenTextOf(token);
+  if (tokenIn !== "frame" && tokenIn !== "url") {
+    throw new FlotillaError(
+      "invalid-option",
+      `cannot connect: tokenIn must be "frame" or "url", not ${shown(tokenIn)}`,
+    );
+  }
   if (settings.WebSocket === undefined) {
     throw new FlotillaError(
       "unsupported",

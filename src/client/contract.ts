@@ -57,6 +57,9 @@ export interface OffsetStorage {
   setItem(key: string, value: string): unknown;
 }
 
+/** A token, or a function that returns a fresh one. */
+export type Token = string | (() => string | null | undefined | Promise<string | null | undefined>);
+
 /** The options of `connect()`. */
 export interface ConnectOptions {
   /** Aborting this signal ends the attempt to connect. It has no effect once the client is connected. */
@@ -78,6 +81,17 @@ export interface ConnectOptions {
    * milliseconds. The client pings the node before this timeout expires. At least 500; default 25,000.
    */
   readonly heartbeatTimeoutMs?: number | undefined;
+  /**
+   * The client's token, which `authenticate` sees as `?token=` and as a bearer header. A function is called before each
+   * attempt to connect, before the token expires, and when a token or a subscription is refused. If it returns nothing,
+   * the client connects without a token.
+   */
+  readonly token?: Token | undefined;
+  /**
+   * Where the `token` travels. The first `frame` stays out of the logs of proxies, and may have 64 KiB. A node that cannot
+   * take it there is dialled again with the `url`. Default `frame`.
+   */
+  readonly tokenIn?: "frame" | "url" | undefined;
   /**
    * Returns query parameters for the URL, for example `{ token: await freshToken() }`. Called before every
    * attempt to connect, also after a redirect. If the function throws, the attempt fails. Also called shortly
@@ -138,6 +152,14 @@ export interface RequestOptions {
   readonly signal?: AbortSignal | undefined;
 }
 
+export interface ClientPublishOptions extends RequestOptions {
+  /**
+   * Sends the message only to those who are connected now, for example that the user is typing. No history keeps it. It
+   * needs the channel option `ephemeral`. Without a connection, it is dropped, and the result has `unknown: 1`.
+   */
+  readonly ephemeral?: boolean | undefined;
+}
+
 /** Describes why a client was disconnected or closed. */
 export interface ClientClose {
   /** A WebSocket close code. 1006: the connection closed abnormally. 1002: the node violated the protocol. */
@@ -178,7 +200,12 @@ export interface ClientEvents {
   readonly inbox: { readonly recovered: boolean };
   /** A message in the user's inbox was deleted. Comes only while `message` has a listener. */
   readonly deleted: Deletion;
-  /** The client has ended and will not reconnect. Always the last event. */
+  /** The node has accepted new credentials, which may have other rights. */
+  readonly renew: null;
+  /**
+   * The client has ended and will not reconnect. Always the last event. The code 4001 with the reason `user-changed`
+   * means that its credentials have begun to name another user, who needs a new client.
+   */
   readonly close: ClientClose;
 }
 
@@ -186,6 +213,8 @@ export interface ClientEvents {
 export interface FlotillaClient extends AsyncDisposable {
   /** Identifies this connection in the whole cluster. Empty until the client has connected, like `nodeId`. */
   readonly connectionId: string;
+  /** The client's user, who never changes. Null until a node has named one, which those before 0.4 may not do. */
+  readonly userId: string | null;
   /** The id of the node that the client is connected to. */
   readonly nodeId: string;
   /** Whether the client is connected now. */
@@ -262,6 +291,16 @@ export interface FlotillaClient extends AsyncDisposable {
    */
   subscribe(name: string, options?: SubscriptionOptions): Subscription;
   /**
+   * Like `on("message")`, for one part of the application, which has its own position in the user's inbox. So it gets
+   * its messages even if other parts have listened earlier.
+   *
+   * @example
+   * ```ts
+   * const stop = client.listen({ name: "invitations", onMessage: (data) => show(data) });
+   * ```
+   */
+  listen(options: ClientListenOptions): Unsubscribe;
+  /**
    * Returns the log with this name. The server must have the option `logs: { clients: true }`.
    *
    * @example
@@ -296,6 +335,18 @@ export interface FlotillaClient extends AsyncDisposable {
    * lost, for example if it throttles the client. To be sure, first await a message with `acknowledge`.
    */
   close(code?: number, reason?: string): void;
+}
+
+/** The options of `FlotillaClient.listen()`. */
+export interface ClientListenOptions {
+  /** The `storage` keeps the position under this name. Without a name, the listener gets all that the inbox keeps. */
+  readonly name?: string | undefined;
+  /** Called for each message to this user or connection. Those from the inbox have `info`, with their offset. */
+  readonly onMessage: (data: string | Bytes, info?: MessageInfo) => void;
+  /** Like the event `deleted`. */
+  readonly onDeleted?: ((deletion: Deletion) => void) | undefined;
+  /** Like the event `inbox`. */
+  readonly onCaughtUp?: ((event: { readonly recovered: boolean }) => void) | undefined;
 }
 
 export interface ClientLogEntry {
@@ -354,6 +405,8 @@ export interface SubscriptionOptions {
   readonly onJoin?: ((member: Member) => void) | undefined;
   /** Called when a member leaves. */
   readonly onLeave?: ((member: Member) => void) | undefined;
+  /** Called when the `info` or `state` of a member changes. */
+  readonly onUpdate?: ((member: Member) => void) | undefined;
   /** Called after the earlier messages, and again after each reconnect. `recovered` says that nothing was missed since the last call. */
   readonly onSubscribed?: ((event: { readonly recovered: boolean }) => void) | undefined;
   /** Called when the server refuses or ends the subscription, which is then closed. Default: logs a warning. */
@@ -375,7 +428,7 @@ export interface ClientChannel {
   /**
    * Subscribes, now and after each reconnect. Resolves once the subscription is active: the client receives
    * every later publication. Rejects with a FlotillaError, for example `unauthorized` if the client may not
-   * subscribe.
+   * subscribe. With a `token` function, a refused subscription is first tried again with a fresh token.
    *
    * Until `unsubscribe()` or the event `removed`, further calls return the same promise. So after a reconnect, they
    * resolve even if the client has not subscribed again yet. To wait for that, use the event `subscribed`.
@@ -409,7 +462,13 @@ export interface ClientChannel {
    * In a channel with `history`, the client retries until `timeoutMs`, on any node. Each publication is kept once, in the
    * order of the calls.
    */
-  publish(data: string | Uint8Array, options?: RequestOptions): Promise<Published>;
+  publish(data: string | Uint8Array, options?: ClientPublishOptions): Promise<Published>;
+  /**
+   * Sets what the other members see as this member's `state`: a JSON value of at most 1 KiB. The client brings it along
+   * whenever it subscribes, until `unsubscribe()`. So the call also resolves without a connection or a subscription.
+   * Needs the channel option `state` and the action `publish`, and rejects with `unsupported` or `unauthorized` otherwise.
+   */
+  setState(state: unknown): Promise<void>;
   /**
    * Resolves with earlier messages, oldest first, and at most 1 MiB. Needs no subscription, but the action `history`.
    * Rejects with `unsupported` unless the channel has `history`.
@@ -443,6 +502,11 @@ export interface ClientChannel {
    * for these events, and misses them until `authorize` has answered. Call `members()` again after adding it.
    */
   on(event: "join" | "leave", listener: (member: Member) => void): Unsubscribe;
+  /**
+   * Calls `listener` when the `info` or `state` of a member changes, and needs what `join` needs. A user with several
+   * connections has those of the connection that was updated last.
+   */
+  on(event: "update", listener: (member: Member) => void): Unsubscribe;
   /**
    * Called when the client has subscribed, the first time and after each reconnect. Use it to load the
    * channel's history and members. To get this event, call `subscribe()`, even if a server has added the client to
@@ -525,6 +589,8 @@ export interface ClientSettings {
   /** Identifies this client in its requests. */
   readonly sender: Bytes;
   readonly query: ConnectOptions["query"];
+  readonly token?: ConnectOptions["token"];
+  readonly tokenIn?: ConnectOptions["tokenIn"];
   readonly storage?: ConnectOptions["storage"];
   readonly reconnect: boolean;
   readonly reconnectDelayMs: number;

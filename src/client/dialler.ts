@@ -1,5 +1,4 @@
-import { MOVE_SUBPROTOCOL, SUBPROTOCOL } from "../protocol/sdk/frames.ts";
-import { ABNORMAL } from "../net/close_codes.ts";
+import { ABNORMAL, CLOSE, USER_CHANGED } from "../net/close_codes.ts";
 import { FlotillaError, hasCode, reasonOf } from "../lib/errors.ts";
 import { withParameters } from "../lib/query.ts";
 import { afterClose, socketUrl } from "./after_close.ts";
@@ -21,6 +20,8 @@ const NO_CLOSE_FRAME = [0, ABNORMAL];
  * goes through the URLs passed to `connect()` (`#homes`).
  */
 export class Dialler {
+  /** The user of all connections. Null until a node has named one. */
+  userId: string | null = null;
   readonly #homes: readonly URL[];
   /** The index in `#homes` of the URL to try next. */
   #home = 0;
@@ -109,7 +110,7 @@ export class Dialler {
       const url = this.#redirect ?? home;
       this.#redirect = undefined;
       try {
-        return await openConnection(url, this.#withCredentials(url, home), this.#settings, signal);
+        return await this.#open(url, home, signal);
       } catch (thrown) {
         if (signal?.aborted || hasCode(thrown, "timeout")) this.abandoned();
         const close = closeOf(thrown);
@@ -131,17 +132,30 @@ export class Dialler {
    */
   async dialToMove(target: URL | undefined, signal: AbortSignal): Promise<ServerConnection> {
     const home = this.#homes[this.#home] as URL;
-    const open = (url: URL): Promise<ServerConnection> =>
-      openConnection(url, this.#withCredentials(url, home), this.#settings, signal, [
-        SUBPROTOCOL,
-        MOVE_SUBPROTOCOL,
-      ]);
+    const open = (url: URL): Promise<ServerConnection> => this.#open(url, home, signal, true);
     try {
       if (target !== undefined) return await open(target);
     } catch (thrown) {
       if (signal.aborted || target?.origin === home.origin) throw thrown;
     }
     return await open(this.#homes[this.#moves++ % this.#homes.length] as URL);
+  }
+
+  /** Refuses a connection of another user, before the client has sent anything on it or taken anything from it. */
+  async #open(
+    url: URL,
+    home: URL,
+    signal: AbortSignal | undefined,
+    isMove = false,
+  ): Promise<ServerConnection> {
+    const connection = await openConnection(this.#withCredentials(url, home), this.#settings, signal, isMove);
+    const { userId = this.userId } = connection;
+    if ((this.userId ??= userId) === userId) return connection;
+    connection.close(CLOSE.normal, USER_CHANGED);
+    const cause: ClientClose = { code: CLOSE.unauthorized, reason: USER_CHANGED };
+    throw new FlotillaError("unauthorized", "cannot connect: the credentials belong to another user", {
+      cause,
+    });
   }
 
   /** Returns the first configured URL that has the same origin as the given one. */
@@ -151,11 +165,10 @@ export class Dialler {
 
   /**
    * Adds credentials to `url`, so that they survive a redirect. Takes them from the configured URL with the same
-   * origin. If that gives no query, uses the query of `home`. For parameters with the same name, the `query` option
-   * overrides `url`, and `url` overrides the configured URL.
+   * origin. If that gives no query, uses the query of `home`. For parameters with the same name, `url`
+   * overrides the configured URL.
    */
-  async #withCredentials(url: URL, home: URL): Promise<URL> {
-    const { query } = this.#settings;
+  #withCredentials(url: URL, home: URL): URL {
     const same = url.origin === home.origin ? home : this.#homeOf(url);
     const complete = new URL(url);
     complete.search = withParameters(same?.search ? same : home, url.search).search;
@@ -163,7 +176,7 @@ export class Dialler {
       complete.username = same.username;
       complete.password = same.password;
     }
-    return withParameters(complete, `${new URLSearchParams(Object.entries(await query?.() ?? {}))}`);
+    return complete;
   }
 }
 

@@ -10,7 +10,10 @@ const RETRY_MS = 1_000;
 
 export interface FollowerEvents {
   entry(entry: ReceivedEntry): void;
-  deleted(deletion: Deletion): void;
+  /** `at` is the offset of the notice itself. */
+  deleted(deletion: Deletion, at: string): void;
+  /** Entries before `offset` may be missing. */
+  gap?(offset: string): void;
   /** The follower has all that the history had when it began or resumed on this connection, or after a gap. */
   caughtUp(): void;
   /** The history's store has long been out of service. The node keeps trying. */
@@ -89,12 +92,13 @@ export class Follower {
         if (!entry.isNotice) this.#events.entry(entry);
         else {
           for (const offset of (entry.data as string).split(" ")) {
-            this.#events.deleted({ offset: offset || entry.offset, cleared: !offset });
+            this.#events.deleted({ offset: offset || entry.offset, cleared: !offset }, entry.offset);
           }
         }
       }
       this.#goal ??= frame.to;
     } else if (frame.from === "" || frame.isGap) {
+      if (frame.isGap) this.#events.gap?.(frame.to);
       this.isRecovered = !frame.isGap && this.offset !== undefined;
       this.#goal = frame.tail;
       this.#awaited = this.#last = 0;

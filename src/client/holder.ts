@@ -20,6 +20,7 @@ const LISTENERS: readonly string[] = [
   "onDeleted",
   "onJoin",
   "onLeave",
+  "onUpdate",
   "onSubscribed",
   "onRemoved",
 ];
@@ -64,7 +65,7 @@ export class Holder implements Subscription, Hold {
     }
     this.channel = channel;
     this.#settings = settings;
-    this.watchesPresence = Boolean(options.onJoin ?? options.onLeave);
+    this.watchesPresence = Boolean(options.onJoin ?? options.onLeave ?? options.onUpdate);
     if (last > 0) this.#waiting = [];
     this.#stops.push(
       channel.on("message", (...message: Message) => this.#received(message)),
@@ -78,6 +79,7 @@ export class Holder implements Subscription, Hold {
       this.#stops.push(
         channel.on("join", (member) => this.#emit("onJoin", member)),
         channel.on("leave", (member) => this.#emit("onLeave", member)),
+        channel.on("update", (member) => this.#emit("onUpdate", member)),
       );
     }
     this.ready = new Promise((resolve, reject) => {

@@ -1,72 +1,149 @@
-import type { Deletion, MessageInfo } from "../protocol/values.ts";
-import type { FeedFrame } from "../protocol/sdk/logs.ts";
 import type { Bytes } from "../lib/bytes.ts";
 import { reasonOf } from "../lib/errors.ts";
+import { Emitter, type Unsubscribe } from "../lib/events.ts";
 import { isOffset, ZERO_OFFSET } from "../lib/offset.ts";
-import type { ClientSettings } from "./contract.ts";
+import type { FeedFrame } from "../protocol/sdk/logs.ts";
+import type { ClientEvents, ClientSettings } from "./contract.ts";
 import { Follower } from "./follower.ts";
 import type { Ask } from "./requests.ts";
 
-export interface InboxEvents {
-  /** Whether the application listens for messages. */
-  isHeard(): boolean;
-  message(data: string | Bytes, info: MessageInfo): void;
-  deleted(deletion: Deletion): void;
-  caughtUp(recovered: boolean): void;
+type Settings = Pick<ClientSettings, "clock" | "logger" | "storage">;
+export type ReaderEvents = Emitter<Pick<ClientEvents, "message" | "deleted" | "inbox">>;
+
+/** A part of the application, and its position. It stays there while it has no listener for messages. */
+interface Reader {
+  readonly events: ReaderEvents;
+  /** Ends the key in the storage. Undefined if the position is not stored. */
+  readonly suffix: string | undefined;
+  /** Undefined until it is loaded. */
+  offset?: string;
+  saved?: string;
+  /** Whether the follower has begun at `offset` or before it, and the reader has listened since. */
+  isFollowing?: boolean;
+  /** Whether the follower has gone back for another reader, and has not reached `offset` again. */
+  isAhead?: boolean;
+  /** Set if the reader waits for the event `inbox`: to whether it has missed nothing. */
+  recovered?: boolean | undefined;
 }
 
-/** The history of the client's user. Keeps its position in the application's `storage`, and stays there while nobody listens. */
+/** The messages to the client's user and connection, for all readers. They share one position in the inbox: the earliest. */
 export class Inbox {
-  readonly feed: string;
-  readonly #settings: Pick<ClientSettings, "clock" | "logger" | "storage">;
-  readonly #follower: Follower;
-  readonly #key: string;
-  readonly #events: InboxEvents;
-  #saved: string | undefined;
-  #isLoaded = false;
+  readonly #ask: Ask;
+  readonly #settings: Settings;
+  readonly #readers = new Set<Reader>();
+  /** Undefined until the node has said whose inbox it is. */
+  #follower: Follower | undefined;
+  #key = "";
+  /** The stored position of the first reader. A reader without one of its own begins there. */
+  #start: Promise<string> | undefined;
 
-  constructor(
-    feed: string,
-    ask: Ask,
-    settings: Pick<ClientSettings, "clock" | "logger" | "storage">,
-    events: InboxEvents,
-  ) {
-    this.feed = feed;
+  /** `events` are those of the client, which are the first reader. */
+  constructor(ask: Ask, settings: Settings, events: ReaderEvents) {
+    this.#ask = ask;
     this.#settings = settings;
-    this.#events = events;
-    this.#key = `flotilla.inbox.${feed.slice(1)}`;
-    const follower = this.#follower = new Follower(feed, ask, settings.clock, {
-      entry: ({ data, ...info }) => {
-        events.message(data, info);
-        if (!events.isHeard()) follower.seek(info.offset);
-      },
-      deleted: events.deleted,
-      caughtUp: () => events.caughtUp(follower.isRecovered),
-    });
-    follower.seek(this.#saved = ZERO_OFFSET);
-    void this.#use(() => settings.storage?.getItem(this.#key)).then((offset) => {
-      if (isOffset(offset)) follower.seek(this.#saved = offset);
-      this.#isLoaded = true;
-      this.goOn();
-    });
+    this.#readers.add({ events, suffix: "" });
   }
 
-  /** Must be called when a listener for messages was added. */
-  goOn(): void {
-    if (this.#isLoaded && this.#events.isHeard()) this.#follower.subscribed();
+  /** Lets `listen` add its listeners to the reader with this name, or to a new one. */
+  read(name: string | undefined, listen: (events: ReaderEvents) => readonly Unsubscribe[]): Unsubscribe {
+    const suffix = name === undefined ? undefined : `\t${name}`;
+    const reader = [...this.#readers].find((each) => suffix && each.suffix === suffix) ??
+      { events: new Emitter(this.#settings.logger), suffix };
+    const stops = listen(reader.events);
+    this.#readers.add(reader);
+    void this.goOn();
+    return () => {
+      for (const stop of stops) stop();
+      if (suffix === undefined) this.#readers.delete(reader);
+    };
+  }
+
+  /** Passes on a message that is not from the inbox. */
+  message(data: string | Bytes): void {
+    for (const { events } of [...this.#readers]) events.emit("message", data);
+  }
+
+  /** Must be called when a listener for messages was added. Goes back to the earliest position of a reader. */
+  async goOn(): Promise<void> {
+    const follower = this.#follower, start = await this.#start;
+    if (follower === undefined || start === undefined) return;
+    await Promise.all([...this.#readers].map(async (reader) => {
+      const { suffix, offset = suffix === undefined ? ZERO_OFFSET : await this.#load(suffix, start) } =
+        reader;
+      reader.offset ??= reader.saved = offset;
+    }));
+    const heard = [...this.#readers].filter(({ events, offset }) => offset && events.has("message"));
+    if (heard.every(({ isFollowing }) => isFollowing)) return;
+    const from = heard.map(({ offset }) => offset).sort()[0];
+    for (const reader of this.#readers) {
+      if (!reader.isFollowing) reader.recovered = true;
+      Object.assign(reader, { isFollowing: heard.includes(reader), isAhead: reader.offset !== from });
+    }
+    follower.seek(from);
+    follower.subscribed();
   }
 
   connected(): void {
-    this.#follower.connected();
+    this.#follower?.connected();
+    for (const reader of this.#readers) reader.recovered ??= true;
   }
 
   received(frame: FeedFrame): void {
-    if (!this.#events.isHeard()) return this.#follower.seek(this.#follower.offset);
-    this.#follower.received(frame);
-    const { offset = ZERO_OFFSET } = this.#follower;
-    if (offset === this.#saved) return;
-    this.#saved = offset;
-    void this.#use(() => this.#settings.storage?.setItem(this.#key, offset));
+    const follower = this.#follower ??= this.#follow(frame.feed);
+    follower.received(frame);
+    for (const reader of this.#readers) {
+      const offset = this.#passes(reader, follower.offset) ? follower.offset : reader.offset,
+        { suffix } = reader;
+      if (suffix === undefined || offset === reader.saved) continue;
+      reader.saved = offset as string;
+      void this.#use(() => this.#settings.storage?.setItem(this.#key + suffix, offset as string));
+    }
+  }
+
+  #follow(feed: string): Follower {
+    const following = (): Reader[] => [...this.#readers].filter(({ isFollowing }) => isFollowing);
+    const follower = new Follower(feed, this.#ask, this.#settings.clock, {
+      entry: ({ data, ...info }) => {
+        for (const reader of following()) {
+          if (this.#passes(reader, info.offset)) reader.events.emit("message", data, info);
+        }
+      },
+      deleted: (deletion, at) => {
+        for (const reader of following()) {
+          if (this.#passes(reader, at)) reader.events.emit("deleted", deletion);
+        }
+      },
+      gap(to) {
+        for (const reader of following()) {
+          if (!reader.isAhead || reader.offset as string <= to) reader.recovered = false;
+        }
+      },
+      caughtUp() {
+        for (const reader of following()) {
+          const { recovered, events } = reader;
+          Object.assign(reader, { recovered: undefined, isAhead: false });
+          if (recovered !== undefined && events.has("message")) events.emit("inbox", { recovered });
+        }
+      },
+    });
+    follower.seek(ZERO_OFFSET);
+    this.#key = `flotilla.inbox.${feed.slice(1)}`;
+    this.#start = this.#load("", ZERO_OFFSET);
+    queueMicrotask(() => this.goOn());
+    return follower;
+  }
+
+  /** Moves a reader to `offset`, and returns true, unless it does not listen or has been there. */
+  #passes(reader: Reader, offset = ZERO_OFFSET): boolean {
+    reader.isFollowing &&= reader.events.has("message");
+    if (!reader.isFollowing || (reader.isAhead && offset <= (reader.offset as string))) return false;
+    Object.assign(reader, { offset, isAhead: false });
+    return true;
+  }
+
+  async #load(suffix: string, otherwise: string): Promise<string> {
+    const offset = await this.#use(() => this.#settings.storage?.getItem(this.#key + suffix));
+    return isOffset(offset) ? offset : otherwise;
   }
 
   /** A browser's storage throws if it is full or forbidden. Messages must still arrive then. */

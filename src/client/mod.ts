@@ -17,8 +17,10 @@ export type {
   ClientChannel,
   ClientClose,
   ClientEvents,
+  ClientListenOptions,
   ClientLog,
   ClientLogEntry,
+  ClientPublishOptions,
   ClientReadOptions,
   ConnectOptions,
   FlotillaClient,
@@ -30,6 +32,7 @@ export type {
   SubscribeOptions,
   Subscription,
   SubscriptionOptions,
+  Token,
   WebSocketConstructor,
 } from "./contract.ts";
 export type {

@@ -1,9 +1,9 @@
 import { encodeStay, encodeTicket, TOPIC } from "../protocol/sdk/frames.ts";
 import { personOf } from "../protocol/values.ts";
 import { TIMER_MS_MAX } from "../lib/limits.ts";
-import { CLOSE } from "../net/close_codes.ts";
+import { CLOSE, USER_CHANGED } from "../net/close_codes.ts";
 import { afterClose } from "./after_close.ts";
-import type { Dialler } from "./dialler.ts";
+import { closeOf, type Dialler } from "./dialler.ts";
 import type { Requests } from "./requests.ts";
 import type { ChannelFrame, MoveOffer, ServerConnection } from "./server_connection.ts";
 
@@ -39,7 +39,11 @@ export class Move {
     this.#offer = offer;
     this.#dialler = dialler;
     this.#failed = failed;
-    this.#run(requests).catch(() => this.#fail());
+    this.#run(requests).catch((thrown) => {
+      this.#fail();
+      // The reconnect finds the other user, too, and ends the client.
+      if (closeOf(thrown)?.reason === USER_CHANGED) old.drop(USER_CHANGED);
+    });
   }
 
   get isRunning(): boolean {

@@ -19,7 +19,11 @@ const browser = globalThis as Browser;
 
 /** Whether `url` may be reachable. False if this machine is offline and the URL leads to another machine. */
 export function isReachable({ hostname }: URL): boolean {
-  return browser.navigator?.onLine !== false || isLoopback(hostname);
+  return !isOffline() || isLoopback(hostname);
+}
+
+export function isOffline(): boolean {
+  return browser.navigator?.onLine === false;
 }
 
 /**

@@ -1,32 +1,38 @@
-import { decodeToClient, SUBPROTOCOL } from "../protocol/sdk/frames.ts";
+import { CREDENTIALS_BYTES_MAX } from "../protocol/contract.ts";
+import {
+  decodeToClient,
+  encodeToken,
+  MOVE_SUBPROTOCOL,
+  SUBPROTOCOL,
+  TOKEN_SUBPROTOCOL,
+} from "../protocol/sdk/frames.ts";
 import type { Bytes } from "../lib/bytes.ts";
 import type { Timer } from "../lib/clock.ts";
 import { CLOSE, NOWHERE } from "../net/close_codes.ts";
 import { type ErrorCode, FlotillaError, reasonOf } from "../lib/errors.ts";
+import { withParameters } from "../lib/query.ts";
 import type { Socket, SocketEvents } from "../net/socket.ts";
 import { type SocketEvent, wrapWebSocket } from "../net/standard_socket.ts";
 import type { ClientClose, ClientSettings, WebSocketConstructor } from "./contract.ts";
+import { type Credentials, freshCredentials, parametersOf } from "./credentials.ts";
 import { ServerConnection } from "./server_connection.ts";
 
 /**
  * Opens a WebSocket and waits for the node's `hello` frame. The caller must call `start()` on the result. On
  * failure, closes the socket and rejects with the same errors as `connect()`. Error messages omit the URL's
  * query, which may contain credentials.
- *
- * @param complete the URL to open: `url` plus the application's query parameters
- * @param subprotocols what the client offers in its handshake
  */
 export function openConnection(
   url: URL,
-  complete: Promise<URL>,
   settings: ClientSettings,
-  signal?: AbortSignal,
-  subprotocols: string[] = [SUBPROTOCOL],
+  signal: AbortSignal | undefined,
+  isMove: boolean,
 ): Promise<ServerConnection> {
-  return new Promise((resolve, reject) =>
-    new Attempt(url, settings, signal, resolve, reject).begin(complete, subprotocols)
-  );
+  return new Promise((resolve, reject) => new Attempt(url, settings, signal, resolve, reject).begin(isMove));
 }
+
+/** Many proxies refuse a URL of this length, and a browser does not reveal their answer. */
+const LONG_URL = 8_000;
 
 class Attempt {
   #url: URL;
@@ -38,6 +44,10 @@ class Attempt {
   /** Wraps `#webSocket`. Undefined until the WebSocket is open. */
   #socket: Socket | undefined;
   #connection: ServerConnection | undefined;
+  #offers = [SUBPROTOCOL];
+  #credentials: Credentials | undefined;
+  /** The frame with the token, unless that is in the URL. */
+  #tokenFrame: Bytes | undefined;
   #settled = false;
   /** The runtime's error message, if the connection failed. */
   #problem = "";
@@ -57,12 +67,18 @@ class Attempt {
     this.#reject = reject;
   }
 
-  begin(complete: Promise<URL>, subprotocols: string[]): void {
-    // Must come before the early return below. Otherwise a rejection of `complete` would go unhandled.
-    complete.then(
-      (url) => this.#dial(url, subprotocols),
-      (thrown) => this.#fail("node-lost", `the query option failed: ${reasonOf(thrown)}`),
-    );
+  begin(isMove: boolean): void {
+    if (isMove) this.#offers.push(MOVE_SUBPROTOCOL);
+    // Must come before the early return below. Otherwise a rejection would go unhandled.
+    freshCredentials(this.#settings).then((credentials) => {
+      this.#credentials = credentials;
+      this.#dial(credentials.token !== "" && this.#settings.tokenIn !== "url");
+    }).catch((thrown) => {
+      this.#fail(
+        "node-lost",
+        `the ${this.#settings.token ? "token" : "query"} option failed: ${reasonOf(thrown)}`,
+      );
+    });
     if (this.#signal?.aborted) return this.#onAbort();
     this.#signal?.addEventListener("abort", this.#onAbort);
     const { clock, connectTimeoutMs } = this.#settings;
@@ -71,12 +87,23 @@ class Attempt {
     });
   }
 
-  #dial(url: URL, subprotocols: string[]): void {
+  #dial(isTokenInFrame: boolean): void {
     if (this.#settled) return;
-    this.#url = url;
-    const { WebSocket } = this.#settings;
+    const credentials = this.#credentials as Credentials, { WebSocket } = this.#settings;
+    const frame = this.#tokenFrame = isTokenInFrame ? encodeToken(credentials.token) : undefined;
+    if (frame && frame.byteLength > CREDENTIALS_BYTES_MAX) {
+      return this.#fail(
+        "too-large",
+        `the token has ${frame.byteLength - 1} bytes, but must have fewer than ${CREDENTIALS_BYTES_MAX}`,
+      );
+    }
+    const parameters = Object.entries(frame ? credentials.query : parametersOf(credentials));
+    this.#url = withParameters(this.#url, `${new URLSearchParams(parameters)}`);
     try {
-      this.#webSocket = new WebSocket(url.href, subprotocols);
+      this.#webSocket = new WebSocket(
+        this.#url.href,
+        frame ? [...this.#offers, TOKEN_SUBPROTOCOL] : this.#offers,
+      );
     } catch (cause) {
       return this.#fail("invalid-option", reasonOf(cause));
     }
@@ -103,14 +130,23 @@ class Attempt {
   #onOpen = (): void => {
     const webSocket = this.#webSocket;
     if (webSocket === undefined || this.#settled) return;
+    const token = this.#tokenFrame;
     // Most runtimes check the subprotocol themselves, and close the socket on a mismatch without saying why.
-    if (webSocket.protocol !== SUBPROTOCOL) {
+    if (webSocket.protocol !== SUBPROTOCOL && !(token && webSocket.protocol === TOKEN_SUBPROTOCOL)) {
       return this.#fail("unsupported", `the server does not speak ${SUBPROTOCOL}`);
     }
     webSocket.removeEventListener("close", this.#onClose);
+    if (token && webSocket.protocol === SUBPROTOCOL) {
+      // An older node has looked for the token in the URL, and may have admitted the client without it.
+      webSocket.removeEventListener("error", this.#onError);
+      webSocket.addEventListener("error", () => {});
+      webSocket.close();
+      return this.#dial(false);
+    }
     const { clock, logger } = this.#settings;
     const isSending = (): boolean => this.#connection?.isSendingRest === true;
     this.#socket = wrapWebSocket(webSocket, () => this.#socketEvents(), clock, logger, isSending);
+    if (token) this.#socket.send(token);
   };
 
   #socketEvents(): SocketEvents {
@@ -130,7 +166,13 @@ class Attempt {
     try {
       const hello = typeof data === "string" ? undefined : decodeToClient(data);
       if (hello?.kind !== "hello") throw new FlotillaError("malformed", "the first message is not a hello");
-      this.#connection = new ServerConnection(this.#socket as Socket, this.#url, hello, this.#settings);
+      this.#connection = new ServerConnection(
+        this.#socket as Socket,
+        this.#url,
+        hello,
+        this.#settings,
+        this.#credentials?.token,
+      );
     } catch (thrown) {
       return this.#fail("malformed", reasonOf(thrown), CLOSE.protocolError);
     }
@@ -150,6 +192,10 @@ class Attempt {
     }
     if (reason !== "") return reason;
     const problem = this.#problem || "the connection was refused or broke off";
+    const { length } = this.#url.href;
+    if (length > LONG_URL) {
+      return `${problem}; a URL of ${length} characters may be too long: use the option token`;
+    }
     return this.#url.pathname === "/" ? `${problem}; the path may be missing, for example /ws` : problem;
   }
 

@@ -9,18 +9,22 @@ import {
   KIND,
   LONG_UPLOAD_BYTES,
   MOVE,
+  RENEW,
   RENEWAL_BYTES_MAX,
+  STATE,
   type ToClient,
 } from "../protocol/sdk/frames.ts";
 import { malformed } from "../protocol/fields.ts";
 import { encodeReply } from "../protocol/relayed.ts";
 import type { ReplyData } from "../protocol/values.ts";
+import { CREDENTIALS_BYTES_MAX } from "../protocol/contract.ts";
 import { type FeedFrame, HISTORY } from "../protocol/sdk/logs.ts";
 import { type Bytes, utf8 } from "../lib/bytes.ts";
 import { ABNORMAL, CLOSE } from "../net/close_codes.ts";
 import { type ErrorCode, FlotillaError, knownErrorCode, reasonOf } from "../lib/errors.ts";
 import type { Socket } from "../net/socket.ts";
 import type { ClientClose, ClientSettings, IncomingStream } from "./contract.ts";
+import { freshCredentials, parametersOf } from "./credentials.ts";
 import { hasStreams } from "./globals.ts";
 import { Incoming, type StreamFeedback } from "./incoming.ts";
 import { SilenceWatch } from "./silence_watch.ts";
@@ -50,6 +54,8 @@ export interface ConnectionEvents {
   missed(): void;
   /** The node has said goodbye. It sends nothing but replies from now on. */
   leaving(): void;
+  /** The node has accepted new credentials. */
+  renewed(): void;
   move(offer: MoveOffer): void;
   /** Another node has taken the connection over. */
   moved(): void;
@@ -67,6 +73,10 @@ export class ServerConnection implements StreamFeedback {
   /** Whether the node takes clients over without loss. */
   readonly canMove: boolean;
   readonly hasHistory: boolean;
+  /** Whether the node knows ephemeral publications and the states of members. */
+  readonly hasState: boolean;
+  /** Undefined if the node does not say. */
+  readonly userId: string | null | undefined;
   readonly nodeId: string;
   readonly url: URL;
   /** Called for each reply from the node, even if `start()` has not been called. */
@@ -90,6 +100,12 @@ export class ServerConnection implements StreamFeedback {
   readonly #settings: ClientSettings;
   readonly #streams = new Map<number, Incoming>();
   readonly #watch: SilenceWatch;
+  readonly #answersRenewals: boolean;
+  /** The latest token that the node has accepted. */
+  #token: string;
+  /** The renewal in progress. Resolves with whether the node has accepted it. */
+  #renewal: Promise<boolean> | undefined;
+  #renewalAnswered: (isAccepted: boolean) => void = () => {};
   #events: ConnectionEvents | undefined;
   #held: (string | Bytes)[] = [];
   /** Whether the node is shutting down. This connection then only waits for the last replies. */
@@ -105,7 +121,11 @@ export class ServerConnection implements StreamFeedback {
    */
   #verdict: ClientClose | undefined;
 
-  constructor(socket: Socket, url: URL, hello: Hello, settings: ClientSettings) {
+  constructor(socket: Socket, url: URL, hello: Hello, settings: ClientSettings, token = "") {
+    this.#token = token;
+    this.userId = hello.userId;
+    this.hasState = hello.capabilities.includes(STATE);
+    this.#answersRenewals = hello.capabilities.includes(RENEW);
     this.url = url;
     this.connectionId = hello.connectionId;
     this.nodeId = hello.nodeId;
@@ -194,9 +214,9 @@ export class ServerConnection implements StreamFeedback {
       : undefined;
   }
 
-  /** Pings the node immediately to check that it is still reachable. */
-  check(): void {
-    this.#watch.check();
+  /** Pings the node immediately, and drops the connection unless it answers within `ms`. */
+  check(ms?: number): void {
+    this.#watch.check(ms);
   }
 
   close(code: number, reason: string): void {
@@ -224,6 +244,7 @@ export class ServerConnection implements StreamFeedback {
 
   lost(code: number, reason: string): void {
     this.#watch.stop();
+    this.#renewalAnswered(false);
     this.end = { code, reason };
     this.over();
     if (this.#events !== undefined) this.#ended(this.end, this.#events);
@@ -302,7 +323,10 @@ export class ServerConnection implements StreamFeedback {
       case "pong":
         return;
       case "renew":
-        return void this.#renew();
+        return void this.#renew(true);
+      case "renewed":
+        if (frame.isAccepted) this.#events?.renewed();
+        return this.#renewalAnswered(frame.isAccepted);
       case "hello":
         throw malformed("a second hello");
       case "open": {
@@ -330,17 +354,36 @@ export class ServerConnection implements StreamFeedback {
     }
   }
 
-  async #renew(): Promise<void> {
-    try {
-      const renewal = encodeRenewal(await this.#settings.query?.() ?? {});
-      // A longer renewal would make the node close the client for good. If the client skips the renewal, it
-      // reconnects when its credentials expire.
-      if (renewal.byteLength <= RENEWAL_BYTES_MAX) this.#socket.send(renewal);
-    } catch {
-      // The application's `query` function has failed. The error can be ignored here, because the node will
-      // ask for the credentials again. If `query` keeps failing, the node closes the connection. The client
-      // then calls `query` to reconnect, and reports the error at that point.
-    }
+  /** Shows the node a fresh token, if the application has one. Resolves with whether the node has accepted it. */
+  async refresh(): Promise<boolean> {
+    const { token, clock, connectTimeoutMs } = this.#settings;
+    if (typeof token !== "function" || !this.#answersRenewals) return false;
+    return await (this.#renewal ??= new Promise<boolean>((resolve) => {
+      const timer = clock.timer(connectTimeoutMs, () => resolve(false));
+      void this.#renew(false).then(resolve).then(() => timer.cancel());
+    }).finally(() => this.#renewal = undefined));
+  }
+
+  /** `isAsked` is true if the node has asked. It may then also accept the same credentials again. */
+  async #renew(isAsked: boolean): Promise<boolean> {
+    // An error of the application's function can be ignored here, because the node will ask for the credentials again.
+    // If the function keeps failing, the node closes the connection, and the client reports the error of its reconnect.
+    const credentials = await freshCredentials(this.#settings).catch(() => {});
+    if (!credentials || (!isAsked && credentials.token === this.#token)) return false;
+    // A node keeps nothing with which to authenticate a client that came without a token.
+    if (!isAsked && this.#token === "") return this.drop("the client has a token now"), false;
+    const renewal = encodeRenewal(parametersOf(credentials));
+    const isInFrame = this.#token !== "" && !this.url.searchParams.has("token");
+    // Without its token, such a client would seem to be somebody else.
+    if (isInFrame && credentials.token === "") return false;
+    // A longer renewal would make the node close the client for good. If the client skips the renewal, it
+    // reconnects when its credentials expire.
+    if (renewal.byteLength > (isInFrame ? CREDENTIALS_BYTES_MAX : RENEWAL_BYTES_MAX)) return false;
+    if (!this.#socket.send(renewal) || !this.#answersRenewals) return false;
+    this.#renewalAnswered(false);
+    const isAccepted = await new Promise<boolean>((resolve) => this.#renewalAnswered = resolve);
+    if (isAccepted) this.#token = credentials.token;
+    return isAccepted;
   }
 
   /**

@@ -8,6 +8,10 @@ import type { Socket } from "../net/socket.ts";
  * machine or browser tab wakes up, timers may fire before the received data are read.
  */
 const LOOKS = 2;
+/** How long a node may take to answer after the network may have changed, in ms. */
+const CHECK_MS = 3_000;
+/** How often the client compares the system's clock with its timers, in ms. They stand still while a device sleeps. */
+const WAKE_CHECK_MS = 2_000;
 /** The slowest transfer rate tolerated for a long message, in bytes per millisecond (256 kbit/s). */
 const SLOW_BYTES_PER_MS = 32;
 /** The client assumes that a message is in transit for at most this many milliseconds. */
@@ -33,6 +37,8 @@ export class SilenceWatch {
   /** How many times the client has found the node silent. Undefined while the node is not silent. */
   #looks: number | undefined;
   #timer: Timer | undefined;
+  /** How long the node has to answer a ping, in ms. Shorter from `check()` until the node is heard. */
+  #patienceMs = Infinity;
 
   /** Calls `lost` when the node has been silent for `timeoutMs`. */
   constructor(
@@ -63,6 +69,7 @@ export class SilenceWatch {
     const now = this.#clock.now();
     this.#heardAt = now + bytesToCome / SLOW_BYTES_PER_MS;
     this.#looks = undefined;
+    this.#patienceMs = Infinity;
     // In a hidden page, the timer may fire a minute late.
     this.#pingIfDue(now);
   }
@@ -76,10 +83,12 @@ export class SilenceWatch {
     this.#uploadedAt = Math.min(uploadedAt, now + TRANSIT_MS_MAX);
   }
 
-  /** Pings the node now and shortens the timeout, because the network may have changed. */
-  check(): void {
+  /** Pings the node now and shortens the timeout to `ms`, because the network may have changed. */
+  check(ms: number = CHECK_MS): void {
     // No pong can arrive before the end of an announced download.
-    if (this.#looks !== undefined || this.#heardAt > this.#clock.now()) return;
+    if (this.#patienceMs <= ms || this.#heardAt > this.#clock.now()) return;
+    this.#patienceMs = ms + Math.max(this.#uploadedAt - this.#clock.now(), 0);
+    this.#looks = undefined;
     // The ping waits behind an upload, so the node counts as silent only from the end of that upload.
     this.#heardAt = Math.min(this.#heardAt, this.#uploadedAt - this.#timeoutMs * CLIENT_PING_SHARE);
     this.#pingedAt = -Infinity;
@@ -111,8 +120,18 @@ export class SilenceWatch {
     let delayMs = Math.min(this.#heardAt, this.#pingedAt) + pingMs - now;
     if (delayMs <= 0) {
       this.#looks = (this.#looks ?? 0) + 1;
-      delayMs = (this.#timeoutMs - pingMs) / LOOKS;
+      delayMs = Math.min(this.#timeoutMs - pingMs, this.#patienceMs) / LOOKS;
     }
-    this.#timer = this.#clock.timer(Math.ceil(delayMs), () => this.#look());
+    this.#lookIn(Math.ceil(delayMs));
+  }
+
+  #lookIn(delayMs: number): void {
+    const stepMs = Math.min(delayMs, WAKE_CHECK_MS), dueAt = this.#clock.wallTime() + stepMs;
+    this.#timer = this.#clock.timer(stepMs, () => {
+      const hasSlept = this.#clock.wallTime() > dueAt + WAKE_CHECK_MS;
+      if (stepMs < delayMs) this.#lookIn(delayMs - stepMs);
+      else this.#look();
+      if (hasSlept && this.#looks === undefined) this.check();
+    });
   }
 }

@@ -466,7 +466,7 @@ const RULES: OptionRules<CurrentOptions> = {
   rebalance: [oneOf(true, false), "true or false"],
   channels: [
     isChannelOptions,
-    'an object such as { "room:*": { presence: true, leaveDelayMs: 5_000, history: { entries: 100 } } }',
+    'an object such as { "room:*": { presence: true, leaveDelayMs: 5_000, history: { entries: 100 } } }, with the further flags ephemeral and state, which needs presence',
   ],
   users: [
     (value) => isObject(value) && Object.keys(value).every((name) => name === "history"),

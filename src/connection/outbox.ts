@@ -4,6 +4,7 @@ import { CLOSE } from "../net/close_codes.ts";
 import { Deque } from "../lib/collections/deque.ts";
 import type { Unsubscribe } from "../lib/events.ts";
 import { type ClientProtocol, type Frame, sizeOf } from "../protocol/contract.ts";
+import { ADDRESSED_ONLY, PLAIN } from "../protocol/plain/protocol.ts";
 import { type ClientMemory, type Consumer, SLOW_MS } from "./client_memory.ts";
 import { Fill, type Pace } from "./fill.ts";
 import { impliedProtocol } from "./implied_protocol.ts";
@@ -114,6 +115,7 @@ export class Outbox implements Consumer {
   #handed = NOTHING_QUEUED;
   /** Messages not yet handed to the socket, oldest first. */
   #queue = NOTHING_QUEUED;
+  #isAddressedOnly = false;
   #handedBytes = 0;
   /** The value of `#handedBytes` after the last offered message. 0 if its bytes are counted or gone. */
   #offeredEnd = 0;
@@ -151,7 +153,12 @@ export class Outbox implements Consumer {
 
   /** What the client understands. May change when the client names its capabilities. */
   get protocol(): ClientProtocol {
-    return this.sink.protocol ?? impliedProtocol(this.sink);
+    return this.#isAddressedOnly ? ADDRESSED_ONLY : this.sink.protocol ?? impliedProtocol(this.sink);
+  }
+
+  /** Keeps publications from a client that could not tell them from the messages that are addressed to it. */
+  addressedOnly(): void {
+    if (this.protocol === PLAIN) this.#isAddressedOnly = true;
   }
 
   /** Created on first use, to save memory. */

@@ -63,10 +63,16 @@ export type AnyEvent<Of extends Events> = {
   [Name in keyof All<Of> & string]: { readonly event: Name; readonly data: Received<Of, Name> };
 }[keyof All<Of> & string];
 
+export interface EmitOptions {
+  /** As for `publish()`. Events to a connection are never kept. */
+  readonly ephemeral?: boolean | undefined;
+}
+
 /** Sends an event. Rejects with an `InvalidDataError` if the data do not match its schema, and as `publish()` does. */
 export type Emit<Allowed, Result = Published> = <Name extends keyof Allowed & string>(
   event: Name,
   data: Input<Allowed[Name]>,
+  options?: EmitOptions,
 ) => Promise<Result>;
 
 /** What a client may emit. */
@@ -105,7 +111,7 @@ export interface TypedServer<Of extends Events> {
 }
 
 /** What `typed()` needs of a client. */
-export type EventClient = Pick<FlotillaClient, "channel" | "subscribe" | "request" | "on">;
+export type EventClient = Pick<FlotillaClient, "channel" | "subscribe" | "request" | "on" | "listen">;
 
 export interface TypedChannel<Of extends Events> {
   readonly emit: ClientEmit<Of>;
@@ -122,8 +128,11 @@ export interface TypedChannel<Of extends Events> {
 
 export interface TypedClient<Of extends Events> {
   channel(name: string): TypedChannel<Of>;
-  /** For the events that a server emits to this user or connection. */
-  readonly on: On<Of, []>;
+  /**
+   * For the events that a server emits to this user or connection. Those from the inbox have `info`, and wait there until
+   * their name has a listener.
+   */
+  readonly on: On<Of, [info?: MessageInfo]>;
   /** Rejects with an `InvalidDataError` if the input does not match its schema, and as `request()` does. */
   call<Name extends keyof Calls<Of> & string>(
     name: Name,

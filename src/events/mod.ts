@@ -21,6 +21,7 @@ export type {
   AnyEvent,
   AsJson,
   CallHandlers,
+  EmitOptions,
   Events,
   Issue,
   Schema,

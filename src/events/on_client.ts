@@ -1,17 +1,18 @@
 import type { ClientChannel, FlotillaError } from "../client/mod.ts";
 import type { Published } from "../protocol/values.ts";
-import type { EventClient, Events, TypedClient } from "./contract.ts";
+import type { EmitOptions, EventClient, Events, TypedClient } from "./contract.ts";
 import { decode, decodeError, encode, listenerFor } from "./wire.ts";
 
 /** The server checks all data, so a client needs no schemas. */
 export function typedClient<Of extends Events>(client: EventClient): TypedClient<Of> {
   return {
     channel: (name) => ({
-      emit: (event, data) => emit(client.channel(name), event, data),
+      emit: (event, data, options) => emit(client.channel(name), event, data, options),
       on: (event, listener, options) =>
         client.subscribe(name, { ...options, onMessage: listenerFor(event, listener) }),
     }),
-    on: (event, listener) => client.on("message", listenerFor<[]>(event, listener)),
+    on: (event, listener) =>
+      client.listen({ name: `event ${event}`, onMessage: listenerFor(event, listener) }),
     async call(call, ...[data, options]) {
       const reply = await client.request(encode({ call, data }), options);
       const error = decodeError(reply);
@@ -25,8 +26,14 @@ export async function emit(
   channel: Pick<ClientChannel, "publish">,
   event: string,
   data: unknown,
+  options?: EmitOptions,
 ): Promise<Published> {
-  return await channel.publish(encode({ event, data })).catch((thrown: FlotillaError) => {
-    throw decodeError(thrown.message.split("\n").pop()) ?? thrown;
+  return await channel.publish(encode({ event, data }), options).catch((thrown: FlotillaError) => {
+    throw withIssues(thrown);
   });
+}
+
+/** Returns an `InvalidDataError` if that is why the server has refused an event. */
+export function withIssues(error: FlotillaError): FlotillaError {
+  return decodeError(error.message.split("\n").pop()) ?? error;
 }

@@ -2,7 +2,7 @@ import { FlotillaError } from "../client/mod.ts";
 import type { Identity, PublishVerdict } from "../gateway/serving.ts";
 import { shown } from "../lib/errors.ts";
 import { isPromise } from "../lib/is_promise.ts";
-import type { EventCluster, Events, Issue, Schema, TypedServer, Validated } from "./contract.ts";
+import type { EmitOptions, EventCluster, Events, Issue, Schema, TypedServer, Validated } from "./contract.ts";
 import { decode, encode, encodeError, InvalidDataError, listenerFor } from "./wire.ts";
 
 /** Issues repeat what a client has sent, so their number and length are bounded. */
@@ -20,9 +20,11 @@ export function typedServer<Of extends Events>(cluster: EventCluster, defined: O
   /** Set while an asynchronous schema is at work. Later events wait for it, to keep their order. */
   let pending: Promise<unknown> | undefined;
   const emitter =
-    <Result>(send: (text: string) => Promise<Result>) => async (event: string, data: unknown) => {
+    <Result>(send: (text: string, options?: EmitOptions) => Promise<Result>) =>
+    async (event: string, data: unknown, options?: EmitOptions) => {
       const checking = checkEvent(all, event, data);
-      const finish = (checked: Checked): Promise<Result> => send(encode({ event, data: valueOf(checked) }));
+      const finish = (checked: Checked): Promise<Result> =>
+        send(encode({ event, data: valueOf(checked) }), options);
       if (pending === undefined && !isPromise(checking)) return await finish(checking as Checked);
       const turn = Promise.allSettled([pending, checking]).then(() => checking), mine = pending = turn;
       try {
@@ -35,11 +37,11 @@ export function typedServer<Of extends Events>(cluster: EventCluster, defined: O
     channel(name) {
       const channel = cluster.channel(name);
       return {
-        emit: emitter((text) => channel.publish(text)),
+        emit: emitter((text, options) => channel.publish(text, options)),
         on: (event, listener) => channel.on("message", listenerFor(event, listener)),
       };
     },
-    user: (userId) => ({ emit: emitter((text) => cluster.user(userId).publish(text)) }),
+    user: (userId) => ({ emit: emitter((text, options) => cluster.user(userId).publish(text, options)) }),
     connection: (connectionId) => ({ emit: emitter((text) => cluster.routeMessage(connectionId, text)) }),
     handlers(...[given = {}]) {
       const handlers = given as Handlers;

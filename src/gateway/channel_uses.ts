@@ -7,7 +7,7 @@ import { FlotillaError, shown } from "../lib/errors.ts";
 import { Scheduler } from "../load/scheduler.ts";
 import { withoutDetails } from "../log/refusals.ts";
 import type { ProducerMark } from "../log/store.ts";
-import type { PublishCall, Result } from "../protocol/commands.ts";
+import type { PublishCall, Result, StateChange } from "../protocol/commands.ts";
 import type { Frame } from "../protocol/contract.ts";
 import { ANSWER_STEPS, type ClientRights, VERBS } from "./client_rights.ts";
 import type { PublishGate } from "./publish_gate.ts";
@@ -19,6 +19,9 @@ import type { Serving } from "./serving.ts";
  */
 const COPIES_MAX = 40_000;
 const COPIES_RANGE = { min: 80, first: 600, max: 10_000 };
+
+/** What the scheduler counts for checking a state, and for telling the other nodes. */
+const STATE_STEPS = 300;
 
 /** A pending check of the right to publish, which the client's publications to one channel share. */
 interface PublishCheck {
@@ -53,12 +56,16 @@ export class ChannelUses {
   /** For each channel, resolves when the latest request for its members has been answered. Created on first use. */
   #listings: OrderedNameMap<Promise<void>> | undefined;
 
+  /** Settles when the latest state is set. */
+  #settingState: Promise<unknown> | undefined;
+
   constructor(client: ChannelUser) {
     this.#client = client;
   }
 
   /** `client` identifies the client on all its connections. */
-  async publish({ channel, data: sent, once }: PublishCall, client: Bytes): Promise<Result> {
+  async publish(call: PublishCall, client: Bytes): Promise<Result> {
+    const { channel, once, isEphemeral } = call;
     const { serving, sender, gate } = this.#client;
     if (
       once?.isRetry && serving.channels.histories.rules.forPublishing(channelAudience(channel)) === undefined
@@ -77,13 +84,28 @@ export class ChannelUses {
         checksum: 0,
       };
     await this.#checkPublishing(channel);
-    const data = gate === undefined ? sent : await gate.pass(channel, sent);
-    const publish = () => Promise.allSettled([serving.channels.publish(channel, data, {}, sender, mark)]);
+    if (isEphemeral) serving.channels.demand(channel, "ephemeral");
+    const data = gate === undefined ? call.data : await gate.pass(call);
+    const publish = () =>
+      Promise.allSettled([serving.channels.publish(channel, data, { ephemeral: isEphemeral }, sender, mark)]);
     const [result] = await this.#underWay.run("", this.#recentCopies, publish);
     if (result.status === "rejected") throw withoutDetails(result.reason);
     const copies = Math.max(result.value.connections, Math.floor(this.#recentCopies * 0.9), COPIES_RANGE.min);
     this.#recentCopies = Math.min(copies, COPIES_RANGE.max);
     return { kind: "published", published: result.value };
+  }
+
+  /** Sets the client's states in the order of the calls. Each is charged for the members that may hear of it. */
+  setState(channel: string, state: StateChange): Promise<void> {
+    const { serving: { channels, clock }, rights, sender, sink } = this.#client;
+    const set = async (): Promise<void> => {
+      await this.#client.decisionOn(channel);
+      await rights.check("publish", channel);
+      await Scheduler.of(clock).admit("request", rights.requests, STATE_STEPS);
+      channels.setState(sender.connectionId, sink, channel, channels.stateChange(channel, state));
+      rights.requests.charge(channels.presenceSteps(channel) / 2);
+    };
+    return this.#settingState = this.#settingState?.then(set, set) ?? set();
   }
 
   /**

@@ -56,7 +56,7 @@ export class Client implements ConnectionSink {
   isUploading = false;
   /** Changes when the client names its capabilities. */
   protocol: ClientProtocol;
-  /** Undefined if the client's credentials do not expire. */
+  /** Undefined if the client's credentials neither expire nor can be renewed. */
   expiry: Expiry | undefined = undefined;
   readonly requestUrl: string | undefined;
   readonly #cluster: ServedCluster;
@@ -200,13 +200,28 @@ export class Client implements ConnectionSink {
       case "capabilities":
         return void (this.protocol = this.protocol.session?.withCapabilities(command.names) ?? this.protocol);
       case "renewal":
-        if (this.expiry?.takes(command.query) === true) return;
-        throw new FlotillaError("malformed", "the server has not asked for new credentials");
+        return this.#renew(command.query);
       case "ticket":
         throw new FlotillaError("malformed", "only a moving client may show a ticket");
       default:
         return this.#cluster.serving.reported(this.#connectionId, this, command);
     }
+  }
+
+  /** Answers like a request, so that a client cannot fill the memory with answers that it does not read. */
+  #renew(query: string): unknown {
+    const answer = this.protocol.session?.renewed, renewal = this.expiry?.renew(query, answer !== undefined);
+    if (answer === undefined) {
+      if (renewal === undefined) {
+        throw new FlotillaError("malformed", "the server has not asked for new credentials");
+      }
+      return;
+    }
+    return this.#cluster.serving.reply(
+      this.#connectionId,
+      this,
+      (renewal ?? Promise.resolve(false)).then(answer),
+    );
   }
 
   /**
@@ -270,10 +285,11 @@ export class Client implements ConnectionSink {
 
   #request(request: Request): Promise<void> {
     const { serving } = this.#cluster,
-      { kind } = request.call,
+      { call } = request,
+      { kind } = call,
       frames = this.protocol.requests as RequestFrames;
     // A client that repeats a request for a list or a page after a reconnect needs the current one.
-    const frame = !REMEMBERED.includes(kind)
+    const frame = !REMEMBERED.includes(kind) || (call.kind === "publish" && call.isEphemeral)
       ? replyFrame(frames, request.number, this.#answer(request))
       : serving.replies.to(request, this.#connectedAt, frames, () => this.#answer(request));
     // A shutdown must wait for the handler even if the client disconnects before the reply.

@@ -1,5 +1,6 @@
 import { channelAudience } from "../channel/audiences.ts";
 import { checkChannelName } from "../channel/contract.ts";
+import type { MemberChange } from "../channel/subscriptions.ts";
 import type { CarriedSubscription } from "../channel/transfers.ts";
 import type { ConnectionSink, RemovedBy } from "../connection/sink.ts";
 import type { Bytes } from "../lib/bytes.ts";
@@ -8,7 +9,7 @@ import { FlotillaError, hasCode, reasonOf, shown } from "../lib/errors.ts";
 import { Scheduler } from "../load/scheduler.ts";
 import type { TimeShare } from "../load/time_share.ts";
 import { CLOSE } from "../net/close_codes.ts";
-import { type ChannelCall, DONE, type LogCall, type Result } from "../protocol/commands.ts";
+import { type ChannelCall, DONE, type LogCall, type Result, type StateChange } from "../protocol/commands.ts";
 import type { Grant, IdentityCopy } from "./admission.ts";
 import { ChannelUses } from "./channel_uses.ts";
 import { ClientLogs } from "./client_logs.ts";
@@ -66,6 +67,7 @@ interface EnterOptions {
   readonly onDecided?: () => void;
   /** See `SubscribeOptions`. */
   readonly confirm: boolean;
+  readonly state?: StateChange | undefined;
 }
 
 /** Keeps one client's subscriptions in line with its requests and its rights. */
@@ -164,11 +166,11 @@ export class ClientChannels {
   async answer(call: ChannelCall | LogCall, length: number, sender: Bytes): Promise<Result> {
     switch (call.kind) {
       case "subscribe": {
-        const { channel, presence } = call;
+        const { channel, presence, state } = call;
         checkChannelName(channel);
         const hasHistory = this.#serving.channels.histories.rules.own(channelAudience(channel)) !== undefined;
         // Avoids `await`: a suspended function takes memory, and an unresponsive peer can delay the reply for seconds.
-        return this.#subscribeCounted(channel, presence, SUBSCRIBE_STEPS).then(
+        return this.#subscribeCounted(channel, presence, SUBSCRIBE_STEPS, state).then(
           hasHistory ? withHistory : withoutHistory,
         );
       }
@@ -178,6 +180,9 @@ export class ClientChannels {
         return DONE;
       case "publish":
         return await this.#counted(length, () => this.#uses.publish(call, sender));
+      case "state":
+        await this.#counted(length, () => this.#uses.setState(call.channel, call.state));
+        return DONE;
       case "members":
         return { kind: "members", list: await this.#counted(length, () => this.#uses.members(call.channel)) };
       case "credit":
@@ -215,13 +220,13 @@ export class ClientChannels {
    * Like `subscribe()`, but within the node's limits. A full node refuses with the same code as an overloaded
    * one: see `#counted()`.
    */
-  #subscribeCounted(channel: string, presence: boolean, steps: number): Promise<void> {
+  #subscribeCounted(channel: string, presence: boolean, steps: number, state?: StateChange): Promise<void> {
     const isExtra = this.#isExtra(channel);
     if (this.#serving.channels.isFull && isExtra) return Promise.reject(this.#refuse(channel, NODE_IS_FULL));
     // A refusal also unsubscribes the client, because the SDK then considers itself unsubscribed.
     return this.#counted(
-      channel.length,
-      () => this.subscribe(channel, presence, { isExtra, steps }),
+      channel.length + (state?.json.length ?? 0),
+      () => this.subscribe(channel, presence, { isExtra, steps, state }),
       (error) => this.#unsubscribeAfter(error, channel),
     );
   }
@@ -281,8 +286,9 @@ export class ClientChannels {
   async subscribe(
     channel: string,
     presence = false,
-    { isExtra = false, confirm = true, steps = 0 }: { isExtra?: boolean; confirm?: boolean; steps?: number } =
-      {},
+    { isExtra = false, confirm = true, steps = 0, state }:
+      & { isExtra?: boolean; confirm?: boolean; steps?: number }
+      & Pick<EnterOptions, "state"> = {},
   ): Promise<void> {
     checkChannelName(channel);
     const wish = this.#wishFor(channel);
@@ -302,7 +308,7 @@ export class ClientChannels {
     };
     try {
       const pause = steps === 0 ? undefined : this.#scheduler.admit("request", this.#rights.requests, steps);
-      await this.#enter(channel, wish, { pause, onRefused: undo, onDecided, confirm });
+      await this.#enter(channel, wish, { pause, onRefused: undo, onDecided, confirm, state });
     } catch (thrown) {
       undo(thrown);
       throw thrown;
@@ -319,11 +325,14 @@ export class ClientChannels {
   async #enter(
     channel: string,
     wish: Wish,
-    { pause, onRefused, onDecided, confirm }: EnterOptions,
+    { pause, onRefused, onDecided, confirm, state }: EnterOptions,
   ): Promise<void> {
     const { presence } = wish;
+    let change: MemberChange | undefined;
     try {
       if (pause !== undefined) await pause;
+      // Comes first, so that a right to subscribe cannot be revoked while this waits.
+      if (state !== undefined) change = await this.#allowedState(channel, state);
       wish.grant = await this.#rights.check("subscribe", channel, onRefused);
       if (presence) {
         await this.#rights.check("presence", channel, onRefused);
@@ -339,7 +348,7 @@ export class ClientChannels {
     const isNew = !channels.isSubscribed(this.#connectionId, channel);
     // The node may have become full while `authorize` was deciding.
     if (isNew && wish.isExtra && channels.isFull) throw this.#refuse(channel, NODE_IS_FULL);
-    const isChange = isNew || info !== undefined;
+    const isChange = isNew || info !== undefined || change !== undefined;
     // A renewal has `confirm` set to false, but it can complete a subscribe request that is still pending. The limit on
     // waits for peers must also apply to such a request.
     const isRequested = confirm || (isNew && !this.#rights.isGiven(channel));
@@ -349,11 +358,26 @@ export class ClientChannels {
       info,
       presence,
       confirm,
+      state: change,
     });
     wish.applied = wish.grant;
     if (!confirm) return;
     // Does not await, to save memory: see `Audiences.confirmed`.
     return this.#window.until(confirmed);
+  }
+
+  /** A state that is not allowed any more must not keep the client out of the channel. */
+  async #allowedState(channel: string, state: StateChange): Promise<MemberChange | undefined> {
+    const { channels } = this.#serving;
+    try {
+      await this.#rights.check("publish", channel);
+      if (channels.isSubscribed(this.#connectionId, channel)) {
+        this.#rights.requests.charge(channels.presenceSteps(channel) / 2);
+      }
+      return channels.stateChange(channel, state);
+    } catch {
+      return undefined;
+    }
   }
 
   /** Returns false if the client has unsubscribed, been removed or ended while its request was waiting. */

@@ -1,6 +1,7 @@
 import type { Timer } from "../lib/clock.ts";
-import { CLOSE, EXPIRED } from "../net/close_codes.ts";
+import { CLOSE, EXPIRED, USER_CHANGED } from "../net/close_codes.ts";
 import { withParameters } from "../lib/query.ts";
+import { RateLimit } from "../load/rate_limit.ts";
 import type { Socket } from "../net/socket.ts";
 import type { Frame } from "../protocol/contract.ts";
 import { type Admission, type IdentityCopy, refusalOfUrl } from "./admission.ts";
@@ -38,6 +39,8 @@ const CLOCK_CHECK_MS = 60_000;
  * refusal.
  */
 export const SAVED_RENEWALS_MAX = 16;
+/** How often a client may renew its credentials unasked. The SDK does that when a subscription is refused. */
+const UNASKED = { burst: 5, perSecond: 0.2 };
 /**
  * The maximum number of parameters in a renewal and the handshake's URL together. Unlike the limit for a handshake,
  * it includes `channel`, because `newConnectionsPerSecond` does not limit renewals.
@@ -88,6 +91,7 @@ export class Expiry {
   #lastAccepted = 0;
   /** For each renewal in progress, the channels from which the client was removed since the renewal began. */
   #removals: Set<string>[] = [];
+  #unasked: RateLimit | undefined;
   #ended = false;
 
   constructor(
@@ -100,15 +104,19 @@ export class Expiry {
     this.#serving = serving;
     this.#expiresAt = authorization.identity.expiresAt ?? Infinity;
     this.#acceptedAt = serving.clock.wallTime();
-    this.#wait();
+    if (this.#expiresAt !== Infinity) this.#wait();
   }
 
-  /** Handles the client's new credentials. Returns false, and does nothing, if the client may not send any now. */
-  takes(query: string): boolean {
-    if (this.#unanswered === 0) return false;
-    this.#unanswered--;
-    void this.#renew(query);
-    return true;
+  /**
+   * Resolves with whether the client's new credentials are accepted. Returns undefined, and does nothing, if the client
+   * may not send any now. `mayVolunteer` allows a few that the node has not asked for.
+   */
+  renew(query: string, mayVolunteer = false): Promise<boolean> | undefined {
+    if (this.#unanswered > 0) this.#unanswered--;
+    else if (!mayVolunteer || !(this.#unasked ??= new RateLimit(UNASKED)).allows(this.#serving.clock.now())) {
+      return undefined;
+    }
+    return this.#renew(query);
   }
 
   /** Must be called when the socket has closed. */
@@ -157,30 +165,34 @@ export class Expiry {
    * Authenticates the client's new credentials and updates the expiry time. If the credentials are rejected,
    * nothing changes, and the client may try again at the next renewal request.
    */
-  async #renew(queryText: string): Promise<void> {
+  async #renew(queryText: string): Promise<boolean> {
     const { identity, url, headers, identify } = this.#authorization;
-    if (`${url}&${queryText}`.split("&").length > RENEWAL_PARAMETERS_MAX) return;
+    if (`${url}&${queryText}`.split("&").length > RENEWAL_PARAMETERS_MAX) return false;
     // `identify` would reject such a query too, but only after the slow parsing below.
-    if (refusalOfUrl(`?${queryText}`) !== undefined) return;
+    if (refusalOfUrl(`?${queryText}`) !== undefined) return false;
     const renewed = withParameters(url, `${new URLSearchParams(queryText)}`);
     const number = ++this.#lastReceived;
     const removed = new Set<string>();
     this.#removals.push(removed);
     const admission = await identify?.(new Request(renewed.href, { headers }));
     this.#removals = this.#removals.filter((other) => other !== removed);
-    if (this.#ended || !admission?.admitted || number < this.#lastAccepted) return;
-    // The new credentials must have the same connectionId and userId as the old ones. Otherwise, a signed-in
-    // client could keep its connection open by renewing with anonymous credentials.
-    if (admission.identity.connectionId !== identity.connectionId) return;
-    if (admission.identity.userId !== identity.userId) return;
+    if (this.#ended || !admission?.admitted || number < this.#lastAccepted) return false;
+    if (admission.identity.userId !== identity.userId) {
+      // Somebody else has signed in, who must not get this user's messages. An anonymous client just connects again.
+      this.#socket.close(CLOSE.unauthorized, identity.userId === undefined ? EXPIRED : USER_CHANGED);
+      return false;
+    }
+    // Otherwise, a signed-in client could keep its connection open by renewing with anonymous credentials.
+    if (admission.identity.connectionId !== identity.connectionId) return false;
     const { expiresAt = Infinity } = admission.identity;
-    if (this.#isNearlyExpired() && this.#isSameExpiry(expiresAt)) return;
+    if (this.#isNearlyExpired() && this.#isSameExpiry(expiresAt)) return false;
     this.#lastAccepted = number;
     this.#acceptedAt = this.#serving.clock.wallTime();
     this.#expiresAt = expiresAt;
     this.#authorization.renewed(admission.identity, removed);
     this.#timer?.cancel();
     if (this.#expiresAt !== Infinity) this.#wait();
+    return true;
   }
 
   #isNearlyExpired(): boolean {

@@ -2,7 +2,7 @@
 import { distinctNames } from "../lib/collections/name_map.ts";
 import { CLOSE } from "../net/close_codes.ts";
 import { NO_EVENTS, type Socket, type SocketEvents } from "../net/socket.ts";
-import type { ClientProtocol } from "../protocol/contract.ts";
+import { type ClientProtocol, CREDENTIALS_BYTES_MAX } from "../protocol/contract.ts";
 import { hostAndPort } from "../sockets/address.ts";
 import type { OpenSocket, RemoteAddress, UpgradeOptions } from "../sockets/contract.ts";
 import { decoded } from "../sockets/plain_path.ts";
@@ -16,10 +16,12 @@ import type { ServedCluster } from "./serving.ts";
 const NO_TAGS: Readonly<Record<string, string>> = Object.freeze({});
 
 /** Returns the options for the socket of a client. Its limit leaves room for the protocol's framing. */
-export function socketOptions({ protocol: { session }, messageBytesMax }: Arrival): UpgradeOptions {
-  if (session === undefined) return { messageBytesMax };
-  const { heartbeat, isAnnouncement, frameBytesMax } = session;
-  return { messageBytesMax: frameBytesMax(messageBytesMax), heartbeat, isAnnouncement };
+export function socketOptions({ protocol: { session }, messageBytesMax, token }: Arrival): UpgradeOptions {
+  const frameBytesMax = session?.frameBytesMax(messageBytesMax) ?? messageBytesMax;
+  return {
+    messageBytesMax: token === "frame" ? Math.max(frameBytesMax, CREDENTIALS_BYTES_MAX) : frameBytesMax,
+    ...session && { heartbeat: session.heartbeat, isAnnouncement: session.isAnnouncement },
+  };
 }
 
 /**
@@ -47,7 +49,9 @@ function eventsFor(
   arrival: Arrival,
   identifyAgain: ((request: Request) => Promise<Admission>) | undefined,
 ): EventsOf {
-  if (!admission.admitted || (admission.identity.expiresAt ?? Infinity) === Infinity) {
+  // A client with a token may bring a newer one, with more rights, even if the first does not expire.
+  const mayRenew = arrival.token !== undefined && arrival.protocol.session !== undefined;
+  if (!admission.admitted || ((admission.identity.expiresAt ?? Infinity) === Infinity && !mayRenew)) {
     return (client) => new ClientEvents(client);
   }
   const authorization = {
@@ -69,6 +73,8 @@ export interface Arrival {
   readonly url: string;
   readonly headers: Headers;
   readonly protocol: ClientProtocol;
+  /** Where the client's token is, if it has one that `authenticate` checks. */
+  readonly token?: "url" | "frame" | undefined;
   /** Whether the client says that it is moving here from another node. */
   readonly isMoving: boolean;
   /** The client's address. Undefined if it is unknown. */
@@ -124,8 +130,10 @@ function admit(
   // The `hello` frame must reach the client first, so it is sent before the client is registered.
   if (session !== undefined) {
     const hasHistory = cluster.serving.channels.histories.rules.hasAny;
-    socket.send(session.hello({ connectionId, nodeId: cluster.nodeId, messageBytesMax, hasHistory }));
+    socket.send(session.hello({ connectionId, userId, nodeId: cluster.nodeId, messageBytesMax, hasHistory }));
   }
+  const confirmation = arrival.token === "frame" ? protocol.signIn.confirmation?.(userId) : undefined;
+  if (confirmation !== undefined) socket.send(confirmation);
   cluster.serving.replies.clientConnected();
   const clientAs = (id: string, spoken: ClientProtocol): Client =>
     new Client(cluster, options, id, socket, identity, { protocol: spoken, messageBytesMax, requestUrl });

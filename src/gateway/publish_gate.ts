@@ -1,8 +1,9 @@
 import { Slots } from "../channel/slots.ts";
-import { type Bytes, isBytes } from "../lib/bytes.ts";
+import { isBytes } from "../lib/bytes.ts";
 import { describeThrown, FlotillaError, shown } from "../lib/errors.ts";
 import { isPromise } from "../lib/is_promise.ts";
 import { Scheduler } from "../load/scheduler.ts";
+import type { PublishCall } from "../protocol/commands.ts";
 import { ANSWER_STEPS, type ClientRights, VERBS } from "./client_rights.ts";
 import type { ClientPublication, Serving } from "./serving.ts";
 import { withDeadline } from "./with_deadline.ts";
@@ -27,21 +28,28 @@ export class PublishGate {
   }
 
   /** Resolves with what is to be published. Rejects with `unauthorized` or `handler-failed`. */
-  async pass(channel: string, data: string | Bytes): Promise<string | Uint8Array> {
+  async pass(call: PublishCall): Promise<string | Uint8Array> {
     // A task of `Slots` that rejected would take the waiting ones with it.
-    const verdict = await this.#turns.run("", 1, () => this.#verdictOn(channel, data));
+    const verdict = await this.#turns.run("", 1, () => this.#verdictOn(call));
     if (!(verdict instanceof FlotillaError)) return verdict;
     this.#serving.countRejection(verdict.code === "unauthorized" ? "unauthorized" : "handler-failed");
     throw verdict;
   }
 
-  async #verdictOn(channel: string, data: string | Bytes): Promise<string | Uint8Array | FlotillaError> {
+  async #verdictOn(
+    { channel, data, isEphemeral }: PublishCall,
+  ): Promise<string | Uint8Array | FlotillaError> {
     const { clock, logger } = this.#serving;
     const refusal = (code: "unauthorized" | "handler-failed", why: string): FlotillaError =>
       new FlotillaError(code, `cannot ${VERBS.publish} ${shown(channel)}: ${why}`);
     try {
       const { returned } = await Scheduler.of(clock).call("request", this.#rights, () => {
-        const returned = this.#judge({ identity: this.#rights.identity(), channel, data });
+        const returned = this.#judge({
+          identity: this.#rights.identity(),
+          channel,
+          data,
+          ...isEphemeral && { ephemeral: true },
+        });
         return { result: { returned }, steps: ANSWER_STEPS };
       });
       const answer = isPromise(returned)

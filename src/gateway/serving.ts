@@ -103,6 +103,10 @@ export interface Serving {
     | "paceClose"
     | "unsubscribe"
     | "revoke"
+    | "demand"
+    | "stateChange"
+    | "setState"
+    | "addressedOnly"
     | "publish"
     | "membersForClient"
     | "membersForHttp"
@@ -182,7 +186,8 @@ export interface Identity {
    *
    * An SDK client can stay connected by sending new credentials before the old ones expire. The server then
    * calls `authenticate` again, with the original handshake request and the updated query. If the new
-   * identity has the same `connectionId` and `userId`, its `expiresAt` applies from then on. Proxies and
+   * identity has the same `connectionId` and `userId`, its `expiresAt` applies from then on. With another `userId`, the
+   * connection closes at once. Proxies and
    * middleware do not see the updated query, so `authenticate` must verify the credentials itself.
    *
    * The server asks for new credentials at most a minute before the expiry. They wait behind the client's
@@ -220,6 +225,8 @@ export interface ClientPublication {
   readonly identity: Identity & { readonly connectionId: string };
   readonly channel: string;
   readonly data: string | Bytes;
+  /** Set if no history will keep the message. Only in channels with the option `ephemeral`. */
+  readonly ephemeral?: true;
 }
 
 /** True lets a publication pass, and text or bytes replace its data. False refuses it. So does `refuse`, with a reason. */
@@ -251,7 +258,8 @@ export interface RouteOptions {
    * Returns the identity of the client that sent a handshake, or null to refuse the client. The client is
    * also refused if this function throws or takes more than 10 s, or if the URL has an `?id=` that differs
    * from the returned connectionId. `remote` is the client's address. Behind a proxy, `remote` is the proxy's
-   * address unless you set `trustProxy`.
+   * address unless you set `trustProxy`. A token that the client sends after the handshake is in the request, too: as
+   * `?token=`, and as a bearer header.
    *
    * Without `authenticate`, anybody may connect, and `?id=` works only if the cluster has the option `dev`.
    * This restriction keeps a client from taking over another client's connection by choosing the same id.

@@ -19,6 +19,8 @@ export const ERA_FLOOR = "era-floor";
  * It lacks the prefix `raft:`, so that even a new cluster admits older nodes until then.
  */
 export const UPKEEP = "upkeep";
+/** Reads the `state` of a member, and when the member was updated. */
+export const MEMBER_STATE = "member-state";
 
 /**
  * The capabilities of this release. Never rename or remove one. A name that begins with `raft:` must also be
@@ -27,7 +29,7 @@ export const UPKEEP = "upkeep";
  * - `move`: takes SDK clients over without loss, and has the ports `MOVES_PORT` and `BARRIER_PORT`.
  * - `patient-learner`: as a learner, waits twice as long for its leader, so that fewer heartbeats do.
  */
-export const CAPABILITIES: readonly string[] = ["recover", MOVE_CAPABILITY, PATIENT_LEARNER];
+export const CAPABILITIES: readonly string[] = ["recover", MOVE_CAPABILITY, PATIENT_LEARNER, MEMBER_STATE];
 
 const NAME_BYTES_MAX = 64;
 

@@ -19,7 +19,7 @@ export const CLOSE = {
   tooLarge: 1009,
   /** A handler on the server threw an error. */
   internal: 1011,
-  /** The node has no memory for another client. Only `acceptor()` sends this code. */
+  /** The node has no memory for another client, or a client has taken too long to sign in or to move. */
   tryAgainLater: 1013,
   /** Credentials are missing or wrong. */
   unauthorized: 4001,
@@ -42,6 +42,9 @@ export const ABNORMAL = 1006;
  * client may connect again with new credentials.
  */
 export const EXPIRED = "expired";
+
+/** The close reason sent with `CLOSE.unauthorized` when new credentials belong to another user. The client ends. */
+export const USER_CHANGED = "user-changed";
 
 /** The close reason sent with `CLOSE.leaving` when there is no other node to redirect the client to. */
 export const NOWHERE = "{}";

@@ -55,14 +55,29 @@ export type Call =
   | { readonly kind: "invalid"; readonly error: FlotillaError };
 
 export type ChannelCall =
-  | { readonly kind: "subscribe"; readonly channel: string; readonly presence: boolean }
+  /** A client that returns brings its `state`, so that nobody sees it without. */
+  | {
+    readonly kind: "subscribe";
+    readonly channel: string;
+    readonly presence: boolean;
+    readonly state?: StateChange;
+  }
+  | { readonly kind: "state"; readonly channel: string; readonly state: StateChange }
   | { readonly kind: "unsubscribe" | "members"; readonly channel: string }
   | PublishCall;
+
+export interface StateChange {
+  /** JSON text, not checked yet. */
+  readonly json: string;
+  /** How long ago the client's application has set it, in milliseconds. */
+  readonly ageMs: number;
+}
 
 export interface PublishCall {
   readonly kind: "publish";
   readonly channel: string;
   readonly data: string | Bytes;
+  readonly isEphemeral?: boolean;
   /** Lets a history recognize a repeated publication. */
   readonly once?: {
     readonly sequence: number;

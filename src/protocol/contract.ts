@@ -3,11 +3,13 @@ import type { Bytes } from "../lib/bytes.ts";
 import { utf8Length } from "../lib/codec/utf8_length.ts";
 import type { Command, Result } from "./commands.ts";
 import type { StoredMember } from "./members.ts";
-import type { Over, Position, WireEntry } from "./values.ts";
+import type { Over, Position, PresenceEvent, WireEntry } from "./values.ts";
 
 /** One WebSocket message. */
 export type Frame = string | Bytes;
 
+/** The maximum size of a frame with a token or with new credentials, in bytes. */
+export const CREDENTIALS_BYTES_MAX = 65_536;
 /** A protocol may add this many bytes to a client's message of the maximum size. */
 export const FRAMING_BYTES_MAX = 23;
 
@@ -18,6 +20,7 @@ export const FRAMING_BYTES_MAX = 23;
 export interface ClientProtocol {
   /** @throws FlotillaError `malformed`, which ends the connection */
   readonly decode: (frame: Frame) => Command;
+  readonly signIn: SignInFrames;
   /** Encodes a message of the application to this client alone. */
   readonly message: (data: Frame) => Frame;
   /** Encodes a message to many clients. Without it, the client gets none. */
@@ -44,10 +47,19 @@ export interface Publication {
 /** What a client is told when a node has accepted it. */
 export interface Welcome {
   readonly connectionId: string;
+  readonly userId: string | null;
   readonly nodeId: string;
   readonly messageBytesMax: number;
   /** Whether the node has any history or inbox. */
   readonly hasHistory: boolean;
+}
+
+/** For a client whose handshake says that its token follows in the first frame. */
+export interface SignInFrames {
+  /** @throws FlotillaError `malformed` */
+  readonly tokenIn: (frame: Frame) => string;
+  /** Says that the token is accepted. A protocol with a session says that in its `hello`. */
+  readonly confirmation?: (userId: string | null) => Frame;
 }
 
 /** For clients that look after their connection: they ping, renew their credentials, and leave when they are asked. */
@@ -63,6 +75,8 @@ export interface SessionFrames {
   readonly heartbeat: Bytes;
   /** Asks for new credentials. */
   readonly renew: Frame;
+  /** Answers new credentials. A client that knows this frame may also send credentials unasked. */
+  readonly renewed?: ((isAccepted: boolean) => Frame) | undefined;
   /** Asks the client to finish its requests, and then to connect to `redirect`, or else anywhere. */
   readonly goodbye: (redirect: string | null) => Frame;
   /** A frame of more than this many bytes needs an announcement. */
@@ -81,9 +95,8 @@ export interface RequestFrames {
   readonly shortened: (reply: Frame) => Frame;
 }
 
-export type PresenceEvent = "join" | "leave";
-
 export interface ChannelFrames {
+  readonly tellsUpdates: boolean;
   readonly presence: (channel: string, event: PresenceEvent, member: StoredMember) => Frame;
   /** Encodes a list for a `Result`. May stop early once the result is longer than `bytesMax`. */
   readonly members: (members: readonly StoredMember[], bytesMax: number) => Frame;

@@ -2,11 +2,12 @@
 import type { Member } from "./values.ts";
 
 /**
- * A member whose `info` is JSON text. A node stores and forwards members in this form, because 1 KiB can take 20 KB
+ * A member whose `info` and `state` are JSON text. A node stores and forwards members in this form, because 1 KiB can take 20 KB
  * when it is parsed, and 8 MB on Bun.
  */
 export interface StoredMember extends Member {
   readonly info: string;
+  readonly state?: string;
 }
 
 /** `listJson()` joins this many members at a time, because many short strings take more memory than one long string. */
@@ -28,7 +29,10 @@ export function listJson(members: readonly StoredMember[], lengthMax: number): s
 }
 
 /** Returns `member` as JSON text, without parsing its `info`. */
-export function memberJson({ connectionId, userId, info, nodeId, joinedAt }: StoredMember): string {
-  // Inserts `info`, which is already JSON text, before the closing brace.
-  return `${JSON.stringify({ connectionId, userId, nodeId, joinedAt }).slice(0, -1)},"info":${info}}`;
+export function memberJson(
+  { connectionId, userId, info, nodeId, joinedAt, state, updatedAt }: StoredMember,
+): string {
+  // Inserts `info` and `state`, which are already JSON text, before the closing brace.
+  const head = JSON.stringify({ connectionId, userId, nodeId, joinedAt, updatedAt }).slice(0, -1);
+  return `${head},"info":${info}${state === undefined ? "" : `,"state":${state}`}}`;
 }

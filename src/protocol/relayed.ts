@@ -12,6 +12,11 @@ const PUBLICATION = 10;
 const REPLY = 33;
 const PUBLICATION_HEADER_BYTES = 20;
 export const REPLY_HEADER_BYTES = 6;
+/**
+ * Added to the number of an ephemeral publication, so that releases without this mark still read the frame. SDKs drop
+ * a number below an earlier one of its origin, so these publications also have an origin of their own.
+ */
+const EPHEMERAL = 2 ** 47;
 
 /** Identifies a publication in the whole cluster. */
 export interface PublicationId {
@@ -51,8 +56,8 @@ export function encodePublicationHead(
   const frame = headed(PUBLICATION, bytes);
   frame[1] = isText ? FORMAT.text : FORMAT.bytes;
   setUint48(frame, 2, info.time);
-  setUint48(frame, 8, origin);
-  setUint48(frame, 14, number);
+  setUint48(frame, 8, info.ephemeral ? (origin + 1) % 2 ** 48 : origin);
+  setUint48(frame, 14, info.ephemeral ? number + EPHEMERAL : number);
   let at = PUBLICATION_HEADER_BYTES;
   for (const text of texts) {
     const length = writeText(frame, at + 2, text);
@@ -87,12 +92,14 @@ export function decodePublication(frame: Bytes): PublicationFrame {
     return textIn(atLeast(frame, at).subarray(0, at), start);
   };
   const [channel, connectionId, userId] = [next(), next(), next()];
+  const info = { connectionId: connectionId || null, userId: userId || null, time: getUint48(frame, 2) };
+  const number = getUint48(frame, 14);
   return {
     kind: "publication",
     origin: getUint48(frame, 8),
-    number: getUint48(frame, 14),
+    number,
     channel,
-    info: { connectionId: connectionId || null, userId: userId || null, time: getUint48(frame, 2) },
+    info: number < EPHEMERAL ? info : { ...info, ephemeral: true },
     data: dataIn(frame, at, 1),
   };
 }

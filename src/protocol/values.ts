@@ -22,6 +22,8 @@ export interface MessageInfo {
   readonly time: number;
   /** The position after this message in the channel's history. Undefined if the channel has no history. */
   readonly offset?: string;
+  /** Set if the message was published with `ephemeral`. No history keeps it. */
+  readonly ephemeral?: true;
 }
 
 /** A message from the history of a channel or a user. */
@@ -82,7 +84,19 @@ export interface Member {
   readonly nodeId: string;
   /** When the connection joined the channel, in milliseconds since the Unix epoch. */
   readonly joinedAt: number;
+  /** What the member's client has passed to `setState()`. Anybody who may publish can choose it, so check it like input. */
+  readonly state?: unknown;
+  /** When `state` was set or `info` was changed last, in milliseconds since the Unix epoch. Undefined if never. */
+  readonly updatedAt?: number;
 }
+
+/** Whether `one` stands for its user rather than `other`: it was updated later, or else has joined earlier. */
+export function outranks(one: Member, other: Member): boolean {
+  const lead = (one.updatedAt ?? 0) - (other.updatedAt ?? 0) || other.joinedAt - one.joinedAt;
+  return lead === 0 ? one.connectionId < other.connectionId : lead > 0;
+}
+
+export type PresenceEvent = "join" | "leave" | "update";
 
 /**
  * Returns the key by which `join` and `leave` events are grouped: the member's user, or its connection if it

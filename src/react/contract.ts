@@ -3,12 +3,15 @@ import type { ReactNode } from "react";
 import type {
   ClientClose,
   ClientLogEntry,
+  ClientPublishOptions,
   ConnectOptions,
   FlotillaClient,
   FlotillaError,
+  HistoryMessage,
   Member,
   MessageInfo,
   Published,
+  Token,
 } from "../client/mod.ts";
 import type { AnyEvent, ClientEmit, Events } from "../events/contract.ts";
 import type { Bytes } from "../lib/bytes.ts";
@@ -17,14 +20,17 @@ import type { Bytes } from "../lib/bytes.ts";
 export interface FlotillaProviderProps {
   /** One URL or several. A path is taken from the page's host. Default `/ws`. */
   readonly url?: string | URL | readonly (string | URL)[] | undefined;
-  /** Sent as `?token=`. A function is called for each connection and renewal. With null, nothing connects. */
-  readonly token?:
-    | string
-    | (() => string | null | undefined | Promise<string | null | undefined>)
-    | null
-    | undefined;
+  /** See `ConnectOptions`. A function is called for each connection and renewal. With null, nothing connects. */
+  readonly token?: Token | null | undefined;
+  /** Where the `token` travels: see `ConnectOptions`. Prefer `frame`. Default `url`. */
+  readonly tokenIn?: ConnectOptions["tokenIn"];
   /** Says who is signed in, if `token` is a function or a cookie is used. */
   readonly user?: string | number | null | undefined;
+  /**
+   * Called when a renewal or a reconnect has brought another user, for example because of a sign-in in another tab. The
+   * provider then connects anew, and mounts its children anew.
+   */
+  readonly onUserChange?: (() => void) | undefined;
   /** For `createClient()`. */
   readonly options?: ConnectOptions | undefined;
   /** A client of your own, in place of the props above. The provider does not close it. */
@@ -37,6 +43,8 @@ export interface ConnectionState {
   readonly status: "connecting" | "connected" | "reconnecting" | "closed";
   /** Null on the server, in the first render, and while nobody is signed in. */
   readonly client: FlotillaClient | null;
+  /** The user whom the server has recognized. Null until then. */
+  readonly userId: string | null;
   /** Why the client has ended. The code 4001 means that its credentials were refused. */
   readonly close: ClientClose | null;
 }
@@ -45,6 +53,14 @@ export interface ChannelMessage extends MessageInfo {
   /** Unique in the list, for React's `key`. */
   readonly key: string;
   readonly data: string | Bytes;
+  /** Only on what this page has published with `optimistic`. Until the server's copy arrives, there is no `offset`. */
+  readonly status?: "pending" | "sent" | "failed";
+  /** Why the message has `failed`. */
+  readonly error?: FlotillaError;
+  /** Publishes a message again that has `failed`. */
+  readonly retry?: () => void;
+  /** Takes a message that has `failed` off the list. */
+  readonly discard?: () => void;
 }
 
 export interface ChannelOptions {
@@ -52,12 +68,17 @@ export interface ChannelOptions {
   readonly last?: number | undefined;
   /** How many messages the list keeps, besides those of `loadEarlier()`. With 0, messages cause no render. Default 1,000. */
   readonly keep?: number | undefined;
-  /** Called for each new message. */
+  /**
+   * Whether `publish()` puts its message into the list at once, and waits for as long as there is no connection. Its
+   * promise can then be ignored. Default false.
+   */
+  readonly optimistic?: boolean | undefined;
+  /** Called for each new message, and for ephemeral ones, which the list does not have. */
   readonly onMessage?: ((data: string | Bytes, info: MessageInfo) => void) | undefined;
 }
 
 interface Loaded {
-  /** It is `failed` if the server has refused or ended the subscription. */
+  /** It is `failed` if the server has refused or ended the subscription. The hook tries again with each new token. */
   readonly status: "loading" | "ready" | "failed";
   readonly error: FlotillaError | null;
 }
@@ -74,7 +95,12 @@ export interface ChannelState extends Loaded {
 }
 
 export interface UsedChannel extends ChannelState {
-  readonly publish: (data: string | Uint8Array) => Promise<Published>;
+  readonly publish: (data: string | Uint8Array, options?: ClientPublishOptions) => Promise<Published>;
+}
+
+export interface EventsOptions<Of extends Events> extends Omit<ChannelOptions, "onMessage"> {
+  /** Called for each new event, and for ephemeral ones, which the list does not have. */
+  readonly onEvent?: ((event: AnyEvent<Of> & MessageInfo) => void) | undefined;
 }
 
 export interface UsedEvents<Of extends Events> extends Omit<ChannelState, "messages"> {
@@ -83,9 +109,30 @@ export interface UsedEvents<Of extends Events> extends Omit<ChannelState, "messa
   readonly emit: ClientEmit<Of>;
 }
 
-export interface PresenceState<Info = unknown> extends Loaded {
-  /** Each user once, however many connections the user has, in the order in which they joined. */
-  readonly users: readonly (Member & { readonly key: string; readonly info: Info })[];
+export interface PresenceState<Info = unknown, State = unknown> extends Loaded {
+  /** Each user once, however many connections the user has, in the order in which they joined. The connection that was updated last stands for its user. */
+  readonly users: readonly (Member & { readonly key: string; readonly info: Info; readonly state?: State })[];
+}
+
+export interface UsedPresence<Info = unknown, State = unknown> extends PresenceState<Info, State> {
+  /** Sets what the others see as this user's `state`: see `ClientChannel.setState()`. */
+  readonly setState: (state: State) => Promise<void>;
+}
+
+export interface InboxMessage extends HistoryMessage {
+  /** Unique in the list, for React's `key`. */
+  readonly key: string;
+  readonly isRead: boolean;
+}
+
+export interface InboxState {
+  /** Stays `loading` unless the server has the option `users: { history }`. */
+  readonly status: "loading" | "ready";
+  /** All that the inbox keeps, oldest first. */
+  readonly messages: readonly InboxMessage[];
+  readonly unread: number;
+  /** Marks the messages up to an offset as read, in all tabs. Default: all. */
+  readonly markRead: (offset?: unknown) => void;
 }
 
 export interface LogState {

@@ -5,10 +5,14 @@ import type {
   Deletion,
   FlotillaError,
   Member,
+  MessageInfo,
   Subscription,
 } from "../client/mod.ts";
+import type { Bytes } from "../lib/bytes.ts";
 import { systemClock, type Timer } from "../lib/clock.ts";
+import { outranks } from "../protocol/values.ts";
 import type { ChannelMessage, ChannelState, ConnectionState, LogState, PresenceState } from "./contract.ts";
+import { OwnMessages } from "./own_messages.ts";
 import type { Follow } from "./session.ts";
 
 /** The pause after the members could not be loaded, in ms. */
@@ -17,7 +21,7 @@ const RETRY_MS = 2_000;
 /** A page of history with so many characters may have been cut at its limit of 1 MiB. */
 const FULL_PAGE = 131_072;
 
-export const CONNECTING: ConnectionState = { status: "connecting", client: null, close: null };
+export const CONNECTING: ConnectionState = { status: "connecting", client: null, userId: null, close: null };
 export const SIGNED_OUT: ConnectionState = { ...CONNECTING, status: "closed" };
 export const NO_MESSAGES: ChannelState = {
   status: "loading",
@@ -32,25 +36,37 @@ export const NO_ENTRIES: LogState = { status: "loading", error: null, entries: [
 
 export const followConnection: Follow<ConnectionState> = (client, changed) => {
   let close: ClientClose | null = null;
-  const stops = (["connect", "disconnect", "reconnect"] as const).map((event) => client.on(event, changed));
+  const stops = (["connect", "disconnect", "reconnect"] as const).map((event) =>
+    client.on(event, () => changed())
+  );
   void client.closed.then((how) => (close = how, changed()));
   changed();
   return {
     state() {
       const waiting = client.nodeId === "" ? "connecting" : "reconnecting";
-      return { status: close !== null ? "closed" : client.connected ? "connected" : waiting, client, close };
+      const status = close !== null ? "closed" : client.connected ? "connected" : waiting;
+      return { status, client, userId: client.userId, close };
     },
     stop: () => stops.forEach((stop) => stop()),
   };
 };
 
-export function followChannel(name: string, last: number, keep: number): Follow<ChannelState> {
+export function followChannel(
+  name: string,
+  last: number,
+  keep: number,
+  isOptimistic = false,
+): Follow<ChannelState> {
   return (client, changed) => {
+    const own = isOptimistic ? OwnMessages.of(client, name) : undefined,
+      unwatch = own?.watch(() => changed());
     let messages: ChannelMessage[] = [], state = NO_MESSAGES, count = 0, kept = keep;
     let loading: Promise<void> | undefined;
     /** The deletions since the page that is loading was asked for. */
     let deletions: Deletion[] = [];
-    const update = (change: Partial<ChannelState>): void => (state = { ...state, ...change }, changed());
+    const update = (
+      change: Partial<ChannelState>,
+    ): void => (state = { ...state, ...change }, changed(change.error ?? undefined));
     const loadEarlier = async (): Promise<void> => {
       const before = messages[0]?.offset;
       deletions = [];
@@ -65,8 +81,14 @@ export function followChannel(name: string, last: number, keep: number): Follow<
     const subscription: Subscription = client.subscribe(name, {
       last: Math.min(last, keep),
       onMessage(data, info) {
-        if (kept === 0) return;
-        messages.push({ ...info, data, key: info.offset ?? `${count++}` });
+        if (kept === 0 || info.ephemeral) return;
+        const key = own?.keyOf(data, info);
+        messages.push({
+          ...info,
+          data,
+          key: key ?? info.offset ?? `${count++}`,
+          ...key && { status: "sent" },
+        });
         if (messages.length > kept) state = { ...state, hasEarlier: messages.shift()?.offset !== undefined };
         if (state.status === "ready") changed();
       },
@@ -88,11 +110,26 @@ export function followChannel(name: string, last: number, keep: number): Follow<
       onRemoved: (error) => update({ status: "failed", error }),
     });
     subscription.ready.catch((error) => update({ status: "failed", error }));
-    return { state: () => ({ ...state, messages: [...messages] }), stop: () => subscription.close() };
+    if (own?.after().length) changed();
+    return {
+      state: () => ({ ...state, messages: [...messages, ...own?.after(messages.at(-1)?.offset) ?? []] }),
+      stop: () => (unwatch?.(), subscription.close()),
+    };
   };
 }
 
-function without(messages: ChannelMessage[], deletion: Deletion): ChannelMessage[] {
+/** Has no state of its own, and only calls `onMessage`. */
+export function followMessages(
+  name: string,
+  onMessage: (data: string | Bytes, info: MessageInfo) => void,
+): Follow<{ readonly status: string }> {
+  return (client, changed) => {
+    const subscription = client.subscribe(name, { onMessage, onRemoved: changed });
+    return { state: () => ({ status: "ready" }), stop: () => subscription.close() };
+  };
+}
+
+export function without<Message extends MessageInfo>(messages: Message[], deletion: Deletion): Message[] {
   return messages.filter(({ offset = "" }) =>
     deletion.cleared ? offset > deletion.offset : offset !== deletion.offset
   );
@@ -108,7 +145,7 @@ export function followPresence(name: string): Follow<PresenceState> {
       end();
       users.clear();
       state = { ...state, status: "failed", error };
-      changed();
+      changed(error);
     };
     const load = (): void => {
       end();
@@ -116,9 +153,10 @@ export function followPresence(name: string): Follow<PresenceState> {
       subscription.channel.members().then((members) => {
         if (own !== loads) return;
         users = new Map();
-        members.sort((one, other) => one.joinedAt - other.joinedAt).forEach((each) =>
-          users.has(keyOf(each)) || add(each)
-        );
+        members.sort((one, other) => one.joinedAt - other.joinedAt).forEach((each) => {
+          const other = users.get(keyOf(each));
+          if (other === undefined || outranks(each, other)) add(each);
+        });
         state = { ...state, status: "ready" };
         changed();
       }, (error: FlotillaError) => {
@@ -130,6 +168,7 @@ export function followPresence(name: string): Follow<PresenceState> {
     };
     const subscription: Subscription = client.subscribe(name, {
       onJoin: (member) => (add(member), changed()),
+      onUpdate: (member) => (add(member), changed()),
       onLeave: (member) => (users.delete(keyOf(member)), changed()),
       onSubscribed: load,
       onRemoved: fail,
@@ -159,7 +198,9 @@ export function followLog(name: string): Follow<LogState> {
       }
       status = "closed";
     };
-    void read().catch((thrown) => [status, error] = ["failed", thrown]).then(changed);
+    void read().catch((thrown) => [status, error] = ["failed", thrown]).then(() =>
+      changed(error ?? undefined)
+    );
     return {
       state: () => ({ status, error, text, entries: [...entries] }),
       stop: () => void reader.cancel().catch(() => {}),

@@ -1,6 +1,6 @@
 "use client";
 /**
- * React hooks for channels, presence and logs. On the server they render as `loading`, and connect nowhere.
+ * React hooks for channels, presence, inboxes and logs. On the server they render as `loading`, and connect nowhere.
  *
  * @example
  * ```ts
@@ -22,33 +22,41 @@ import {
   useInsertionEffect,
   useMemo,
   useRef,
+  useState,
   useSyncExternalStore,
 } from "react";
-import { FlotillaError } from "../client/mod.ts";
-import type { Events } from "../events/contract.ts";
-import { emit } from "../events/on_client.ts";
+import { FlotillaError, type Published } from "../client/mod.ts";
+import type { EmitOptions, Events } from "../events/contract.ts";
+import { emit, withIssues } from "../events/on_client.ts";
 import { decode } from "../events/wire.ts";
 import type {
   ChannelMessage,
   ChannelOptions,
   ConnectionState,
+  EventsOptions,
   FlotillaProviderProps,
+  InboxState,
   PresenceState,
   UsedChannel,
   UsedEvents,
   UsedLog,
+  UsedPresence,
 } from "./contract.ts";
 import {
   CONNECTING,
   followChannel,
   followConnection,
   followLog,
+  followMessages,
   followPresence,
   NO_ENTRIES,
   NO_MESSAGES,
   NO_USERS,
   SIGNED_OUT,
 } from "./follow.ts";
+import { followInbox, NO_INBOX } from "./inbox.ts";
+import { OwnMessages } from "./own_messages.ts";
+import { retrying } from "./retrying.ts";
 import { type Follow, Session, type Store } from "./session.ts";
 
 export type * from "./contract.ts";
@@ -60,8 +68,14 @@ const SessionContext: Context<Session | undefined> = createContext<Session | und
 
 /** Connects, and gives the connection to the hooks below it. */
 export function FlotillaProvider(props: FlotillaProviderProps): ReactElement {
-  const { url, token, user, client } = props;
-  const session = useMemo(() => new Session(props), [
+  const { url, token, tokenIn, user, client } = props, [changes, setChanges] = useState(0);
+  const userChanged = (): void => {
+    setChanges((count) => count + 1);
+    session.props.onUserChange?.();
+  };
+  const session: Session = useMemo(() => new Session(props, userChanged), [
+    changes,
+    tokenIn,
     String(url),
     typeof token === "function" || token,
     user,
@@ -69,7 +83,8 @@ export function FlotillaProvider(props: FlotillaProviderProps): ReactElement {
   ]);
   useInsertionEffect(() => void (session.props = props));
   useEffect(() => session.hold(), [session]);
-  return createElement(SessionContext.Provider, { value: session }, props.children);
+  // The key clears what the children have kept for the earlier user.
+  return createElement(SessionContext.Provider, { value: session, key: changes }, props.children);
 }
 
 /** Tells whether the client is connected, and gives the client itself. */
@@ -81,26 +96,41 @@ export function useConnection(): ConnectionState {
 /** Subscribes to a channel, and gives its earlier and new messages. */
 export function useChannel(
   name: Name,
-  { last = 50, keep = 1_000, onMessage }: ChannelOptions = {},
+  { last = 50, keep = 1_000, optimistic = false, onMessage }: ChannelOptions = {},
 ): UsedChannel {
   const session = useSession(), latest = useRef(onMessage), listens = onMessage !== undefined;
-  const key = name && `channel ${last} ${keep} ${name}`;
-  const state = useShared(session, key, NO_MESSAGES, followChannel(name ?? "", last, keep));
+  const key = name && `channel ${last} ${keep} ${optimistic} ${name}`;
+  const state = useShared(
+    session,
+    key,
+    NO_MESSAGES,
+    retrying(followChannel(name ?? "", last, keep, optimistic)),
+  );
   useInsertionEffect(() => void (latest.current = onMessage));
   useEffect(() => {
     if (!name || !listens || session.isSignedOut) return;
     const release = session.hold();
-    const subscription = session.client.subscribe(name, {
-      onMessage: (data, info) => latest.current?.(data, info),
-      onRemoved() {},
-    });
-    return () => (subscription.close(), release());
+    const follow = retrying(followMessages(name, (data, info) => latest.current?.(data, info)));
+    const { stop } = follow(session.client, () => {});
+    return () => (stop(), release());
   }, [session, name, listens]);
-  const publish = useCallback<UsedChannel["publish"]>(
-    async (data) => await session.client.channel(name ?? "").publish(data),
-    [session, name],
-  );
+  const publish = useCallback<UsedChannel["publish"]>((data, options) => {
+    const send = async (): Promise<Published> => {
+      const { client } = session, isListed = optimistic && name && !options?.ephemeral;
+      return await (isListed ? OwnMessages.of(client, name) : client.channel(name ?? "")).publish(
+        data,
+        options,
+      );
+    };
+    return optimistic ? handled(send()) : send();
+  }, [session, name, optimistic]);
   return useMemo(() => ({ ...state, publish }), [state, publish]);
+}
+
+/** Lets the caller ignore a promise whose failure the list shows. */
+function handled<Value>(promise: Promise<Value>): Promise<Value> {
+  promise.catch(() => {});
+  return promise;
 }
 
 /** Each message is parsed once, so that the objects in the list stay the same. */
@@ -109,16 +139,30 @@ const parsed = new WeakMap<ChannelMessage, readonly unknown[]>();
 /** Like `useChannel()`, for the events of `flotilla/events`: `useEvents<typeof chat>("room:42")`. */
 export function useEvents<Of extends Events>(
   name: Name,
-  options?: Omit<ChannelOptions, "onMessage">,
+  { onEvent, ...options }: EventsOptions<Of> = {},
 ): UsedEvents<Of> {
-  const channel = useChannel(name, options), { publish } = channel;
-  const emitHere = useCallback((event: string, data: unknown) => emit({ publish }, event, data), [publish]);
+  const onMessage: ChannelOptions["onMessage"] = onEvent && ((message, info) => {
+    const { event, data } = decode(message);
+    if (typeof event === "string") onEvent({ ...info, event, data } as never);
+  });
+  const channel = useChannel(name, { ...options, onMessage }),
+    { publish } = channel,
+    { optimistic } = options;
+  const emitHere = useCallback((event: string, data: unknown, options?: EmitOptions) => {
+    const emitted = emit({ publish }, event, data, options);
+    return optimistic ? handled(emitted) : emitted;
+  }, [publish, optimistic]);
   return useMemo(() => {
     const { messages, publish: _publish, ...state } = channel;
     const events = messages.flatMap((message) => {
       if (!parsed.has(message)) {
-        const { event, data } = decode(message.data);
-        parsed.set(message, typeof event === "string" ? [{ ...message, event, data }] : []);
+        const { event, data } = decode(message.data), { error } = message;
+        parsed.set(
+          message,
+          typeof event === "string"
+            ? [{ ...message, event, data, ...error && { error: withIssues(error) } }]
+            : [],
+        );
       }
       return parsed.get(message);
     });
@@ -126,20 +170,34 @@ export function useEvents<Of extends Events>(
   }, [channel, emitHere]);
 }
 
-/** Joins a channel that has `presence`, and gives its users. `Info` is the type of their `info`. */
-export function usePresence<Info = unknown>(name: Name): PresenceState<Info> {
-  return useShared(
-    useSession(),
+/** Joins a channel that has `presence`, and gives its users. `Info` and `State` are the types of their `info` and `state`. */
+export function usePresence<Info = unknown, State = unknown>(name: Name): UsedPresence<Info, State> {
+  const session = useSession();
+  const state = useShared(
+    session,
     name && `presence ${name}`,
     NO_USERS,
-    followPresence(name ?? ""),
-  ) as PresenceState<Info>;
+    retrying(followPresence(name ?? "")),
+  );
+  const setState = useCallback(async (value: State) => {
+    if (name && !session.isSignedOut) await session.client.channel(name).setState(value);
+  }, [session, name]);
+  return useMemo(() => ({ ...state as PresenceState<Info, State>, setState }), [state, setState]);
+}
+
+/**
+ * Gives the messages in the user's inbox, and how many of them are unread. The mark of what is read is kept in the
+ * provider's `options.storage`, or else in `localStorage`, so all tabs of a browser share it.
+ */
+export function useInbox(): InboxState {
+  const session = useSession();
+  return useShared(session, "inbox", NO_INBOX, followInbox(session.props.options?.storage));
 }
 
 /** Reads a log from its beginning, and follows it until it ends. */
 export function useLog(name: Name): UsedLog {
   const session = useSession(),
-    state = useShared(session, name && `log ${name}`, NO_ENTRIES, followLog(name ?? ""));
+    state = useShared(session, name && `log ${name}`, NO_ENTRIES, retrying(followLog(name ?? "")));
   const stop = useCallback(async () => await session.client.log(name ?? "").stop(), [session, name]);
   return useMemo(() => ({ ...state, stop }), [state, stop]);
 }

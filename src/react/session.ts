@@ -1,12 +1,13 @@
 /** What a provider gives to the hooks below it. Knows nothing of React, and does nothing until an effect uses it. */
 import { createClient, type FlotillaClient, FlotillaError, type Unsubscribe } from "../client/mod.ts";
 import { systemClock, type Timer } from "../lib/clock.ts";
+import { USER_CHANGED } from "../net/close_codes.ts";
 import type { FlotillaProviderProps } from "./contract.ts";
 
-/** Follows something on the client, and calls `changed` after each change. `stop` ends that. */
+/** Follows something on the client, and calls `changed` after each change, with the error if it has failed. `stop` ends that. */
 export type Follow<State> = (
   client: FlotillaClient,
-  changed: () => void,
+  changed: (error?: FlotillaError) => void,
 ) => { readonly state: () => State; readonly stop: () => void };
 
 /** A value for `useSyncExternalStore()`. */
@@ -36,6 +37,7 @@ function counted(start: () => Unsubscribe): () => Unsubscribe {
 export class Session {
   /** The latest ones for this user. */
   props: FlotillaProviderProps;
+  readonly #userChanged: () => void;
   #own: FlotillaClient | undefined;
   #isClosed = false;
   readonly #stores = new Map<string, Store<unknown>>();
@@ -50,7 +52,9 @@ export class Session {
     };
   });
 
-  constructor(props: FlotillaProviderProps) {
+  /** `userChanged` must replace this session. */
+  constructor(props: FlotillaProviderProps, userChanged: () => void) {
+    this.#userChanged = userChanged;
     this.props = props;
   }
 
@@ -63,20 +67,22 @@ export class Session {
     if (this.isSignedOut) {
       throw new FlotillaError("unauthorized", "there is no connection, because nobody is signed in");
     }
-    const { client, url = "/ws", options, token } = this.props;
-    const query = async (): Promise<Record<string, string>> => {
-      const { token, options } = this.props, fresh = typeof token === "function" && await token();
-      return { ...await options?.query?.(), ...fresh && { token: fresh } };
+    return this.props.client ?? (this.#own ??= this.#connect());
+  }
+
+  #connect(): FlotillaClient {
+    const { url = "/ws", options, token, tokenIn = options?.tokenIn ?? "url" } = this.props;
+    const latestToken = async (): Promise<string | null | undefined> => {
+      const { token } = this.props;
+      return typeof token === "function" ? await token() : token;
     };
-    // With `query`, a client whose token has expired would keep trying. A token that is text can never become fresh.
-    const withToken = (each: string): string =>
-      typeof token === "string"
-        ? `${each}${each.includes("?") ? "&" : "?"}token=${encodeURIComponent(token)}`
-        : each;
-    return client ?? (this.#own ??= createClient([url].flat().map(socketUrlOf).map(withToken), {
+    const client = createClient([url].flat().map(socketUrlOf), {
       ...options,
-      ...(typeof token === "function" || options?.query !== undefined) && { query },
-    }));
+      ...options?.query && { query: async () => await this.props.options?.query?.() ?? {} },
+      ...token && { token: typeof token === "function" ? latestToken : token, tokenIn },
+    });
+    client.on("close", ({ reason }) => reason === USER_CHANGED && !this.#isClosed && this.#userChanged());
+    return client;
   }
 
   /** Returns the store that all components with this key share. It has the state `initial` while nobody uses it. */

@@ -69,6 +69,7 @@ export interface Address {
   readonly channel?: string;
   /** The sender of the message. Default: this node itself. */
   readonly sender?: Sender | undefined;
+  readonly isEphemeral?: boolean;
 }
 
 export interface PublisherContext extends FanOutContext {
@@ -173,13 +174,14 @@ export class Publisher implements LinkService {
 
   #send(
     publication: PendingPublication,
-    { audience, except = "", channel = "", sender = SERVER }: Address,
+    { audience, except = "", channel = "", sender = SERVER, isEphemeral }: Address,
     message: Delivery,
     payload: Bytes,
     nodeIds: readonly string[],
   ): void {
     const { links, clock } = this.#context, { number } = publication;
-    const info = { connectionId: sender.connectionId, userId: sender.userId, time: clock.wallTime() };
+    const sent = { connectionId: sender.connectionId, userId: sender.userId, time: clock.wallTime() };
+    const info: MessageInfo = isEphemeral ? { ...sent, ephemeral: true } : sent;
     const head = encodePublicationHead({ origin: this.#origin, number, channel, info }, message.text);
     const to = { audience, except, head };
     let frame: Frame | undefined, isOwn = false;

@@ -1,11 +1,20 @@
-import { type Admission, identify, NO_MEMORY, originAllowed, remedyForOrigin } from "../gateway/admission.ts";
+import {
+  type Admission,
+  identify,
+  NO_MEMORY,
+  originAllowed,
+  refusalOfUrl,
+  remedyForOrigin,
+} from "../gateway/admission.ts";
 import { JOIN_STEPS } from "../gateway/client_channels.ts";
-import { opener, socketOptions } from "../gateway/opener.ts";
-import type { RouteOptions, ServedCluster } from "../gateway/serving.ts";
+import { type Arrival, opener, socketOptions } from "../gateway/opener.ts";
+import type { RouteOptions, ServedCluster, Serving } from "../gateway/serving.ts";
+import { SignIn, withToken } from "../gateway/sign_in.ts";
 import { shown } from "../lib/errors.ts";
 import { Scheduler } from "../load/scheduler.ts";
 import { NO_EVENTS } from "../net/socket.ts";
 import { RETRY_AFTER } from "../sockets/connection_limiter.ts";
+import type { OpenSocket, RemoteAddress } from "../sockets/contract.ts";
 import { errorResponse } from "../sockets/errors.ts";
 import { negotiate } from "./negotiation.ts";
 import { type HttpContext, requestContext, upgrade, wantsWebSocket } from "./upgrade.ts";
@@ -46,26 +55,58 @@ export function clientRoute(
       cluster.serving.countRejection("too-many");
       return refusal;
     }
-    const { protocol, isMoving, subprotocol } = negotiate(c.req.header("sec-websocket-protocol"));
-    const messageBytesMax = Math.min(context.messageBytes, serving.messageBytesMax);
-    const identifyIn = (request: Request): Promise<Admission> =>
-      identify(request, context.remote, serving, options.authenticate);
-    const closeCount = serving.channels.recentCloses.count;
-    const admission = await identifyIn(c.req.raw);
+    const { protocol, isMoving, offersToken, subprotocol } = negotiate(
+      c.req.header("sec-websocket-protocol"),
+    );
+    const { url } = c.req, { remote } = context;
+    const arrival: Arrival = {
+      url,
+      // Deno cannot read the headers of a request after its upgrade.
+      headers: offersToken ? new Headers(headers) : headers,
+      protocol,
+      token: offersToken ? "frame" : options.authenticate && /[?&]token=/.test(url) ? "url" : undefined,
+      isMoving,
+      remote,
+      messageBytesMax: Math.min(context.messageBytes, serving.messageBytesMax),
+      closeCount: serving.channels.recentCloses.count,
+    };
+    const admit = admitter(cluster, options, arrival, remote);
+    const open: OpenSocket = offersToken && refusalOfUrl(url) === undefined
+      ? (socket) => new SignIn(serving, socket, protocol.signIn, (token) => admit(withToken(arrival, token)))
+      : await admit(c.req.raw);
+    return upgrade(c, open, { ...socketOptions(arrival), protocol: subprotocol });
+  };
+}
+
+/** Returns a function that authenticates a handshake, and resolves with what admits or refuses its client. */
+function admitter(
+  cluster: ServedCluster,
+  options: RouteOptions,
+  arrival: Arrival,
+  remote: RemoteAddress,
+): (request: Request) => Promise<OpenSocket> {
+  const { serving } = cluster, scheduler = Scheduler.of(serving.clock);
+  const identifyAgain = renewer(serving, options, remote, arrival.token === "frame");
+  return async (request) => {
+    const admission = await identify(request, remote, serving, options.authenticate);
     // A stalled `authenticate` may answer thousands of clients together, and they enter their identity's channels at once.
     const subscriptions = admission.admitted ? Object.keys(admission.identity.channels ?? {}).length : 0;
     // All handshakes have one owner, so that a crowd of them cannot delay a renewal until the credentials expire.
-    const scheduler = Scheduler.of(serving.clock);
     if (subscriptions > 0) await scheduler.admit("request", serving, subscriptions * JOIN_STEPS);
-    const identifyAgain = (request: Request): Promise<Admission> =>
-      identifyIn(request).finally(() => scheduler.admit("request", request, JOIN_STEPS));
-    const { remote } = context;
-    const arrival = { url: c.req.url, headers, protocol, isMoving, remote, messageBytesMax, closeCount };
-    return upgrade(c, opener(cluster, options, admission, arrival, identifyAgain), {
-      ...socketOptions(arrival),
-      protocol: subprotocol,
-    });
+    return opener(cluster, options, admission, arrival, identifyAgain);
   };
+}
+
+/** Returns the function that authenticates renewals. It lives as long as the client, so it must not know the handshake. */
+function renewer(
+  serving: Serving,
+  { authenticate }: RouteOptions,
+  remote: RemoteAddress,
+  hasBearer: boolean,
+): (request: Request) => Promise<Admission> {
+  return (request) =>
+    identify(hasBearer ? withToken(request) : request, remote, serving, authenticate)
+      .finally(() => Scheduler.of(serving.clock).admit("request", request, JOIN_STEPS));
 }
 
 /** Whether the request comes from no web page, or from one that may be a client. */

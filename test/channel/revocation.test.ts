@@ -254,7 +254,7 @@ test("a client cannot renew anonymously after the application has signed it out 
   await sim.clock.advance(600);
   events.message(encodeRenewal({}));
   await sim.clock.advance(600);
-  expect(sink.closedWith).toEqual({ code: 4_001, reason: "expired" });
+  expect(sink.closedWith).toEqual({ code: 4_001, reason: "user-changed" });
 });
 
 test.each<[string, () => string | undefined]>([

@@ -473,11 +473,11 @@ describe("new credentials", () => {
       renewed: ({ userId }) => void renewed.push(userId),
     }, { clock, countRejection: () => {} });
     await clock.advance(150_000);
-    expiry.takes(queryOf({}));
+    void expiry.renew(queryOf({}));
     await clock.advance(150_000);
     expect([renewed, sink.closedWith]).toEqual([["ann"], undefined]);
     userId = "bob";
-    expiry.takes(queryOf({}));
+    void expiry.renew(queryOf({}));
     await clock.advance(60_000);
     expect([renewed.length, sink.closedWith?.code]).toEqual([1, 4001]);
   });
@@ -496,7 +496,7 @@ describe("new credentials", () => {
     const sink = Object.assign(new FakeSink(clock), {
       terminate: () => {},
       send() {
-        clock.timer(0, () => expiry.takes(queryOf(query(firstExpiresAt - clock.wallTime()))));
+        clock.timer(0, () => expiry.renew(queryOf(query(firstExpiresAt - clock.wallTime()))));
         return true;
       },
     });
@@ -583,7 +583,7 @@ describe("new credentials", () => {
     const keepRenewing = async (pauseMs: number): Promise<void> => {
       for (let renewal = 0; renewal < 30; renewal++) {
         await it.sim.clock.advance(pauseMs);
-        expiry.takes(queryOf({}));
+        void expiry.renew(queryOf({}));
       }
     };
     await keepRenewing(990);
@@ -615,7 +615,7 @@ describe("new credentials", () => {
       const urls: string[] = [];
       const expiry = expiryOf(it, ({ url }) => (urls.push(url), {}));
       await it.sim.clock.advance(800);
-      expiry.takes(part.repeat(count));
+      void expiry.renew(part.repeat(count));
       await it.sim.clock.advance(1);
       expect([urls, it.sink.closedWith]).toEqual([[], undefined]);
     },
@@ -625,7 +625,7 @@ describe("new credentials", () => {
     await using it = await world(() => true);
     const expiry = expiryOf(it, () => ({}));
     await it.sim.clock.advance(600);
-    expiry.takes(queryOf({}));
+    void expiry.renew(queryOf({}));
     await it.sim.clock.advance(600);
     expect(it.sink.closedWith?.code).toBe(4001);
   });
@@ -636,8 +636,8 @@ describe("new credentials", () => {
     const answers = [old.promise];
     const expiry = expiryOf(it, () => answers.shift() ?? { connectionId: "alice", channels: { new: {} } });
     await it.sim.clock.advance(800);
-    expiry.takes(queryOf({ token: "old" }));
-    expiry.takes(queryOf({ token: "new" }));
+    void expiry.renew(queryOf({ token: "old" }));
+    void expiry.renew(queryOf({ token: "new" }));
     await it.sim.clock.advance(1);
     old.resolve({ connectionId: "alice", channels: { old: {} } });
     await it.sim.clock.advance(1);

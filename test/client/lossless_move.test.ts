@@ -207,9 +207,9 @@ test(
   async () => {
     await using world = new MoveCluster();
     const a = await world.start("a");
-    // The client is another user on this node.
-    const b = await world.start("b", {}, { authenticate: () => ({ userId: "bob" }) });
-    const { client, events, got } = await world.connect(`${a.url}/ws?user=ann`), { connectionId } = client;
+    // The anonymous client has an id of its own on this node.
+    const b = await world.start("b", {}, { authenticate: () => ({ connectionId: "bob" }) });
+    const { client, events, got } = await world.connect(`${a.url}/ws`), { connectionId } = client;
     const leaving = a.cluster.shutdown({ deadlineMs: 2_000 });
     await until("two tickets were refused", () => b.cluster.stats().rejected.unauthorized >= 2);
     expect(await client.send("still here", { acknowledge: true })).toBe("acknowledged");
@@ -276,10 +276,10 @@ test("a client moves between servers that accept their WebSockets themselves", a
 test("after undrain(), a client that has failed to move stays connected", async () => {
   await using world = new MoveCluster();
   const a = await world.start("a");
-  const b = await world.start("b", {}, { authenticate: () => ({ userId: "bob" }) });
+  const b = await world.start("b", {}, { authenticate: () => null });
   await expectNoLoss(world, b.cluster, await connectAll(world, a.url, 1), async () => {
     const drained = a.cluster.drain();
-    await until("a ticket was refused", () => b.cluster.stats().rejected.unauthorized > 0);
+    await until("the move was refused", () => b.cluster.stats().rejected.unauthorized > 0);
     a.cluster.undrain();
     await drained;
   });

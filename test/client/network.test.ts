@@ -406,14 +406,39 @@ describe("when the node sends nothing", () => {
     expect(socket.pings).toBe(4);
   });
 
-  test("a client pings its node when the user comes back to the page, and reconnects if no answer arrives within 10 s", async () => {
-    const { sockets } = await silentFor(11_000, (socket) => {
+  test("a client pings its node when the user comes back to the page, and reconnects if no answer arrives within 3 s", async () => {
+    const { sockets } = await silentFor(4_000, (socket) => {
       socket.answers = false;
       window.dispatchEvent(new Event("visibilitychange"));
       expect(socket.pings).toBe(1);
     });
     expect(sockets.length).toBe(2);
   });
+
+  test("a client notices within a second that an offline browser cannot reach a node on this machine either", async () => {
+    const clock = new SimClock(), node = new FakeNode();
+    await using client = await connect("ws://127.0.0.1/ws", { WebSocket: node.WebSocket, clock });
+    await clock.advance(10);
+    Object.assign(node.sockets[0], { answers: false });
+    const lost = [];
+    client.on("disconnect", () => lost.push(clock.now()));
+    setOnline(false);
+    await clock.advance(1_000);
+    expect(lost.length).toBe(1);
+  });
+
+  test.each([[true, 1], [false, 2]])(
+    "a device that wakes checks its connection (the node answers: %s)",
+    async (answers, sockets) => {
+      const clock = new SimClock(), view = clock.view(), node = new FakeNode();
+      await using _client = await node.connect({ clock: view, reconnect: true });
+      await clock.advance(100);
+      Object.assign(node.sockets[0], { answers });
+      view.skewMs = 3_600_000;
+      await clock.advance(6_000);
+      expect([node.sockets[0].pings, node.sockets.length]).toEqual([1, sockets]);
+    },
+  );
 
   test.each([
     ["download", (_client: FlotillaClient, socket: FakeSocket) => socket.say(encodeLong(1_000_000))],

@@ -2,6 +2,7 @@
 import { expect, test } from "bun:test";
 import { connect } from "../../src/client/connect.ts";
 import type { ConnectionSink } from "../../src/connection/sink.ts";
+import { KIND } from "../../src/protocol/sdk/frames.ts";
 import { serveNode } from "../support/served_node.ts";
 import { SimClock } from "../support/sim_clock.ts";
 import { until } from "../support/until.ts";
@@ -12,7 +13,7 @@ async function slowClient() {
   let isSlow = true;
   class SlowWebSocket extends WebSocket {
     override send(data: string | Uint8Array<ArrayBuffer>): void {
-      if (isSlow) inTransit.push(() => super.send(data));
+      if (isSlow && data[0] !== KIND.capabilities) inTransit.push(() => super.send(data));
       else super.send(data);
     }
   }

@@ -338,7 +338,7 @@ export const GUARDS: readonly Guard[] = [
     harm: "a client publishes what onPublish has refused",
     file: "src/gateway/publish_gate.ts",
     guard: "if (!(verdict instanceof FlotillaError)) return verdict;",
-    instead: "return verdict instanceof FlotillaError ? data : verdict;",
+    instead: "return verdict instanceof FlotillaError ? call.data : verdict;",
     testFile: "test/server/on_publish.test.ts",
     testName:
       "an onPublish that throws or returns nothing lets nothing through, and only the server's log says why",

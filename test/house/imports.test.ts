@@ -275,7 +275,7 @@ const ROOMS: readonly Room[] = [
     types: ["protocol", "cluster contract", "gateway"],
     because: "also runs in browsers, and uses a cluster only through its public methods",
   },
-  { room: "react", may: ["lib", "client", "events"], because: "runs in browsers" },
+  { room: "react", may: ["lib", "client", "events", "protocol"], because: "runs in browsers" },
   { room: "jwt", may: ["lib"], types: ["gateway"], because: "only makes two options of the server" },
   {
     room: "ai",

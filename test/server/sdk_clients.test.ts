@@ -59,7 +59,8 @@ describe("an SDK client", () => {
     expect(socket.protocol).toBe(SUBPROTOCOL);
     expect(decodeToClient(received[0] as Uint8Array<ArrayBuffer>)).toEqual({
       kind: "hello",
-      capabilities: ["move"],
+      capabilities: ["move", "renew", "state"],
+      userId: null,
       connectionId: "alice",
       nodeId: "fake",
       messageBytesMax: cluster.messageBytesMax,

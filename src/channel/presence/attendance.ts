@@ -1,51 +1,63 @@
-import { personOf } from "../../protocol/values.ts";
 import type { StoredMember } from "../../protocol/members.ts";
+import { outranks, personOf, type PresenceEvent } from "../../protocol/values.ts";
+
+/** A connected person. */
+interface Person {
+  readonly connections: StoredMember[];
+  /** The connection that `outranks()` the others. */
+  shown: StoredMember;
+}
 
 /**
- * Turns one channel's connection changes into `join` and `leave` events for people (see `personOf()`). A
+ * Turns one channel's connection changes into `join`, `leave` and `update` events for people (see `personOf()`). A
  * person is in the channel while they have a connection or a grace period.
  */
 export class Attendance {
-  readonly #hasGracePeriod: (member: StoredMember) => boolean;
-  readonly #emit: (event: "join" | "leave", member: StoredMember) => void;
+  readonly #awaited: (member: StoredMember) => StoredMember | undefined;
+  readonly #emit: (event: PresenceEvent, member: StoredMember) => void;
   /** The connections in the channel, by connectionId. */
   readonly #members = new Map<string, StoredMember>();
-  /** The number of connections of each connected person. */
-  readonly #counts = new Map<string, number>();
+  readonly #people = new Map<string, Person>();
 
-  /** `connected` lists the initial members. They cause no `join`. */
+  /**
+   * `connected` lists the initial members. They cause no `join`. `awaited` returns the lost connection of a person who
+   * has a grace period.
+   */
   constructor(
     connected: Iterable<StoredMember>,
-    hasGracePeriod: (member: StoredMember) => boolean,
-    emit: (event: "join" | "leave", member: StoredMember) => void,
+    awaited: (member: StoredMember) => StoredMember | undefined,
+    emit: (event: PresenceEvent, member: StoredMember) => void,
   ) {
-    this.#hasGracePeriod = hasGracePeriod;
+    this.#awaited = awaited;
     this.#emit = emit;
     for (const member of connected) this.present(member, false);
   }
 
-  /** Adds or updates a connection. Emits `join` if the person is new to the channel and `isNews` is true. */
+  /** Adds or updates a connection. Emits `join` or `update` only if `isNews` is true. */
   present(member: StoredMember, isNews: boolean): void {
-    const wasInChannel = this.#isInChannel(member);
-    this.#count(member, 1);
-    // Replaces any earlier member with this connectionId. That member may be a different user, who then leaves.
-    this.absent(member.connectionId);
-    this.#members.set(member.connectionId, member);
-    if (!wasInChannel && isNews) this.#emit("join", member);
+    const before = this.#shownFor(member), earlier = this.#members.get(member.connectionId);
+    // An earlier member with this connectionId may be a different user, who then leaves.
+    if (earlier !== undefined && personOf(earlier) !== personOf(member)) this.absent(member.connectionId);
+    else if (earlier !== undefined) this.#remove(earlier);
+    this.#add(member);
+    if (!isNews) return;
+    if (before === undefined) this.#emit("join", member);
+    else this.#tellChange(before);
   }
 
   /** Must be called when a connection is no longer in the channel, after any grace period has started. */
   absent(connectionId: string): void {
     const member = this.#members.get(connectionId);
     if (member === undefined) return;
-    this.#members.delete(connectionId);
-    this.#count(member, -1);
+    const before = this.#shownFor(member) as StoredMember;
+    this.#remove(member);
+    this.#tellChange(before);
     this.leaveIfGone(member);
   }
 
   /** Emits `leave` unless the person is still in the channel. Must be called when a grace period expires. */
   leaveIfGone(member: StoredMember): void {
-    if (!this.#isInChannel(member)) this.#emit("leave", member);
+    if (this.#shownFor(member) === undefined) this.#emit("leave", member);
   }
 
   /** Returns a connection's details, or undefined once `absent()` has been called for it. */
@@ -53,14 +65,35 @@ export class Attendance {
     return this.#members.get(connectionId);
   }
 
-  #isInChannel(member: StoredMember): boolean {
-    return this.#counts.has(personOf(member)) || this.#hasGracePeriod(member);
+  /** Returns the connection that stands for the person of `member`, or undefined if the person is not in the channel. */
+  #shownFor(member: StoredMember): StoredMember | undefined {
+    return this.#people.get(personOf(member))?.shown ?? this.#awaited(member);
   }
 
-  #count(member: StoredMember, difference: 1 | -1): void {
-    const person = personOf(member);
-    const count = (this.#counts.get(person) ?? 0) + difference;
-    if (count === 0) this.#counts.delete(person);
-    else this.#counts.set(person, count);
+  #tellChange(before: StoredMember): void {
+    const shown = this.#shownFor(before);
+    if (shown !== undefined && (shown.info !== before.info || shown.state !== before.state)) {
+      this.#emit("update", shown);
+    }
+  }
+
+  #add(member: StoredMember): void {
+    const person = this.#people.get(personOf(member));
+    this.#members.set(member.connectionId, member);
+    if (person === undefined) {
+      return void this.#people.set(personOf(member), { connections: [member], shown: member });
+    }
+    person.connections.push(member);
+    if (outranks(member, person.shown)) person.shown = member;
+  }
+
+  #remove(member: StoredMember): void {
+    const person = this.#people.get(personOf(member)) as Person, { connections } = person;
+    this.#members.delete(member.connectionId);
+    connections.splice(connections.indexOf(member), 1);
+    if (connections.length === 0) this.#people.delete(personOf(member));
+    else if (person.shown === member) {
+      person.shown = connections.reduce((one, other) => outranks(one, other) ? one : other);
+    }
   }
 }

@@ -6,9 +6,10 @@ import { NameMap } from "../../lib/collections/name_map.ts";
 import { entered } from "../../load/ledger.ts";
 import type { Job, Scheduler } from "../../load/scheduler.ts";
 import type { ChannelPresence } from "../audiences.ts";
-import { type ChannelFrames, type Frame, type PresenceEvent, sizeOf } from "../../protocol/contract.ts";
+import { type ChannelFrames, type Frame, sizeOf } from "../../protocol/contract.ts";
 import { Encodings } from "../../protocol/encodings.ts";
 import type { StoredMember } from "../../protocol/members.ts";
+import type { PresenceEvent } from "../../protocol/values.ts";
 
 /** What a frame, and the write to a watcher's socket later in the turn, count for the scheduler. */
 export const FRAME_STEPS = 2;
@@ -82,7 +83,7 @@ interface Client {
 type Memory = Pick<ClientMemory, "used" | "bytesMax">;
 
 /**
- * Sends `join` and `leave` events to clients, spread over turns of the event loop. If a node with 3,000
+ * Sends presence events to clients, spread over turns of the event loop. If a node with 3,000
  * members dies while 3,000 clients watch, there are nine million frames to send. Sending them in one turn
  * could block this node until its peers declare it down too.
  */
@@ -246,6 +247,7 @@ export class Feeds {
     for (; watcher.position.event !== undefined && maySend(); frames++) {
       const { kind, member, frames: known, next } = watcher.position.event, { presence } = client.frames;
       watcher.position = next;
+      if (kind === "update" && !client.frames.tellsUpdates) continue;
       this.#sendTo(
         client,
         known.get(presence) ?? known.set(presence, presence(watcher.feed.channel, kind, member)),
@@ -299,8 +301,8 @@ export class Feeds {
 }
 
 /** Estimates the size of an event, which is only encoded when a watcher takes it. */
-function bytesOf(channel: string, { connectionId, userId, nodeId, info }: StoredMember): number {
-  const texts = sizeOf(channel + connectionId + (userId ?? "") + nodeId) + sizeOf(info);
+function bytesOf(channel: string, { connectionId, userId, nodeId, info, state = "" }: StoredMember): number {
+  const texts = sizeOf(channel + connectionId + (userId ?? "") + nodeId) + sizeOf(info) + sizeOf(state);
   return texts + FRAME_OVERHEAD_BYTES + EVENT_OVERHEAD_BYTES;
 }
 

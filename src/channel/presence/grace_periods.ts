@@ -88,8 +88,9 @@ export class GracePeriods {
     this.#account.add(sign * bytesOf(period));
   }
 
-  has(channel: string, member: StoredMember): boolean {
-    return this.#running.get(channel)?.has(personOf(member)) === true;
+  /** Returns the lost connection of the person of `member`, if that person has a grace period. */
+  lostBy(channel: string, member: StoredMember): StoredMember | undefined {
+    return this.#running.get(channel)?.get(personOf(member))?.item?.member;
   }
 
   countOf(channel: string): number {
@@ -111,6 +112,7 @@ export class GracePeriods {
   }
 }
 
-function bytesOf({ channel, member: { connectionId, userId, info } }: GracePeriod): number {
-  return PERIOD_BYTES + 2 * (channel.length + connectionId.length + (userId?.length ?? 0) + info.length);
+function bytesOf({ channel, member: { connectionId, userId, info, state = "" } }: GracePeriod): number {
+  return PERIOD_BYTES +
+    2 * (channel.length + connectionId.length + (userId?.length ?? 0) + info.length + state.length);
 }

@@ -1,12 +1,12 @@
 import { Emitter, type Unsubscribe } from "../../lib/events.ts";
 import type { Logger } from "../../lib/logger.ts";
 import { NameMap } from "../../lib/collections/name_map.ts";
+import type { PresenceEvent } from "../../protocol/values.ts";
 import type { ChannelPresence } from "../audiences.ts";
 import type { Member } from "../contract.ts";
 import { withParsedInfo } from "../stored_member.ts";
 import type { StoredMember } from "../../protocol/members.ts";
 
-type PresenceEvent = "join" | "leave";
 type Listener = (event: PresenceEvent, member: StoredMember) => void;
 
 interface Group {
@@ -17,7 +17,7 @@ interface Group {
 }
 
 /**
- * Calls the application's `join` and `leave` listeners. All listeners of a channel share one microtask for each
+ * Calls the application's `join`, `leave` and `update` listeners. All listeners of a channel share one microtask for each
  * event. If each had its own, thousands of listeners would take gigabytes when a node with many members dies.
  */
 export class PresenceListeners {

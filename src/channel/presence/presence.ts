@@ -1,4 +1,4 @@
-import { personOf } from "../../protocol/values.ts";
+import { personOf, type PresenceEvent } from "../../protocol/values.ts";
 import type { ByteBudget } from "../../lib/byte_budget.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { type Deadline, Deadlines } from "../../load/deadlines.ts";
@@ -29,7 +29,7 @@ const LEFT = "left";
 const UNWATCHED_MS_PER_MEMBER = 10;
 const UNWATCHED_MS_MAX = 10_000;
 
-type PresenceListener = (event: "join" | "leave", member: StoredMember) => void;
+type PresenceListener = (event: PresenceEvent, member: StoredMember) => void;
 
 interface Watch {
   readonly attendance: Attendance;
@@ -147,8 +147,9 @@ export class Presence {
     let watch = this.#watches.get(channel);
     if (watch === undefined) {
       const listeners = new Set<PresenceListener>();
-      const hasGracePeriod = (member: StoredMember): boolean => this.#gracePeriods.has(channel, member);
-      const attendance = new Attendance(this.#connected(channel), hasGracePeriod, (event, member) => {
+      const awaited = (member: StoredMember): StoredMember | undefined =>
+        this.#gracePeriods.lostBy(channel, member);
+      const attendance = new Attendance(this.#connected(channel), awaited, (event, member) => {
         if (event === "leave") this.#earlyLeaves?.add(personIn(channel, member));
         for (const each of listeners) this.#claims.guard(event, () => each(event, member));
       });
@@ -226,7 +227,7 @@ export class Presence {
     // member is still connected, so it needs no grace period.
     if (current?.nodeId === member.nodeId && personOf(current) === personOf(member)) return;
     const lostAt = this.#lostAt.get(previous.owner) ?? this.#clock.now();
-    const weight = previous.owner === this.#claims.self ? subscriptionWeight(member.info) : 0;
+    const weight = previous.owner === this.#claims.self ? subscriptionWeight(member) : 0;
     this.#gracePeriods.start({ channel, member, weight }, lostAt + this.#leaveDelayMsOf(channel));
   }
 

@@ -72,6 +72,15 @@ function callOf(topic: number, data: Frame): Call {
       const { channel, data: published } = decodePublish(bytesOf(data));
       return { kind: "publish", channel, data: published };
     }
+    case TOPIC.ephemeral:
+      return { kind: "publish", ...decodePublish(bytesOf(data)), isEphemeral: true };
+    case TOPIC.state:
+    case TOPIC.subscribeWithState: {
+      const { name: channel, number, count, data: json } = decodeLogRequest(data);
+      const state = { json: typeof json === "string" ? json : "", ageMs: count };
+      if (topic === TOPIC.state) return { kind: "state", channel, state };
+      return { kind: "subscribe", channel, presence: number === 1, state };
+    }
     case TOPIC.members:
       return { kind: "members", channel: textOf(data) };
     case TOPIC.fence:

@@ -4,7 +4,7 @@
  * big-endian.
  *
  *   message    0 | payload                               a binary message of the application, both ways
- *   hello      1 | JSON { connectionId, nodeId, messageBytesMax, capabilities }
+ *   hello      1 | JSON { connectionId, userId, nodeId, messageBytesMax, capabilities }
  *                                                        node → client, always the first message
  *   open       2 | stream u32 | JSON StreamHead          node → client
  *   data       3 | stream u32 | payload
@@ -26,11 +26,12 @@
  *                                                        empty unless a client has published the message
  *   removed   11 | channel                               the client is no longer subscribed to the channel,
  *                                                        and must not subscribe again by itself
- *   presence  12 | JSON { channel, event, member }       a member has joined or left the channel
+ *   presence  12 | JSON { channel, event, member }       a member has joined or left the channel, or has changed
  *   missed    13                                         the client may have missed publications or presence
  *                                                        events, although it stayed connected
  *   skipped   14 | channel                               the node has dropped presence events of the channel,
  *                                                        because the next member list replaces them
+ *   renewed   15 | 1 if the credentials are accepted     answers each `renewal`
  *   credit    16 | stream u32 | bytes u48 | chunks u48   client → node: how much of the stream was read
  *   cancel    17 | stream u32 | reason                   client → node: the client does not want the rest
  *   finished  18 | stream u32                            client → node: the stream arrived whole
@@ -39,6 +40,8 @@
  *                                                        URL with which the client has connected
  *   capabilities 21 | names, separated by spaces         client → node: those capabilities of the hello that the
  *                                                        client has, too. Not sent if there are none
+ *   token     22 | token                                 client → node: the first message, if the node has chosen
+ *                                                        `TOKEN_SUBPROTOCOL`. The hello follows
  *   request   32 | number u32 | ageMs u32 | sender (12 bytes) | topic u8 | format u8 | payload
  *                                                        both ways: wants a reply. If the connection is lost
  *                                                        before the reply arrives, the client repeats the
@@ -63,7 +66,7 @@
  * The node gives each stream a number that is unique on the connection. It never sends more of a
  * stream than the client's credit and the stream's window allow.
  *
- * Clients send no JSON. `JSON.parse()` keeps keys and short strings in one hash table for the whole process. On
+ * Clients send no JSON but a member's short `state`. `JSON.parse()` keeps keys and short strings in one hash table for the whole process. On
  * Bun, Deno 2.9 and Node 22.21, a client could block a node with strings that collide in that table.
  */
 import { type Bytes, getUint32, getUint48, setUint32, setUint48, utf8 } from "../../lib/bytes.ts";
@@ -72,6 +75,7 @@ import { mayBeLonger, utf8Length } from "../../lib/codec/utf8_length.ts";
 import { FlotillaError, shown } from "../../lib/errors.ts";
 import { CHANNEL_BYTES_MAX } from "../../lib/limits.ts";
 import type { StreamReport } from "../commands.ts";
+import { CREDENTIALS_BYTES_MAX } from "../contract.ts";
 import {
   atLeast,
   dataIn,
@@ -93,13 +97,22 @@ import {
   REPLY_HEADER_BYTES,
   type ReplyFrame,
 } from "../relayed.ts";
-import type { Member, StreamHead } from "../values.ts";
+import type { Member, PresenceEvent, StreamHead } from "../values.ts";
 import { decodeFeedFrame, DELETED, type FeedFrame, HISTORY } from "./logs.ts";
 
 /** The name of the subprotocol. */
 export const SUBPROTOCOL = "flotilla.v1";
 /** A moving client offers this name after `SUBPROTOCOL`. The node then waits for a ticket before it registers it. */
 export const MOVE_SUBPROTOCOL = "flotilla.move";
+/**
+ * A client offers this name after its own subprotocol if its token follows the handshake. A node that knows the name
+ * answers with it. Older nodes answer with the first offer.
+ */
+export const TOKEN_SUBPROTOCOL = "flotilla.token";
+/** The capability for the frame `renewed`, for renewals that the node has not asked for, and for long ones. */
+export const RENEW = "renew";
+/** The capability for the presence event `update`, and for the topics `ephemeral`, `state` and `subscribeWithState`. */
+export const STATE = "state";
 /** The capability for the frames `move`, `ticket`, `moved` and `stay`, and for the topic `fence`. */
 export const MOVE = "move";
 const TICKET_BYTES_MAX = 512;
@@ -121,12 +134,14 @@ export const KIND = {
   presence: 12,
   missed: 13,
   skipped: 14,
+  renewed: 15,
   credit: 16,
   cancel: 17,
   finished: 18,
   ping: 19,
   renewal: 20,
   capabilities: 21,
+  token: 22,
   request: 32,
   reply: 33,
   move: 34,
@@ -139,7 +154,7 @@ export const KIND = {
  * The additions to this protocol that this release knows. An unknown kind of message ends the connection, so each new
  * kind needs a name here, and may be sent only if the other side has named it. Never rename or remove one.
  */
-export const CAPABILITIES: readonly string[] = [MOVE, HISTORY, DELETED];
+export const CAPABILITIES: readonly string[] = [MOVE, HISTORY, DELETED, RENEW, STATE];
 const CAPABILITIES_BYTES_MAX = 1_024;
 
 /** The topics of requests. A request with another topic is answered with the error `unsupported`. */
@@ -158,16 +173,19 @@ export const TOPIC = {
   members: 5,
   /** Has no effect. The node replies when it has passed all earlier messages to the application. */
   fence: 6,
+  /** Like `publish`, for a message that no history keeps. */
+  ephemeral: 7,
+  /** A `LogRequest`: sets the client's state in the channel `name` to the JSON `data`, which is `count` ms old. */
+  state: 8,
+  /** Like `state`, but subscribes, too. `number` is 1 to ask for presence events. */
+  subscribeWithState: 9,
 } as const;
 
 /** The number of bytes before the payload of a `data` message. */
 export const DATA_HEADER_BYTES = 5;
 /** The maximum size of the reason in a `cancel` message, in bytes. */
 export const CANCEL_REASON_BYTES_MAX = 1_024;
-/**
- * The maximum size of a `renewal` message, in bytes. Its parameters become part of a URL, so it has the same
- * limit as a URL.
- */
+/** The maximum size of a `renewal` from a client whose token is in its URL, in bytes. A URL has the same limit. */
 export const RENEWAL_BYTES_MAX = 16_384;
 /** The maximum size of a client's `reply` that contains an error, in bytes. */
 const ERROR_REPLY_BYTES_MAX = 4_096;
@@ -214,6 +232,8 @@ export type ToClient =
   | {
     readonly kind: "hello";
     readonly connectionId: string;
+    /** Undefined if the node is of a release that does not say. */
+    readonly userId?: string | null;
     readonly nodeId: string;
     /**
      * The maximum size of a message, request or reply that the node accepts, in bytes. NaN if the `hello`
@@ -232,13 +252,14 @@ export type ToClient =
   | { readonly kind: "moved" }
   | { readonly kind: "pong" }
   | { readonly kind: "renew" }
+  | { readonly kind: "renewed"; readonly isAccepted: boolean }
   | { readonly kind: "missed" }
   | PublicationFrame
   | { readonly kind: "removed" | "skipped"; readonly channel: string }
   | {
     readonly kind: "presence";
     readonly channel: string;
-    readonly event: "join" | "leave";
+    readonly event: PresenceEvent;
     readonly member: Member;
   };
 
@@ -305,11 +326,12 @@ export function encodeHello(
   nodeId: string,
   messageBytesMax?: number,
   hasHistory = false,
+  userId?: string | null,
 ): Bytes {
   const capabilities = CAPABILITIES.filter((name) => hasHistory || (name !== HISTORY && name !== DELETED));
   return withText(
     headed(KIND.hello),
-    JSON.stringify({ connectionId, nodeId, messageBytesMax, capabilities }),
+    JSON.stringify({ connectionId, userId, nodeId, messageBytesMax, capabilities }),
   );
 }
 
@@ -363,6 +385,10 @@ export function encodeMissed(): Bytes {
 
 export function encodeRenew(): Bytes {
   return headed(KIND.renew);
+}
+
+export function encodeRenewed(isAccepted: boolean): Bytes {
+  return Uint8Array.of(KIND.renewed, Number(isAccepted));
 }
 
 export function encodeLong(bytes: number): Bytes {
@@ -423,7 +449,7 @@ export function encodeSkipped(channel: string): Bytes {
 }
 
 /** `member` is the JSON text of a `Member`. */
-export function encodePresence(channel: string, event: "join" | "leave", member: string): Bytes {
+export function encodePresence(channel: string, event: PresenceEvent, member: string): Bytes {
   const json = `{"channel":${JSON.stringify(channel)},"event":"${event}","member":${member}}`;
   return withText(headed(KIND.presence), json);
 }
@@ -435,10 +461,11 @@ export function decodeToClient(frame: Bytes): ToClient {
   const kind = frame[0];
   if (kind === KIND.message) return { kind: "message", payload: frame.subarray(1) };
   if (kind === KIND.hello) {
-    const { connectionId, nodeId, messageBytesMax, capabilities } = jsonIn(frame, 1);
+    const { connectionId, userId, nodeId, messageBytesMax, capabilities } = jsonIn(frame, 1);
     return {
       kind: "hello",
       connectionId: text("connectionId", connectionId),
+      ...userId !== undefined && { userId: userId as string | null },
       nodeId: text("nodeId", nodeId),
       messageBytesMax: Number(messageBytesMax),
       capabilities: CAPABILITIES.filter((name) => Array.isArray(capabilities) && capabilities.includes(name)),
@@ -462,11 +489,12 @@ export function decodeToClient(frame: Bytes): ToClient {
     return {
       kind: "presence",
       channel: text("channel", channel),
-      event: event === "join" ? event : "leave",
+      event: event === "join" || event === "update" ? event : "leave",
       member: member as Member,
     };
   }
   if (kind === KIND.renew) return { kind: "renew" };
+  if (kind === KIND.renewed) return { kind: "renewed", isAccepted: frame[1] === 1 };
   if (kind === KIND.missed) return { kind: "missed" };
   if (kind === KIND.long) {
     return { kind: "long", bytes: getUint32(sized(frame, LONG_FRAME_BYTES), 1) };
@@ -547,6 +575,18 @@ export function decodeTicket(frame: Bytes): string {
   return textIn(frame, 1);
 }
 
+export function encodeToken(token: string): Bytes {
+  return withText(headed(KIND.token), token);
+}
+
+/** @throws FlotillaError `malformed` */
+export function decodeToken(frame: string | Bytes): string {
+  if (typeof frame === "string" || frame[0] !== KIND.token) {
+    throw malformed("the first message must be the token");
+  }
+  return textIn(frame, 1);
+}
+
 export function encodeRenewal(query: Readonly<Record<string, string>>): Bytes {
   // JavaScript callers may pass numbers or null. They become text, as they do in the URL of a handshake.
   return withText(headed(KIND.renewal), new URLSearchParams(query).toString());
@@ -554,7 +594,7 @@ export function encodeRenewal(query: Readonly<Record<string, string>>): Bytes {
 
 /** Returns the query string in a `renewal` message. @throws FlotillaError `malformed` */
 export function decodeRenewal(frame: Bytes): string {
-  if (frame.byteLength > RENEWAL_BYTES_MAX) throw malformed("its credentials are too long");
+  if (frame.byteLength > CREDENTIALS_BYTES_MAX) throw malformed("its credentials are too long");
   return textIn(frame, 1);
 }
 

@@ -14,6 +14,8 @@ import { encodeReply } from "../relayed.ts";
 import type { ReplyData } from "../values.ts";
 import { decodeCommand } from "./commands.ts";
 import {
+  CAPABILITIES,
+  decodeToken,
   encodeGoodbye,
   encodeHello,
   encodeLong,
@@ -25,14 +27,17 @@ import {
   encodePresence,
   encodeRemoved,
   encodeRenew,
+  encodeRenewed,
   encodeRequest,
   encodeSkipped,
   isErrorReply,
   isLong,
   LONG_BYTES,
   MOVE,
+  RENEW,
   sdkMessageBytesMax,
   SENDER_BYTES,
+  STATE,
   TOPIC,
   withoutData,
 } from "./frames.ts";
@@ -45,8 +50,8 @@ const PROBE_TOPIC = 255;
 const SESSION: SessionFrames = {
   withCapabilities: sdkProtocol,
   frameBytesMax: sdkMessageBytesMax,
-  hello: ({ connectionId, nodeId, messageBytesMax, hasHistory }) =>
-    encodeHello(connectionId, nodeId, messageBytesMax, hasHistory),
+  hello: ({ connectionId, userId, nodeId, messageBytesMax, hasHistory }) =>
+    encodeHello(connectionId, nodeId, messageBytesMax, hasHistory, userId),
   probe: encodeRequest({ number: 0, ageMs: 0, sender: NO_SENDER, topic: PROBE_TOPIC, data: "" }),
   heartbeat: encodePong(),
   renew: encodeRenew(),
@@ -71,6 +76,7 @@ const REQUESTS: RequestFrames = {
 };
 
 const CHANNELS: ChannelFrames = {
+  tellsUpdates: false,
   presence: (channel, event, member) => encodePresence(channel, event, memberJson(member)),
   members: listJson,
   removed: encodeRemoved,
@@ -84,6 +90,7 @@ const MOVES: MoveFrames = { move: encodeMove, moved: encodeMoved() };
 /** The protocol of an SDK that has named no capabilities. */
 export const SDK: ClientProtocol = {
   decode: decodeCommand,
+  signIn: { tokenIn: decodeToken },
   message: (data) => typeof data === "string" ? data : encodeMessage(data),
   publication: (publication) => publication.relayed(),
   session: SESSION,
@@ -98,9 +105,11 @@ const variants = new Map<string, ClientProtocol>();
 /** Returns the protocol of an SDK with these capabilities. */
 export function sdkProtocol(capabilities: readonly string[]): ClientProtocol {
   const has = (name: string): boolean => capabilities.includes(name);
-  const key = [MOVE, HISTORY, DELETED].filter(has).join();
+  const key = CAPABILITIES.filter(has).join();
   const protocol = variants.get(key) ?? {
     ...SDK,
+    session: has(RENEW) ? { ...SESSION, renewed: encodeRenewed } : SESSION,
+    channels: { ...CHANNELS, tellsUpdates: has(STATE) },
     histories: has(HISTORY) ? { ...FEEDS, tellsDeletions: has(DELETED) } : undefined,
     moves: has(MOVE) ? MOVES : undefined,
   };

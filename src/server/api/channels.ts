@@ -1,4 +1,4 @@
-import { FlotillaError } from "../../lib/errors.ts";
+import { FlotillaError, shown } from "../../lib/errors.ts";
 import { errorResponse } from "../../sockets/errors.ts";
 import type { ServedCluster } from "../../gateway/serving.ts";
 import type { HttpContext } from "../upgrade.ts";
@@ -14,11 +14,11 @@ const PAGE_CHANNELS_MAX = 1_000;
  */
 const INFO_BODY_BYTES_MAX = 4_096;
 
-/** `POST /api/channels/:name`: publishes the body as one message. */
+/** `POST /api/channels/:name?ephemeral=`: publishes the body as one message. */
 export async function publishInChannel(c: HttpContext, cluster: ServedCluster): Promise<Response> {
   const channel = cluster.channel(nameOf(c));
   const data = await messageOf(c, cluster);
-  return data instanceof Response ? data : Response.json(await channel.publish(data));
+  return data instanceof Response ? data : Response.json(await channel.publish(data, publishOptionsOf(c)));
 }
 
 /** `GET /api/channels/:name`: the members of a channel, and what its history keeps. */
@@ -80,7 +80,13 @@ export async function getUser(c: HttpContext, cluster: ServedCluster): Promise<R
 export async function postToUser(c: HttpContext, cluster: ServedCluster): Promise<Response> {
   const user = cluster.user(c.req.param("flotillaId") ?? "");
   const data = await messageOf(c, cluster);
-  return data instanceof Response ? data : Response.json(await user.publish(data));
+  return data instanceof Response ? data : Response.json(await user.publish(data, publishOptionsOf(c)));
+}
+
+function publishOptionsOf(c: HttpContext): { readonly ephemeral: boolean } {
+  const given = c.req.query("ephemeral") ?? "false", word = given.toLowerCase();
+  if (["", "1", "true", "0", "false"].includes(word)) return { ephemeral: word !== "0" && word !== "false" };
+  throw new FlotillaError("invalid-option", `ephemeral must be true or false, not ${shown(given)}`);
 }
 
 function nameOf(c: HttpContext): string {
