@@ -213,7 +213,7 @@ const FLAGS: readonly { readonly [Name in keyof Required<NodeSettings>]: Flag<Na
     { name: "inbox", kind: count, help: "messages that are kept for each user (default: none)" },
     { name: "clientLogs", kind: onOff, help: "let clients use the logs that their token lists" },
     { name: "jwtSecret", kind: text, help: "clients need a JSON Web Token that is signed with this secret" },
-    { name: "jwtPublicKey", kind: text, help: "the same, with a public key in PEM" },
+    { name: "jwtPublicKey", kind: text, help: "the same, with a public key as PEM or JWK" },
     { name: "jwksUrl", kind: url, help: "the same, with the keys of this key server" },
     { name: "jwtIssuer", kind: word, help: "what the claim iss must be" },
     { name: "jwtAudience", kind: word, help: "what the claim aud must contain" },

@@ -1,10 +1,12 @@
 /** Where the keys come from that tokens are checked with. */
-import type { CryptoKey, JWK, JWTVerifyGetKey } from "jose";
+import type { CompactVerifyGetKey } from "jose";
 import { type Bytes, isBytes, utf8 } from "../lib/bytes.ts";
 import type { Clock } from "../lib/clock.ts";
+import { fromBase64 } from "../lib/codec/base64.ts";
 import { FlotillaError, reasonOf, shown } from "../lib/errors.ts";
 import type { Logger } from "../lib/logger.ts";
 import { jose } from "../runtime/packages/jose.ts";
+import { keyInObject, keyInText } from "./public_keys.ts";
 
 /** RFC 7518, 3.2. Whoever has one token could guess a shorter secret. */
 const SECRET_BYTES_MIN = 32;
@@ -12,6 +14,7 @@ const SECRET_BYTES_MIN = 32;
 const KEYS_MS = 600_000;
 /** The shortest time between two requests to the key server, so that strangers cannot flood it, in ms. */
 const RELOAD_MS = 5_000;
+const KEY_SERVER_MS_MAX = 5_000;
 
 const FOR_SECRETS = ["HS256", "HS384", "HS512"];
 const FOR_PUBLIC_KEYS = [
@@ -23,7 +26,9 @@ const FOR_PUBLIC_KEYS = [
 export interface Keys {
   readonly algorithms: string[];
   /** Rejects with `unavailable` if a later attempt may find the key. */
-  readonly keyFor: JWTVerifyGetKey;
+  readonly keyFor: CompactVerifyGetKey;
+  /** The bytes for which a secret in base64 stands. Java's libraries sign with these, and most others with the text. */
+  readonly decoded?: Bytes | undefined;
 }
 
 export function secretKey(secret: string | Uint8Array): Keys {
@@ -37,42 +42,37 @@ export function secretKey(secret: string | Uint8Array): Keys {
       `secret has ${bytes.length} bytes, but needs ${SECRET_BYTES_MIN}; make one with: openssl rand -hex 32`,
     );
   }
-  return { algorithms: FOR_SECRETS, keyFor: () => bytes };
-}
-
-export function publicKey(key: string | JWK | CryptoKey): Keys {
-  if (typeof key !== "string") return { algorithms: FOR_PUBLIC_KEYS, keyFor: () => key };
-  // In the environment, line breaks are often written as `\n`.
-  const [, kind, body = ""] =
-    /-----BEGIN (PUBLIC KEY|CERTIFICATE)-----([^-]+)-----END/.exec(key.replace(/\\[rn]/g, "")) ?? [];
-  if (kind === undefined) {
-    refuse('publicKey must be a JWK, a CryptoKey, or PEM with "BEGIN PUBLIC KEY" or "BEGIN CERTIFICATE"');
-  }
-  const pem = `-----BEGIN ${kind}-----\n${body.replace(/\s/g, "")}\n-----END ${kind}-----`;
-  const imported = new Map<string, Promise<CryptoKey>>();
+  const decoded = typeof secret === "string"
+    ? fromBase64(secret.replace(/^base64:/, "").replaceAll("-", "+").replaceAll("_", "/"))
+    : undefined;
   return {
-    algorithms: FOR_PUBLIC_KEYS,
-    keyFor({ alg }) {
-      if (!imported.has(alg)) {
-        imported.set(alg, (kind === "CERTIFICATE" ? jose.importX509 : jose.importSPKI)(pem, alg));
-      }
-      return imported.get(alg) as Promise<CryptoKey>;
-    },
+    algorithms: FOR_SECRETS,
+    keyFor: () => bytes,
+    decoded: (decoded?.length ?? 0) >= SECRET_BYTES_MIN ? decoded : undefined,
   };
 }
 
-/** While the key server is down, the keys that it gave last stay in use. */
+export function publicKey(key: string | object, logger: Logger): Keys {
+  const keyFor = typeof key === "string" ? keyInText(key) : keyInObject(key);
+  if (typeof keyFor === "function") return { algorithms: FOR_PUBLIC_KEYS, keyFor };
+  const reason = `publicKey ${keyFor.problem}`;
+  if (typeof key === "string" && !keyFor.isTolerated) refuse(reason);
+  logger.warn("all tokens will be refused", { reason });
+  return { algorithms: FOR_PUBLIC_KEYS, keyFor: () => Promise.reject(new TypeError(reason)) };
+}
+
+/** The keys that the server gave last stay in use until it gives new ones. */
 export function serverKeys(given: string | URL, clock: Pick<Clock, "now">, logger: Logger): Keys {
   const url = URL.parse(String(given).trim());
   if (url === null || !/^https?:$/.test(url.protocol)) {
     refuse(`jwksUrl must be an https: URL, not ${shown(String(given))}`);
   }
-  const keys = jose.createRemoteJWKSet(url, { cacheMaxAge: Infinity, cooldownDuration: Infinity });
+  let keys: CompactVerifyGetKey | undefined;
   let loadedAt = -Infinity, askedAt = -Infinity, loading: Promise<boolean> | undefined;
   /** Resolves with whether the key server has just answered. */
   const reload = (): Promise<boolean> | undefined => {
     if (loading !== undefined || clock.now() - askedAt < RELOAD_MS) return loading;
-    return loading = keys.reload().then(() => (loadedAt = clock.now(), true), (thrown) => {
+    return loading = load(url).then((loaded) => (keys = loaded, loadedAt = clock.now(), true), (thrown) => {
       logger.warn("cannot load the keys of jwksUrl", {
         url: url.origin + url.pathname,
         reason: reasonOf(thrown),
@@ -86,8 +86,9 @@ export function serverKeys(given: string | URL, clock: Pick<Clock, "now">, logge
   return {
     algorithms: FOR_PUBLIC_KEYS,
     async keyFor(header, token) {
-      const isFresh = clock.now() - loadedAt >= KEYS_MS && await reload();
-      if (loadedAt === -Infinity) {
+      const isFresh = keys === undefined && await reload();
+      if (clock.now() - loadedAt >= KEYS_MS) void reload();
+      if (keys === undefined) {
         throw new FlotillaError("unavailable", "the key server has given no keys yet");
       }
       try {
@@ -102,6 +103,19 @@ export function serverKeys(given: string | URL, clock: Pick<Clock, "now">, logge
       }
     },
   };
+}
+
+async function load(url: URL): Promise<CompactVerifyGetKey> {
+  const response = await fetch(url, {
+    headers: { accept: "application/json, application/jwk-set+json" },
+    redirect: "manual",
+    signal: AbortSignal.timeout(KEY_SERVER_MS_MAX),
+  });
+  const body: unknown = await response.json().catch(() => undefined);
+  if (response.status !== 200) throw new TypeError(`the answer has the status ${response.status}, not 200`);
+  const keys = keyInObject(Object(body));
+  if (typeof keys === "function") return keys;
+  throw new TypeError(`the answer ${keys.problem}`);
 }
 
 export function refuse(problem: string): never {

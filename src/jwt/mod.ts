@@ -5,11 +5,11 @@
  * ```ts
  * import { jwt } from "flotilla/jwt";
  *
- * await serve(cluster, { port: 8080, ...jwt({ jwksUrl: "https://example.com/.well-known/jwks.json" }) });
+ * await serve(cluster, { port: 8080, ...jwt({ jwksUrl: "https://example.com/jwks.json", audience: "chat" }) });
  * ```
  * @module
  */
-import type { CryptoKey, JWK } from "jose";
+import type { CryptoKey, JSONWebKeySet, JWK } from "jose";
 import type { ChannelAccess } from "../gateway/serving.ts";
 import { isBytes } from "../lib/bytes.ts";
 import { type Clock, systemClock } from "../lib/clock.ts";
@@ -17,23 +17,21 @@ import { FlotillaError, reasonOf } from "../lib/errors.ts";
 import { consoleLogger, type Logger } from "../lib/logger.ts";
 import { checkOptions, CLOCK_RULE, LOGGER_RULE, type OptionRules, text } from "../lib/option_rules.ts";
 import { EXPIRED } from "../net/close_codes.ts";
-import { jose } from "../runtime/packages/jose.ts";
-import { authorize, identityOf, type JwtIdentity, problemOf } from "./claims.ts";
+import { authorize, identityOf, type JwtIdentity, problemOf, TIME_S_MAX } from "./claims.ts";
 import { type Keys, publicKey, refuse, secretKey, serverKeys } from "./keys.ts";
+import { signedClaims } from "./signature.ts";
 
 export type { JwtIdentity };
 
-/** By how many seconds the clock of the backend may be ahead, for the claim `nbf`. */
-const CLOCK_TOLERANCE_S = 30;
 /** Strangers can send bad tokens, so each reason is logged at most once in this many milliseconds. */
 const LOG_PAUSE_MS = 1_000;
 
 /** The options of `jwt()`. Give exactly one of `secret`, `publicKey` and `jwksUrl`. */
 export interface JwtOptions {
-  /** The secret for HS256, HS384 and HS512, of at least 32 bytes. */
+  /** The secret for HS256, HS384 and HS512, of at least 32 bytes. If it is base64, tokens may also be signed with its decoded bytes. */
   readonly secret?: string | Uint8Array | undefined;
-  /** The key for RSA, ECDSA and Ed25519: as PEM, in a certificate, as a JWK or as a CryptoKey. */
-  readonly publicKey?: string | JWK | CryptoKey | undefined;
+  /** The key for RSA, ECDSA and Ed25519: as PEM, in a certificate, as a JWK, a key set or a CryptoKey. */
+  readonly publicKey?: string | JWK | JSONWebKeySet | CryptoKey | undefined;
   /** The URL of a JSON Web Key Set. */
   readonly jwksUrl?: string | URL | undefined;
   /** What the claim `iss` must be. Default: anything. */
@@ -82,18 +80,21 @@ const RULES: OptionRules<JwtOptions> = {
 export function jwt(options: JwtOptions): JwtHandlers {
   checkOptions<JwtOptions>(options, RULES, ["secret", "publicKey"]);
   const { issuer, audience, cookie, logger = consoleLogger, clock = systemClock } = options;
-  const { algorithms, keyFor } = keysOf(options, clock, logger);
-  const rules = {
-    algorithms,
-    clockTolerance: CLOCK_TOLERANCE_S,
+  const keys = keysOf(options, clock, logger);
+  if (options.jwksUrl !== undefined && (issuer ?? audience) === undefined) {
+    logger.warn(
+      "jwksUrl is set without issuer and audience, so tokens that the provider makes for other applications sign in, too",
+    );
+  }
+  const expected = {
     ...issuer !== undefined && { issuer: [issuer].flat() },
     ...audience !== undefined && { audience: [audience].flat() },
   };
   const loggedAt = new Map<unknown, number>();
-  const log = (kind: unknown, reason: string): null => {
+  const log = (kind: unknown, reason: string, message = "refused a token"): null => {
     if (clock.now() - (loggedAt.get(kind) ?? -Infinity) < LOG_PAUSE_MS) return null;
     loggedAt.set(kind, clock.now());
-    logger.warn("refused a token", { reason: reason.slice(0, 200) });
+    logger.warn(message, { reason: reason.slice(0, 300) });
     return null;
   };
   // The server passes this error on as the reason for its refusal. The SDK then fetches a new token.
@@ -109,18 +110,18 @@ export function jwt(options: JwtOptions): JwtHandlers {
         return log("none", "the request has none; send it as ?token= or in a bearer header");
       }
       try {
-        const { payload } = await jose.jwtVerify(token, keyFor, {
-          ...rules,
-          currentDate: new Date(clock.wallTime()),
-        });
-        const problem = problemOf(payload), identity = identityOf(payload);
-        if (problem !== undefined) return log("claims", `its claim ${problem}`);
+        const claims = await signedClaims(token, keys);
+        const problem = problemOf(claims, expected, clock.wallTime());
+        if (problem !== undefined) return log(problem.split(" ", 1)[0], `its claim ${problem}`);
+        if ((claims.exp ?? 0) > TIME_S_MAX) {
+          const reason = `its claim exp is ${claims.exp}, which seems to be milliseconds; use seconds`;
+          log("endless", reason, "accepted a token that never expires");
+        }
+        const identity = identityOf(claims);
         return (identity.expiresAt ?? Infinity) > clock.wallTime() ? identity : expired();
       } catch (thrown) {
         if (thrown instanceof FlotillaError) throw thrown;
-        if (thrown instanceof jose.errors.JWTExpired) return expired();
-        const { code, claim } = thrown as { code?: string; claim?: string };
-        return log(claim ?? code, reasonOf(thrown));
+        return log((thrown as { code?: string }).code, reasonOf(thrown));
       }
     },
   };
@@ -133,7 +134,7 @@ function keysOf(options: JwtOptions, clock: Clock, logger: Logger): Keys {
     refuse(`give one of secret, publicKey and jwksUrl, not ${given}; is an environment variable unset?`);
   }
   if (options.secret !== undefined) return secretKey(options.secret);
-  if (options.publicKey !== undefined) return publicKey(options.publicKey);
+  if (options.publicKey !== undefined) return publicKey(options.publicKey, logger);
   return serverKeys(options.jwksUrl ?? "", clock, logger);
 }
 

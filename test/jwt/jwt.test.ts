@@ -1,32 +1,11 @@
 import { describe, expect, test } from "bun:test";
 import { createServer } from "node:http";
-import { exportJWK, exportSPKI, generateKeyPair, SignJWT, UnsecuredJWT } from "jose";
+import { exportJWK, exportSPKI, generateKeyPair, UnsecuredJWT } from "jose";
 import { connect, silentLogger } from "../../mod.ts";
 import { jwt } from "../../src/jwt/mod.ts";
-import { systemClock } from "../../src/lib/clock.ts";
 import { failureOf, LogNodes } from "../support/log_nodes.ts";
 import { until } from "../support/until.ts";
-
-const secret = "0123456789abcdef0123456789abcdef";
-const inSeconds = (seconds) => Math.floor(Date.now() / 1_000) + seconds;
-const sign = (claims, key = secret, header = { alg: "HS256" }) =>
-  new SignJWT(claims).setProtectedHeader(header).sign(
-    typeof key === "string" ? new TextEncoder().encode(key) : key,
-  );
-
-function checker(options) {
-  let aheadMs = 0;
-  const lines = [], logger = { ...silentLogger, warn: (...line) => lines.push(JSON.stringify(line)) };
-  const { authenticate } = jwt({
-    logger,
-    clock: { ...systemClock, now: () => aheadMs, wallTime: Date.now, timer() {} },
-    ...options,
-  });
-  const request = (query, headers) =>
-    authenticate(new Request(`http://example.com/ws?${query}`, { headers }));
-  const userOf = async (token) => (await request(`token=${encodeURIComponent(await token)}`))?.userId ?? null;
-  return { lines, request, userOf, wait: (ms) => aheadMs += ms };
-}
+import { checker, inSeconds, secret, sign } from "./checker.ts";
 
 describe("on a cluster", () => {
   const start = () =>
@@ -154,21 +133,23 @@ test.each(["RS256", "ES256", "EdDSA"])(
 );
 
 describe("with a key server", () => {
-  async function keyServer() {
+  async function keyServer(options = { audience: "chat" }) {
     const state = { keys: [], isDown: false, requests: 0 };
     const server = createServer((_, response) => {
       state.requests++;
+      if (state.hangs) return void (state.hanging = response);
       response.writeHead(state.isDown ? 503 : 200, { connection: "close" }).end(
-        JSON.stringify({ keys: state.keys }),
+        JSON.stringify(state.body ?? { keys: state.keys }),
       );
     });
     await new Promise((resolve) => server.listen(0, "127.0.0.1", resolve));
-    return Object.assign(state, checker({ jwksUrl: `http://127.0.0.1:${server.address().port}/keys` }), {
+    const jwksUrl = `http://127.0.0.1:${server.address().port}/keys`;
+    return Object.assign(state, checker({ jwksUrl, ...options }), {
       /** Replaces the key, and resolves with a token for the new one. */
       async rotate(kid) {
         const { publicKey, privateKey } = await generateKeyPair("ES256", { extractable: true });
         state.keys = [{ ...await exportJWK(publicKey), kid }];
-        return await sign({ sub: kid }, privateKey, { alg: "ES256", kid });
+        return await sign({ sub: kid, aud: "chat" }, privateKey, { alg: "ES256", kid });
       },
       [Symbol.asyncDispose]: () => new Promise((resolve) => server.close(resolve)),
     });
@@ -185,8 +166,32 @@ describe("with a key server", () => {
     expect(await keys.userOf(next)).toBe("new");
     await keys.rotate("newest");
     keys.wait(600_000);
-    expect(await keys.userOf(next)).toBe(null);
-    expect([keys.requests, keys.lines.length]).toEqual([3, 1]);
+    await until("the withdrawn key to fail", async () => !await keys.userOf(next).catch(() => null));
+    expect(keys.requests).toBe(3);
+  });
+
+  test("a known key works while the key server hangs", async () => {
+    await using keys = await keyServer();
+    const token = await keys.rotate("one");
+    await keys.userOf(token);
+    keys.hangs = true;
+    keys.wait(600_000);
+    expect([await keys.userOf(token), keys.lines]).toEqual(["one", []]);
+    await until("the request for the keys", () => keys.hanging !== undefined);
+    keys.hanging.destroy();
+  });
+
+  test("the address of a discovery document is reported with the right one", async () => {
+    await using keys = await keyServer();
+    keys.body = { issuer: "https://id.example.com", jwks_uri: "https://id.example.com/certs" };
+    expect((await failureOf(keys.userOf(keys.rotate("one")))).code).toBe("unavailable");
+    expect(keys.lines).toEqual([expect.stringContaining("https://id.example.com/certs")]);
+  });
+
+  test("there is a warning if neither issuer nor audience is set", async () => {
+    await using open = await keyServer({});
+    await using closed = await keyServer({ issuer: "us" });
+    expect([open.lines, closed.lines]).toEqual([[expect.stringContaining("issuer and audience")], []]);
   });
 
   test("while it is down, known keys work, other clients must come again, and it is not flooded", async () => {
@@ -211,7 +216,7 @@ test.each([
   [{ secret, jwksUrl: "https://example.com" }, "not 2"],
   [{ secret: "hunter2" }, "secret has 7 bytes"],
   [{ secret: `-----BEGIN PUBLIC KEY-----${secret}` }, "pass it as publicKey"],
-  [{ publicKey: "-----BEGIN PRIVATE KEY-----AAAA-----END PRIVATE KEY-----" }, "BEGIN PUBLIC KEY"],
+  [{ publicKey: "-----BEGIN PRIVATE KEY-----AAAA-----END PRIVATE KEY-----" }, "is a private key"],
   [{ jwksUrl: "example.com/keys" }, "must be an https: URL"],
   [{ secret, audiance: "chat" }, "audiance"],
 ].map(([options, message]) => [message, options]))("wrong options are refused: %s", (message, options) => {
