@@ -56,7 +56,7 @@ function problemOf(options: NodeOptions): string | undefined {
     const { path, tls } = checkServeOptions(cluster, options.serve);
     nodeRoutes(cluster, path);
     for (const files of [tls, nodeTls]) if (files !== undefined) readCertificate(files);
-    if (options.jwt !== undefined) jwt(options.jwt);
+    if (options.jwt !== undefined) jwt({ ...options.jwt, logger: silentLogger });
     return undefined;
   } catch (thrown) {
     if (thrown instanceof FlotillaError) return thrown.message;

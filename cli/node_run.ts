@@ -57,6 +57,8 @@ async function configure(given: NodeSettings, isWitness: boolean, env: Environme
   const options = await withOwnAddress(optionsOf(settings, config?.options), log.warn);
   if (!settings.check) return await run(options, settings.noticeMs, env);
   warnIfOpen(options);
+  // Warns of keys and claims as a start would.
+  if (options.jwt) (await import("../src/jwt/mod.ts")).jwt({ ...options.jwt, logger: log });
   console.log(plain(withoutSecrets({ ...options, noticeMs: settings.noticeMs }), true));
 }
 

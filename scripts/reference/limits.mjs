@@ -4,6 +4,7 @@ import { CONNECT_DEFAULTS } from "../../src/client/contract.ts";
 import { ACCOUNTS } from "../../src/load/ledger.ts";
 import {
   APPEND_BYTES_DEFAULT,
+  APPEND_BYTES_LIMIT,
   LOG_MEMORY_BYTES_MAX,
   PAGE_BYTES_MAX,
   PAGE_ENTRIES_MAX,
@@ -149,7 +150,9 @@ export const LIMITS = {
     ["a long-poll", time(constant("LONG_POLL_MS")), "status 204"],
     ["a stream of events", time(constant("EVENT_STREAM_MS")), "the response ends; the reader asks again"],
     ["long-polls and streams of events on a node", count(constant("LIVE_READS_MAX")), "status 503"],
-    ["messages in one JSON array", count(constant("JSON_MESSAGES_MAX")), "status 413"],
+    ["a read that is not live", `about ${bytes(constant("CATCH_UP_BYTES"))} or ${count(constant("CATCH_UP_ENTRIES"))} entries`, "the response lacks `Stream-Up-To-Date`; the reader asks again"],
+    ["a body with `Producer-Id`", `twice \`logs.appendBytesMax\`, at most ${bytes(APPEND_BYTES_LIMIT)}`, "status 413"],
+    ["messages in one JSON array", `${count(constant("JSON_MESSAGES_MAX"))}; ${count(constant("BATCH_MESSAGES_MAX"))} with \`Producer-Id\` and an API token`, "status 413"],
     ["`Stream-Seq`", `${count(constant("STREAM_SEQ_CHARS_MAX"))} characters`, "status 400"],
     ["bodies that clients are appending on a node", bytes(constant("CLIENT_BODIES_BYTES_MAX")), "status 503"],
   ],

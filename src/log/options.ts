@@ -9,7 +9,7 @@ import type { LogSettings } from "./store.ts";
 
 const MIB = 1_048_576;
 export const APPEND_BYTES_DEFAULT: number = MIB;
-const APPEND_BYTES_LIMIT = 8 * MIB;
+export const APPEND_BYTES_LIMIT: number = 8 * MIB;
 export const STORE_BYTES_DEFAULT: number = 4_096 * MIB;
 export const LOG_MEMORY_BYTES_MAX: number = 512 * MIB;
 /** How many entries and bytes `last()` and `history()` return at most. */

@@ -1,9 +1,10 @@
 /** Sends a log as Server-Sent Events. */
 import { type Bytes, utf8 } from "../../lib/bytes.ts";
 import { toBase64 } from "../../lib/codec/base64.ts";
-import { mediaTypeOf } from "../../log/store.ts";
+import { decodeEntry } from "../../log/entry.ts";
+import { mediaTypeOf, type StoredEntry } from "../../log/store.ts";
 import type { LiveRead } from "./live_reads.ts";
-import { bytesOf, isJson, jsonOf, textOf } from "./messages.ts";
+import { bytesOf, isInCharacter, isJson, jsonOf, textOf } from "./messages.ts";
 import type { Page } from "./pages.ts";
 
 /** After this many milliseconds of silence, the reader gets a comment, so that proxies keep the connection. */
@@ -64,24 +65,29 @@ function isSentAsText(contentType: string): boolean {
   return isJson(contentType) || mediaTypeOf(contentType).startsWith("text/");
 }
 
+/** Returns an event for each entry, with its offset as the id. The protocol wants a `control` event after each. */
 function eventsOf({ entries, end, info, isUpToDate, isLast }: Page, cursor: string): string {
+  const { contentType } = info, isText = isSentAsText(contentType);
+  const encode = isJson(contentType) ? jsonOf : isText ? textOf : (some: StoredEntry[]) => toBase64(bytesOf(some));
+  let events = "", from = 0;
+  for (const [at, { offset }] of entries.entries()) {
+    const next = entries[at + 1];
+    if (next !== undefined && isText && isInCharacter(decodeEntry(next.bytes).payload[0])) continue;
+    events += eventOf("data", encode(entries.slice(from, at + 1)), offset);
+    if (next === undefined) break;
+    events += eventOf("control", JSON.stringify({ streamNextOffset: offset, streamCursor: cursor }), offset);
+    from = at + 1;
+  }
   const control = JSON.stringify({
     streamNextOffset: end,
     ...isLast ? { streamClosed: true, failure: info.failure ?? undefined } : { streamCursor: cursor },
     ...isUpToDate && { upToDate: true },
   });
-  if (entries.length === 0) return eventOf("control", control);
-  const { contentType } = info;
-  const data = isJson(contentType)
-    ? jsonOf(entries)
-    : isSentAsText(contentType)
-    ? textOf(entries)
-    : toBase64(bytesOf(entries));
-  return eventOf("data", data) + eventOf("control", control);
+  return events + eventOf("control", control, end);
 }
 
 /** Readers drop one space after `data:`, so a line that begins with a space gets a second one. */
-function eventOf(type: string, data: string): string {
+function eventOf(type: string, data: string, id: string): string {
   const lines = data.split(/\r\n|\r|\n/).map((line) => `data:${line.startsWith(" ") ? " " : ""}${line}\n`);
-  return `event: ${type}\n${lines.join("")}\n`;
+  return `event: ${type}\n${lines.join("")}id: ${id}\n\n`;
 }

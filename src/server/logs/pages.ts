@@ -4,7 +4,7 @@ import { OrderedNameMap } from "../../lib/collections/name_map.ts";
 import { FlotillaError, shown } from "../../lib/errors.ts";
 import { Scheduler } from "../../load/scheduler.ts";
 import { endOf, SLICE_BYTES, SLICE_ENTRIES } from "../../log/reading.ts";
-import type { LogInfo, Query, Slice } from "../../log/store.ts";
+import type { LogInfo, Query, Slice, StoredEntry } from "../../log/store.ts";
 
 /** Reads no entries, at the end of a log. */
 export const TAIL: Query = { direction: "backward", limit: 0, bytesMax: 0, isFresh: true };
@@ -14,6 +14,9 @@ const TOUCH_SHARE = 0.1;
 const TOUCHES_MAX = 10_000;
 /** What the scheduler counts for sending an entry. */
 const ENTRY_STEPS = 4;
+/** A read that is not live ends once it has so many bytes or entries. */
+const CATCH_UP_BYTES = 4 * 1_024 * 1_024;
+const CATCH_UP_ENTRIES = 100_000;
 
 export interface Page extends Pick<Slice, "entries" | "start" | "isStopRequested"> {
   readonly info: LogInfo;
@@ -48,6 +51,18 @@ export class Pages {
     scheduler.spend((page.entries.length + 1) * ENTRY_STEPS);
     await scheduler.pause();
     return page;
+  }
+
+  /** Like `read()`, but joins many pages. With `live: false`, the protocol's own client never asks for a second one. */
+  async catchUp(name: string, offset: string | undefined): Promise<Page> {
+    const first = await this.read(name, offset, true), entries: StoredEntry[] = [];
+    let page = first, bytes = 0;
+    for (;; page = await this.read(name, page.end, false)) {
+      entries.push(...page.entries);
+      for (const entry of page.entries) bytes += entry.bytes.byteLength;
+      const isFull = bytes >= CATCH_UP_BYTES || entries.length >= CATCH_UP_ENTRIES;
+      if (isFull || page.isUpToDate || page.entries.length === 0) return { ...page, entries, start: first.start };
+    }
   }
 
   /** Like `read()` at `now`, but does not keep the log alive. */

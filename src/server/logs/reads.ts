@@ -39,9 +39,10 @@ export class LogReads {
 
   /** A live read ends at `expiresAt`, in milliseconds since the Unix epoch, at the latest. */
   async get(name: string, query: URLSearchParams, headers: Headers, expiresAt: number): Promise<Response> {
-    const mode = query.get("live"), offset = offsetIn(query), isEvents = mode === "sse";
+    const mode = query.get("live"), isEvents = mode === "sse";
+    const offset = (isEvents ? lastEventIn(headers) : undefined) ?? offsetIn(query);
     const knownTags = offset === "now" ? undefined : headers.get("if-none-match") ?? "";
-    if (mode === null) return pageResponse(await this.#pages.read(name, offset, true), knownTags, {});
+    if (mode === null) return pageResponse(await this.#pages.catchUp(name, offset), knownTags, {});
     if (!query.has("offset") || (!isEvents && mode !== "long-poll")) {
       const rule = "live must be long-poll or sse, and needs an offset such as -1 or now";
       throw new FlotillaError("malformed", `cannot read with live=${shown(mode)}: ${rule}`);
@@ -85,6 +86,13 @@ function offsetIn(query: URLSearchParams): string | undefined {
   if (others.length === 0 && (offset === "now" || isOffset(offset))) return offset;
   const given = shown([offset, ...others].join(","));
   throw new FlotillaError("malformed", `offset must be -1, now or one Stream-Next-Offset, not ${given}`);
+}
+
+/** An `EventSource` connects again with its first URL, and names the last event that it has in a header. */
+function lastEventIn(headers: Headers): string | undefined {
+  const id = headers.get("last-event-id") || undefined;
+  if (id === undefined || isOffset(id)) return id;
+  throw new FlotillaError("malformed", `Last-Event-ID must be the id of an event of this log, not ${shown(id)}`);
 }
 
 function headersOf({ info, end, isUpToDate, isLast, isStopRequested }: Page): Record<string, string> {

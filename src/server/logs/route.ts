@@ -10,6 +10,7 @@ import { readBody } from "../api/input.ts";
 import { allowSilence } from "../hosting.ts";
 import type { HttpContext } from "../upgrade.ts";
 import { type Caller, LogAccess, type LogAction } from "./access.ts";
+import { limitsFor } from "./messages.ts";
 import { LogReads } from "./reads.ts";
 import { append, create, remove, stop } from "./writes.ts";
 
@@ -96,10 +97,11 @@ export class LogRoute {
         "this server does not fork logs: read the source, and append it",
       );
     }
+    const limits = limitsFor(headers, appendBytesMax, caller.isClient);
     const declared = headers.get("content-length") ?? "";
     const bytes = !caller.isClient
       ? 0
-      : Math.min(/^\d+$/.test(declared) ? Number(declared) : Infinity, appendBytesMax);
+      : Math.min(/^\d+$/.test(declared) ? Number(declared) : Infinity, limits.bodyBytes);
     if (caller.isClient && !this.#clientBodies.take(bytes)) {
       return errorResponse(
         503,
@@ -108,10 +110,10 @@ export class LogRoute {
       );
     }
     try {
-      const body = await readBody(request, appendBytesMax, clock);
+      const body = await readBody(request, limits.bodyBytes, clock);
       return body instanceof Response
         ? body
-        : await (method === "PUT" ? create : append)(store, name, request, body);
+        : await (method === "PUT" ? create : append)(store, name, request, body, limits, clock);
     } finally {
       this.#clientBodies.give(bytes);
     }

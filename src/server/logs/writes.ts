@@ -2,11 +2,13 @@
 import { Checksum } from "../../lib/codec/checksum.ts";
 import { cutText } from "../../lib/codec/cut_text.ts";
 import type { Bytes } from "../../lib/bytes.ts";
+import { type Clock, sleep } from "../../lib/clock.ts";
 import { FlotillaError, shown } from "../../lib/errors.ts";
 import { FAILURE_BYTES_MAX } from "../../log/logs.ts";
 import { BYTES_TYPE, checkProducer, settingsOf } from "../../log/options.ts";
 import { offsetOfAppend } from "../../log/refusals.ts";
 import {
+  type Append,
   type Closing,
   type LogSettings,
   type LogStore,
@@ -17,11 +19,13 @@ import {
 import { errorResponse } from "../../sockets/errors.ts";
 import { decoded } from "../../sockets/plain_path.ts";
 import { wholeNumber } from "../api/input.ts";
-import { entriesOf } from "./messages.ts";
+import { type BodyLimits, entriesOf } from "./messages.ts";
 import { TAIL } from "./pages.ts";
 
 const STREAM_SEQ_CHARS_MAX = 256;
 const HOLD_SECONDS_MAX = 86_400;
+/** The pauses of a batch that has overtaken the first one of its epoch, in ms. */
+const OVERTAKING_MS = [20, 80, 300, 600];
 const PRODUCER_HEADERS = ["producer-id", "producer-epoch", "producer-seq"] as const;
 const RFC_3339 = /^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)$/i;
 
@@ -31,12 +35,13 @@ export async function create(
   name: string,
   { url, headers }: Request,
   body: Bytes,
+  limits: BodyLimits,
 ): Promise<Response> {
   const settings = settingsIn(headers), close = closingIn(headers), { contentType } = settings;
   const written = await store.write(name, {
     kind: "create",
     settings,
-    entries: entriesOf(body, contentType),
+    entries: entriesOf(body, contentType, limits),
     close,
   });
   offsetOfAppend(written, `create the log ${shown(name)}`);
@@ -64,6 +69,8 @@ export async function append(
   name: string,
   { headers }: Request,
   body: Bytes,
+  limits: BodyLimits,
+  clock: Clock,
 ): Promise<Response> {
   const action = `append to the log ${shown(name)}`,
     malformed = (why: string): FlotillaError => new FlotillaError("malformed", `cannot ${action}: ${why}`);
@@ -71,7 +78,7 @@ export async function append(
   const order = headers.get("stream-seq") ?? undefined,
     holdMs = holdIn(headers),
     hasNoData = (close ?? holdMs) !== undefined && body.byteLength === 0;
-  const entries = entriesOf(body, contentType);
+  const entries = entriesOf(body, contentType, limits);
   if (!hasNoData && entries.length === 0) throw malformed("the body is empty, or an empty array");
   if (!hasNoData && contentType === "") throw malformed("send the log's type as Content-Type");
   if (order !== undefined && order.length > STREAM_SEQ_CHARS_MAX) {
@@ -79,25 +86,26 @@ export async function append(
   }
   const producer = producerIn(headers, entries),
     mediaType = hasNoData ? undefined : mediaTypeOf(contentType);
-  const written = await store.write(name, {
-    kind: "append",
-    entries,
-    mediaType,
-    producer,
-    order,
-    holdMs,
-    close,
-  });
+  const write: Append = { kind: "append", entries, mediaType, producer, order, holdMs, close };
+  let written = await store.write(name, write);
+  // Producers send several batches at once. They repeat one that came too early, but not at the start of an epoch.
+  for (const pauseMs of OVERTAKING_MS) {
+    if (written.outcome !== "gap" || (written.producer ?? producer)?.epoch === producer?.epoch) break;
+    await sleep(clock, pauseMs);
+    written = await store.write(name, write);
+  }
 
   const { outcome, producer: latest = outcome === "done" ? producer : undefined } = written;
   const refuse = (status: number, why: string, headers?: Record<string, string>): Response =>
     errorResponse(status, outcome === "closed" ? "closed" : "conflict", `cannot ${action}: ${why}`, headers);
+  // The protocol's own producer takes each 409 for a gap, and repeats the batch for ever unless its number is expected.
+  const noGap = producer && { "producer-expected-seq": `${producer.sequence}` };
   switch (outcome) {
     case "closed":
       if (hasNoData && close !== undefined && producer === undefined) break;
-      return refuse(409, "it is closed", tailOf(written));
+      return refuse(409, "it is closed", { ...tailOf(written), ...noGap });
     case "wrong-type":
-      return refuse(409, `its type is not ${shown(contentType)}; HEAD shows it`);
+      return refuse(409, `its type is not ${shown(contentType)}; HEAD shows it`, noGap);
     case "out-of-order":
       return refuse(409, `Stream-Seq ${shown(order)} does not sort after all earlier ones`);
     case "fenced":
