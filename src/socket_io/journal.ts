@@ -14,6 +14,7 @@ import { isOffset } from "../lib/offset.ts";
 import type { Log, LogEntry, LogOptions } from "../log/contract.ts";
 import { bytesOf, type Entry, type Item, JournalWriter } from "./journal_writer.ts";
 import type { AdapterCluster } from "./local_servers.ts";
+import { Opening } from "./opening.ts";
 import { decodeValue, encodeValue } from "./values.ts";
 
 /** The size of the log, and of its copy in memory. Events that are not in the log yet may take as much again. */
@@ -78,6 +79,7 @@ export class Journal<Target extends { readonly flags: { readonly local?: boolean
   readonly #options: LogOptions & { readonly ttlMs: number };
   readonly #keepMs: number;
   readonly #deliver: (event: KeptEvent<Target>) => void;
+  readonly #opened: (start: Cursor | undefined) => void;
   readonly #logged = new Deque<Logged<Target>>();
   readonly #sessions = new Map<string, Item>();
   /** For each server: the events that were delivered here and have not been read from the log. */
@@ -91,13 +93,18 @@ export class Journal<Target extends { readonly flags: { readonly local?: boolean
   #sequence = 0;
   #warnedAt = -Infinity;
   #following: AbortController | undefined;
+  #opening: Opening | undefined;
 
-  /** `deliver` is called for events that only the log has brought. */
+  /**
+   * `deliver` is called for events that only the log has brought. `opened` is called when the `Opening` ends, with its
+   * start if that was found.
+   */
   constructor(
     { log, serving }: Required<Pick<AdapterCluster, "log" | "serving">>,
     namespace: string,
     keepMs: number,
     deliver: (event: KeptEvent<Target>) => void,
+    opened: (start: Cursor | undefined) => void,
   ) {
     this.server = hex(serving.random.bytes(6));
     this.#serving = serving;
@@ -105,6 +112,7 @@ export class Journal<Target extends { readonly flags: { readonly local?: boolean
     this.#options = { ttlMs: 2 * keepMs, retain: { ageMs: keepMs, bytes: JOURNAL_BYTES_MAX } };
     this.#keepMs = keepMs;
     this.#deliver = deliver;
+    this.#opened = opened;
     this.writer = new JournalWriter(
       this.#log,
       this.#options,
@@ -114,13 +122,20 @@ export class Journal<Target extends { readonly flags: { readonly local?: boolean
     );
   }
 
+  get isOpening(): boolean {
+    return this.#opening !== undefined;
+  }
+
   open(): void {
-    if (this.#following === undefined) void this.#follow((this.#following = new AbortController()).signal);
+    if (this.#following !== undefined) return;
+    this.#opening = new Opening(this.#serving.clock.now());
+    void this.#follow((this.#following = new AbortController()).signal);
   }
 
   close(): void {
     this.#following?.abort();
     this.#following = this.position = undefined;
+    this.#endOpening();
   }
 
   /** Keeps an event of this server. Throws if it cannot be encoded. */
@@ -137,6 +152,7 @@ export class Journal<Target extends { readonly flags: { readonly local?: boolean
     const { server, sequence, bytes } = stamp, known = this.#knownOf(server);
     if (sequence <= known.delivered) return false;
     known.delivered = sequence;
+    this.#opening?.delivered(stamp);
     if (sequence <= known.logged) return true;
     const queue = this.#ahead.get(server) ?? new Deque();
     this.#ahead.set(server, queue);
@@ -152,12 +168,13 @@ export class Journal<Target extends { readonly flags: { readonly local?: boolean
 
   /** Must be called when an event was delivered that is not kept. */
   lost(): void {
+    this.#endOpening();
     this.#raiseFloor(`${this.position ?? ""}~`);
   }
 
   /** Where a client stands that has got all that was delivered here. */
   cursor(): Cursor | undefined {
-    if (this.position === undefined) return undefined;
+    if (this.position === undefined) return this.#opening?.cursor();
     const beyond = new Map<string, number>();
     for (const server of this.#ahead.keys()) beyond.set(server, this.deliveredOf(server));
     return { position: this.position, beyond };
@@ -216,6 +233,7 @@ export class Journal<Target extends { readonly flags: { readonly local?: boolean
   trim(): void {
     const oldest = this.#serving.clock.now() - this.#keepMs;
     this.#trimLogged(oldest);
+    if ((this.#opening?.at ?? Infinity) < oldest) this.#endOpening();
     // These are left when a server has died between sending an event and storing it.
     for (const server of this.#ahead.keys()) this.#dropAhead(server, ({ at }) => at < oldest);
     for (const [server, { at }] of this.#known) {
@@ -234,9 +252,10 @@ export class Journal<Target extends { readonly flags: { readonly local?: boolean
         if (!isKept) this.#restart(firstOffset, lastOffset);
         for await (const entry of this.#log.read({ after: isKept ? from : firstOffset, signal })) {
           await this.#read(entry, !isKept && entry.offset <= lastOffset);
-          if (!signal.aborted && (isKept || entry.offset >= lastOffset)) this.position = entry.offset;
+          if (!signal.aborted && (isKept || entry.offset >= lastOffset)) this.#reach(entry.offset);
         }
       } catch (thrown) {
+        if (hasCode(thrown, "unsupported")) this.#endOpening();
         if (hasCode(thrown, "compacted")) this.position = undefined;
         else if (!signal.aborted && !hasCode(thrown, "not-found")) this.warn(thrown);
       }
@@ -248,7 +267,20 @@ export class Journal<Target extends { readonly flags: { readonly local?: boolean
     this.#trimLogged(Infinity);
     for (const known of this.#known.values()) known.logged = 0;
     this.#floor = firstOffset;
-    this.position = firstOffset === lastOffset ? lastOffset : undefined;
+    this.position = undefined;
+    this.#opening?.readsFrom(firstOffset);
+    if (firstOffset === lastOffset) this.#reach(lastOffset);
+  }
+
+  #reach(position: string): void {
+    this.position = position;
+    this.#endOpening(this.#opening?.start);
+  }
+
+  #endOpening(start?: Cursor): void {
+    if (this.#opening === undefined) return;
+    this.#opening = undefined;
+    this.#opened(start);
   }
 
   /** `isOld` is true for an entry from before this server followed the log. Its events are only kept. */
@@ -258,6 +290,7 @@ export class Journal<Target extends { readonly flags: { readonly local?: boolean
     const events = items.filter(([sequence]) => sequence > known.logged).map(([sequence, to, value]) => (
       { server, sequence, to: JSON.parse(to) as Target, data: () => decodeValue(value) as unknown[] }
     ));
+    this.#opening?.read(offset, events);
     const due = isOld ? [] : events.filter(({ to }) => to.flags.local !== true);
     const deadline = clock.now() + Math.min(time + LINK_MS - clock.wallTime(), LINK_MS);
     while ((due.at(-1)?.sequence ?? 0) > known.delivered && clock.now() < deadline) {

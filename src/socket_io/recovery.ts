@@ -1,10 +1,12 @@
 /** Socket.IO's connection state recovery, for one namespace of one server. */
 import { sleep, type Timer } from "../lib/clock.ts";
 import { FlotillaError } from "../lib/errors.ts";
+import { ZERO_OFFSET } from "../lib/offset.ts";
 import { Scheduler } from "../load/scheduler.ts";
 import { warnOfMissingPart } from "../runtime/packages/private_parts.ts";
 import { type Cursor, decodeCursor, encodeCursor, Journal, type KeptEvent, type Stamp } from "./journal.ts";
 import type { AdapterCluster } from "./local_servers.ts";
+import { withStart } from "./opening.ts";
 import { optionsOf, type Target, unwrapRooms, wrapRooms } from "./targets.ts";
 import { encodeValue } from "./values.ts";
 
@@ -13,6 +15,8 @@ const SAVE_MS = 20;
 /** How long a returning client waits for the store, and for the server that may still have its old socket, in ms. */
 const RESTORE_MS = 10_000;
 const RELEASE_MS = 500;
+/** The wait for the store if the client's old server may never have reached it, in ms. */
+const RESTORE_EARLY_MS = 2_000;
 /** How long the events that a client has got from its old server may take to reach this one, in ms. */
 const LATE_MS = 30_000;
 const SESSION_BYTES_MAX = 65_536;
@@ -36,6 +40,8 @@ export interface StoredSession {
   /** The server that had the socket, and its position when the session began. */
   readonly server: string;
   readonly since: string;
+  /** The start of that server, if the session began during its `Opening`. */
+  readonly start?: string | undefined;
   /** When the socket disconnected, in milliseconds since the Unix epoch. Missing while it is connected, or after a crash. */
   readonly leftAt?: number;
 }
@@ -60,6 +66,7 @@ export interface RecoveryHost {
 interface Connected {
   readonly socket: RecoverableSocket;
   readonly since: string;
+  start: string | undefined;
   /** Set if the socket's end must not end its session. */
   isKept?: boolean;
 }
@@ -71,6 +78,8 @@ export class Recovery {
   readonly #durationMs: number;
   readonly #connected = new Map<string, Connected>();
   readonly #changed = new Set<Connected>();
+  /** The sessions that began during the journal's `Opening`, each with its stored form if the client has left. */
+  readonly #early = new Map<Connected, StoredSession | undefined>();
   /** The sessions that were restored, while their sockets pass the middleware. */
   readonly #returning = new Map<string, { readonly session: StoredSession; readonly cursor: Cursor }>();
   /** For each server: the sockets that have more of its events than this one, with their last sequence. */
@@ -88,7 +97,15 @@ export class Recovery {
     // Sessions are stored again after half of the duration, so that one survives a crash for the whole of it.
     this.journal = new Journal(cluster, host.namespace, Math.ceil(1.5 * this.#durationMs), (event) => {
       this.#deliver(event, event.to, event.data());
-    });
+    }, (start) => this.#opened(start && encodeCursor(start)));
+  }
+
+  #opened(start: string | undefined): void {
+    for (const [connected, left] of start === undefined ? [] : this.#early) {
+      connected.start = start;
+      this.#save(connected, { ...left ?? this.#sessionOf(connected), start });
+    }
+    this.#early.clear();
   }
 
   open(): void {
@@ -158,8 +175,12 @@ export class Recovery {
   changed(sid: string): void {
     const socket = this.#host.socket(sid);
     if (socket?.pid === undefined) return;
-    const connected = this.#connected.get(sid) ??
-      { socket, since: this.#arrive(sid) ?? this.journal.position ?? "" };
+    let connected = this.#connected.get(sid);
+    if (connected === undefined) {
+      const { since = this.journal.position ?? "", start } = this.#arrive(sid) ?? {};
+      connected = { socket, since, start };
+      if (this.journal.isOpening) this.#early.set(connected, undefined);
+    }
     this.#connected.set(sid, connected);
     if (this.#changed.size === 0) this.#serving.clock.timer(SAVE_MS, () => this.#saveChanged()).unref?.();
     this.#changed.add(connected);
@@ -170,7 +191,9 @@ export class Recovery {
     const connected = this.#connected.get(sid);
     if (connected === undefined || connected.isKept) return;
     connected.isKept = true;
-    this.#save(connected, { ...this.#sessionOf(connected), leftAt: this.#serving.clock.wallTime() });
+    const left = { ...this.#sessionOf(connected), leftAt: this.#serving.clock.wallTime() };
+    if (this.#early.has(connected)) this.#early.set(connected, left);
+    this.#save(connected, left);
   }
 
   /** Must be called when a socket is gone, also if it has never connected. */
@@ -180,6 +203,7 @@ export class Recovery {
     this.#connected.delete(sid);
     if (connected === undefined) return;
     this.#changed.delete(connected);
+    if (this.#early.get(connected) === undefined) this.#early.delete(connected);
     if (!connected.isKept) this.#save(connected, null);
   }
 
@@ -201,10 +225,12 @@ export class Recovery {
 
   /** Resolves with null unless the client can get all that it has missed. */
   async restore(pid: string, offset: string): Promise<RestoredSession | null> {
-    const cursor = decodeCursor(offset), { clock } = this.#serving;
-    if (cursor === undefined || !await this.journal.catchUp(RESTORE_MS)) return null;
+    const given = decodeCursor(offset), isEarly = given?.position === ZERO_OFFSET, { clock } = this.#serving;
+    if (given === undefined || !await this.journal.catchUp(isEarly ? RESTORE_EARLY_MS : RESTORE_MS)) return null;
     const stored = this.journal.session(pid) as StoredSession | null | undefined;
-    if (!stored || cursor.position < stored.since) return null;
+    const start = isEarly ? decodeCursor(stored?.start ?? "") : undefined;
+    const cursor = isEarly ? start && withStart(given, start) : given;
+    if (!stored || cursor === undefined || cursor.position < stored.since) return null;
     const { sid, leftAt } = stored;
     if (leftAt !== undefined && clock.wallTime() - leftAt > this.#durationMs) return null;
     const releasing = leftAt === undefined && !this.#connected.has(sid)
@@ -234,8 +260,8 @@ export class Recovery {
     });
   }
 
-  /** Sends a returning client what was emitted while it passed the middleware. Returns when its session began. */
-  #arrive(sid: string): string | undefined {
+  /** Sends a returning client what was emitted while it passed the middleware. Returns its session. */
+  #arrive(sid: string): StoredSession | undefined {
     const { session, cursor } = this.#returning.get(sid) ?? {};
     if (session === undefined || cursor === undefined) return undefined;
     this.#returning.delete(sid);
@@ -254,11 +280,11 @@ export class Recovery {
         () => (further.delete(sid), further.size > 0 || this.#further.delete(server)),
       ).unref?.();
     }
-    return session.since;
+    return session;
   }
 
-  #sessionOf({ socket: { id, rooms, data }, since }: Connected): StoredSession {
-    return { sid: id, rooms: wrapRooms(rooms), data, server: this.journal.server, since };
+  #sessionOf({ socket: { id, rooms, data }, since, start }: Connected): StoredSession {
+    return { sid: id, rooms: wrapRooms(rooms), data, server: this.journal.server, since, ...start && { start } };
   }
 
   #saveChanged(): void {

@@ -29,10 +29,8 @@ async function start(count, recovery = {}, adapterOptions = {}) {
     socket.data.name = "Ann";
     socket.join("room");
     client.on("news", (value) => heard.push(value));
-    // A server that has just started gives no offsets yet.
-    let offset;
-    client.on("hello", (given) => offset = given);
-    await until("an offset", () => (socket.emit("hello"), offset !== undefined));
+    socket.emit("hello");
+    await new Promise((resolve) => client.once("hello", resolve));
     const connectTo = (next) => {
       client.io.uri = next.url;
       client.connect();
@@ -117,6 +115,49 @@ test("a server that has started meanwhile recovers a client, too", async () => {
   const late = await all.add((await all.nodes.add("z")).cluster);
   expect([(await connectTo(late)).recovered, heard]).toEqual([true, ["missed"]]);
 }, 20_000);
+
+test.each([0, 1])(
+  "a client that comes and goes before its server has read the log recovers on server %i, without earlier events",
+  async (at) => {
+    await using all = await start(1);
+    const [old] = all.servers, [cluster] = all.nodes.clusters, { store } = cluster.serving.logs, { read } = store;
+    const witness = await all.enter(old), gate = Promise.withResolvers();
+    const isStored = (text) => async () =>
+      (await cluster.log("socket.io/%2F").last(100)).some(({ data }) => Buffer.from(data).includes(text));
+    old.emit("news", "earlier");
+    await until("the earlier event to be stored", isStored("earlier"));
+    store.read = async (name, query) => (query.limit === 0 && await gate.promise, read.call(store, name, query));
+    const fresh = await all.add(cluster), { heard, leave, connectTo } = await all.enter(fresh);
+    old.emit("news", "seen");
+    await until("the event", () => heard.length === 1);
+    await leave();
+    old.emit("news", "missed");
+    await fresh.of("/").adapter.serverCount();
+    fresh.emit("news", "its own");
+    await until("the events", () => witness.heard.length === 4);
+    await until("the events to be stored", isStored("its own"));
+    gate.resolve();
+    await until("the session to be complete", isStored("start"));
+    expect([(await connectTo(all.servers[at])).recovered, heard.toSorted()])
+      .toEqual([true, ["its own", "missed", "seen"]]);
+  },
+);
+
+test("the first client of a new namespace recovers", async () => {
+  await using all = await start(1);
+  const [io] = all.servers, heard = [];
+  io.of(/^\/team-/).on("connection", (socket) => socket.recovered || socket.emit("welcome"));
+  const client = connect(`${io.url}/team-1`, { transports: ["websocket"], forceNew: true, reconnection: false });
+  const next = (event) => new Promise((resolve) => client.once(event, resolve));
+  all.clients.push(client.on("news", (value) => heard.push(value)));
+  await next("welcome");
+  client.io.engine.close();
+  await until("the disconnect", () => io.of("/team-1").sockets.size === 0 && !client.connected);
+  io.of("/team-1").emit("news", "missed");
+  client.connect();
+  await next("connect");
+  expect([client.recovered, heard]).toEqual([true, ["missed"]]);
+});
 
 test.each([0, 1])("a client whose old socket still seems open takes its place, on server %i", async (at) => {
   await using all = await start(2);
