@@ -31,7 +31,7 @@ const EXPORTED = {
   testing: "src/testing",
 };
 /** The entry points that load no prelude, because they also run in browsers or on hosts that are not nodes. */
-const WITHOUT_PRELUDE = ["client", "events", "jwt", "react", "ai"];
+const WITHOUT_PRELUDE = ["client", "events", "jwt", "react", "ai", "ai/react"];
 
 const options = {
   compilerOptions: {
@@ -81,7 +81,7 @@ function writeEntryPoints() {
   const command = '#!/usr/bin/env node\nimport "./prelude.js";\nawait import("./cli/main.js");\n';
   writeFileSync(join(dist, "bin.js"), command, { mode: 0o755 });
   for (const name of WITHOUT_PRELUDE) {
-    writeFileSync(join(root, "entry", `${name}.js`), `export * from "../dist/src/${name}/mod.js";\n`);
+    writeFileSync(join(root, "entry", `${name.replace("/", "_")}.js`), `export * from "../dist/src/${name}/mod.js";\n`);
   }
 }
 

@@ -156,6 +156,14 @@ export const LIMITS = {
     ["`Stream-Seq`", `${count(constant("STREAM_SEQ_CHARS_MAX"))} characters`, "status 400"],
     ["bodies that clients are appending on a node", bytes(constant("CLIENT_BODIES_BYTES_MAX")), "status 503"],
   ],
+  "`useAssistant`": [
+    ["silence during an answer", `${time(constant("QUIET_MS", "react/answer.ts"))}, and ${time(constant("PROBE_MS", "react/answer.ts"))} for a sign of life`, "it connects again"],
+    ["getting a token, connecting and signing in", time(constant("DIAL_MS", "react/dialer.ts")), "it tries again"],
+    ["refused tokens in a row", count(constant("TOKEN_REFUSALS_MAX")), "`unauthorized`"],
+    ["attempts to deliver a stop", count(constant("STOP_ATTEMPTS_MAX")), "it tries again when the page is shown or online"],
+    ["answers of a chat that can be resumed", `the latest ${count(constant("INDEXED_ANSWERS"))}`, "`not-found`"],
+    ["a stopped answer that ignores its `signal`", time(constant("STOPPING_MS", "ai/stopping.ts")), "its stream is cancelled"],
+  ],
   "Logs in Redis": [
     ["waiting for Redis or a new master", time(constant("REDIS_WAIT_MS_MAX")), "`unavailable`"],
     ["waiting for an answer of Redis", time(constant("REDIS_SILENCE_MS")), "a write gets `timeout`; a read is repeated"],

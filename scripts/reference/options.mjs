@@ -52,6 +52,7 @@ const SECTIONS = [
   ["`client.subscribe`", ["SubscriptionOptions"], {}],
   ["`jwt`", ["JwtOptions"], {}],
   ["`chatServer`", ["ChatServerOptions"], {}],
+  ["`useAssistant`", ["AssistantSettings"], {}],
   ["`createResumableStreamContext`", ["ResumableStreamOptions"], {}],
 ];
 
@@ -60,7 +61,7 @@ export function withPublicTypes(use) {
   const api = new API({ cwd: root });
   try {
     const [{ checker, program }] = api.updateSnapshot({ openProject: `${root}/tsconfig.json` }).getProjects();
-    const exported = ["mod.ts", "src/jwt/mod.ts", "src/ai/mod.ts"].flatMap((file) =>
+    const exported = ["mod.ts", "src/jwt/mod.ts", "src/ai/mod.ts", "src/ai/react/mod.ts"].flatMap((file) =>
       checker.getExportsOfModule(checker.getSymbolAtLocation(program.getSourceFile(`${root}/${file}`)))
     );
     const propertiesOf = (type) => {

@@ -1,6 +1,7 @@
 /**
  * Keeps the answers of chats. Each answer is the log `chats/KEY/ID`, with one chunk in each entry. The log `chats/KEY`
- * names the latest one. The key is a digest of the user and the chat's id, so no user can reach another's chat.
+ * names the latest ones. The key is a digest of the user and the chat's id, so no user can reach another's chat. If the
+ * question has an id, `ID` begins with it and a dot.
  */
 import type { UIMessage, UIMessageChunk } from "ai";
 import type { Cluster } from "../cluster/contract.ts";
@@ -10,6 +11,14 @@ import { chunksOf } from "./earlier_parts.ts";
 
 /** Begins an entry that only a page that resumes needs. */
 export const FOR_RESUMING = "+";
+
+/** How many of a chat's answers can be found by the id of their question. */
+const INDEXED_ANSWERS = 16;
+
+/** Returns the id of the question that the log answers, if that had one. */
+export function questionIdOf({ name }: Log): string | undefined {
+  return /\/(\w+)\.[^/]+$/.exec(name)?.[1];
+}
 
 export class ChatAnswers {
   readonly #cluster: Pick<Cluster, "log">;
@@ -29,19 +38,21 @@ export class ChatAnswers {
     return new ChatAnswers(cluster, hex(new Uint8Array(digest, 0, 16)));
   }
 
-  /** Resolves with the latest answer if it is still kept. */
-  async latest(): Promise<{ readonly log: Log; readonly isOpen: boolean } | undefined> {
-    const [entry] = await this.#index.last(1);
+  /** Resolves with the latest answer if it is still kept. With `questionId`, only answers to that question count. */
+  async latest(questionId?: string): Promise<{ readonly log: Log; readonly isOpen: boolean } | undefined> {
+    const entry = (await this.#index.last(INDEXED_ANSWERS))
+      .findLast(({ data }) => questionId === undefined || String(data).startsWith(`${questionId}.`));
     const log = entry && this.#cluster.log(`${this.#index.name}/${entry.data}`), info = await log?.info();
     return log && info && { log, isOpen: info.state === "open" };
   }
 
   /** Makes a new answer the latest one, and stops the one before it. The caller must end `writable`. */
-  async begin(ttlMs: number): Promise<{ readonly log: Log; readonly writable: WritableStream<string> }> {
-    const id = crypto.randomUUID(), log = this.#cluster.log(`${this.#index.name}/${id}`);
+  async begin(ttlMs: number, questionId?: string): Promise<{ readonly log: Log; readonly writable: WritableStream<string> }> {
+    const id = (questionId === undefined ? "" : `${questionId}.`) + crypto.randomUUID();
+    const log = this.#cluster.log(`${this.#index.name}/${id}`);
     const [earlier] = await Promise.all([
       this.latest(),
-      this.#index.create({ ttlMs, retain: { entries: 1 } }),
+      this.#index.create({ ttlMs, retain: { entries: INDEXED_ANSWERS } }),
     ]);
     const writable = log.writable({ ttlMs });
     try {

@@ -13,8 +13,10 @@ import { consoleLogger, type Logger } from "../lib/logger.ts";
 import { callable, checkOptions, LOGGER_RULE, type OptionRules } from "../lib/option_rules.ts";
 import type { Log } from "../log/contract.ts";
 import { loadAi } from "../runtime/packages/ai.ts";
-import { ChatAnswers, entriesFor, FOR_RESUMING } from "./answers.ts";
+import { ChatAnswers, entriesFor, FOR_RESUMING, questionIdOf } from "./answers.ts";
 import { TTL_RULE } from "./resumable.ts";
+import { pipeUntilStopped } from "./stopping.ts";
+import { isQuestionId, NOT_AVAILABLE, QUESTION_HEADER } from "./wire.ts";
 
 const HOUR_MS = 3_600_000;
 /** How many answers one connection may follow at once. */
@@ -98,11 +100,11 @@ export function chatServer<Message extends UIMessage = UIMessage>(
     logger.error("the answer in a chat failed", describeThrown(thrown));
   let ai: ReturnType<typeof loadAi> | undefined;
 
-  async function begin(answers: ChatAnswers, request: Omit<ChatRequest<Message>, "signal">): Promise<Log> {
-    const { log, writable } = await answers.begin(ttlMs), signal = log.stopped;
+  async function begin(answers: ChatAnswers, request: Omit<ChatRequest<Message>, "signal">, questionId: string | undefined): Promise<Log> {
+    const { log, writable } = await answers.begin(ttlMs, questionId), signal = log.stopped;
     const produce = async (): Promise<void> => {
       const answer = await respond({ ...request, signal });
-      await answer.pipeThrough(entriesFor(request.messages)).pipeTo(writable, { signal });
+      await pipeUntilStopped(answer.pipeThrough(entriesFor(request.messages)), writable, signal);
     };
     // Does nothing while the pipe has the stream. Before that, `respond` may be waiting for something else.
     const end = (): Promise<void> => writable.abort().catch(() => {});
@@ -120,10 +122,16 @@ export function chatServer<Message extends UIMessage = UIMessage>(
     identity: ChatRequest["identity"],
   ): Promise<Log | undefined> {
     const answers = await ChatAnswers.of(cluster, identity.userId, frame.id);
-    if (frame.type === "resume") return (await answers.latest())?.log;
+    const header = frame.headers[QUESTION_HEADER], questionId = isQuestionId(header) ? header : undefined;
+    if (frame.type === "resume") return (await answers.latest(questionId))?.log;
+    const existing = async (): Promise<Log | undefined> =>
+      questionId === undefined ? undefined : (await answers.latest(questionId))?.log;
+    const repeated = await existing();
+    if (repeated !== undefined) return repeated;
     const { type: _type, requestId: _requestId, ...question } = frame;
     const verdict = allow === undefined || await allow({ ...question, identity });
-    if (verdict === true) return await begin(answers, { ...question, identity });
+    // The page may have repeated the question while `allow` was running.
+    if (verdict === true) return allow && await existing() || await begin(answers, { ...question, identity }, questionId);
     throw new FlotillaError("unauthorized", (verdict && verdict.refuse) || "You may not ask this.");
   }
 
@@ -160,7 +168,7 @@ export function chatServer<Message extends UIMessage = UIMessage>(
         if (hasCode(thrown, "unauthorized")) return void await fail(thrown.message);
         if (!hasCode(thrown, "producer-failed")) report(thrown);
         await fail(
-          hasCode(thrown, "producer-failed") ? "The answer has failed." : "The answer is not available.",
+          hasCode(thrown, "producer-failed") ? "The answer has failed." : NOT_AVAILABLE,
         );
       }).finally(() => {
         own.delete(requestId);
@@ -182,14 +190,14 @@ async function relay(
 ): Promise<void> {
   const log = await turn.log, frameOf = (type: string): string => JSON.stringify({ type, requestId });
   if (log === undefined) return void await send(frameOf("no-active"));
-  if (!await send(frameOf("start"))) return;
+  if (!await send(JSON.stringify({ type: "start", requestId, questionId: questionIdOf(log) }))) return;
   const sent: Promise<unknown>[] = [], lost = new AbortController();
   let sequence = -1;
   try {
     for await (const { data } of log.read({ signal: AbortSignal.any([turn.leaving.signal, lost.signal]) })) {
       const isEarlier = (data as string).startsWith(FOR_RESUMING);
       if ((isEarlier && known === undefined) || ++sequence <= (known ?? -1)) continue;
-      const frame = `${frameOf("chunk").slice(0, -1)},"sequence":${sequence},"chunk":${
+      const frame = `${frameOf("chunk").slice(0, -1)},"sequence":${sequence},${isEarlier ? '"isEarlier":true,' : ""}"chunk":${
         data.slice(isEarlier ? 1 : 0)
       }}`;
       sent.push(

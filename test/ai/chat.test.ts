@@ -12,7 +12,7 @@ const usage = { inputTokens: { total: 1 }, outputTokens: { total: 1 } };
 
 /** Starts nodes with a model whose words the test speaks: `answers` has one entry for each call of it. */
 async function start(count, respond, allow) {
-  const answers = [], transports = [], logged = [];
+  const answers = [], transports = [], logged = [], saved = [];
   const model = new MockLanguageModelV4({
     doStream: async ({ abortSignal }) => ({
       stream: new ReadableStream({
@@ -35,6 +35,7 @@ async function start(count, respond, allow) {
     toUIMessageStream({
       stream:
         streamText({ model, messages: await convertToModelMessages(messages), abortSignal: signal }).stream,
+      onEnd: ({ responseMessage, isAborted }) => void saved.push([responseMessage.parts.at(-1)?.text, isAborted]),
     });
   const logger = { ...silentLogger, error: (_, { reason }) => logged.push(reason) };
   const nodes = await LogNodes.start(count, {}, chatServer({ respond, allow, logger }));
@@ -52,6 +53,7 @@ async function start(count, respond, allow) {
     nodes: nodes.nodes,
     answers,
     logged,
+    saved,
     page,
     /** Asks on a new page, and resolves when the answer has begun with "one". */
     async ask(at) {
@@ -99,6 +101,27 @@ test("the stop button stops the model from another node", async () => {
     () => all.answers[0].signal.aborted && first.status === "ready",
   );
   expect([textsOf(first), all.logged]).toEqual([["Hi", "one"], []]);
+});
+
+test("onEnd gets a stopped answer, and is told that it was stopped", async () => {
+  await using all = await start(1);
+  await (await all.ask(0)).stop();
+  await until("onEnd", () => all.saved.length > 0);
+  expect(all.saved).toEqual([["one", true]]);
+});
+
+test("an answer that ignores its signal is cancelled after a stop", async () => {
+  let isCancelled = false, source;
+  await using all = await start(1, () =>
+    new ReadableStream({ start: (controller) => void (source = controller), cancel: () => void (isCancelled = true) }));
+  const chat = all.page(0);
+  void chat.sendMessage({ text: "Hi" });
+  await until("the question", () => source !== undefined);
+  await chat.stop();
+  await until("the cancellation", () => {
+    for (let count = 0; count < 100 && !isCancelled; count++) source.enqueue({ type: "start-step" });
+    return isCancelled;
+  });
 });
 
 test("the stop button also ends an answer that has not begun", async () => {

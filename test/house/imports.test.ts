@@ -446,6 +446,7 @@ describe("the library without its runtime adapters", () => {
         if (kind === "type" || specifier.startsWith(".")) continue;
         // Hooks must use the application's own copy of React, so a copy from `npm:` would not help.
         if (file === "src/react/mod.ts" && specifier === "react") continue;
+        if (file === "src/ai/react/mod.ts" && ["react", "@ai-sdk/react"].includes(specifier)) continue;
         const name = specifier.replace(/^npm:/, "").split("/").slice(0, specifier.includes("@") ? 2 : 1).join(
           "/",
         );

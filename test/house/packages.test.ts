@@ -80,7 +80,7 @@ describe("packages", () => {
         .map(([, name = "", version = ""]) => ({ file, name, version }))
     );
     expect(new Set(found.map(({ name }) => name))).toEqual(
-      new Set(Object.keys(allowed).filter((name) => name !== "react" && !OF_THE_COMMAND.includes(name))),
+      new Set(Object.keys(allowed).filter((name) => !["react", "@ai-sdk/react"].includes(name) && !OF_THE_COMMAND.includes(name))),
     );
     // package.json may allow several version ranges (`a || b`). Deno rejects that syntax in an import, so
     // each import must use just one of the ranges.
@@ -96,7 +96,7 @@ describe("packages", () => {
     const tried = [...source.matchAll(/try \{(.*?)\} catch/gs)].join("");
     const importsIn = (text: string, name: string): number => text.split(`await import("${name}`).length - 1;
     // These need no `try`, because each belongs to one module, which only applications with that package import.
-    const alwaysThere = ["socket.io-adapter", "react"];
+    const alwaysThere = ["socket.io-adapter", "react", "@ai-sdk/react"];
     const names = Object.keys(manifest.peerDependenciesMeta).filter((name) => !alwaysThere.includes(name));
     for (const name of names) {
       expect(importsIn(source, name)).toBeGreaterThan(0);

@@ -5,6 +5,7 @@ import process from "node:process";
 import { createUIMessageStream, readUIMessageStream, WebSocketChatTransport } from "ai";
 import { attach, createCluster, FlotillaError } from "flotilla";
 import { chatServer, createResumableStreamContext } from "flotilla/ai";
+import { useAssistant } from "flotilla/ai/react";
 import { createClient } from "flotilla/client";
 import { defineEvents, typed } from "flotilla/events";
 import { jwt } from "flotilla/jwt";
@@ -54,6 +55,8 @@ assert.equal(
   renderToString(createElement(FlotillaProvider, null, createElement(() => useChannel("room").status))),
   "loading",
 );
+
+assert.equal(renderToString(createElement(() => useAssistant({ id: "chat" }).status)), "ready");
 
 const transport = new WebSocketChatTransport({ url: `ws://${host}/ws`, params: { token } });
 const messages = [{ id: "1", role: "user", parts: [{ type: "text", text: "The sky?" }] }];

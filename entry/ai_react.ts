@@ -1,0 +1,1 @@
+export * from "../src/ai/react/mod.ts";

@@ -1,0 +1,105 @@
+/** One WebSocket, whose messages are awaited one by one. */
+import type { Clock } from "../../lib/clock.ts";
+import { Deque } from "../../lib/collections/deque.ts";
+import { onAbort } from "../../lib/on_abort.ts";
+import { ABNORMAL } from "../../net/close_codes.ts";
+
+/** A message that is a JSON object. All other messages are dropped: they are meant for other clients of the user. */
+export type Frame = Readonly<Record<string, unknown>>;
+
+/** Ends an attempt, after which another one may succeed. `code` is a close code. */
+export class Lost extends Error {
+  readonly code: number;
+
+  constructor(code: number = ABNORMAL) {
+    super(`the connection has ended with ${code}`);
+    this.code = code;
+  }
+}
+
+export class Line {
+  readonly #socket: WebSocket;
+  readonly #clock: Pick<Clock, "timer">;
+  readonly #frames = new Deque<Frame>();
+  readonly #forgetSignal: () => void;
+  #isOpen = false;
+  #lost: Lost | undefined;
+  #changed: (() => void) | undefined;
+
+  /** The line closes when `signal` fires. */
+  constructor(socket: WebSocket, clock: Pick<Clock, "timer">, signal: AbortSignal) {
+    this.#socket = socket;
+    this.#clock = clock;
+    socket.onopen = () => {
+      this.#isOpen = true;
+      this.#changed?.();
+    };
+    socket.onmessage = ({ data }) => {
+      const frame = objectIn(data);
+      if (frame === undefined) return;
+      this.#frames.pushBack(frame);
+      this.#changed?.();
+    };
+    socket.onclose = ({ code }) => this.close(code);
+    // Once the socket is open, `close` follows with the code.
+    socket.onerror = () => void (this.#isOpen || this.close());
+    this.#forgetSignal = onAbort(signal, () => this.close());
+  }
+
+  get protocol(): string {
+    return this.#socket.protocol;
+  }
+
+  /** How many bytes have yet to leave. */
+  get unsentBytes(): number {
+    return this.#socket.bufferedAmount;
+  }
+
+  /** Resolves with whether the handshake has succeeded. */
+  async opened(): Promise<boolean> {
+    while (!this.#isOpen && this.#lost === undefined) await this.#change();
+    return this.#isOpen;
+  }
+
+  send(text: string): void {
+    if (this.#lost === undefined) this.#socket.send(text);
+  }
+
+  /** Resolves with undefined after `timeoutMs` without a frame, or at `interrupt()`. Rejects with `Lost`. */
+  async next(timeoutMs: number): Promise<Frame | undefined> {
+    if (this.#frames.size === 0 && this.#lost === undefined) {
+      const timer = this.#clock.timer(timeoutMs, () => this.interrupt());
+      await this.#change();
+      timer.cancel();
+    }
+    if (this.#frames.size === 0 && this.#lost !== undefined) throw this.#lost;
+    return this.#frames.popFront();
+  }
+
+  interrupt(): void {
+    this.#changed?.();
+  }
+
+  /** Does not wait for the other side, which may be gone. */
+  close(code?: number): void {
+    if (this.#lost !== undefined) return;
+    this.#lost = new Lost(code);
+    this.#forgetSignal();
+    this.#socket.onmessage = null;
+    this.#socket.close();
+    this.#changed?.();
+  }
+
+  #change(): Promise<void> {
+    return new Promise((resolve) => this.#changed = resolve);
+  }
+}
+
+/** Returns undefined unless `text` is a JSON object. */
+export function objectIn(text: unknown): Frame | undefined {
+  try {
+    return typeof text === "string" && text.startsWith("{") ? JSON.parse(text) : undefined;
+  } catch {
+    return undefined;
+  }
+}
