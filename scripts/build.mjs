@@ -81,7 +81,10 @@ function writeEntryPoints() {
   const command = '#!/usr/bin/env node\nimport "./prelude.js";\nawait import("./cli/main.js");\n';
   writeFileSync(join(dist, "bin.js"), command, { mode: 0o755 });
   for (const name of WITHOUT_PRELUDE) {
-    writeFileSync(join(root, "entry", `${name.replace("/", "_")}.js`), `export * from "../dist/src/${name}/mod.js";\n`);
+    writeFileSync(
+      join(root, "entry", `${name.replace("/", "_")}.js`),
+      `export * from "../dist/src/${name}/mod.js";\n`,
+    );
   }
 }
 

@@ -47,7 +47,10 @@ export class ChatAnswers {
   }
 
   /** Makes a new answer the latest one, and stops the one before it. The caller must end `writable`. */
-  async begin(ttlMs: number, questionId?: string): Promise<{ readonly log: Log; readonly writable: WritableStream<string> }> {
+  async begin(
+    ttlMs: number,
+    questionId?: string,
+  ): Promise<{ readonly log: Log; readonly writable: WritableStream<string> }> {
     const id = (questionId === undefined ? "" : `${questionId}.`) + crypto.randomUUID();
     const log = this.#cluster.log(`${this.#index.name}/${id}`);
     const [earlier] = await Promise.all([

@@ -100,7 +100,11 @@ export function chatServer<Message extends UIMessage = UIMessage>(
     logger.error("the answer in a chat failed", describeThrown(thrown));
   let ai: ReturnType<typeof loadAi> | undefined;
 
-  async function begin(answers: ChatAnswers, request: Omit<ChatRequest<Message>, "signal">, questionId: string | undefined): Promise<Log> {
+  async function begin(
+    answers: ChatAnswers,
+    request: Omit<ChatRequest<Message>, "signal">,
+    questionId: string | undefined,
+  ): Promise<Log> {
     const { log, writable } = await answers.begin(ttlMs, questionId), signal = log.stopped;
     const produce = async (): Promise<void> => {
       const answer = await respond({ ...request, signal });
@@ -131,7 +135,9 @@ export function chatServer<Message extends UIMessage = UIMessage>(
     const { type: _type, requestId: _requestId, ...question } = frame;
     const verdict = allow === undefined || await allow({ ...question, identity });
     // The page may have repeated the question while `allow` was running.
-    if (verdict === true) return allow && await existing() || await begin(answers, { ...question, identity }, questionId);
+    if (verdict === true) {
+      return allow && await existing() || await begin(answers, { ...question, identity }, questionId);
+    }
     throw new FlotillaError("unauthorized", (verdict && verdict.refuse) || "You may not ask this.");
   }
 
@@ -197,9 +203,9 @@ async function relay(
     for await (const { data } of log.read({ signal: AbortSignal.any([turn.leaving.signal, lost.signal]) })) {
       const isEarlier = (data as string).startsWith(FOR_RESUMING);
       if ((isEarlier && known === undefined) || ++sequence <= (known ?? -1)) continue;
-      const frame = `${frameOf("chunk").slice(0, -1)},"sequence":${sequence},${isEarlier ? '"isEarlier":true,' : ""}"chunk":${
-        data.slice(isEarlier ? 1 : 0)
-      }}`;
+      const frame = `${frameOf("chunk").slice(0, -1)},"sequence":${sequence},${
+        isEarlier ? '"isEarlier":true,' : ""
+      }"chunk":${data.slice(isEarlier ? 1 : 0)}}`;
       sent.push(
         send(frame).then((hasArrived) => hasArrived || lost.abort(null), (thrown) => lost.abort(thrown)),
       );

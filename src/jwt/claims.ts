@@ -100,6 +100,8 @@ export function authorize({ identity, kind, name, action }: ChannelAccess): bool
     string,
     string[] | null,
   ][];
-  const isAllowed = rights.some(([pattern, actions]) => actions?.includes(action) && matcherOf(pattern)(name));
+  const isAllowed = rights.some(([pattern, actions]) =>
+    actions?.includes(action) && matcherOf(pattern)(name)
+  );
   return isAllowed && action === "subscribe" && claims.info !== undefined ? { info: claims.info } : isAllowed;
 }

@@ -58,7 +58,10 @@ export function publicKey(key: string | object, logger: Logger): Keys {
   const reason = `publicKey ${keyFor.problem}`;
   if (typeof key === "string" && !keyFor.isTolerated) refuse(reason);
   logger.warn("all tokens will be refused", { reason });
-  return { algorithms: FOR_PUBLIC_KEYS, keyFor: () => Promise.reject(new TypeError(reason)) };
+  return {
+    algorithms: FOR_PUBLIC_KEYS,
+    keyFor: () => Promise.reject(new FlotillaError("malformed", reason)),
+  };
 }
 
 /** The keys that the server gave last stay in use until it gives new ones. */
@@ -112,10 +115,12 @@ async function load(url: URL): Promise<CompactVerifyGetKey> {
     signal: AbortSignal.timeout(KEY_SERVER_MS_MAX),
   });
   const body: unknown = await response.json().catch(() => undefined);
-  if (response.status !== 200) throw new TypeError(`the answer has the status ${response.status}, not 200`);
+  if (response.status !== 200) {
+    throw new FlotillaError("unavailable", `the answer has the status ${response.status}, not 200`);
+  }
   const keys = keyInObject(Object(body));
   if (typeof keys === "function") return keys;
-  throw new TypeError(`the answer ${keys.problem}`);
+  throw new FlotillaError("unavailable", `the answer ${keys.problem}`);
 }
 
 export function refuse(problem: string): never {

@@ -120,7 +120,7 @@ export function jwt(options: JwtOptions): JwtHandlers {
         const identity = identityOf(claims);
         return (identity.expiresAt ?? Infinity) > clock.wallTime() ? identity : expired();
       } catch (thrown) {
-        if (thrown instanceof FlotillaError) throw thrown;
+        if (thrown instanceof FlotillaError && thrown.code !== "malformed") throw thrown;
         return log((thrown as { code?: string }).code, reasonOf(thrown));
       }
     },

@@ -1,7 +1,7 @@
 /** Reads public keys in the forms in which identity providers publish them, and people paste them. */
 import type { CompactVerifyGetKey, CryptoKey, JWK } from "jose";
 import { fromBase64 } from "../lib/codec/base64.ts";
-import { reasonOf } from "../lib/errors.ts";
+import { FlotillaError, reasonOf } from "../lib/errors.ts";
 import { isPlainObject } from "../lib/plain_object.ts";
 import { jose } from "../runtime/packages/jose.ts";
 import { pemOf } from "./der.ts";
@@ -27,11 +27,15 @@ export function keyInText(given: string): CompactVerifyGetKey | KeyProblem {
   if (pem !== undefined && pem !== "private") return keyInPem(pem);
   const isTolerated = label === "PUBLICKEY" || label === "CERTIFICATE";
   if (pem === "private" || text.includes("PRIVATE KEY")) return { problem: PRIVATE, isTolerated };
-  if (text.includes("-----BEGIN")) return { problem: "is damaged or cut off; copy all its lines", isTolerated };
+  if (text.includes("-----BEGIN")) {
+    return { problem: "is damaged or cut off; copy all its lines", isTolerated };
+  }
   const decoded = new TextDecoder().decode(bytes);
   if (/^\s*(-----BEGIN|\{")/.test(decoded)) return keyInText(decoded);
   if (/^https?:/.test(text)) return { problem: "is a URL; pass it as jwksUrl" };
-  if (/^(ssh|ecdsa)-/.test(text)) return { problem: "is a key of SSH; convert it with: ssh-keygen -e -m PKCS8" };
+  if (/^(ssh|ecdsa)-/.test(text)) {
+    return { problem: "is a key of SSH; convert it with: ssh-keygen -e -m PKCS8" };
+  }
   if (/\.\w{3,4}$/.test(text)) return { problem: "is a path; pass the content of the file" };
   return { problem: `${FORMS}; pass a shared secret as secret` };
 }
@@ -50,8 +54,10 @@ export function keyInObject(key: object): CompactVerifyGetKey | KeyProblem {
   }
   return (header, token) => {
     const keyFor = byId.get(header.kid ?? "");
-    if (typeof keyFor !== "function") throw new jose.errors.JWKSNoMatchingKey();
-    return keyFor(header, token);
+    // The same error as a key set's, after which a key server is asked again.
+    return typeof keyFor === "function"
+      ? keyFor(header, token)
+      : Promise.reject(new jose.errors.JWKSNoMatchingKey());
   };
 }
 
@@ -68,7 +74,10 @@ function keyInPem(pem: string): CompactVerifyGetKey {
   const imported = new Map<string, Promise<CryptoKey>>();
   return ({ alg }) => {
     const key = imported.get(alg) ?? read(pem, alg).catch((thrown) => {
-      throw new TypeError(`it is signed with ${alg}, and the public key is not for that: ${reasonOf(thrown)}`);
+      throw new FlotillaError(
+        "malformed",
+        `it is signed with ${alg}, and the public key is not for that: ${reasonOf(thrown)}`,
+      );
     });
     imported.set(alg, key);
     return key;

@@ -9,7 +9,7 @@ import {
   type BroadcastOptions,
 } from "../runtime/packages/socket_io_adapter.ts";
 import type { Acknowledgements } from "./acknowledgements.ts";
-import type { Stamp } from "./journal.ts";
+import type { Stamp } from "./cursor.ts";
 import {
   type AdapterCluster,
   type Answers,

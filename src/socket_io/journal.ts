@@ -10,8 +10,8 @@ import { sleep } from "../lib/clock.ts";
 import { decodeCbor } from "../lib/codec/cbor.ts";
 import { Deque } from "../lib/collections/deque.ts";
 import { hasCode, reasonOf } from "../lib/errors.ts";
-import { isOffset } from "../lib/offset.ts";
 import type { Log, LogEntry, LogOptions } from "../log/contract.ts";
+import type { Cursor, Stamp } from "./cursor.ts";
 import { bytesOf, type Entry, type Item, JournalWriter } from "./journal_writer.ts";
 import type { AdapterCluster } from "./local_servers.ts";
 import { Opening } from "./opening.ts";
@@ -24,18 +24,6 @@ const LINK_MS = 1_000;
 const POLL_MS = 5;
 const RETRY_MS = 1_000;
 const WARNING_PAUSE_MS = 60_000;
-const CURSOR_CHARACTERS_MAX = 4_096;
-
-export interface Cursor {
-  readonly position: string;
-  readonly beyond: Map<string, number>;
-}
-
-/** Names an event in the whole cluster. */
-export interface Stamp {
-  readonly server: string;
-  readonly sequence: number;
-}
 
 export interface KeptEvent<Target> extends Stamp {
   readonly to: Target;
@@ -54,19 +42,6 @@ interface Logged<Target> {
   readonly bytes: number;
   readonly events: readonly KeptEvent<Target>[];
   readonly sessions: readonly Item[];
-}
-
-export function encodeCursor({ position, beyond }: Cursor): string {
-  let text = position;
-  for (const [server, sequence] of beyond) text += ` ${server}:${sequence}`;
-  return text;
-}
-
-/** Returns undefined for any other text. */
-export function decodeCursor(text: string): Cursor | undefined {
-  const [position, ...parts] = text.length > CURSOR_CHARACTERS_MAX ? [] : text.split(" ");
-  if (!isOffset(position) || !parts.every((part) => /^[0-9a-f]{12}:\d{1,15}$/.test(part))) return undefined;
-  return { position, beyond: new Map(parts.map((part) => [part.slice(0, 12), Number(part.slice(13))])) };
 }
 
 export class Journal<Target extends { readonly flags: { readonly local?: boolean } }> {

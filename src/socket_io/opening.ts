@@ -1,5 +1,5 @@
 import { ZERO_OFFSET } from "../lib/offset.ts";
-import type { Cursor, Stamp } from "./journal.ts";
+import type { Cursor, Stamp } from "./cursor.ts";
 
 /**
  * The time in which a server delivers events, but has not read the log yet. The first client of a dynamic namespace
@@ -26,7 +26,10 @@ export class Opening {
   }
 
   cursor(): Cursor {
-    return { position: ZERO_OFFSET, beyond: new Map([...this.#delivered].map(([server, { last }]) => [server, last])) };
+    return {
+      position: ZERO_OFFSET,
+      beyond: new Map([...this.#delivered].map(([server, { last }]) => [server, last])),
+    };
   }
 
   /** Must be called when the server begins to read the log after `offset`. */
@@ -48,6 +51,8 @@ export class Opening {
 /** Returns the cursor that one from an `Opening` stands for. */
 export function withStart(cursor: Cursor, start: Cursor): Cursor {
   const beyond = new Map(start.beyond);
-  for (const [server, sequence] of cursor.beyond) beyond.set(server, Math.max(sequence, beyond.get(server) ?? 0));
+  for (const [server, sequence] of cursor.beyond) {
+    beyond.set(server, Math.max(sequence, beyond.get(server) ?? 0));
+  }
   return { position: start.position, beyond };
 }

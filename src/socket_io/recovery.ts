@@ -4,7 +4,8 @@ import { FlotillaError } from "../lib/errors.ts";
 import { ZERO_OFFSET } from "../lib/offset.ts";
 import { Scheduler } from "../load/scheduler.ts";
 import { warnOfMissingPart } from "../runtime/packages/private_parts.ts";
-import { type Cursor, decodeCursor, encodeCursor, Journal, type KeptEvent, type Stamp } from "./journal.ts";
+import { type Cursor, decodeCursor, encodeCursor, type Stamp } from "./cursor.ts";
+import { Journal, type KeptEvent } from "./journal.ts";
 import type { AdapterCluster } from "./local_servers.ts";
 import { withStart } from "./opening.ts";
 import { optionsOf, type Target, unwrapRooms, wrapRooms } from "./targets.ts";
@@ -226,7 +227,9 @@ export class Recovery {
   /** Resolves with null unless the client can get all that it has missed. */
   async restore(pid: string, offset: string): Promise<RestoredSession | null> {
     const given = decodeCursor(offset), isEarly = given?.position === ZERO_OFFSET, { clock } = this.#serving;
-    if (given === undefined || !await this.journal.catchUp(isEarly ? RESTORE_EARLY_MS : RESTORE_MS)) return null;
+    if (given === undefined || !await this.journal.catchUp(isEarly ? RESTORE_EARLY_MS : RESTORE_MS)) {
+      return null;
+    }
     const stored = this.journal.session(pid) as StoredSession | null | undefined;
     const start = isEarly ? decodeCursor(stored?.start ?? "") : undefined;
     const cursor = isEarly ? start && withStart(given, start) : given;
@@ -284,7 +287,14 @@ export class Recovery {
   }
 
   #sessionOf({ socket: { id, rooms, data }, since, start }: Connected): StoredSession {
-    return { sid: id, rooms: wrapRooms(rooms), data, server: this.journal.server, since, ...start && { start } };
+    return {
+      sid: id,
+      rooms: wrapRooms(rooms),
+      data,
+      server: this.journal.server,
+      since,
+      ...start && { start },
+    };
   }
 
   #saveChanged(): void {

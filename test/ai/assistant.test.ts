@@ -135,7 +135,11 @@ describe("an answer", () => {
     await all.shows("streaming", "Hi", "one two");
     answer.end();
     await all.shows("ready", "Hi", "one two");
-    expect([calls, all.chat.isReconnecting, new Set(all.relay.urls)]).toEqual([["tool", "finish"], false, new Set(["/ws"])]);
+    expect([calls, all.chat.isReconnecting, new Set(all.relay.urls)]).toEqual([
+      ["tool", "finish"],
+      false,
+      new Set(["/ws"]),
+    ]);
     expect(all.commits.filter((chat) => chat.error || !textsOf(chat)[1].startsWith("one"))).toEqual([]);
   });
 
@@ -315,7 +319,12 @@ describe("tokens", () => {
   test("a function that fails, hangs or returns a bad token is called again", async () => {
     await using all = await start();
     await all.show();
-    const results = [() => undefined, () => Promise.reject(new Error("502")), () => "<html>", () => new Promise(() => {})];
+    const results = [
+      () => undefined,
+      () => Promise.reject(new Error("502")),
+      () => "<html>",
+      () => new Promise(() => {}),
+    ];
     all.token = () => results.length > 0 ? results.shift()() : jwtOf("ann");
     const asking = all.ask();
     await until("the hanging call", () => results.length === 0);
@@ -337,11 +346,15 @@ describe("tokens", () => {
     await all.shows("streaming", "Hi", "one two");
   });
 
-  test("an older node gets the token in the URL", async () => {
+  test("an older node gets the token in the URL, and never as a message", async () => {
     await using all = await start();
     await all.show();
     all.relay.isOld = true;
-    expect([(await all.ask()).asked, all.relay.urls.at(-1)]).toEqual(["ann: Hi", `/ws?token=${jwtOf("ann")}`]);
+    expect([(await all.ask()).asked, all.relay.urls.at(-1), all.relay.sent]).toEqual([
+      "ann: Hi",
+      `/ws?token=${jwtOf("ann")}`,
+      1,
+    ]);
   });
 
   test("a node signs the page in without the relay", async () => {

@@ -35,7 +35,8 @@ async function start(count, respond, allow) {
     toUIMessageStream({
       stream:
         streamText({ model, messages: await convertToModelMessages(messages), abortSignal: signal }).stream,
-      onEnd: ({ responseMessage, isAborted }) => void saved.push([responseMessage.parts.at(-1)?.text, isAborted]),
+      onEnd: ({ responseMessage, isAborted }) =>
+        void saved.push([responseMessage.parts.at(-1)?.text, isAborted]),
     });
   const logger = { ...silentLogger, error: (_, { reason }) => logged.push(reason) };
   const nodes = await LogNodes.start(count, {}, chatServer({ respond, allow, logger }));
@@ -112,8 +113,14 @@ test("onEnd gets a stopped answer, and is told that it was stopped", async () =>
 
 test("an answer that ignores its signal is cancelled after a stop", async () => {
   let isCancelled = false, source;
-  await using all = await start(1, () =>
-    new ReadableStream({ start: (controller) => void (source = controller), cancel: () => void (isCancelled = true) }));
+  await using all = await start(
+    1,
+    () =>
+      new ReadableStream({
+        start: (controller) => void (source = controller),
+        cancel: () => void (isCancelled = true),
+      }),
+  );
   const chat = all.page(0);
   void chat.sendMessage({ text: "Hi" });
   await until("the question", () => source !== undefined);

@@ -4,14 +4,16 @@ import { WebSocketServer } from "ws";
 
 /** `userOf(token)` is the userId, or undefined if the token is refused. */
 export async function startRelay(target, userOf) {
-  const pairs = new Set(), sockets = new WebSocketServer({ noServer: true }), server = createServer();
+  const pairs = new Set(), server = createServer();
+  const handleProtocols = (offers) => relay.isOld ? [...offers][0] : "flotilla.token";
+  const sockets = new WebSocketServer({ noServer: true, handleProtocols });
   const relay = {
     target,
     urls: [],
     /** How many messages the pages have sent. */
     sent: 0,
     isDown: false,
-    /** Whether a handshake with a subprotocol fails, as it does between a browser and an older node. */
+    /** Whether to select the first subprotocol and pass everything on, as an older node does. */
     isOld: false,
     /** Whether the node's messages are lost on new connections. */
     isDeaf: false,
@@ -26,9 +28,9 @@ export async function startRelay(target, userOf) {
     },
   };
   server.on("upgrade", (request, socket, head) => {
-    const hasProtocol = request.headers["sec-websocket-protocol"] === "flotilla.token";
+    const hasProtocol = !relay.isOld && request.headers["sec-websocket-protocol"]?.includes("flotilla.token");
     relay.urls.push(request.url);
-    if (relay.isDown || (relay.isOld && hasProtocol)) return void socket.destroy();
+    if (relay.isDown) return void socket.destroy();
     sockets.handleUpgrade(request, socket, head, (near) => {
       const pair = { near, isMute: false }, { isDeaf } = relay;
       let far, opened;

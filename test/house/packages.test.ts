@@ -80,7 +80,11 @@ describe("packages", () => {
         .map(([, name = "", version = ""]) => ({ file, name, version }))
     );
     expect(new Set(found.map(({ name }) => name))).toEqual(
-      new Set(Object.keys(allowed).filter((name) => !["react", "@ai-sdk/react"].includes(name) && !OF_THE_COMMAND.includes(name))),
+      new Set(
+        Object.keys(allowed).filter((name) =>
+          !["react", "@ai-sdk/react"].includes(name) && !OF_THE_COMMAND.includes(name)
+        ),
+      ),
     );
     // package.json may allow several version ranges (`a || b`). Deno rejects that syntax in an import, so
     // each import must use just one of the ranges.

@@ -12,7 +12,16 @@ import { textOf } from "../support/source.ts";
 import { until } from "../support/until.ts";
 
 const TIMEOUT_MS = 600_000;
-const PACKAGES = ["@ai-sdk/react", "ai", "react", "react-dom", "socket.io", "socket.io-client", "vite", "zod"];
+const PACKAGES = [
+  "@ai-sdk/react",
+  "ai",
+  "react",
+  "react-dom",
+  "socket.io",
+  "socket.io-client",
+  "vite",
+  "zod",
+];
 const VITE = "node_modules/vite/bin/vite.js";
 let project;
 

@@ -13,7 +13,8 @@ const jwk = { ...rsa.publicKey.export({ format: "jwk" }), kid: "k", use: "sig" }
 const privateJwk = rsa.privateKey.export({ format: "jwk" });
 const bodyOf = (text) => text.replace(/-----.*-----|\s/g, "");
 const base64 = (data) => Buffer.from(data).toString("base64");
-const signedBy = async (key, alg) => await sign({ sub: "ann" }, await importPKCS8(key, alg), { alg, kid: "k" });
+const signedBy = async (key, alg) =>
+  await sign({ sub: "ann" }, await importPKCS8(key, alg), { alg, kid: "k" });
 
 /** Signs JSON text as it is, because JavaScript cannot write all that other languages do. */
 function signText(claims, header = '{"alg":"HS256"}') {
@@ -101,7 +102,8 @@ test("null as the actions of a pattern allows nothing", async () => {
   const identity = await checker({ secret }).request(
     `token=${signText('{"channels":{"a":null,"b":["subscribe"]}}')}`,
   );
-  const allows = (name) => jwt({ secret }).authorize({ identity, kind: "channel", name, action: "subscribe" });
+  const allows = (name) =>
+    jwt({ secret }).authorize({ identity, kind: "channel", name, action: "subscribe" });
   expect([allows("a"), allows("b")]).toEqual([false, true]);
 });
 

@@ -120,13 +120,19 @@ test.each([0, 1])(
   "a client that comes and goes before its server has read the log recovers on server %i, without earlier events",
   async (at) => {
     await using all = await start(1);
-    const [old] = all.servers, [cluster] = all.nodes.clusters, { store } = cluster.serving.logs, { read } = store;
+    const [old] = all.servers,
+      [cluster] = all.nodes.clusters,
+      { store } = cluster.serving.logs,
+      { read } = store;
     const witness = await all.enter(old), gate = Promise.withResolvers();
     const isStored = (text) => async () =>
       (await cluster.log("socket.io/%2F").last(100)).some(({ data }) => Buffer.from(data).includes(text));
     old.emit("news", "earlier");
     await until("the earlier event to be stored", isStored("earlier"));
-    store.read = async (name, query) => (query.limit === 0 && await gate.promise, read.call(store, name, query));
+    store.read = async (
+      name,
+      query,
+    ) => (query.limit === 0 && await gate.promise, read.call(store, name, query));
     const fresh = await all.add(cluster), { heard, leave, connectTo } = await all.enter(fresh);
     old.emit("news", "seen");
     await until("the event", () => heard.length === 1);
@@ -147,7 +153,11 @@ test("the first client of a new namespace recovers", async () => {
   await using all = await start(1);
   const [io] = all.servers, heard = [];
   io.of(/^\/team-/).on("connection", (socket) => socket.recovered || socket.emit("welcome"));
-  const client = connect(`${io.url}/team-1`, { transports: ["websocket"], forceNew: true, reconnection: false });
+  const client = connect(`${io.url}/team-1`, {
+    transports: ["websocket"],
+    forceNew: true,
+    reconnection: false,
+  });
   const next = (event) => new Promise((resolve) => client.once(event, resolve));
   all.clients.push(client.on("news", (value) => heard.push(value)));
   await next("welcome");

@@ -1,14 +1,13 @@
 /** Follows one answer through any number of connections. Each answer has a connection of its own, with a fresh token. */
 import type { UIMessageChunk } from "ai";
 import { Backoff } from "../../lib/backoff.ts";
-import { FlotillaError, reasonOf } from "../../lib/errors.ts";
-import { consoleLogger } from "../../lib/logger.ts";
+import { FlotillaError, hasCode } from "../../lib/errors.ts";
 import { onAbort } from "../../lib/on_abort.ts";
 import { systemJitter } from "../../lib/random.ts";
 import { CLOSE } from "../../net/close_codes.ts";
 import { isQuestionId, NOT_AVAILABLE, QUESTION_HEADER } from "../wire.ts";
-import { type Dialer, OtherUser } from "./dialer.ts";
-import { type Frame, type Line, Lost } from "./line.ts";
+import type { Dialer } from "./dialer.ts";
+import { type Frame, type Line, lost } from "./line.ts";
 
 /** After so much silence the node is asked for a sign of life, and has so long to give one, in ms. */
 const QUIET_MS = 10_000;
@@ -62,7 +61,12 @@ export class Answer {
   #refusals = 0;
   #errors = 0;
 
-  constructor(dialer: Dialer, request: AnswerRequest, questionId: string | undefined, listener: AnswerListener) {
+  constructor(
+    dialer: Dialer,
+    request: AnswerRequest,
+    questionId: string | undefined,
+    listener: AnswerListener,
+  ) {
     this.#dialer = dialer;
     this.#request = request;
     this.questionId = questionId;
@@ -74,7 +78,7 @@ export class Answer {
     return this.#isStopped;
   }
 
-  /** Resolves when the answer has ended or stopped, or if there is none. Rejects with `OtherUser` or a `FlotillaError`. */
+  /** Resolves when the answer has ended or stopped, or if there is none. Rejects with `conflict` if the user has changed. */
   async run(): Promise<void> {
     for (let stops = 0; !this.#hasLeft && (this.#mayHaveArrived || !this.#isStopped);) {
       const { signal } = this.#attempt = new AbortController();
@@ -82,10 +86,11 @@ export class Answer {
         return await this.#follow(this.#line = await this.#dialer.dial(signal));
       } catch (thrown) {
         this.failures++;
-        if (thrown instanceof OtherUser || (thrown instanceof FlotillaError && this.#line !== undefined)) throw thrown;
-        if (this.#isStopped && ++stops >= STOP_ATTEMPTS_MAX) throw new FlotillaError("timeout", NOT_AVAILABLE);
-        if (thrown instanceof Lost) this.#checkClose(thrown.code);
-        else if (this.failures === 1) consoleLogger.warn("useAssistant() cannot connect, and tries again", { reason: reasonOf(thrown) });
+        if (!hasCode(thrown, "closed")) throw thrown;
+        if (this.#isStopped && ++stops >= STOP_ATTEMPTS_MAX) {
+          throw new FlotillaError("unavailable", NOT_AVAILABLE);
+        }
+        this.#checkClose((thrown as FlotillaError).cause);
       } finally {
         this.#line?.close();
         this.#line = undefined;
@@ -120,7 +125,7 @@ export class Answer {
     else if (this.failures > 0) this.#attempt.abort();
   }
 
-  #checkClose(code: number): void {
+  #checkClose(code: unknown): void {
     if (code === CLOSE.tooLarge) {
       const message = "The conversation is too long to be sent. Remove attachments, or begin a new one.";
       throw new FlotillaError("too-large", message);
@@ -133,10 +138,16 @@ export class Answer {
   async #follow(line: Line): Promise<void> {
     const send = (frame: object): void => line.send(JSON.stringify(frame));
     const { id, body, metadata } = this.#request;
-    const headers = { ...this.#request.headers, ...this.questionId && { [QUESTION_HEADER]: this.questionId } };
+    const headers = {
+      ...this.#request.headers,
+      ...this.questionId && { [QUESTION_HEADER]: this.questionId },
+    };
     const resume = { type: "resume", id, headers, body, metadata };
     // The id makes it safe to repeat a question that may have arrived.
-    send({ ...this.#hasStarted || this.#isStopped ? resume : { ...this.#request, headers }, requestId: "answer" });
+    send({
+      ...this.#hasStarted || this.#isStopped ? resume : { ...this.#request, headers },
+      requestId: "answer",
+    });
     this.#mayHaveArrived = true;
     let requestId = "answer", isRunning = false, sequence = 0, count = 0;
     while (!this.#hasLeft) {
@@ -157,7 +168,7 @@ export class Answer {
         this.#listener.reconnecting(false);
         this.#listener.started();
       } else if (frame.type === "chunk") {
-        if (frame.sequence !== sequence++) throw new Lost();
+        if (frame.sequence !== sequence++) throw lost();
         if (this.#isStopped || (frame.isEarlier === true && this.#request.type === "send")) continue;
         this.#take(frame.chunk as UIMessageChunk, count++);
       } else if (frame.type === "end" || !this.#hasStarted || this.#isStopped) return;
@@ -177,7 +188,7 @@ export class Answer {
       const frame = await line.next(timeoutMs);
       if (frame !== undefined || wasStopped !== this.#isStopped) return frame;
       // A long question on a slow network holds the probe up.
-      if (!this.#isWoken && (line.unsentBytes === 0 || line.unsentBytes >= unsentBytes)) throw new Lost();
+      if (!this.#isWoken && (line.unsentBytes === 0 || line.unsentBytes >= unsentBytes)) throw lost();
     }
   }
 
@@ -193,8 +204,12 @@ export class Answer {
   }
 
   #fail({ errorText = NOT_AVAILABLE }: Frame): never {
-    if (errorText === NOT_AVAILABLE && ++this.#errors < ANSWER_ERRORS_MAX) throw new Lost();
-    const code = errorText === NOT_AVAILABLE ? "unavailable" : this.#hasStarted ? "producer-failed" : "handler-failed";
+    if (errorText === NOT_AVAILABLE && ++this.#errors < ANSWER_ERRORS_MAX) throw lost();
+    const code = errorText === NOT_AVAILABLE
+      ? "unavailable"
+      : this.#hasStarted
+      ? "producer-failed"
+      : "handler-failed";
     throw new FlotillaError(code, String(errorText));
   }
 }

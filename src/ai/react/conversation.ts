@@ -28,7 +28,10 @@ export class Conversation<Message extends UIMessage> {
   constructor(options: AssistantOptions<Message>, makeChat: (init: ChatInit<Message>) => Chat<Message>) {
     const { id, token } = options;
     if (typeof id !== "string" || id === "") {
-      throw new FlotillaError("invalid-option", `useAssistant() needs the chat's id as text, not ${shown(id)}`);
+      throw new FlotillaError(
+        "invalid-option",
+        `useAssistant() needs the chat's id as text, not ${shown(id)}`,
+      );
     }
     if (typeof (token ?? makeChat) !== "function") {
       const rule = "pass a function that returns it, such as () => token";
@@ -92,7 +95,9 @@ export class Conversation<Message extends UIMessage> {
         // A queued question may be the earlier user's.
         if (this.options.experimental_queue) return;
         const question = asked?.messages.at(-1);
-        if (asked?.trigger !== "submit-message" || asked.messageId !== undefined || question?.role !== "user") return;
+        if (
+          asked?.trigger !== "submit-message" || asked.messageId !== undefined || question?.role !== "user"
+        ) return;
         const { headers = {}, body = {}, metadata } = asked;
         this.state.chat.messages = [question];
         void this.state.chat.sendMessage(undefined, { headers, body, metadata });
@@ -114,7 +119,8 @@ export class Conversation<Message extends UIMessage> {
     });
     const { resumeStream } = chat;
     // The `Chat` would abort the request that is under way, which means a stop.
-    chat.resumeStream = async (options) => transport.progress === "idle" ? await resumeStream(options) : undefined;
+    chat.resumeStream = async (options) =>
+      transport.progress === "idle" ? await resumeStream(options) : undefined;
     return chat;
   }
 

@@ -1,23 +1,27 @@
 /** Opens connections for one user. */
 import { type Clock, systemClock } from "../../lib/clock.ts";
 import { fromBase64 } from "../../lib/codec/base64.ts";
-import { FlotillaError, shown } from "../../lib/errors.ts";
+import { FlotillaError, reasonOf, shown } from "../../lib/errors.ts";
+import { consoleLogger } from "../../lib/logger.ts";
 import { onAbort } from "../../lib/on_abort.ts";
 import type { AssistantSettings } from "./contract.ts";
-import { Line, Lost, objectIn } from "./line.ts";
+import { Line, lost, objectIn } from "./line.ts";
 
 /** With this subprotocol, the token is the first message, and the node answers with the `userId`. */
 const TOKEN_PROTOCOL = "flotilla.token";
+/**
+ * Is offered first. An older node selects the first offer, whatever it is, and would hand the token to the application
+ * as a message.
+ */
+const PLAIN_PROTOCOL = "flotilla.plain";
 /** The time for getting a token, connecting and signing in, in ms. */
 const DIAL_MS = 15_000;
-
-/** The token is not that of the user who has begun the chat. Nothing was sent with it. */
-export class OtherUser extends Error {}
 
 export class Dialer {
   readonly #settings: () => AssistantSettings;
   /** The user, as the nodes name it and as the tokens do. Older nodes tell no `userId`, and only a JWT has a `sub`. */
   readonly #user = new Map<"userId" | "sub", unknown>();
+  #hasWarned = false;
 
   /** Throws `invalid-option`. */
   constructor(settings: () => AssistantSettings) {
@@ -42,7 +46,7 @@ export class Dialer {
     });
   }
 
-  /** Resolves with a line that closes when `signal` fires. Rejects with `OtherUser`, or with any passing failure. */
+  /** Resolves with a line that closes when `signal` fires. Rejects with `closed`, or with `conflict` if the token is another user's. */
   dial(signal: AbortSignal): Promise<Line> {
     return this.#inTime(signal, async (signal) => {
       const token = await this.#token(signal);
@@ -51,7 +55,10 @@ export class Dialer {
   }
 
   /** Unless `work` resolves with a line, all its lines are closed. */
-  async #inTime<Result>(signal: AbortSignal, work: (signal: AbortSignal) => Promise<Result>): Promise<Result> {
+  async #inTime<Result>(
+    signal: AbortSignal,
+    work: (signal: AbortSignal) => Promise<Result>,
+  ): Promise<Result> {
     const attempt = new AbortController(), timer = this.clock.timer(DIAL_MS, () => attempt.abort());
     const forget = onAbort(signal, () => attempt.abort());
     let result: Result | undefined;
@@ -71,39 +78,49 @@ export class Dialer {
     const { token: fetchToken } = this.#settings();
     if (fetchToken === undefined) return undefined;
     const late = new Promise<undefined>((resolve) => onAbort(signal, () => resolve(undefined)));
-    const token: unknown = await Promise.race([fetchToken?.(), late]);
-    if (typeof token !== "string" || token === "") throw new Lost();
+    const token: unknown = await Promise.race([(async () => await fetchToken?.())(), late]).catch(
+      (thrown) => {
+        if (!this.#hasWarned) {
+          consoleLogger.warn("useAssistant() has got no token, and tries again", {
+            reason: reasonOf(thrown),
+          });
+        }
+        this.#hasWarned = true;
+      },
+    );
+    if (typeof token !== "string" || token === "") throw lost();
     this.#recognize("sub", subjectOf(token));
     return token;
   }
 
   async #signIn(token: string, signal: AbortSignal): Promise<Line> {
-    const line = await this.#open(signal, [TOKEN_PROTOCOL]).catch(() => undefined);
-    if (line?.protocol !== TOKEN_PROTOCOL) {
-      // An older node and an outage look the same. Only the node opens a plain socket, and needs the token in the URL.
-      (line ?? await this.#open(signal)).close();
+    const line = await this.#open(signal, [PLAIN_PROTOCOL, TOKEN_PROTOCOL]);
+    if (line.protocol !== TOKEN_PROTOCOL) {
+      line.close();
       return await this.#open(signal, [], token);
     }
     line.send(token);
     const answer = await line.next(DIAL_MS);
-    if (answer?.userId === undefined) throw new Lost();
+    if (answer?.userId === undefined) throw lost();
     this.#recognize("userId", answer.userId);
     return line;
   }
 
   async #open(signal: AbortSignal, protocols: string[] = [], token?: string): Promise<Line> {
-    if (signal.aborted) throw new Lost();
+    if (signal.aborted) throw lost();
     const { url = "/ws", WebSocket: Socket = WebSocket } = this.#settings();
     const target = new URL(url, (globalThis as { location?: { href: string } }).location?.href);
     if (token !== undefined) target.searchParams.set("token", token);
     const line = new Line(new Socket(target.href.replace(/^http/, "ws"), protocols), this.clock, signal);
     if (await line.opened()) return line;
-    throw new Lost();
+    throw lost();
   }
 
   #recognize(kind: "userId" | "sub", name: unknown): void {
     if (name === undefined) return;
-    if (this.#user.has(kind) && this.#user.get(kind) !== name) throw new OtherUser();
+    if (this.#user.has(kind) && this.#user.get(kind) !== name) {
+      throw new FlotillaError("conflict", "the token is not that of the user who has begun the chat");
+    }
     this.#user.set(kind, name);
   }
 }

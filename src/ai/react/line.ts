@@ -1,20 +1,16 @@
 /** One WebSocket, whose messages are awaited one by one. */
 import type { Clock } from "../../lib/clock.ts";
 import { Deque } from "../../lib/collections/deque.ts";
+import { FlotillaError } from "../../lib/errors.ts";
 import { onAbort } from "../../lib/on_abort.ts";
 import { ABNORMAL } from "../../net/close_codes.ts";
 
 /** A message that is a JSON object. All other messages are dropped: they are meant for other clients of the user. */
 export type Frame = Readonly<Record<string, unknown>>;
 
-/** Ends an attempt, after which another one may succeed. `code` is a close code. */
-export class Lost extends Error {
-  readonly code: number;
-
-  constructor(code: number = ABNORMAL) {
-    super(`the connection has ended with ${code}`);
-    this.code = code;
-  }
+/** Returns the error `closed`, after which another attempt may succeed. Its `cause` is the close code. */
+export function lost(code: number = ABNORMAL): FlotillaError {
+  return new FlotillaError("closed", `the connection has ended with ${code}`, { cause: code });
 }
 
 export class Line {
@@ -23,7 +19,7 @@ export class Line {
   readonly #frames = new Deque<Frame>();
   readonly #forgetSignal: () => void;
   #isOpen = false;
-  #lost: Lost | undefined;
+  #lost: FlotillaError | undefined;
   #changed: (() => void) | undefined;
 
   /** The line closes when `signal` fires. */
@@ -65,7 +61,7 @@ export class Line {
     if (this.#lost === undefined) this.#socket.send(text);
   }
 
-  /** Resolves with undefined after `timeoutMs` without a frame, or at `interrupt()`. Rejects with `Lost`. */
+  /** Resolves with undefined after `timeoutMs` without a frame, or at `interrupt()`. Rejects with `closed`. */
   async next(timeoutMs: number): Promise<Frame | undefined> {
     if (this.#frames.size === 0 && this.#lost === undefined) {
       const timer = this.#clock.timer(timeoutMs, () => this.interrupt());
@@ -83,7 +79,7 @@ export class Line {
   /** Does not wait for the other side, which may be gone. */
   close(code?: number): void {
     if (this.#lost !== undefined) return;
-    this.#lost = new Lost(code);
+    this.#lost = lost(code);
     this.#forgetSignal();
     this.#socket.onmessage = null;
     this.#socket.close();

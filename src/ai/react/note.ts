@@ -35,6 +35,8 @@ export class NoteKeeper {
 
   /** Keeps the note of a later answer. */
   remove(questionId: string | undefined): void {
-    if (questionId !== undefined && this.read()?.questionId === questionId) sessionStorage.removeItem(this.#key);
+    if (questionId !== undefined && this.read()?.questionId === questionId) {
+      sessionStorage.removeItem(this.#key);
+    }
   }
 }

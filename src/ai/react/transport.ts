@@ -6,7 +6,7 @@ import { onAbort } from "../../lib/on_abort.ts";
 import { systemRandom } from "../../lib/random.ts";
 import { Answer, type AnswerRequest } from "./answer.ts";
 import type { AssistantSettings } from "./contract.ts";
-import { Dialer, OtherUser } from "./dialer.ts";
+import { Dialer } from "./dialer.ts";
 import { NoteKeeper } from "./note.ts";
 
 export type Progress = "idle" | "following" | "reconnecting";
@@ -60,7 +60,11 @@ export class AssistantTransport<Message extends UIMessage> implements ChatTransp
 
   async reconnectToStream(options: Resuming): Promise<ReadableStream<UIMessageChunk> | null> {
     const questionId = this.hasOpenAnswer ? this.#notes.read()?.questionId : undefined;
-    const { started, stream } = this.#show(this.#requestOf("resume", options), questionId, options.abortSignal);
+    const { started, stream } = this.#show(
+      this.#requestOf("resume", options),
+      questionId,
+      options.abortSignal,
+    );
     return await started ? stream : null;
   }
 
@@ -74,7 +78,7 @@ export class AssistantTransport<Message extends UIMessage> implements ChatTransp
       this.#stop(this.#follow(this.#requestOf("resume", {}), note.questionId).answer);
     }
     this.#dialer.identify(signal).catch((thrown) => {
-      if (thrown instanceof OtherUser && !signal.aborted) this.#listener.otherUser();
+      if (hasCode(thrown, "conflict") && !signal.aborted) this.#listener.otherUser();
     });
   }
 
@@ -85,8 +89,17 @@ export class AssistantTransport<Message extends UIMessage> implements ChatTransp
     this.#hide();
   }
 
-  #requestOf(type: AnswerRequest["type"], { headers, body = {}, metadata }: ChatRequestOptions): AnswerRequest {
-    return { type, id: this.#settings().id, headers: Object.fromEntries(new Headers(headers)), body, metadata };
+  #requestOf(
+    type: AnswerRequest["type"],
+    { headers, body = {}, metadata }: ChatRequestOptions,
+  ): AnswerRequest {
+    return {
+      type,
+      id: this.#settings().id,
+      headers: Object.fromEntries(new Headers(headers)),
+      body,
+      metadata,
+    };
   }
 
   #show(
@@ -100,7 +113,7 @@ export class AssistantTransport<Message extends UIMessage> implements ChatTransp
     // Fails now, and not in each attempt, if the application has passed something that is no JSON.
     JSON.stringify(request);
     if (this.#shown !== undefined) this.#stop(this.#shown.answer);
-    if (request.type === "send") for (const answer of this.#answers) answer.isReplaced = true;
+    if (request.type === "send") { for (const answer of this.#answers) answer.isReplaced = true; }
     if (questionId !== undefined) this.#notes.write({ questionId, isStopped: false });
     const followed = this.#shown = this.#follow(request, questionId, asked);
     this.#report("following");
@@ -139,14 +152,16 @@ export class AssistantTransport<Message extends UIMessage> implements ChatTransp
     const answer: Answer = new Answer(this.#dialer, request, questionId, {
       started: () => settle.resolve(true),
       chunk: (chunk) => isShown() && chunks.enqueue(chunk),
-      reconnecting: (isReconnecting) => isShown() && this.#report(isReconnecting ? "reconnecting" : "following"),
+      reconnecting: (isReconnecting) =>
+        isShown() && this.#report(isReconnecting ? "reconnecting" : "following"),
     });
     const end = (error?: unknown): void => {
       const wasShown = isShown();
       this.#answers.delete(answer);
-      const mayGoOn = error instanceof OtherUser || hasCode(error, "unauthorized") || hasCode(error, "unavailable");
+      const mayGoOn = hasCode(error, "conflict") || hasCode(error, "unauthorized") ||
+        hasCode(error, "unavailable");
       if ((wasShown || answer.isStopped) && !mayGoOn) this.#notes.remove(answer.questionId);
-      if (error instanceof OtherUser && !this.#life.signal.aborted) {
+      if (hasCode(error, "conflict") && !this.#life.signal.aborted) {
         // Only the first token was fetched at the moment of asking. A later one may belong to whoever came next.
         return this.#listener.otherUser(wasShown && answer.failures === 1 ? asked : undefined);
       }

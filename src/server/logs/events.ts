@@ -68,7 +68,11 @@ function isSentAsText(contentType: string): boolean {
 /** Returns an event for each entry, with its offset as the id. The protocol wants a `control` event after each. */
 function eventsOf({ entries, end, info, isUpToDate, isLast }: Page, cursor: string): string {
   const { contentType } = info, isText = isSentAsText(contentType);
-  const encode = isJson(contentType) ? jsonOf : isText ? textOf : (some: StoredEntry[]) => toBase64(bytesOf(some));
+  const encode = isJson(contentType)
+    ? jsonOf
+    : isText
+    ? textOf
+    : (some: StoredEntry[]) => toBase64(bytesOf(some));
   let events = "", from = 0;
   for (const [at, { offset }] of entries.entries()) {
     const next = entries[at + 1];

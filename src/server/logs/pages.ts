@@ -61,7 +61,9 @@ export class Pages {
       entries.push(...page.entries);
       for (const entry of page.entries) bytes += entry.bytes.byteLength;
       const isFull = bytes >= CATCH_UP_BYTES || entries.length >= CATCH_UP_ENTRIES;
-      if (isFull || page.isUpToDate || page.entries.length === 0) return { ...page, entries, start: first.start };
+      if (isFull || page.isUpToDate || page.entries.length === 0) {
+        return { ...page, entries, start: first.start };
+      }
     }
   }
 

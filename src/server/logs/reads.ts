@@ -92,7 +92,10 @@ function offsetIn(query: URLSearchParams): string | undefined {
 function lastEventIn(headers: Headers): string | undefined {
   const id = headers.get("last-event-id") || undefined;
   if (id === undefined || isOffset(id)) return id;
-  throw new FlotillaError("malformed", `Last-Event-ID must be the id of an event of this log, not ${shown(id)}`);
+  throw new FlotillaError(
+    "malformed",
+    `Last-Event-ID must be the id of an event of this log, not ${shown(id)}`,
+  );
 }
 
 function headersOf({ info, end, isUpToDate, isLast, isStopRequested }: Page): Record<string, string> {

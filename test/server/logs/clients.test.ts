@@ -54,7 +54,8 @@ describe("@durable-streams/client", () => {
 
   test("a producer's full batches of small JSON messages are stored", async () => {
     await using node = await start("application/json");
-    const producer = node.producer(), messages = numbers(0, 30_000).map((id) => ({ id, type: "text-delta", delta: "a" }));
+    const producer = node.producer(),
+      messages = numbers(0, 30_000).map((id) => ({ id, type: "text-delta", delta: "a" }));
     for (const message of messages) producer.append(JSON.stringify(message));
     await producer.flush();
     expect(node.errors).toEqual([]);
@@ -71,7 +72,9 @@ describe("@durable-streams/client", () => {
 
   test("a restarted producer loses nothing if its second batch overtakes its first", async () => {
     await using node = await start();
-    const before = node.producer(), overtaken = Promise.withResolvers(), { store } = node.cluster.serving.logs;
+    const before = node.producer(),
+      overtaken = Promise.withResolvers(),
+      { store } = node.cluster.serving.logs;
     before.append("a");
     await before.flush();
     const { write } = store;
@@ -123,7 +126,9 @@ describe("Server-Sent Events", () => {
     const events = (await node.log.last(3)).map(({ offset, data }) => [offset, data]);
     expect(await eventsAt(node.url)).toEqual(events);
     expect(await eventsAt(node.url, { "last-event-id": events[0][0] })).toEqual(events.slice(1));
-    const refusal = await fetch(`${node.url}?offset=-1&live=sse`, { headers: { ...headers, "last-event-id": "7" } });
+    const refusal = await fetch(`${node.url}?offset=-1&live=sse`, {
+      headers: { ...headers, "last-event-id": "7" },
+    });
     expect([refusal.status, await refusal.text()]).toEqual([400, expect.stringContaining("Last-Event-ID")]);
   });
 

@@ -140,7 +140,9 @@ describe("logs over HTTP", () => {
       " two",
       Uint8Array.of(255),
     ]);
-    expect(await (await node.ask(`GET ${path}?offset=-1&live=sse`)).text()).toMatch(/data:one\ndata:\n.*data: {2}two\n/s);
+    expect(await (await node.ask(`GET ${path}?offset=-1&live=sse`)).text()).toMatch(
+      /data:one\ndata:\n.*data: {2}two\n/s,
+    );
   });
 
   test("each JSON message is one entry, as it was written", async () => {
