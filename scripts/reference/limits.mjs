@@ -4,6 +4,7 @@ import { CONNECT_DEFAULTS } from "../../src/client/contract.ts";
 import { ACCOUNTS } from "../../src/load/ledger.ts";
 import {
   APPEND_BYTES_DEFAULT,
+  APPEND_BYTES_LIMIT,
   LOG_MEMORY_BYTES_MAX,
   PAGE_BYTES_MAX,
   PAGE_ENTRIES_MAX,
@@ -149,9 +150,19 @@ export const LIMITS = {
     ["a long-poll", time(constant("LONG_POLL_MS")), "status 204"],
     ["a stream of events", time(constant("EVENT_STREAM_MS")), "the response ends; the reader asks again"],
     ["long-polls and streams of events on a node", count(constant("LIVE_READS_MAX")), "status 503"],
-    ["messages in one JSON array", count(constant("JSON_MESSAGES_MAX")), "status 413"],
+    ["a read that is not live", `about ${bytes(constant("CATCH_UP_BYTES"))} or ${count(constant("CATCH_UP_ENTRIES"))} entries`, "the response lacks `Stream-Up-To-Date`; the reader asks again"],
+    ["a body with `Producer-Id`", `twice \`logs.appendBytesMax\`, at most ${bytes(APPEND_BYTES_LIMIT)}`, "status 413"],
+    ["messages in one JSON array", `${count(constant("JSON_MESSAGES_MAX"))}; ${count(constant("BATCH_MESSAGES_MAX"))} with \`Producer-Id\` and an API token`, "status 413"],
     ["`Stream-Seq`", `${count(constant("STREAM_SEQ_CHARS_MAX"))} characters`, "status 400"],
     ["bodies that clients are appending on a node", bytes(constant("CLIENT_BODIES_BYTES_MAX")), "status 503"],
+  ],
+  "`useAssistant`": [
+    ["silence during an answer", `${time(constant("QUIET_MS", "react/answer.ts"))}, and ${time(constant("PROBE_MS", "react/answer.ts"))} for a sign of life`, "it connects again"],
+    ["getting a token, connecting and signing in", time(constant("DIAL_MS", "react/dialer.ts")), "it tries again"],
+    ["refused tokens in a row", count(constant("TOKEN_REFUSALS_MAX")), "`unauthorized`"],
+    ["attempts to deliver a stop", count(constant("STOP_ATTEMPTS_MAX")), "it tries again when the page is shown or online"],
+    ["answers of a chat that can be resumed", `the latest ${count(constant("INDEXED_ANSWERS"))}`, "`not-found`"],
+    ["a stopped answer that ignores its `signal`", time(constant("STOPPING_MS", "ai/stopping.ts")), "its stream is cancelled"],
   ],
   "Logs in Redis": [
     ["waiting for Redis or a new master", time(constant("REDIS_WAIT_MS_MAX")), "`unavailable`"],
