@@ -44,7 +44,10 @@ export const LIMITS = {
     ["the `tags` of an identity", `${count(constant("TAGS_CHARS_MAX"))} characters`, "the client is refused"],
     ["URL parameters other than `channel`", count(constant("URL_PARAMETERS_MAX")), "the client is refused"],
     ["URL and headers", "the runtime's limit", "status 431; list many channels in the identity instead"],
-    ["renewed credentials", `${bytes(constant("RENEWAL_BYTES_MAX"))}, ${count(constant("RENEWAL_PARAMETERS_MAX"))} parameters`, "no renewal; the SDK reconnects"],
+    ["a token in the first frame", `${bytes(constant("CREDENTIALS_BYTES_MAX"))}, within ${time(constant("TOKEN_WAIT_MS"))}`, "closed with 1009; with 1013"],
+    ["messages behind a token that is not accepted yet", count(constant("HELD_MAX", "sign_in.ts")), "closed with 1002"],
+    ["renewed credentials", `${bytes(constant("CREDENTIALS_BYTES_MAX"))}, ${count(constant("RENEWAL_PARAMETERS_MAX"))} parameters`, "no renewal; the SDK reconnects"],
+    ["renewals that the node has not asked for", `${count(constant("UNASKED_RENEWALS_MAX"))} at once, then one in ${time(constant("UNASKED_RENEWAL_MS"))}`, "no renewal"],
   ],
   "Messages and requests": [
     ["`messageBytesMax`", bytes(cluster.messageBytesMax), "`too-large`"],
@@ -62,7 +65,7 @@ export const LIMITS = {
   ],
   "Channels": [
     ["the name of a channel", bytes(constant("CHANNEL_BYTES_MAX")), "`invalid-option`"],
-    ["an `info`, as JSON", bytes(constant("INFO_BYTES_MAX")), "`too-large`"],
+    ["an `info` or a `state`, as JSON", bytes(constant("INFO_BYTES_MAX")), "`too-large`"],
     ["`connectionChannelsMax`", count(cluster.connectionChannelsMax), "`backpressure`; a new client is refused"],
     ["`nodeSubscriptionsMax`", SUBSCRIPTIONS_DEFAULT.join(" of memory, "), `a client with ${ownChannels} channels gets \`handler-failed\``],
     ["a client's subscriptions that wait for nodes", `\`connectionChannelsMax\` + ${count(constant("SURPLUS_WAITS_MAX"))}`, "`handler-failed`"],
@@ -86,6 +89,7 @@ export const LIMITS = {
     ["`queueBytesMax`", bytes(CONNECT_DEFAULTS.queueBytesMax), "`send()` returns false"],
     ["`timeoutMs` of a request", time(constant("TIMEOUT_MS_DEFAULT")), "`timeout`"],
     ["pending requests", count(constant("REQUESTS_MAX", "client/requests.ts")), "`backpressure`"],
+    ["refused tokens in a row, with a `token` function", `${count(constant("REFUSALS_MAX", "client/client.ts"))}; ${count(constant("FIRST_REFUSALS_MAX"))} before \`connect()\` resolves`, "the client ends with 4001"],
   ],
   "Nodes and the shared state": [
     ["a `nodeId`", bytes(constant("NODE_ID_BYTES_MAX")), "`invalid-option`"],

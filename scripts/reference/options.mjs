@@ -50,6 +50,7 @@ const SECTIONS = [
   ["`restore`", ["RestoreOptions"], {}],
   ["`connect`", ["ConnectOptions"], CONNECT_DEFAULTS],
   ["`client.subscribe`", ["SubscriptionOptions"], {}],
+  ["`client.listen`", ["ClientListenOptions"], {}],
   ["`jwt`", ["JwtOptions"], {}],
   ["`chatServer`", ["ChatServerOptions"], {}],
   ["`useAssistant`", ["AssistantSettings"], {}],

@@ -20,7 +20,7 @@ export interface FollowerEvents {
   stalled?(error: FlotillaError): void;
 }
 
-/** The client's position in one history: see client_protocol/logs.ts. */
+/** The client's position in one history: see protocol/sdk/logs.ts. */
 export class Follower {
   /** The position after the last entry that was passed on. Undefined if there is none yet. */
   offset: string | undefined;

@@ -40,7 +40,9 @@ const CLOCK_CHECK_MS = 60_000;
  */
 export const SAVED_RENEWALS_MAX = 16;
 /** How often a client may renew its credentials unasked. The SDK does that when a subscription is refused. */
-const UNASKED = { burst: 5, perSecond: 0.2 };
+const UNASKED_RENEWALS_MAX = 5;
+const UNASKED_RENEWAL_MS = 5_000;
+const UNASKED = { burst: UNASKED_RENEWALS_MAX, perSecond: 1_000 / UNASKED_RENEWAL_MS };
 /**
  * The maximum number of parameters in a renewal and the handshake's URL together. Unlike the limit for a handshake,
  * it includes `channel`, because `newConnectionsPerSecond` does not limit renewals.
