@@ -230,7 +230,7 @@ export class Journal<Target extends { readonly flags: { readonly local?: boolean
           if (!signal.aborted && (isKept || entry.offset >= lastOffset)) this.#reach(entry.offset);
         }
       } catch (thrown) {
-        if (hasCode(thrown, "unsupported")) this.#endOpening();
+        if (hasCode(thrown, "unavailable") || hasCode(thrown, "unsupported")) this.#endOpening();
         if (hasCode(thrown, "compacted")) this.position = undefined;
         else if (!signal.aborted && !hasCode(thrown, "not-found")) this.warn(thrown);
       }

@@ -227,6 +227,8 @@ export class Recovery {
   /** Resolves with null unless the client can get all that it has missed. */
   async restore(pid: string, offset: string): Promise<RestoredSession | null> {
     const given = decodeCursor(offset), isEarly = given?.position === ZERO_OFFSET, { clock } = this.#serving;
+    // A cluster without a store must not keep its clients waiting.
+    if (isEarly && this.journal.position === undefined && !this.journal.isOpening) return null;
     if (given === undefined || !await this.journal.catchUp(isEarly ? RESTORE_EARLY_MS : RESTORE_MS)) {
       return null;
     }

@@ -353,6 +353,15 @@ export const GUARDS: readonly Guard[] = [
     titlePart: "for another audience",
   },
   {
+    harm: "two users whose numeric ids round to the same number get each other's messages",
+    file: "src/jwt/claims.ts",
+    guard: "Math.abs(sub) <= Number.MAX_SAFE_INTEGER",
+    instead: "true",
+    testFile: "test/jwt/forms.test.ts",
+    testName: "a token with a sub that JSON rounds is refused with that reason",
+    titlePart: "a sub that JSON rounds",
+  },
+  {
     harm: "a token that may only read sees the texts of traced messages",
     file: "src/server/api/observing.ts",
     guard: 'if (rightOf(c) === "all") return Response.json(trace);',

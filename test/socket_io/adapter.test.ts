@@ -1179,7 +1179,7 @@ describe("nodes", () => {
     a.io.emit("news", 1);
     server.io.emit("news", 2);
     await until("both events are there", () => heard.length === 2);
-    expect(heard.sort()).toEqual([[1], [2]]);
+    expect(heard.map(([value]) => value).sort()).toEqual([1, 2]);
     server.client.io.engine.close();
     const returned = new Promise<{ recovered: boolean }>((resolve) => server.io.once("connection", resolve));
     server.client.connect();
