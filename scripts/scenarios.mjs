@@ -243,8 +243,8 @@ export const scenarios = {
   },
   upgrade: {
     claim:
-      "The nodes of a 411be956 cluster are replaced one by one under traffic. SDKs of both releases stay connected, and no acknowledged write is lost. Needs the git history.",
-    files: ["test/processes/upgrade/upgrade.verify.ts"],
+      "The nodes of a 411be956 cluster are replaced one by one under traffic. SDKs of both releases stay connected, and no acknowledged write is lost. Tokens, ephemeral messages and states work beside nodes of 0.3. Needs the git history.",
+    files: ["test/processes/upgrade/upgrade.verify.ts", "test/protocol/releases.verify.ts"],
   },
   processes: {
     claim:

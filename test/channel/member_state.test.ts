@@ -191,3 +191,18 @@ test("a node of release 0.3 still finds the info of a member that has a state", 
   expect(value.slice(head.length, -1)).toBe(member.info);
   expect(decodeMember("c", "n", value)).toEqual({ ...member, connectionId: "c", nodeId: "n" });
 });
+
+test("a history of one entry gives a dashboard its latest value at first, and after an outage", async () => {
+  await using nodes = await LogNodes.start(2, { channels: { "gauge:*": { history: { entries: 1 } } } });
+  const gauge = nodes.clusters[1].channel("gauge:cpu"), shown = [];
+  for (const value of "123") await gauge.publish(value);
+  const { client, leave, comeBack } = await nodes.traveller(nodes.nodes[0]);
+  await client.subscribe("gauge:cpu", { last: 1, onMessage: (value) => shown.push(value) }).ready;
+  await gauge.publish("4");
+  await until("the change", () => shown.length === 2);
+  await leave();
+  for (const value of "567") await gauge.publish(value);
+  comeBack(nodes.nodes[1]);
+  await until("the latest value", () => shown.at(-1) === "7");
+  expect(shown.slice(0, 2)).toEqual(["3", "4"]);
+});

@@ -134,7 +134,8 @@ test.each(["bob/kept/400", " /"])(
     await using it = await start(() => token);
     await it.client.channel("kept").subscribe();
     token = next;
-    expect(await it.client.closed).toEqual({ code: 4001, reason: "user-changed" });
+    const renewed = new Promise((resolve) => it.client.on("renew", () => resolve("renewed")));
+    expect(await Promise.race([it.client.closed, renewed])).toEqual({ code: 4001, reason: "user-changed" });
     expect([it.client.userId, it.urls.length]).toEqual(["ann", 1]);
   },
 );
@@ -149,8 +150,8 @@ test("what one user has queued is not sent when a reconnect brings another", asy
   const queued = failureOf(it.client.channel("kept").publish("Ann's draft"));
   token = "bob/kept";
   it.client.reconnect();
-  expect(await it.client.closed).toEqual({ code: 4001, reason: "user-changed" });
   expect((await queued).code).toBe("node-lost");
+  expect(await it.client.closed).toEqual({ code: 4001, reason: "user-changed" });
   expect([(await it.cluster.channel("kept").history()).map(({ data }) => data), connects]).toEqual([
     ["first"],
     1,

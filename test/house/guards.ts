@@ -362,6 +362,41 @@ export const GUARDS: readonly Guard[] = [
     titlePart: "a sub that JSON rounds",
   },
   {
+    harm: "a renewal turns one user's connection into another's",
+    file: "src/gateway/expiry.ts",
+    guard: "if (admission.identity.userId !== identity.userId) {",
+    instead: "if (false) {",
+    testFile: "test/client/tokens.test.ts",
+    testName: "a renewal with the token 'bob/kept/400' ends the client of another user at once",
+    titlePart: "ends the client of another user at once",
+  },
+  {
+    harm: "what one user has queued is published as another",
+    file: "src/client/dialler.ts",
+    guard: "if ((this.userId ??= userId) === userId) return connection;",
+    instead: "return connection;",
+    testFile: "test/client/tokens.test.ts",
+    testName: "what one user has queued is not sent when a reconnect brings another",
+  },
+  {
+    harm: "a client publishes an ephemeral message that no moderator can find in the history",
+    file: "src/gateway/channel_uses.ts",
+    guard: 'if (isEphemeral) serving.channels.demand(channel, "ephemeral");',
+    instead: "",
+    testFile: "test/channel/member_state.test.ts",
+    testName:
+      "clients may use neither ephemeral nor a state without the channel's option and the right to publish",
+  },
+  {
+    harm: "a client that may only read shows its state to all members",
+    file: "src/gateway/channel_uses.ts",
+    guard: 'await rights.check("publish", channel);',
+    instead: "",
+    testFile: "test/channel/member_state.test.ts",
+    testName:
+      "clients may use neither ephemeral nor a state without the channel's option and the right to publish",
+  },
+  {
     harm: "a token that may only read sees the texts of traced messages",
     file: "src/server/api/observing.ts",
     guard: 'if (rightOf(c) === "all") return Response.json(trace);',

@@ -1,22 +1,11 @@
 import { afterAll, beforeAll, expect, test } from "bun:test";
-import { execFileSync } from "node:child_process";
-import { symlinkSync } from "node:fs";
-import { join } from "node:path";
-import { emptyFolder, removeFolders } from "../../raft/storage/folders.ts";
-import { ROOT } from "../../support/runtimes.ts";
+import { removeFolders } from "../../raft/storage/folders.ts";
+import { importRelease } from "../../support/release.ts";
 import { Site, textsOf } from "./site.ts";
 
 let release;
 
-beforeAll(async () => {
-  const folder = emptyFolder(), file = join(folder, "release.tar");
-  execFileSync("git", ["archive", "-o", file, "d91c66d4", "mod.ts", "package.json", "src", "transports"], {
-    cwd: ROOT,
-  });
-  execFileSync("tar", ["xf", file], { cwd: folder });
-  symlinkSync(join(ROOT, "node_modules"), join(folder, "node_modules"));
-  release = await import(join(folder, "mod.ts"));
-}, 60_000);
+beforeAll(async () => void (release = await importRelease("d91c66d4")), 60_000);
 afterAll(removeFolders);
 
 test(
