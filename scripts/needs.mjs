@@ -30,6 +30,7 @@ const NEEDS = [
   },
   { supports: ["support/prometheus.ts"], program: "prometheus", kind: "brokers" },
   { supports: ["support/browser.ts"], program: "chromium", named: "CHROMIUM_PATH", kind: "browser" },
+  { supports: ["support/nginx.ts"], program: "nginx", at: "/usr/sbin/nginx", kind: "browser" },
 ];
 
 /** The environment variables that make tests skip everything that needs a broker or a browser. */

@@ -47,6 +47,12 @@ export const scenarios = {
       "test/socket_io/recovery.mixed.test.ts",
     ],
   },
+  together: {
+    claim:
+      "Chromium drives the example behind nginx through 200 random steps of users, networks and nodes, with each store. " +
+      "Whenever the tabs have settled, each shows exactly what its user should see.",
+    files: ["test/react/together/together.verify.ts"],
+  },
   operators: {
     claim:
       "A real Prometheus counts what a run has done, Chromium drives the console, and the packed command is a complete server.",

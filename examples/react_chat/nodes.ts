@@ -29,7 +29,8 @@ async function listen(server: Server): Promise<number> {
 export async function createNodes(): Promise<Nodes> {
   const probes = [createServer(), createServer(), createServer()],
     ports = await Promise.all(probes.map(listen));
-  const [SECRET, JWT_SECRET] = [0, 1].map(() => randomBytes(32).toString("hex"));
+  const secret = (): string => randomBytes(32).toString("hex");
+  const secrets = { SECRET: secret(), JWT_SECRET: secret(), COOKIE_SECRET: secret() };
   const children = new Map<number, ChildProcess>(), ready = new Set<number>();
   let turn = 0, PAGE = "", answering = ports[0] as number;
 
@@ -43,7 +44,7 @@ export async function createNodes(): Promise<Nodes> {
   const start = (port: number): Promise<void> =>
     new Promise((resolve, reject) => {
       const child = spawn(pathOf("../../node_modules/.bin/bun"), ["--no-orphans", pathOf("server.ts")], {
-        env: { ...process.env, PORT: `${port}`, PORTS: ports.join(" "), PAGE, SECRET, JWT_SECRET },
+        env: { ...process.env, PORT: `${port}`, PORTS: ports.join(" "), PAGE, ...secrets },
         stdio: ["ignore", "pipe", "inherit"],
       });
       children.set(port, child);

@@ -13,16 +13,18 @@ const vite = await createServer({
   root: pathOf("page"),
   logLevel: "silent",
   // In your own project, `flotilla` is an npm package and needs no alias.
-  resolve: { alias: [{ find: /^flotilla\/(\w+)$/, replacement: pathOf("../../src/$1/mod.ts") }] },
+  resolve: { alias: [{ find: /^flotilla\/(.+)$/, replacement: pathOf("../../src/$1/mod.ts") }] },
   server: {
     host: "127.0.0.1",
     port: Number(process.argv[2] ?? 5173),
-    proxy: { "/sign-in": target, "/ws": { target, ws: true } },
+    proxy: { "/sign-": target, "/token": target, "/ws": { target, ws: true } },
   },
 });
 const { origin } = new URL((await vite.listen()).resolvedUrls?.local[0] ?? "");
 await nodes.start(origin);
-console.log(`Open ${origin}, and again in a second tab.\nPress D to deploy, K to kill a node, or Q to quit.`);
+console.log(
+  `Open ${origin}, and again in a private window.\nPress D to deploy, K to kill a node, or Q to quit.`,
+);
 
 let work = Promise.resolve();
 const run = (begun: string, action: () => Promise<void>): void => {

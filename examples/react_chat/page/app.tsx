@@ -1,62 +1,91 @@
 import { FlotillaProvider, useConnection } from "flotilla/react";
 import { type ReactElement, StrictMode, useState } from "react";
 import { createRoot } from "react-dom/client";
+import { accountChanges, freshToken, SignedOut, signIn, signOut } from "./account.ts";
 import { Assistant } from "./assistant.tsx";
-import { Composer, tokenFor } from "./parts.tsx";
+import { Composer } from "./composer.tsx";
+import { Mentions } from "./mentions.tsx";
 import { Room } from "./room.tsx";
 
 const ROOMS = ["harbour", "engine-room", "galley"];
 
 function App(): ReactElement {
-  const [name, setName] = useState(sessionStorage.getItem("name"));
-  const signIn = async (name: string): Promise<void> => {
-    await tokenFor(name);
-    sessionStorage.setItem("name", name);
-    setName(name);
-  };
-  if (name === null) {
+  const [isSignedOut, setIsSignedOut] = useState(false);
+  const token = (): Promise<string> =>
+    freshToken().catch((error) => {
+      if (error instanceof SignedOut) setIsSignedOut(true);
+      throw error;
+    });
+  if (isSignedOut) {
     return (
-      <div className="sign-in">
+      <div className="door">
         <h1>Flotilla chat</h1>
         <p>Three servers, and you will not notice.</p>
         <Composer label="Your name" action="Sign in" onSubmit={signIn} />
       </div>
     );
   }
+  // If a token names another user, the provider starts anew, and so does all that is inside it.
   return (
-    <FlotillaProvider token={() => tokenFor(name)} user={name}>
-      <Chat name={name} signOut={() => (sessionStorage.clear(), setName(null))} />
+    <FlotillaProvider token={token} tokenIn="frame">
+      <Chat />
     </FlotillaProvider>
   );
 }
 
-function Chat({ name, signOut }: { name: string; signOut: () => void }): ReactElement {
-  const [room, setRoom] = useState("harbour"), { status, client } = useConnection();
+function Chat(): ReactElement {
+  const { status, client, userId } = useConnection();
+  const [room, setRoom] = useState("harbour"), [problem, setProblem] = useState("");
+  if (status === "closed") {
+    return (
+      <div className="door">
+        <p role="alert">The server has ended the connection.</p>
+        <button type="button" onClick={begin}>Connect again</button>
+      </div>
+    );
+  }
+  if (userId === null) return <p className="door">Connecting …</p>;
   return (
     <main>
       <nav>
         <h1>Flotilla chat</h1>
-        {ROOMS.map((each) => (
-          <button
-            key={each}
-            type="button"
-            aria-current={each === room}
-            onClick={() => setRoom(each)}
-          >
-            # {each}
-          </button>
-        ))}
-        <p role="status" className={status}>{status === "connected" ? client?.nodeId : `${status} …`}</p>
-        <button type="button" onClick={signOut}>Sign out {name}</button>
+        <div className="rooms">
+          {ROOMS.map((each) => (
+            <button
+              key={each}
+              type="button"
+              aria-current={each === room}
+              onClick={() => setRoom(each)}
+            >
+              # {each}
+            </button>
+          ))}
+        </div>
+        <Mentions />
+        <p role="status" className={status} title={client?.nodeId}>
+          <b>{userId}</b> {status !== "connected" && "reconnecting …"}
+        </p>
+        <button type="button" onClick={() => signOut().catch(({ message }) => setProblem(message))}>
+          Sign out
+        </button>
+        {problem && <div role="alert">You are still signed in. {problem}</div>}
       </nav>
-      <Room key={room} room={room} name={name} />
-      <Assistant name={name} />
+      <Room key={room} room={room} user={userId} />
+      <Assistant user={userId} />
     </main>
   );
 }
 
-createRoot(document.getElementById("app") as HTMLElement).render(
-  <StrictMode>
-    <App />
-  </StrictMode>,
-);
+const root = createRoot(document.getElementById("app") as HTMLElement);
+
+/** The new key discards all state. */
+function begin(): void {
+  root.render(
+    <StrictMode>
+      <App key={crypto.randomUUID()} />
+    </StrictMode>,
+  );
+}
+
+accountChanges.onmessage = begin;
+begin();

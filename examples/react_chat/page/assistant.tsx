@@ -1,42 +1,29 @@
-import { useChat } from "@ai-sdk/react";
-import { WebSocketChatTransport } from "ai";
+import { useAssistant } from "flotilla/ai/react";
 import { type ReactElement, useEffect, useState } from "react";
-import { Composer, tokenFor } from "./parts.tsx";
+import { freshToken } from "./account.ts";
+import { Composer } from "./composer.tsx";
 
-export function Assistant({ name }: { name: string }): ReactElement {
+export function Assistant({ user }: { user: string }): ReactElement {
   // The cluster keeps the latest answer. A product would keep the conversation in its database.
+  const key = `chat ${user}`;
   const [saved] = useState(() => ({
     id: crypto.randomUUID(),
-    resume: sessionStorage.getItem("answer") === "open",
-    ...JSON.parse(sessionStorage.getItem("chat") ?? "{}"),
+    ...JSON.parse(sessionStorage.getItem(key) ?? "{}"),
   }));
-  const [transport] = useState(() =>
-    new WebSocketChatTransport({ url: "/ws", params: async () => ({ token: await tokenFor(name) }) })
-  );
-  const { messages, status, error, sendMessage, stop, regenerate, resumeStream } = useChat({
-    ...saved,
-    transport,
-    onFinish: ({ isError }) => isError || sessionStorage.removeItem("answer"),
-  });
-  const isAway = error instanceof TypeError,
-    isBusy = isAway || status === "submitted" || status === "streaming";
-
-  useEffect(() => sessionStorage.setItem("chat", JSON.stringify({ id: saved.id, messages })), [
-    saved,
-    messages,
-  ]);
-  useEffect(() => void (status === "submitted" && sessionStorage.setItem("answer", "open")), [status]);
-  useEffect(() => () => transport.close(), [transport]);
-  useEffect(() => {
-    // The transport reports a lost connection as a TypeError. Any node can go on with the answer.
-    const timer = isAway ? setTimeout(resumeStream, 300) : undefined;
-    return () => clearTimeout(timer);
-  }, [error]);
+  const { id, messages, status, error, isUnanswered, isReconnecting, sendMessage, stop, regenerate } =
+    useAssistant({
+      ...saved,
+      user,
+      token: () => freshToken(user),
+    });
+  useEffect(() => sessionStorage.setItem(key, JSON.stringify({ id, messages })), [key, id, messages]);
+  const isBusy = status === "submitted" || status === "streaming";
 
   return (
     <section aria-label="Assistant" aria-busy={isBusy}>
       <header>
         <h2>Assistant</h2>
+        {isReconnecting && <small>Waiting for a connection …</small>}
       </header>
       <div className="scroll">
         <div role="log">
@@ -49,9 +36,9 @@ export function Assistant({ name }: { name: string }): ReactElement {
               </p>
             </article>
           ))}
-          {!isBusy && (error || messages.at(-1)?.role === "user") && (
+          {(error || isUnanswered) && (
             <div role="alert">
-              {error?.message ?? "There is no answer."}{" "}
+              {error?.message ?? "There is no answer."}
               <button type="button" onClick={() => regenerate()}>Try again</button>
             </div>
           )}
@@ -60,16 +47,10 @@ export function Assistant({ name }: { name: string }): ReactElement {
       {isBusy
         ? (
           <form onSubmit={(event) => (event.preventDefault(), stop())}>
-            <button type="submit" disabled={isAway}>Stop</button>
+            <button type="submit">Stop</button>
           </form>
         )
-        : (
-          <Composer
-            label="Ask anything"
-            action="Ask"
-            onSubmit={async (text) => void sendMessage({ text })}
-          />
-        )}
+        : <Composer label="Ask anything" action="Ask" onSubmit={(text) => void sendMessage({ text })} />}
     </section>
   );
 }
