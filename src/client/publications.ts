@@ -117,7 +117,8 @@ export class Publications {
   }
 
   #leftMs({ since, timeoutMs }: Pending): number {
-    return since + timeoutMs - this.#clock.now();
+    // In another order, rounding could make this more than `timeoutMs`, which may be the longest valid one.
+    return timeoutMs - (this.#clock.now() - since);
   }
 
   /** An error that says that nothing was published must not hide that an earlier attempt may have been. */
