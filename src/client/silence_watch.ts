@@ -92,6 +92,8 @@ export class SilenceWatch {
     // The ping waits behind an upload, so the node counts as silent only from the end of that upload.
     this.#heardAt = Math.min(this.#heardAt, this.#uploadedAt - this.#timeoutMs * CLIENT_PING_SHARE);
     this.#pingedAt = -Infinity;
+    // Bytes that have left since the last look may have done so before the change.
+    this.#bufferedBytes = 0;
     this.stop();
     this.#look();
   }

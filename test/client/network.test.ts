@@ -427,6 +427,26 @@ describe("when the node sends nothing", () => {
     expect(lost.length).toBe(1);
   });
 
+  test("bytes that left the send buffer before the network changed do not pass for an answer", async () => {
+    const clock = new SimClock(), node = new FakeNode();
+    // A browser counts what was sent in the current task as buffered.
+    const Browsers = function (...args) {
+      const socket = new node.WebSocket(...args);
+      return Object.defineProperty(socket, "bufferedAmount", {
+        get: () => clock.now() === openedAt ? 20 : 0,
+      });
+    };
+    const openedAt = clock.now();
+    await using client = await connect("ws://127.0.0.1/ws", { WebSocket: Browsers, clock });
+    await clock.advance(1_000);
+    Object.assign(node.sockets[0], { answers: false });
+    const lost = [];
+    client.on("disconnect", () => lost.push(clock.now()));
+    setOnline(false);
+    await clock.advance(1_000);
+    expect(lost.length).toBe(1);
+  });
+
   test.each([[true, 1], [false, 2]])(
     "a device that wakes checks its connection (the node answers: %s)",
     async (answers, sockets) => {
