@@ -191,6 +191,27 @@ describe("an answer", () => {
     await all.shows("streaming", "Hi", "one two");
   });
 
+  test("sends nothing on a socket that is closing, which a browser would report as an error", async () => {
+    await using all = await start();
+    const sockets = [], refused = [];
+    class Closing extends WebSocket {
+      constructor(...args) {
+        sockets.push(super(...args));
+      }
+      send(text) {
+        this.readyState === WebSocket.OPEN ? super.send(text) : refused.push(text);
+      }
+    }
+    await all.show({ WebSocket: Closing });
+    const answer = await all.ask();
+    Object.defineProperty(sockets[0], "readyState", { value: WebSocket.CLOSING });
+    all.fire("online");
+    await until("a new socket", async () => sockets.length > 1 || await all.clock.expire());
+    answer.end();
+    await all.shows("ready", "Hi", "one");
+    expect(refused).toEqual([]);
+  });
+
   test("keeps its socket while the model thinks", async () => {
     await using all = await start();
     let frames = 0;

@@ -5,6 +5,8 @@ import { FlotillaError } from "../../lib/errors.ts";
 import { onAbort } from "../../lib/on_abort.ts";
 import { ABNORMAL } from "../../net/close_codes.ts";
 
+const OPEN = 1;
+
 /** A message that is a JSON object. All other messages are dropped: they are meant for other clients of the user. */
 export type Frame = Readonly<Record<string, unknown>>;
 
@@ -58,7 +60,8 @@ export class Line {
   }
 
   send(text: string): void {
-    if (this.#lost === undefined) this.#socket.send(text);
+    // A browser reports an error on its console if the socket is closing.
+    if (this.#lost === undefined && this.#socket.readyState === OPEN) this.#socket.send(text);
   }
 
   /** Resolves with undefined after `timeoutMs` without a frame, or at `interrupt()`. Rejects with `closed`. */
