@@ -1,6 +1,7 @@
 /** One node of the chat. `nodes.ts` starts three of them. */
 import { createServer } from "node:http";
 import process from "node:process";
+import { setTimeout as sleep } from "node:timers/promises";
 import { convertToModelMessages, streamText, toUIMessageStream } from "ai";
 import { attach, createCluster } from "flotilla";
 import { chatServer } from "flotilla/ai";
@@ -52,5 +53,5 @@ await attach(cluster, createServer(accounts).listen(Number(PORT), "127.0.0.1"), 
 // Hands the clients to the other nodes, and finishes the answers that this node is writing.
 process.on("SIGTERM", () => cluster.shutdown().then(() => process.exit()));
 await cluster.start();
-await cluster.logs(); // waits for a majority of the nodes
+while (!cluster.ready) await sleep(50); // a platform would ask /readyz
 console.log("ready");

@@ -3,6 +3,8 @@ import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { spawn } from "node:child_process";
 import process from "node:process";
 import { MOCK_ANSWER } from "../../examples/react_chat/model.ts";
+import { connect } from "../../src/client/mod.ts";
+import { typed } from "../../src/events/mod.ts";
 import { openBrowser, withoutBrowser } from "../support/browser.ts";
 import { freePort } from "../support/free_port.ts";
 import { programOf, ROOT } from "../support/runtimes.ts";
@@ -11,7 +13,7 @@ import { until } from "../support/until.ts";
 const PATIENCE_MS = 120_000;
 
 describe.skipIf(withoutBrowser)("examples/react_chat", () => {
-  let browser, example, ann, bob, output = "", written = 0;
+  let browser, example, url, ann, bob, output = "", written = 0;
 
   async function signIn(url, name) {
     const { page, complaints } = await browser.open(url);
@@ -20,6 +22,8 @@ describe.skipIf(withoutBrowser)("examples/react_chat", () => {
     const room = page.getByRole("region", { name: "Room" }),
       assistant = page.getByRole("region", { name: "Assistant" });
     await room.getByRole("listitem").filter({ hasText: name }).waitFor();
+    // The page has learned by the status 401 that nobody was signed in, which Chromium reports.
+    complaints.splice(0, Infinity, ...complaints.filter((each) => !each.includes("401")));
     return {
       page,
       complaints,
@@ -39,7 +43,7 @@ describe.skipIf(withoutBrowser)("examples/react_chat", () => {
     for (const stream of [example.stdout, example.stderr]) stream.on("data", (text) => output += text);
     browser = await openBrowser();
     await until("the example to start", () => output.includes("Open "), PATIENCE_MS);
-    const [url] = /(?<=Open )[^,]+/.exec(output);
+    [url] = /(?<=Open )[^,]+/.exec(output);
     ann = await signIn(url, "Ann");
     bob = await signIn(url, "Bob");
   }, 2 * PATIENCE_MS);
@@ -105,7 +109,7 @@ describe.skipIf(withoutBrowser)("examples/react_chat", () => {
       true,
       [],
     ]);
-    expect(await ann.assistant.getByRole("alert").count()).toBe(0);
+    expect(await ann.assistant.getByRole("alert").textContent()).toContain("The answer is incomplete.");
   }, PATIENCE_MS);
 
   test("a rolling restart loses no word and no message", async () => {
@@ -126,4 +130,77 @@ describe.skipIf(withoutBrowser)("examples/react_chat", () => {
     await until("the new answer", async () => (await ann.answers())[3] === MOCK_ANSWER, PATIENCE_MS);
     expect((await ann.answers()).length).toBe(4);
   }, 2 * PATIENCE_MS);
+
+  const say = ({ room }, text) =>
+    room.getByRole("textbox").fill(text).then(() => room.getByRole("textbox").press("Enter"));
+  const messageOf = ({ room }, text) => room.getByRole("article").filter({ hasText: text });
+
+  test("the others see who is typing and who is away", async () => {
+    await ann.room.getByRole("button", { name: "Set away" }).click();
+    await bob.room.getByText("Ann (away)").waitFor();
+    await ann.room.getByRole("textbox").pressSequentially("well");
+    await bob.room.getByText("Ann is typing").waitFor();
+    await bob.room.getByText("Ann is typing").waitFor({ state: "detached" });
+    await ann.room.getByRole("button", { name: "I am back" }).click();
+    await bob.room.getByText("Ann (away)").waitFor({ state: "detached" });
+    expect((await bob.room.getByRole("listitem").allTextContents()).sort()).toEqual(["Ann", "Bob"]);
+  }, PATIENCE_MS);
+
+  test("a mention is unread until it is marked, and goes with its message", async () => {
+    await say(bob, "<b>Lunch</b>, @Ann?");
+    await ann.page.getByText("Mentions 1").click();
+    expect(await ann.page.locator("details li p").allTextContents()).toEqual(["<b>Lunch</b>, @Ann?"]);
+    await ann.page.getByRole("button", { name: "Mark all as read" }).click();
+    await ann.page.reload();
+    await ann.page.locator("details li").waitFor({ state: "attached" });
+    expect(await ann.page.locator("mark").count()).toBe(0);
+    await messageOf(bob, "Lunch").getByRole("button", { name: "Delete" }).click();
+    await until("the deletion", async () => await ann.page.getByText("Lunch").count() === 0, PATIENCE_MS);
+  }, PATIENCE_MS);
+
+  test("the server lets nobody delete another user's message, or write past the history", async () => {
+    await say(ann, "Mine");
+    await messageOf(bob, "Mine").waitFor();
+    const { token } = await (await bob.page.request.post(`${url}/token`)).json();
+    await using client = await connect(`${url.replace("http", "ws")}/ws`, { token });
+    const channel = "room:harbour", [{ offset }] = await client.channel(channel).history({ last: 1 });
+    const message = { id: crypto.randomUUID(), text: "@Ann" }, room = typed(client).channel(channel);
+    await expect(typed(client).call("delete", { channel, offset })).rejects.toMatchObject({
+      code: "handler-failed",
+    });
+    await expect(room.emit("message", message, { ephemeral: true })).rejects.toMatchObject({
+      code: "unauthorized",
+    });
+    await expect(room.emit("typing", null)).rejects.toMatchObject({ code: "unauthorized" });
+    expect(await client.channel(channel).history({ last: 1 })).toMatchObject([{ offset }]);
+  }, PATIENCE_MS);
+
+  test("messages that are written offline wait, and are then sent or shown as failed", async () => {
+    await ann.page.context().setOffline(true);
+    await ann.page.getByRole("status").getByText("offline").waitFor();
+    for (const text of ["From the tunnel", "x".repeat(2_001)]) await say(ann, text);
+    await until("both to wait", async () => await ann.room.getByText("sending …").count() === 2);
+    await ann.page.context().setOffline(false);
+    await messageOf(bob, "From the tunnel").waitFor();
+    await messageOf(ann, "Too long to send").getByRole("button", { name: "Discard" }).click();
+    await messageOf(ann, "xxx").waitFor({ state: "detached" });
+    for (const each of [ann, bob]) {
+      expect((await each.messages()).slice(-2)).toEqual(["Mine", "From the tunnel"]);
+    }
+  }, PATIENCE_MS);
+
+  test("signing in as somebody else in one tab changes the user of the other tab", async () => {
+    const tab = await ann.page.context().newPage();
+    await tab.goto(url);
+    await tab.getByRole("button", { name: "Sign out" }).click();
+    await ann.page.getByLabel("Your name").waitFor();
+    await tab.getByLabel("Your name").fill("Cem");
+    await tab.keyboard.press("Enter");
+    await ann.page.getByRole("status").getByText("Cem").waitFor();
+    await bob.room.getByRole("listitem").filter({ hasText: "Ann" }).waitFor({ state: "detached" });
+    expect([await ann.answers(), await ann.room.getByRole("button", { name: "Delete" }).count()]).toEqual([
+      [],
+      0,
+    ]);
+  }, PATIENCE_MS);
 });

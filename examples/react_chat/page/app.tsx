@@ -35,7 +35,7 @@ function App(): ReactElement {
 
 function Chat(): ReactElement {
   const { status, client, userId } = useConnection();
-  const [room, setRoom] = useState("harbour"), [problem, setProblem] = useState("");
+  const [room, setRoom] = useState("harbour"), [hasFailed, setHasFailed] = useState(false);
   if (status === "closed") {
     return (
       <div className="door">
@@ -63,12 +63,12 @@ function Chat(): ReactElement {
         </div>
         <Mentions />
         <p role="status" className={status} title={client?.nodeId}>
-          <b>{userId}</b> {status !== "connected" && "reconnecting …"}
+          <b>{userId}</b> {status !== "connected" && "offline"}
         </p>
-        <button type="button" onClick={() => signOut().catch(({ message }) => setProblem(message))}>
+        <button type="button" onClick={() => signOut().catch(() => setHasFailed(true))}>
           Sign out
         </button>
-        {problem && <div role="alert">You are still signed in. {problem}</div>}
+        {hasFailed && <div role="alert">Could not sign out.</div>}
       </nav>
       <Room key={room} room={room} user={userId} />
       <Assistant user={userId} />

@@ -18,6 +18,10 @@ export function Assistant({ user }: { user: string }): ReactElement {
     });
   useEffect(() => sessionStorage.setItem(key, JSON.stringify({ id, messages })), [key, id, messages]);
   const isBusy = status === "submitted" || status === "streaming";
+  // After a reload there is no `error`, but the parts still tell that an answer was cut short.
+  const last = messages.at(-1);
+  const isCut = !isBusy && last?.role === "assistant" &&
+    !last.parts.some((part) => part.type === "text" && part.state === "done");
 
   return (
     <section aria-label="Assistant" aria-busy={isBusy}>
@@ -36,9 +40,9 @@ export function Assistant({ user }: { user: string }): ReactElement {
               </p>
             </article>
           ))}
-          {(error || isUnanswered) && (
+          {(error || isUnanswered || isCut) && (
             <div role="alert">
-              {error?.message ?? "There is no answer."}
+              {error?.message ?? (isCut ? "The answer is incomplete." : "There is no answer.")}
               <button type="button" onClick={() => regenerate()}>Try again</button>
             </div>
           )}

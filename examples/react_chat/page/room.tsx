@@ -67,9 +67,9 @@ export function Room({ room, user }: { room: string; user: string }): ReactEleme
                 </small>
                 <p>{data.text}</p>
                 {status === "failed" && (
-                  <small role="alert">
+                  <small role="alert" title={error?.message}>
                     {error?.code === "malformed" ? "Too long to send." : "Not sent."}
-                    <button type="button" onClick={retry}>Retry</button>
+                    {error?.code !== "malformed" && <button type="button" onClick={retry}>Retry</button>}
                     <button type="button" onClick={discard}>Discard</button>
                   </small>
                 )}

@@ -214,8 +214,8 @@ export class Expected {
       const isWhole = answers[0] === whole, isUnsent = mayBeUnsent && answers.length === 0;
       const mayBeCut = (isStopped || mayBeKilled) && whole.startsWith(answers[0] ?? "");
       compare(`answer to "${text}"`, answers, isUnsent || mayBeCut ? answers.slice(0, 1) : [whole]);
-      // The page says why its last answer is incomplete, unless the user has stopped it.
-      if (question === questions.at(-1) && !isStopped && !(isWhole && mayBeKilled)) {
+      // The page says if its last answer is incomplete. A cut may come just after the last word.
+      if (question === questions.at(-1) && !(isWhole && mayBeCut)) {
         compare(`alert after "${text}": ${assistantAlert}`, assistantAlert !== null, !isWhole);
       }
     }

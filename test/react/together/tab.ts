@@ -17,6 +17,7 @@ function look() {
       text: text("p", each).split(" …")[0],
       author: text("b", each),
       status: each.dataset.status ?? "sent",
+      problem: each.querySelector("[role=alert]")?.title,
       canDelete: text("button", each) === "Delete",
     })),
     hasEarlier: all(`${ROOM} [role=log] > button`).length > 0,
