@@ -207,6 +207,8 @@ export const STEPS = {
   changeUserOffline: [2, async (run, tab) => {
     const done = [await setOffline(run, tab.visitor, true), await write(run, tab), await ask(run, tab)];
     await until("the outage", async () => !(await tab.view()).isConnected, PATIENCE_MS);
+    // The first message is lost on the old connection, and this one waits for the next.
+    done.push(await write(run, tab));
     done.push(await signInElsewhere(run, tab), await setOffline(run, tab.visitor, false));
     return done.filter(Boolean).join(", ");
   }],
