@@ -196,7 +196,8 @@ describe("an answer", () => {
     const sockets = [], refused = [];
     class Closing extends WebSocket {
       constructor(...args) {
-        sockets.push(super(...args));
+        super(...args);
+        sockets.push(this);
       }
       send(text) {
         this.readyState === WebSocket.OPEN ? super.send(text) : refused.push(text);

@@ -189,6 +189,26 @@ describe.skipIf(withoutBrowser)("examples/react_chat", () => {
     }
   }, PATIENCE_MS);
 
+  test("a message that the server has refused can be sent again", async () => {
+    // Sends the next message to a channel in which Ann may not publish.
+    await ann.page.evaluate(() => {
+      const { send } = WebSocket.prototype;
+      WebSocket.prototype.send = function (frame) {
+        const text = String.fromCharCode(...frame);
+        if (!text.includes("Once more")) return send.call(this, frame);
+        WebSocket.prototype.send = send;
+        this.send(Uint8Array.from(text.replace("room:", "roof:"), (each) => each.charCodeAt(0)));
+      };
+    });
+    await say(ann, "Once more");
+    await messageOf(ann, "Not sent.").getByRole("button", { name: "Retry" }).click();
+    await messageOf(ann, "Once more").getByRole("button", { name: "Delete" }).waitFor();
+    await messageOf(bob, "Once more").waitFor();
+    for (const each of [ann, bob]) {
+      expect((await each.messages()).slice(-2)).toEqual(["From the tunnel", "Once more"]);
+    }
+  }, PATIENCE_MS);
+
   test("signing in as somebody else in one tab changes the user of the other tab", async () => {
     const tab = await ann.page.context().newPage();
     await tab.goto(url);

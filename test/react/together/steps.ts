@@ -86,7 +86,7 @@ function failTokens(run, visitor, fault = run.pick(Object.keys(TOKEN_FAULTS))) {
 async function restart(run, signal) {
   await run.restarting;
   const answering = run.site.model.calls.find(({ endedAt }) => endedAt === Infinity)?.node;
-  const any = run.pick([0, 1, 2]), node = run.pick([any, answering ?? any]);
+  const some = run.pick([0, 1, 2]), node = run.pick([some, answering ?? some]);
   run.expected.requestsMayFail(run.tabs);
   if (signal === "SIGKILL") run.expected.nodeDies(node);
   run.hasRestarted = true;
