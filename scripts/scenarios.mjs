@@ -49,7 +49,7 @@ export const scenarios = {
   },
   together: {
     claim:
-      "Chromium drives the example behind nginx through 200 random steps of users, networks and nodes, with each store. " +
+      "Chromium drives the example behind nginx through 200 random steps of users, networks and nodes, on disks and with Redis. " +
       "Whenever the tabs have settled, each shows exactly what its user should see.",
     files: ["test/react/together/together.verify.ts"],
   },
