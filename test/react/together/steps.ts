@@ -86,7 +86,7 @@ function failTokens(run, visitor, fault = run.pick(Object.keys(TOKEN_FAULTS))) {
 async function restart(run, signal) {
   await run.restarting;
   const answering = run.site.model.calls.find(({ endedAt }) => endedAt === Infinity)?.node;
-  const any = run.pick([0, 1, 2]), node = run.pick([any, answering ?? any]);
+  const some = run.pick([0, 1, 2]), node = run.pick([some, answering ?? some]);
   run.expected.requestsMayFail(run.tabs);
   if (signal === "SIGKILL") run.expected.nodeDies(node);
   run.hasRestarted = true;
@@ -207,6 +207,8 @@ export const STEPS = {
   changeUserOffline: [2, async (run, tab) => {
     const done = [await setOffline(run, tab.visitor, true), await write(run, tab), await ask(run, tab)];
     await until("the outage", async () => !(await tab.view()).isConnected, PATIENCE_MS);
+    // The first message is lost on the old connection, and this one waits for the next.
+    done.push(await write(run, tab));
     done.push(await signInElsewhere(run, tab), await setOffline(run, tab.visitor, false));
     return done.filter(Boolean).join(", ");
   }],
