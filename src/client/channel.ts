@@ -105,6 +105,7 @@ export class Channel implements ClientChannel {
   readonly [Symbol.toStringTag] = "ClientChannel";
   readonly name: string;
   readonly follower: Follower;
+  hasHistory = false;
   readonly #publications: Publications;
   /** The calls of `#enter()` that wait for earlier messages. They get false if the connection ends first. */
   #catchingUp: ((hasCaughtUp: boolean) => void)[] = [];
@@ -119,8 +120,6 @@ export class Channel implements ClientChannel {
   readonly #holds = new Set<Hold>();
   /** Whether `subscribe()` wants the subscription, whatever the holds do. */
   #isAskedFor = false;
-  /** Whether the node has said that the channel has a history. */
-  #hasHistory = false;
   /** Has one entry for each `join` or `leave` listener of the application. */
   readonly #presenceListeners = new Set<Unsubscribe>();
   /** Whether the latest subscribe request asked for `join` and `leave` events. */
@@ -196,7 +195,7 @@ export class Channel implements ClientChannel {
 
   /** Resolves with the newest messages of the history, if there is one. The client must be subscribed. */
   async newest(count: number): Promise<readonly HistoryMessage[]> {
-    if (!this.#hasHistory) return [];
+    if (!this.hasHistory) return [];
     return await pageOf(
       this.#ask,
       LOG_TOPIC.history,
@@ -265,7 +264,13 @@ export class Channel implements ClientChannel {
 
   async publish(data: string | Uint8Array, options?: ClientPublishOptions): Promise<Published> {
     checkData("publish", data);
-    if (!options?.ephemeral) return await this.#publications.publish(data, options);
+    if (!options?.ephemeral) {
+      return await this.#publications.publish(data, options).catch((thrown) => {
+        // The right may be newer than the token. The caller decides whether to try again, because `onPublish` may have refused.
+        if (hasCode(thrown, "unauthorized")) void this.#host.refresh();
+        throw thrown;
+      });
+    }
     const reply = await this.#tell(TOPIC.ephemeral, encodePublish(this.name, data), options);
     return reply ? JSON.parse(reply as string) : { connections: 0, unknown: 1 };
   }
@@ -405,7 +410,7 @@ export class Channel implements ClientChannel {
           else this.follower.seek();
         },
       });
-      this.#hasHistory = reply === HAS_HISTORY;
+      this.hasHistory = reply === HAS_HISTORY;
       const isBehind = this.#wanted === wanted && this.follower.isBehind;
       if (isBehind && !await new Promise((resolve) => this.#catchingUp.push(resolve))) return;
       // Ignores this reply if a newer request has failed, because that failure has unsubscribed the client.

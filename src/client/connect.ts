@@ -91,6 +91,7 @@ function settingsOf(options: ConnectOptions): ClientSettings {
     storage: undefined,
     token: undefined,
     tokenIn: undefined,
+    userId: undefined,
   };
   for (const name in options) {
     if (!(name in defaults)) {

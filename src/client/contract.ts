@@ -93,6 +93,11 @@ export interface ConnectOptions {
    */
   readonly tokenIn?: "frame" | "url" | undefined;
   /**
+   * The `userId` that the server must recognize, or the client ends with the reason `user-changed`. Default: the user of
+   * the first connection.
+   */
+  readonly userId?: string | number | null | undefined;
+  /**
    * Returns query parameters for the URL, for example `{ token: await freshToken() }`. Called before every
    * attempt to connect, also after a redirect. If the function throws, the attempt fails. Also called shortly
    * before the credentials expire (`Identity.expiresAt`), to renew them while the connection stays open. If
@@ -213,7 +218,7 @@ export interface ClientEvents {
 export interface FlotillaClient extends AsyncDisposable {
   /** Identifies this connection in the whole cluster. Empty until the client has connected, like `nodeId`. */
   readonly connectionId: string;
-  /** The client's user, who never changes. Null until a node has named one, which those before 0.4 may not do. */
+  /** The client's user, who never changes. Without the option `userId`, null until a node has named one, which those before 0.4 may not do. */
   readonly userId: string | null;
   /** The id of the node that the client is connected to. */
   readonly nodeId: string;
@@ -425,6 +430,8 @@ export interface Subscription extends Disposable {
 /** A named channel. Clients and servers that subscribe to it get every message that is published in it. */
 export interface ClientChannel {
   readonly name: string;
+  /** Whether the channel has a history. False until the first subscription. */
+  readonly hasHistory: boolean;
   /**
    * Subscribes, now and after each reconnect. Resolves once the subscription is active: the client receives
    * every later publication. Rejects with a FlotillaError, for example `unauthorized` if the client may not
@@ -591,6 +598,7 @@ export interface ClientSettings {
   readonly query: ConnectOptions["query"];
   readonly token?: ConnectOptions["token"];
   readonly tokenIn?: ConnectOptions["tokenIn"];
+  readonly userId?: ConnectOptions["userId"];
   readonly storage?: ConnectOptions["storage"];
   readonly reconnect: boolean;
   readonly reconnectDelayMs: number;

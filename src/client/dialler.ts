@@ -21,7 +21,7 @@ const NO_CLOSE_FRAME = [0, ABNORMAL];
  */
 export class Dialler {
   /** The user of all connections. Null until a node has named one. */
-  userId: string | null = null;
+  userId: string | null;
   readonly #homes: readonly URL[];
   /** The index in `#homes` of the URL to try next. */
   #home = 0;
@@ -50,6 +50,7 @@ export class Dialler {
   constructor(homes: readonly URL[], settings: ClientSettings) {
     this.#homes = homes;
     this.#settings = settings;
+    this.userId = settings.userId?.toString() ?? null;
   }
 
   /**

@@ -10,6 +10,9 @@ import type { Ask } from "./requests.ts";
 type Settings = Pick<ClientSettings, "clock" | "logger" | "storage">;
 export type ReaderEvents = Emitter<Pick<ClientEvents, "message" | "deleted" | "inbox">>;
 
+/** Ends the key of `Inbox.#start` in the storage. The keys of named readers have a tab instead. */
+const START = "\n";
+
 /** A part of the application, and its position. It stays there while it has no listener for messages. */
 interface Reader {
   readonly events: ReaderEvents;
@@ -34,7 +37,7 @@ export class Inbox {
   /** Undefined until the node has said whose inbox it is. */
   #follower: Follower | undefined;
   #key = "";
-  /** The stored position of the first reader. A reader without one of its own begins there. */
+  /** Where a reader without a stored position begins: at the start, or where an SDK with only one position had got to. */
   #start: Promise<string> | undefined;
 
   /** `events` are those of the client, which are the first reader. */
@@ -96,7 +99,7 @@ export class Inbox {
         { suffix } = reader;
       if (suffix === undefined || offset === reader.saved) continue;
       reader.saved = offset as string;
-      void this.#use(() => this.#settings.storage?.setItem(this.#key + suffix, offset as string));
+      this.#save(suffix, offset as string);
     }
   }
 
@@ -128,7 +131,8 @@ export class Inbox {
     });
     follower.seek(ZERO_OFFSET);
     this.#key = `flotilla.inbox.${feed.slice(1)}`;
-    this.#start = this.#load("", ZERO_OFFSET);
+    this.#start = this.#load("", ZERO_OFFSET).then((offset) => this.#load(START, offset));
+    void this.#start.then((offset) => this.#save(START, offset));
     queueMicrotask(() => this.goOn());
     return follower;
   }
@@ -144,6 +148,10 @@ export class Inbox {
   async #load(suffix: string, otherwise: string): Promise<string> {
     const offset = await this.#use(() => this.#settings.storage?.getItem(this.#key + suffix));
     return isOffset(offset) ? offset : otherwise;
+  }
+
+  #save(suffix: string, offset: string): void {
+    void this.#use(() => this.#settings.storage?.setItem(this.#key + suffix, offset));
   }
 
   /** A browser's storage throws if it is full or forbidden. Messages must still arrive then. */

@@ -52,7 +52,8 @@ export function secretKey(secret: string | Uint8Array): Keys {
   };
 }
 
-export function publicKey(key: string | object, logger: Logger): Keys {
+export function publicKey(given: string | object, logger: Logger): Keys {
+  const key = isBytes(given) ? new TextDecoder().decode(given) : given;
   const keyFor = typeof key === "string" ? keyInText(key) : keyInObject(key);
   if (typeof keyFor === "function") return { algorithms: FOR_PUBLIC_KEYS, keyFor };
   const reason = `publicKey ${keyFor.problem}`;

@@ -30,8 +30,8 @@ const LOG_PAUSE_MS = 1_000;
 export interface JwtOptions {
   /** The secret for HS256, HS384 and HS512, of at least 32 bytes. If it is base64, tokens may also be signed with its decoded bytes. */
   readonly secret?: string | Uint8Array | undefined;
-  /** The key for RSA, ECDSA and Ed25519: as PEM, in a certificate, as a JWK, a key set or a CryptoKey. */
-  readonly publicKey?: string | JWK | JSONWebKeySet | CryptoKey | undefined;
+  /** The key for RSA, ECDSA and Ed25519: as PEM, in a certificate, as a JWK, a key set or a CryptoKey. Bytes are read as the text of a file. */
+  readonly publicKey?: string | Uint8Array | JWK | JSONWebKeySet | CryptoKey | undefined;
   /** The URL of a JSON Web Key Set. */
   readonly jwksUrl?: string | URL | undefined;
   /** What the claim `iss` must be. Default: anything. */
@@ -61,7 +61,7 @@ const NAMES = [(value: unknown) => [value].flat().every(text), "text, or a list 
 const RULES: OptionRules<JwtOptions> = {
   secret: [(value) => typeof value === "string" || isBytes(value), "text or bytes"],
   publicKey: [
-    (value) => text(value) || (typeof value === "object" && !isBytes(value)),
+    (value) => text(value) || typeof value === "object",
     "PEM text, a JWK or a CryptoKey",
   ],
   jwksUrl: [(value) => text(value) || value instanceof URL, "a URL"],

@@ -16,7 +16,7 @@ import type {
 import type { AnyEvent, ClientEmit, Events } from "../events/contract.ts";
 import type { Bytes } from "../lib/bytes.ts";
 
-/** A change of `url`, `user`, `client` or a `token` that is text makes a new connection, and empties all hooks. */
+/** A change of `url`, `userId`, `user`, `client` or a `token` that is text makes a new connection, and empties all hooks. */
 export interface FlotillaProviderProps {
   /** One URL or several. A path is taken from the page's host. Default `/ws`. */
   readonly url?: string | URL | readonly (string | URL)[] | undefined;
@@ -24,10 +24,15 @@ export interface FlotillaProviderProps {
   readonly token?: Token | null | undefined;
   /** Where the `token` travels: see `ConnectOptions`. Prefer `frame`. Default `url`. */
   readonly tokenIn?: ConnectOptions["tokenIn"];
-  /** Says who is signed in, if `token` is a function or a cookie is used. */
+  /**
+   * Who is signed in, as the server names the user. Nothing is sent as anybody else, not even on the first connection. When
+   * this user leaves, the provider mounts its children anew.
+   */
+  readonly userId?: string | number | null | undefined;
+  /** Any value that changes with the user. Unlike `userId`, it is not checked, and the children keep their state. */
   readonly user?: string | number | null | undefined;
   /**
-   * Called when a renewal or a reconnect has brought another user, for example because of a sign-in in another tab. The
+   * Called when the credentials name another user, for example because of a sign-in in another tab. The
    * provider then connects anew, and mounts its children anew.
    */
   readonly onUserChange?: (() => void) | undefined;
@@ -43,10 +48,15 @@ export interface ConnectionState {
   readonly status: "connecting" | "connected" | "reconnecting" | "closed";
   /** Null on the server, in the first render, and while nobody is signed in. */
   readonly client: FlotillaClient | null;
-  /** The user whom the server has recognized. Null until then. */
+  /** The client's user. Null until the prop `userId` or the server has named one. */
   readonly userId: string | null;
   /** Why the client has ended. The code 4001 means that its credentials were refused. */
   readonly close: ClientClose | null;
+}
+
+export interface UsedConnection extends ConnectionState {
+  /** Connects again at once, even if the client has ended. Messages that have `failed` can then be retried. */
+  readonly reconnect: () => void;
 }
 
 export interface ChannelMessage extends MessageInfo {

@@ -59,7 +59,7 @@ export function followChannel(
 ): Follow<ChannelState> {
   return (client, changed) => {
     const own = isOptimistic ? OwnMessages.of(client, name) : undefined,
-      unwatch = own?.watch(() => changed());
+      unwatch = own?.watch((sent) => (sent && kept > 0 && messages.push(sent), changed()));
     let messages: ChannelMessage[] = [], state = NO_MESSAGES, count = 0, kept = keep;
     let loading: Promise<void> | undefined;
     /** The deletions since the page that is loading was asked for. */

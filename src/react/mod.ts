@@ -32,12 +32,12 @@ import { decode } from "../events/wire.ts";
 import type {
   ChannelMessage,
   ChannelOptions,
-  ConnectionState,
   EventsOptions,
   FlotillaProviderProps,
   InboxState,
   PresenceState,
   UsedChannel,
+  UsedConnection,
   UsedEvents,
   UsedLog,
   UsedPresence,
@@ -68,29 +68,38 @@ const SessionContext: Context<Session | undefined> = createContext<Session | und
 
 /** Connects, and gives the connection to the hooks below it. */
 export function FlotillaProvider(props: FlotillaProviderProps): ReactElement {
-  const { url, token, tokenIn, user, client } = props, [changes, setChanges] = useState(0);
-  const userChanged = (): void => {
-    setChanges((count) => count + 1);
-    session.props.onUserChange?.();
-  };
-  const session: Session = useMemo(() => new Session(props, userChanged), [
-    changes,
-    tokenIn,
-    String(url),
-    typeof token === "function" || token,
-    user,
-    client,
-  ]);
+  const { url, token, tokenIn, user, userId = props.options?.userId ?? null, client } = props;
+  // The key clears what the children have kept for an earlier user.
+  const [key, setKey] = useState(0), [shownFor, setShownFor] = useState(userId);
+  if (userId !== shownFor) {
+    setShownFor(userId);
+    if (shownFor !== null) setKey(key + 1);
+  }
+  /** The session that has taken the place of the first one for these props. */
+  const [later, setLater] = useState<{ readonly first: Session; readonly session: Session }>();
+  const first: Session = useMemo(() =>
+    new Session(props, userId, (session, isOtherUser) => {
+      setLater({ first, session });
+      if (!isOtherUser) return;
+      setKey((key) => key + 1);
+      session.props.onUserChange?.();
+    }), [tokenIn, String(url), typeof token === "function" || token, user, userId, client]);
+  const session = later?.first === first ? later.session : first;
   useInsertionEffect(() => void (session.props = props));
   useEffect(() => session.hold(), [session]);
-  // The key clears what the children have kept for the earlier user.
-  return createElement(SessionContext.Provider, { value: session, key: changes }, props.children);
+  return createElement(SessionContext.Provider, { value: session, key }, props.children);
 }
 
 /** Tells whether the client is connected, and gives the client itself. */
-export function useConnection(): ConnectionState {
+export function useConnection(): UsedConnection {
   const session = useSession();
-  return useShared(session, "connection", session.isSignedOut ? SIGNED_OUT : CONNECTING, followConnection);
+  const state = useShared(
+    session,
+    "connection",
+    session.isSignedOut ? SIGNED_OUT : CONNECTING,
+    followConnection,
+  );
+  return useMemo(() => ({ ...state, reconnect: session.reconnect }), [state, session]);
 }
 
 /** Subscribes to a channel, and gives its earlier and new messages. */

@@ -26,7 +26,7 @@ const ofClients = new WeakMap<FlotillaClient, Map<string, OwnMessages>>();
 export class OwnMessages {
   readonly #client: FlotillaClient;
   readonly #name: string;
-  readonly #listeners = new Set<() => void>();
+  readonly #listeners = new Set<(sent?: ChannelMessage) => void>();
   /** The connections that may have carried the entries. */
   readonly #connectionIds = new Set<string | null>();
   /** The key that a copy inherits. Each list asks for it. */
@@ -39,6 +39,20 @@ export class OwnMessages {
     const own = channels.get(name) ?? new OwnMessages(client, name);
     ofClients.set(client, channels.set(name, own));
     return own;
+  }
+
+  /** Lets the same user's next client retry the messages that have failed. */
+  static handOver(from: FlotillaClient, to: FlotillaClient): void {
+    for (const [name, earlier] of ofClients.get(from) ?? []) {
+      const own = OwnMessages.of(to, name);
+      own.#count = earlier.#count;
+      for (const { message } of earlier.#entries) {
+        if (message.error === undefined) continue;
+        const entry = { message };
+        own.#entries.push(entry);
+        own.#failed(entry, message.error);
+      }
+    }
   }
 
   private constructor(client: FlotillaClient, name: string) {
@@ -55,7 +69,8 @@ export class OwnMessages {
     client.channel(name).on("subscribed", () => this.#keep(({ offset }) => offset === undefined));
   }
 
-  watch(changed: () => void): Unsubscribe {
+  /** `changed` gets a message that was sent, if no copy of it will come. */
+  watch(changed: (sent?: ChannelMessage) => void): Unsubscribe {
     this.#listeners.add(changed);
     return () => void this.#listeners.delete(changed);
   }
@@ -82,6 +97,9 @@ export class OwnMessages {
     published.then(({ offset }) => {
       // Without an offset, there is no history or the message was a repetition. Either way its copy is not still to come.
       Object.assign(entry, { offset, message: { ...entry.message, status: "sent" } });
+      if (entry.copy === undefined && !client.channel(this.#name).hasHistory && offset === undefined) {
+        for (const changed of this.#listeners) changed(entry.message);
+      }
       this.#keep((each) => each !== entry || (entry.copy === undefined && offset !== undefined));
     }, (error: FlotillaError) => this.#failed(entry, error));
     return published;

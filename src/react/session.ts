@@ -3,6 +3,7 @@ import { createClient, type FlotillaClient, FlotillaError, type Unsubscribe } fr
 import { systemClock, type Timer } from "../lib/clock.ts";
 import { USER_CHANGED } from "../net/close_codes.ts";
 import type { FlotillaProviderProps } from "./contract.ts";
+import { OwnMessages } from "./own_messages.ts";
 
 /** Follows something on the client, and calls `changed` after each change, with the error if it has failed. `stop` ends that. */
 export type Follow<State> = (
@@ -33,11 +34,18 @@ function counted(start: () => Unsubscribe): () => Unsubscribe {
   };
 }
 
+/** Makes the provider use another session. */
+type Replace = (session: Session, isOtherUser: boolean) => void;
+
 /** One user's client, and what the components share. */
 export class Session {
   /** The latest ones for this user. */
   props: FlotillaProviderProps;
-  readonly #userChanged: () => void;
+  readonly #userId: FlotillaProviderProps["userId"];
+  readonly #replace: Replace;
+  /** The client that has ended before this session's, and may have left unsent messages. */
+  #earlier: FlotillaClient | undefined;
+  #hasEnded = false;
   #own: FlotillaClient | undefined;
   #isClosed = false;
   readonly #stores = new Map<string, Store<unknown>>();
@@ -52,9 +60,18 @@ export class Session {
     };
   });
 
-  /** `userChanged` must replace this session. */
-  constructor(props: FlotillaProviderProps, userChanged: () => void) {
-    this.#userChanged = userChanged;
+  readonly reconnect = (): void => {
+    if (this.isSignedOut) return;
+    if (!this.#hasEnded) return this.client.reconnect();
+    const next = new Session(this.props, this.client.userId, this.#replace);
+    next.#earlier = this.client;
+    this.#replace(next, false);
+  };
+
+  /** With a `userId`, the session serves nobody else. */
+  constructor(props: FlotillaProviderProps, userId: FlotillaProviderProps["userId"], replace: Replace) {
+    this.#userId = userId;
+    this.#replace = replace;
     this.props = props;
   }
 
@@ -78,10 +95,18 @@ export class Session {
     };
     const client = createClient([url].flat().map(socketUrlOf), {
       ...options,
+      userId: this.#userId,
       ...options?.query && { query: async () => await this.props.options?.query?.() ?? {} },
       ...token && { token: typeof token === "function" ? latestToken : token, tokenIn },
     });
-    client.on("close", ({ reason }) => reason === USER_CHANGED && !this.#isClosed && this.#userChanged());
+    this.#hasEnded = false;
+    client.on("close", ({ reason }) => {
+      if (client !== this.#own || this.#isClosed) return;
+      if (reason === USER_CHANGED) this.#replace(new Session(this.props, null, this.#replace), true);
+      else this.#hasEnded = true;
+    });
+    if (this.#earlier !== undefined) OwnMessages.handOver(this.#earlier, client);
+    this.#earlier = undefined;
     return client;
   }
 

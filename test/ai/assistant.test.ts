@@ -67,7 +67,7 @@ async function start({ count = 1, allow, ...serveOptions } = {}) {
   });
   function Page(options) {
     const chat = useAssistant({ id: "chat", url: relay.url, token: () => all.token(), clock, ...options });
-    useEffect(() => void all.commits.push({ user: options.user, ...all.chat = chat }));
+    useEffect(() => void all.commits.push({ user: options.userId, ...all.chat = chat }));
     useEffect(() => (all.isShown = true, () => all.isShown = false), []);
     return null;
   }
@@ -397,13 +397,13 @@ describe("tokens", () => {
 describe("a change of user", () => {
   test("shows nothing of the first user, and drops her waiting question", async () => {
     await using all = await start();
-    await all.show({ user: "ann" });
+    await all.show({ userId: "ann" });
     await all.ask();
     const ann = all.chat;
     await all.goOffline();
     void ann.sendMessage({ text: "Secret" });
     all.token = () => jwtOf("eve");
-    await all.show({ user: "eve" });
+    await all.show({ userId: "eve" });
     all.relay.isDown = false;
     await ann.sendMessage({ text: "Late" });
     await all.ask("Me");
@@ -431,6 +431,32 @@ describe("a change of user", () => {
     await all.show({ messages: [message("user", "Secret")] });
     all.token = () => jwtOf("eve");
     all.fire("visibilitychange");
+    await all.shows("ready");
+  });
+
+  test.each([["JWTs", jwtOf], ["other tokens", String]])(
+    "before the first of the %s is noticed, and nothing of the page's user is sent",
+    async (_, tokenOf) => {
+      await using all = await start();
+      let tokens = 0;
+      all.token = () => void tokens++;
+      await all.show({ userId: "ann", messages: [message("user", "Secret")] });
+      void all.chat.sendMessage({ text: "Waiting" });
+      await until("the question waits", () => all.chat.isReconnecting && tokens > 3);
+      all.token = () => tokenOf("eve");
+      await until(
+        "an answer or an empty chat",
+        () => all.answers.length > 0 || all.chat.messages.length === 0,
+      );
+      await all.ask("Me");
+      expect(all.answers.map(({ asked }) => asked)).toEqual(["eve: Me"]);
+    },
+  );
+
+  test("empties the earlier user's chat when it is shown again", async () => {
+    await using all = await start();
+    all.token = () => jwtOf("eve");
+    await all.show({ userId: "ann", messages: [message("user", "Secret")] });
     await all.shows("ready");
   });
 

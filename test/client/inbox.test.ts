@@ -90,3 +90,22 @@ test("each reader gets each message once and in order, whenever readers, connect
     expect({ seed, ...got }).toEqual({ seed, "": all, a: all, b: all });
   }
 });
+
+test("a part that first listens in a later visit gets what only the client's listener has had", async () => {
+  await using nodes = await LogNodes.start(1, { users: { history: { entries: 9 } } });
+  const ann = nodes.clusters[0].user("ann"),
+    seen = [],
+    { offset } = await ann.publish("read with release 0.3");
+  const storage = storageOf(new Map([["flotilla.inbox.ann", offset]]));
+  await ann.publish("one");
+  const first = await nodes.client(nodes.nodes, { storage });
+  await new Promise((resolve) => first.on("message", resolve));
+  await first[Symbol.asyncDispose]();
+  await ann.publish("two");
+  (await nodes.client(nodes.nodes, { storage })).listen({
+    name: "late",
+    onMessage: (data) => seen.push(data),
+  });
+  await until("the second", () => seen.includes("two"));
+  expect(seen).toEqual(["one", "two"]);
+});

@@ -181,3 +181,22 @@ test("a client moves with its token, and ends if the move brings another user", 
   await leaving;
   expect([ann.events, (await b.cluster.user("ann").connections()).length]).toEqual([["moved to b"], 1]);
 });
+
+test("a refused publication makes the client fetch a token, so that the next one succeeds", async () => {
+  let token = "ann/";
+  await using it = await start(() => token);
+  await until("the connection", () => it.client.connected);
+  token = "ann/kept";
+  const renewed = new Promise((resolve) => it.client.on("renew", resolve));
+  expect((await failureOf(it.client.channel("kept").publish("one"))).code).toBe("unauthorized");
+  await renewed;
+  expect((await it.client.channel("kept").publish("two")).offset).toBeDefined();
+});
+
+test("a client for one user ends if its first connection is another's", async () => {
+  await using it = await start("bob/kept", { userId: "ann" });
+  expect((await failureOf(it.client.channel("kept").publish("Ann's draft"))).code).toBe("node-lost");
+  expect(await it.client.closed).toEqual({ code: 4001, reason: "user-changed" });
+  await using same = await connect(it.url, { token: "bob/", userId: "bob" });
+  expect(same.connected).toBe(true);
+});

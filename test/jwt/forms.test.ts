@@ -29,6 +29,7 @@ test.each([
   ["PEM with spaces for line breaks", pem("spki").replaceAll("\n", " ")],
   ["base64 without PEM's lines, as Keycloak shows it", bodyOf(pem("spki"))],
   ["a PEM file in base64", base64(pem("spki"))],
+  ["the bytes of a PEM file", new TextEncoder().encode(pem("spki"))],
   ["a JWK as text in quotes", `'${JSON.stringify(jwk)}'`],
   ["a key set", { keys: [{ ...jwk, kid: "encryption", use: "enc" }, jwk] }],
   ["a key set as text", JSON.stringify({ keys: [jwk] }, null, 2)],

@@ -186,3 +186,81 @@ test("useInbox counts what is unread across visits and tabs, and drops what is d
   await shows("2 3 4", 1);
   expect(seen.inbox.messages.map(({ isRead }) => isRead)).toEqual([true, true, false]);
 });
+
+test("what a page's user writes before the first connection is not sent as another", async () => {
+  await using page = await start();
+  const { seen, cluster } = page, token = Promise.withResolvers();
+  let changes = 0;
+  const hooks = { room: () => useChannel("room:1", { optimistic: true }), status: useConnection };
+  page.show(hooks, { userId: "ann", token: () => token.promise, onUserChange: () => changes++ });
+  await until("the page", () => seen.room !== undefined);
+  seen.room.publish("by Ann");
+  token.resolve("bob");
+  await until("Bob's page", () => seen.status.userId === "bob" && seen.room.status === "ready");
+  await seen.room.publish("by Bob");
+  expect([(await cluster.channel("room:1").history()).map(({ data }) => data), changes]).toEqual([
+    ["by Bob"],
+    1,
+  ]);
+});
+
+test("the children keep their state when a user signs in, and lose it when the user leaves", async () => {
+  await using page = await start();
+  const { seen } = page, drafts = [];
+  let mounts = 0;
+  for (const userId of [null, "ann", "ann", null, 7, "ann"]) {
+    page.show({ draft: () => useState(() => mounts++)[0], status: useConnection }, {
+      userId,
+      token: userId && `${userId}`,
+    });
+    await until(
+      "the user",
+      () =>
+        seen.status?.status === (userId ? "connected" : "closed") &&
+        seen.status.userId === (userId && `${userId}`),
+    );
+    drafts.push(seen.draft);
+  }
+  expect(drafts.map((draft) => drafts.indexOf(draft))).toEqual([0, 0, 0, 3, 3, 5]);
+});
+
+test("reconnect() revives a page whose client has ended, with its unsent messages and for the same user only", async () => {
+  await using page = await start();
+  const { seen, cluster } = page;
+  let token = "ann", changes = 0;
+  const hooks = { room: () => useChannel("room:1", { optimistic: true }), status: useConnection };
+  page.show(hooks, { token: () => token, onUserChange: () => changes++ });
+  for (const [text, next] of [["one", "ann"], ["two", "bob"]]) {
+    await until("the room", () => seen.room?.status === "ready");
+    await cluster.user("ann").close(4001, "signed out");
+    await until("the end", () => seen.status.status === "closed");
+    seen.room.publish(text);
+    await until("the failure", () => statusesOf(seen.room).endsWith(`${text} failed`));
+    token = next;
+    seen.status.reconnect();
+    await until("the new client", () => seen.status.status === "connected" && seen.room.status === "ready");
+    await seen.room.messages.at(-1).retry?.();
+    await until("the list", () => dataOf(seen.room) === "one" && seen.room.messages[0].offset !== undefined);
+  }
+  expect([seen.status.userId, changes]).toEqual(["bob", 1]);
+});
+
+test("without history, an optimistic message stays in its place if only its copy was lost", async () => {
+  const gate = Promise.withResolvers(), asked = Promise.withResolvers();
+  await using page = await start({ onPublish: () => (asked.resolve(), gate.promise) }, { channels: {} });
+  const { seen, cluster } = page, { token, leave, comeBack } = network(page), heard = [];
+  cluster.channel("room:1").on("message", (data) => heard.push(data));
+  page.show({ room: () => useChannel("room:1", { optimistic: true }), status: useConnection }, { token });
+  await until("the room", () => seen.room?.status === "ready");
+  const published = seen.room.publish("one");
+  await asked.promise;
+  await leave();
+  gate.resolve(true);
+  await until("it is published", () => heard.length === 1);
+  comeBack();
+  await published;
+  await until("the subscription", () => seen.room.hasGap);
+  await cluster.channel("room:1").publish("later");
+  await until("the later one", () => dataOf(seen.room).endsWith("later"));
+  expect(statusesOf(seen.room)).toBe("one sent, later undefined");
+});

@@ -34,13 +34,13 @@ function App(): ReactElement {
 }
 
 function Chat(): ReactElement {
-  const { status, client, userId } = useConnection();
+  const { status, client, userId, reconnect } = useConnection();
   const [room, setRoom] = useState("harbour"), [hasFailed, setHasFailed] = useState(false);
   if (status === "closed") {
     return (
       <div className="door">
         <p role="alert">The server has ended the connection.</p>
-        <button type="button" onClick={begin}>Connect again</button>
+        <button type="button" onClick={reconnect}>Connect again</button>
       </div>
     );
   }

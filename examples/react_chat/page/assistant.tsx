@@ -13,7 +13,7 @@ export function Assistant({ user }: { user: string }): ReactElement {
   const { id, messages, status, error, isUnanswered, isReconnecting, sendMessage, stop, regenerate } =
     useAssistant({
       ...saved,
-      user,
+      userId: user,
       token: () => freshToken(user),
     });
   useEffect(() => sessionStorage.setItem(key, JSON.stringify({ id, messages })), [key, id, messages]);

@@ -7,8 +7,11 @@ import type { Clock } from "../../lib/clock.ts";
 export interface AssistantSettings {
   /** The id of the chat. It must stay the same across reloads. */
   readonly id: string;
-  /** Says who is signed in. A change begins a new chat at once, with the `messages` that are given then. */
-  readonly user?: string | number | null | undefined;
+  /**
+   * Who is signed in, as the server names the user. The `messages` are never sent as anybody else. A change begins a new
+   * chat at once, with the `messages` that are given then.
+   */
+  readonly userId?: string | number | null | undefined;
   /** Is called for each connection, and again if it fails. With null, nothing connects. Default: no token, as with cookies. */
   readonly token?: (() => string | null | undefined | Promise<string | null | undefined>) | null | undefined;
   /** The address of the nodes. A path is taken from the page's host. Default `/ws`. */
@@ -17,7 +20,7 @@ export interface AssistantSettings {
   readonly resume?: boolean | undefined;
   /** The shortest time between two renders of an answer, in milliseconds. Default: none. */
   readonly throttle?: number | undefined;
-  /** Is called when the chat was emptied because another user has signed in, although `user` has not changed. */
+  /** Is called when the chat was emptied because another user has signed in, although `userId` has not changed. */
   readonly onUserChange?: (() => void) | undefined;
   /** Default: the global one. */
   readonly WebSocket?: typeof WebSocket | undefined;

@@ -39,7 +39,7 @@ export class Conversation<Message extends UIMessage> {
     }
     this.options = options;
     this.#makeChat = makeChat;
-    const chat = this.#begin(options.messages ?? []);
+    const chat = this.#begin(options.messages ?? [], options.userId);
     this.firstState = { chat, progress: "idle" };
     this.state = this.#transport.hasOpenAnswer ? { chat, progress: "following" } : this.firstState;
   }
@@ -84,25 +84,29 @@ export class Conversation<Message extends UIMessage> {
     this.#publish(this.state.chat);
   }
 
-  #begin(messages: Message[]): Chat<Message> {
-    const transport: AssistantTransport<Message> = new AssistantTransport<Message>(() => this.options, {
-      progressed: () => this.#publish(this.state.chat),
-      otherUser: (asked) => {
-        transport.leave();
-        this.#publish(this.#begin([]));
-        this.#transport.wake();
-        this.options.onUserChange?.();
-        // A queued question may be the earlier user's.
-        if (this.options.experimental_queue) return;
-        const question = asked?.messages.at(-1);
-        if (
-          asked?.trigger !== "submit-message" || asked.messageId !== undefined || question?.role !== "user"
-        ) return;
-        const { headers = {}, body = {}, metadata } = asked;
-        this.state.chat.messages = [question];
-        void this.state.chat.sendMessage(undefined, { headers, body, metadata });
+  #begin(messages: Message[], userId?: AssistantOptions<Message>["userId"]): Chat<Message> {
+    const transport: AssistantTransport<Message> = new AssistantTransport<Message>(
+      () => this.options,
+      userId,
+      {
+        progressed: () => this.#publish(this.state.chat),
+        otherUser: (asked) => {
+          transport.leave();
+          this.#publish(this.#begin([]));
+          this.#transport.wake();
+          this.options.onUserChange?.();
+          // A queued question may be the earlier user's.
+          if (this.options.experimental_queue) return;
+          const question = asked?.messages.at(-1);
+          if (
+            asked?.trigger !== "submit-message" || asked.messageId !== undefined || question?.role !== "user"
+          ) return;
+          const { headers = {}, body = {}, metadata } = asked;
+          this.state.chat.messages = [question];
+          void this.state.chat.sendMessage(undefined, { headers, body, metadata });
+        },
       },
-    });
+    );
     this.#transport = transport;
     // The callbacks of the page must not hear of a chat that it no longer shows.
     const current = (): AssistantOptions<Message> | undefined =>

@@ -23,8 +23,9 @@ export class Dialer {
   readonly #user = new Map<"userId" | "sub", unknown>();
   #hasWarned = false;
 
-  /** Throws `invalid-option`. */
-  constructor(settings: () => AssistantSettings) {
+  /** Without a `userId`, the first token decides who the user is. Throws `invalid-option`. */
+  constructor(settings: () => AssistantSettings, userId: AssistantSettings["userId"]) {
+    this.#recognize("userId", userId?.toString());
     this.#settings = settings;
     const { url = "/ws" } = settings();
     if (!/^((ws|http)s?:\/\/[^/]|\.{0,2}\/)/i.test(String(url))) {
@@ -42,7 +43,9 @@ export class Dialer {
     if (typeof this.#settings().token !== "function") return;
     await this.#inTime(signal, async (signal) => {
       const token = await this.#token(signal);
-      if (token !== undefined && subjectOf(token) === undefined) await this.#signIn(token, signal);
+      if (token === undefined) return;
+      const sub = subjectOf(token);
+      if (sub === undefined || sub !== (this.#user.get("userId") ?? sub)) await this.#signIn(token, signal);
     });
   }
 

@@ -6,7 +6,7 @@
  * ```ts
  * import { useAssistant } from "flotilla/ai/react";
  *
- * const { messages, sendMessage, stop } = useAssistant({ id: "chat-1", user: "ann", token: freshToken });
+ * const { messages, sendMessage, stop } = useAssistant({ id: "chat-1", userId: "ann", token: freshToken });
  * ```
  * @module
  */
@@ -19,7 +19,7 @@ import { Conversation } from "./conversation.ts";
 export type * from "./contract.ts";
 
 /**
- * Is `useChat()` of the AI SDK, with answers that go on after a reload or a lost connection. A change of `id`, `user`
+ * Is `useChat()` of the AI SDK, with answers that go on after a reload or a lost connection. A change of `id`, `userId`
  * or `url`, and a `token` that becomes null, begin a new chat.
  *
  * @throws FlotillaError `invalid-option`
@@ -27,10 +27,10 @@ export type * from "./contract.ts";
 export function useAssistant<Message extends UIMessage = UIMessage>(
   options: AssistantOptions<Message>,
 ): Assistant<Message> {
-  const { id, user, token, url, throttle = 0 } = options;
+  const { id, userId, token, url, throttle = 0 } = options;
   const conversation = useMemo(() => new Conversation(options, (init) => new Chat(init)), [
     id,
-    user,
+    userId,
     token === null,
     String(url),
   ]);

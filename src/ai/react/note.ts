@@ -12,8 +12,8 @@ export interface Note {
 export class NoteKeeper {
   readonly #key: string;
 
-  constructor({ user, id }: AssistantSettings) {
-    this.#key = `flotilla.answer ${JSON.stringify([String(user ?? ""), id])}`;
+  constructor({ userId, id }: AssistantSettings) {
+    this.#key = `flotilla.answer ${JSON.stringify([String(userId ?? ""), id])}`;
   }
 
   read(): Note | undefined {

@@ -40,10 +40,14 @@ export class AssistantTransport<Message extends UIMessage> implements ChatTransp
   #shown: Followed | undefined;
   #life = new AbortController();
 
-  constructor(settings: () => AssistantSettings, listener: TransportListener<Message>) {
+  constructor(
+    settings: () => AssistantSettings,
+    userId: AssistantSettings["userId"],
+    listener: TransportListener<Message>,
+  ) {
     this.#settings = settings;
     this.#listener = listener;
-    this.#dialer = new Dialer(settings);
+    this.#dialer = new Dialer(settings, userId);
     this.#notes = new NoteKeeper(settings());
   }
 
