@@ -9,7 +9,6 @@ import {
 import { READER_WINDOW_BYTES } from "../protocol/values.ts";
 import type { Bytes } from "../lib/bytes.ts";
 import type { Clock } from "../lib/clock.ts";
-import { Deque } from "../lib/collections/deque.ts";
 import { CompactedError } from "../lib/compacted.ts";
 import { FlotillaError, knownErrorCode, shown } from "../lib/errors.ts";
 import { TIMER_MS_MAX } from "../lib/limits.ts";
@@ -126,8 +125,8 @@ class Reader {
   readonly #name: string;
   readonly #isLive: boolean;
   readonly #context: ReaderContext;
-  /** What the application has not read yet. A number stands for the end of a frame with so many bytes. */
-  readonly #queue = new Deque<ClientLogEntry | number>();
+  /** The frames that the application has not read yet. Each has its next entry last. */
+  #queue: { readonly entries: ClientLogEntry[]; readonly bytes: number }[] = [];
   #offset: string;
   #queuedBytes = 0;
   /** The bytes that the application has read and the node does not know of. */
@@ -163,8 +162,7 @@ class Reader {
       else if (frame.code === "") this.end(null);
       else this.#failed(new FlotillaError(knownErrorCode(frame.code), frame.message));
     } else if (frame.kind === "entries") {
-      for (const entry of frame.entries) this.#queue.pushBack(entryOf(entry));
-      this.#queue.pushBack(frame.bytes);
+      this.#queue.push({ entries: frame.entries.map(entryOf).reverse(), bytes: frame.bytes });
       this.#queuedBytes += frame.bytes;
       this.#offset = frame.to;
       this.#wake?.();
@@ -179,17 +177,19 @@ class Reader {
 
   async pull(controller: ReadableStreamDefaultController<ClientLogEntry>): Promise<void> {
     for (;;) {
-      const next = this.#queue.popFront();
-      if (typeof next === "object") return controller.enqueue(next);
-      if (next !== undefined) this.#consumed(next);
-      else if (this.#end === undefined) await new Promise<void>((resolve) => this.#wake = resolve);
+      const [frame] = this.#queue, next = frame?.entries.pop();
+      if (next !== undefined) return controller.enqueue(next);
+      if (frame !== undefined) {
+        this.#queue.shift();
+        this.#consumed(frame.bytes);
+      } else if (this.#end === undefined) await new Promise<void>((resolve) => this.#wake = resolve);
       else return this.#end === null ? controller.close() : controller.error(this.#end);
     }
   }
 
   cancel(): void {
     if (this.#end === undefined) this.#tell(LOG_TOPIC.credit, {}).catch(() => {});
-    this.#queue.clear();
+    this.#queue = [];
     this.#context.readers.delete(this);
     this.feed = "";
   }

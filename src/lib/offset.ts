@@ -14,7 +14,7 @@ export const OFFSET_LENGTH: number = ZERO_OFFSET.length;
 export const DIGITS = 16;
 
 /** All but the last digit of the latest offset. Readers ask for consecutive ones, and printing numbers is slow. */
-let latest = { era: 0, tens: 0, text: ZERO_OFFSET.slice(0, -1) };
+let latest = { era: 0, tens: 0, text: /* @__PURE__ */ ZERO_OFFSET.slice(0, -1) };
 
 export function offsetOf(era: number, count: number): string {
   const tens = Math.floor(count / 10);

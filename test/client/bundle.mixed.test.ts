@@ -17,7 +17,7 @@ import { until } from "../support/until.ts";
 import { joined, pattern } from "./fake_node.ts";
 import { RealNode } from "./real_node.ts";
 
-/** The README says 20 kB. If the bundle outgrows that, raise both numbers instead of contorting the code. */
+/** The README says 24 kB. If the bundle outgrows that, raise both numbers instead of contorting the code. */
 const GZIPPED_BYTES_MAX = 24_000;
 
 const folder = mkdtempSync(join(tmpdir(), "flotilla-client-"));
