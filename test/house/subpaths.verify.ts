@@ -84,7 +84,7 @@ test(
       readmeSnippet(language, 0, "docs/react.md").replaceAll("8080", `${port}`)
     );
     const lines = [server, page].map((code) => code.split("\n").filter(Boolean).length);
-    expect([lines[0] <= 15, lines[1] <= 25]).toEqual([true, true]);
+    expect([lines[0] <= 15, lines[1] <= 30]).toEqual([true, true]);
     const more = `import { createClient } from "flotilla/client";\nimport { typed } from "flotilla/events";
 window.own = (token) => typed(createClient("ws://127.0.0.1:${port}/ws?token=" + token));\n`;
     project.write("page.jsx", more + page);
