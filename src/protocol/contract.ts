@@ -8,6 +8,12 @@ import type { Over, Position, PresenceEvent, WireEntry } from "./values.ts";
 /** One WebSocket message. */
 export type Frame = string | Bytes;
 
+/** A frame for many clients, with its size, because measuring a text takes as long as the text is. */
+export interface SizedFrame {
+  readonly frame: Frame;
+  readonly bytes: number;
+}
+
 /** The maximum size of a frame with a token or with new credentials, in bytes. */
 export const CREDENTIALS_BYTES_MAX = 65_536;
 /** A protocol may add this many bytes to a client's message of the maximum size. */

@@ -9,7 +9,7 @@ import { Deque } from "../lib/collections/deque.ts";
 import { Callbacks, type CallOutcome } from "../load/callbacks.ts";
 import { openAccount } from "../load/ledger.ts";
 import { type Job, Scheduler } from "../load/scheduler.ts";
-import { type ClientProtocol, type Frame, type Publication, sizeOf } from "../protocol/contract.ts";
+import { type ClientProtocol, type Publication, type SizedFrame, sizeOf } from "../protocol/contract.ts";
 import { Encodings } from "../protocol/encodings.ts";
 import type { Published, RouterOptions } from "./contract.ts";
 import { CALL_OVERHEAD_BYTES } from "./delivery.ts";
@@ -293,11 +293,6 @@ class Tally {
   };
 }
 
-interface Copy {
-  readonly frame: Frame;
-  readonly bytes: number;
-}
-
 /** One message, encoded once for each protocol of its recipients. */
 export class Copies implements Publication {
   readonly data: string | Bytes;
@@ -305,7 +300,7 @@ export class Copies implements Publication {
   readonly bytes: number;
   readonly to: ResolvedAddress;
   readonly relayed: () => Bytes;
-  readonly #copies = new Encodings<Copy>();
+  readonly #copies = new Encodings<SizedFrame>();
 
   constructor(data: string | Bytes, bytes: number, relayed: () => Bytes, to: ResolvedAddress) {
     this.data = data;
@@ -315,7 +310,7 @@ export class Copies implements Publication {
   }
 
   /** Returns undefined if the protocol has no publications. */
-  for({ publication: encode }: ClientProtocol): Copy | undefined {
+  for({ publication: encode }: ClientProtocol): SizedFrame | undefined {
     if (encode === undefined) return undefined;
     const known = this.#copies.get(encode);
     if (known !== undefined) return known;

@@ -1,6 +1,12 @@
 import { encodePublicationHead } from "../../protocol/relayed.ts";
 import type { MessageInfo } from "../../protocol/values.ts";
-import type { ClientProtocol, Frame, Publication as Encodable } from "../../protocol/contract.ts";
+import {
+  type ClientProtocol,
+  type Frame,
+  type Publication as Encodable,
+  type SizedFrame,
+  sizeOf,
+} from "../../protocol/contract.ts";
 import { Encodings } from "../../protocol/encodings.ts";
 import type { WireEntry } from "../../protocol/values.ts";
 import { concatBytes } from "../../lib/bytes.ts";
@@ -40,7 +46,7 @@ export class Page {
   readonly #hasExceptions: boolean;
   readonly #frames = new Encodings<Frame>();
   #framesWithNotices: Encodings<Frame> | undefined;
-  #singleFrames: Encodings<readonly Frame[]> | undefined;
+  #singleFrames: Encodings<readonly SizedFrame[]> | undefined;
 
   /** `entries` must not be empty. */
   constructor(audience: string, from: string, entries: readonly StoredEntry[]) {
@@ -69,7 +75,7 @@ export class Page {
   }
 
   /** A frame for each publication, for the connections that know no offsets. */
-  singleFrames(encode: (publication: Encodable) => Frame, numbering: Numbering): readonly Frame[] {
+  singleFrames(encode: (publication: Encodable) => Frame, numbering: Numbering): readonly SizedFrame[] {
     const frames = this.#singleFrames ??= new Encodings();
     const channel = isChannel(this.#audience) ? this.#audience.slice(1) : "", { origin } = numbering;
     const encodable = (each: Publication): Encodable => ({
@@ -79,6 +85,10 @@ export class Page {
         return concatBytes(encodePublicationHead(head, each.isText), each.payload);
       },
     });
-    return frames.get(encode) ?? frames.set(encode, this.publications.map((each) => encode(encodable(each))));
+    const sized = (each: Publication): SizedFrame => {
+      const frame = encode(encodable(each));
+      return { frame, bytes: sizeOf(frame) };
+    };
+    return frames.get(encode) ?? frames.set(encode, this.publications.map(sized));
   }
 }

@@ -82,8 +82,8 @@ export class Subscriber implements Follower {
     }
     if (publication === undefined) return publications.length;
     const frames = page.singleFrames(publication, this.#context.numbering);
-    const refused = publications.findIndex(({ except }, at) =>
-      except !== this.#connectionId && !(this.#hasRoom && this.#offer(frames[at] as Frame))
+    const refused = frames.findIndex(({ frame, bytes }, at) =>
+      publications[at]?.except !== this.#connectionId && !(this.#hasRoom && this.#offer(frame, bytes))
     );
     return refused < 0 ? publications.length : refused;
   }
@@ -142,8 +142,7 @@ export class Subscriber implements Follower {
     return outbox.open && outbox.queuedBytes < QUEUED_BYTES_MAX && this.#inFlight < IN_FLIGHT_MAX;
   }
 
-  #offer(message: Frame): boolean {
-    const bytes = sizeOf(message);
+  #offer(message: Frame, bytes: number = sizeOf(message)): boolean {
     if (this.#outbox.offer(message, bytes)) return true;
     const fits = this.#context.memory.makeRoom(bytes + MESSAGE_MEMORY_BYTES, false);
     if (fits) this.#send(message, bytes);
