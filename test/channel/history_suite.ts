@@ -39,12 +39,13 @@ export function historySuite(storeOf) {
 
   test("clients, plain sockets and listeners on all nodes see the publications of all nodes in one order", async () => {
     const name = `room:${++count}`, heard = [], plain = [];
+    // A listener needs a read to find its position, which another node's publication could overtake.
+    const stop = a.channel(name).on("message", (data, { offset }) => heard.push([data, offset]));
     const clients = await Promise.all(all.nodes.map((node) => all.client(node)));
     const seen = await Promise.all(clients.map((client) => subscribed(client, name)));
     const socket = new WebSocket(`${all.nodes[1].url}/ws?channel=${name}`);
     socket.onmessage = ({ data }) => plain.push(data);
     await until("the socket to be a member", async () => (await b.channel(name).members()).length === 3);
-    const stop = a.channel(name).on("message", (data, { offset }) => heard.push([data, offset]));
     const publishers = [a.channel(name), b.channel(name), ...seen.map(({ channel }) => channel)];
     await Promise.all(publishers.map((each, at) => publishAll(each, numbers(at * 300, (at + 1) * 300))));
     await until(

@@ -4,6 +4,7 @@ import { createServer } from "node:http";
 import { Server } from "socket.io";
 import { io as connect } from "socket.io-client";
 import { createAdapter } from "../../src/socket_io/mod.ts";
+import { ZERO_OFFSET } from "../../src/lib/offset.ts";
 import { failureOf, LogNodes } from "../support/log_nodes.ts";
 import { until } from "../support/until.ts";
 import { longTest } from "../support/long_test.ts";
@@ -21,7 +22,7 @@ async function start(count, recovery = {}, adapterOptions = {}) {
   };
   for (const cluster of nodes.clusters) await all.add(cluster);
   /** Connects a client that is in the room "room", has an offset, and whose session the cluster knows. */
-  all.enter = async (io) => {
+  all.enter = async (io, { isEarly = false } = {}) => {
     const client = connect(io.url, { transports: ["websocket"], forceNew: true, reconnection: false }),
       heard = [];
     all.clients.push(client);
@@ -29,8 +30,13 @@ async function start(count, recovery = {}, adapterOptions = {}) {
     socket.data.name = "Ann";
     socket.join("room");
     client.on("news", (value) => heard.push(value));
-    socket.emit("hello");
-    await new Promise((resolve) => client.once("hello", resolve));
+    // A server that has not read the log yet has stored no session either.
+    let offset;
+    client.on("hello", (given) => offset = given);
+    await until(
+      "an offset",
+      () => (socket.emit("hello"), offset && (isEarly || !offset.startsWith(ZERO_OFFSET))),
+    );
     const connectTo = (next) => {
       client.io.uri = next.url;
       client.connect();
@@ -133,7 +139,8 @@ test.each([0, 1])(
       name,
       query,
     ) => (query.limit === 0 && await gate.promise, read.call(store, name, query));
-    const fresh = await all.add(cluster), { heard, leave, connectTo } = await all.enter(fresh);
+    const fresh = await all.add(cluster),
+      { heard, leave, connectTo } = await all.enter(fresh, { isEarly: true });
     old.emit("news", "seen");
     await until("the event", () => heard.length === 1);
     await leave();
