@@ -71,6 +71,12 @@ export interface ChannelPublishOptions extends PublishOptions {
   readonly except?: string;
   /** Sends the message only to those who are connected now, for example a cursor. It is not kept, and needs no store. */
   readonly ephemeral?: boolean | undefined;
+  /**
+   * Makes it safe to repeat the call, on any node: a history keeps the message once, and each call resolves with its
+   * offset. A history remembers an id for five minutes, or its latest 10,000. Other data with the same id reject with
+   * `conflict`. At most 255 bytes. Has no effect without `history`.
+   */
+  readonly messageId?: string | undefined;
 }
 
 export interface MemberOptions {

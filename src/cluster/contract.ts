@@ -1,5 +1,12 @@
 /** The interface of a node for servers and applications. `ClusterManager` implements it. */
 import type { BackupOptions, BackupSummary, RestoreOptions } from "../backup/contract.ts";
+import type {
+  ConsumeOptions,
+  Consumer,
+  ConsumerEventType,
+  ConsumerHandler,
+  ConsumerInfo,
+} from "../consumer/contract.ts";
 import type { Channel, UserHandle } from "../channel/contract.ts";
 import type { HistoriesQuery, HistorySummary } from "../channel/history/contract.ts";
 import type { ConnectionDetails, ConnectionSink } from "../connection/sink.ts";
@@ -33,6 +40,7 @@ export type {
   UsersOptions,
 } from "../channel/contract.ts";
 export type * from "../backup/contract.ts";
+export type * from "../consumer/contract.ts";
 export type * from "../channel/history/contract.ts";
 export type { ConnectionInfo, ConnectionPage, ListOptions };
 export type {
@@ -371,6 +379,23 @@ export interface Cluster {
   logs(query?: LogsQuery): Promise<string[]>;
   /** Resolves with the histories and inboxes that have messages. */
   histories(query?: HistoriesQuery): Promise<HistorySummary[]>;
+  /**
+   * Calls `handler` with what happens in the cluster, in batches. Make the same call on every node; one of them handles
+   * each event. Delivery is at least once, and in order for each channel and each user. Can be called before `start()`.
+   * Throws `invalid-option`, or `conflict` if this node has a consumer of this name.
+   */
+  consume<Type extends ConsumerEventType>(
+    name: string,
+    options: ConsumeOptions<Type>,
+    handler: ConsumerHandler<Type>,
+  ): Consumer;
+  /** Resolves with the consumers that are registered in the store, by name. */
+  consumers(): Promise<ConsumerInfo[]>;
+  /**
+   * Deletes a consumer and its backlog from the store. Resolves with false if there was none. A node that still runs
+   * the consumer registers it again, and the consumer gets a `gap`.
+   */
+  removeConsumer(name: string): Promise<boolean>;
   /**
    * Returns a backup of the logs, histories, inboxes and the shared state, each as of one moment. The cluster goes on
    * serving, and the backup advances as the stream is read. The stream fails with the errors of the store.

@@ -421,6 +421,12 @@ export class ClusterManager implements Cluster, AsyncDisposable {
   readonly backup: Cluster["backup"] = (options) => backup(this.#forBackups, options);
   readonly restore: Cluster["restore"] = (source, options) => restore(this.#forBackups, source, options);
 
+  readonly consume: Cluster["consume"] = () => {
+    throw new FlotillaError("unsupported", "cannot use consumers");
+  };
+  readonly consumers: Cluster["consumers"] = () => Promise.resolve([]);
+  readonly removeConsumer: Cluster["removeConsumer"] = () => Promise.resolve(false);
+
   get #forBackups(): BackupContext {
     const { clock, random, logger } = this.#parts.options;
     return { logs: this.#logs, clock, random, logger, joined: (action) => this.#joined(action) };
