@@ -132,6 +132,8 @@ class Reader {
   /** The bytes that the application has read and the node does not know of. */
   #credit = 0;
   #isOpenDue = false;
+  /** Whether a node has allowed the reading once. The reader then outlasts a failure of `authorize`. */
+  #wasAllowed = false;
   #end: FlotillaError | null | undefined;
   #wake: (() => void) | undefined;
 
@@ -151,8 +153,9 @@ class Reader {
     if (this.#isOpenDue) return;
     const number = this.#context.newNumber(), feed = this.feed = `r${number}`;
     this.#tell(LOG_TOPIC.read, { name: this.#name, offset: this.#offset, count: this.#isLive ? 0 : 1 })
-      .catch((error: FlotillaError) =>
-        this.feed === feed && error.code !== "node-lost" && this.#failed(error)
+      .then(
+        () => this.#wasAllowed = true,
+        (error: FlotillaError) => this.feed === feed && error.code !== "node-lost" && this.#failed(error),
       );
   }
 
@@ -211,7 +214,10 @@ class Reader {
 
   #failed(error: FlotillaError): void {
     const { feed } = this;
-    if (error.code !== "not-running" && (error.code !== "handler-failed" || this.#offset === "")) {
+    if (
+      error.code !== "not-running" &&
+      (error.code !== "handler-failed" || (!this.#offset && !this.#wasAllowed))
+    ) {
       return this.end(error);
     }
     this.#context.clock.timer(RETRY_MS, () => this.feed === feed && this.#end === undefined && this.open());

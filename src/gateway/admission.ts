@@ -279,10 +279,10 @@ function checked(identity: Identity | null, wished: string | null, serving: Serv
   // `false` must not admit the client.
   if (typeof identity !== "object") return invalid("is not an object", { identity: shown(identity) });
   const names = Object.keys(identity);
-  // Rejects objects that were returned by mistake, such as `[]` or a `Response`. A valid identity is `{}` or
-  // has at least one property of `Identity`. The `in` operator also finds inherited getters.
+  // Rejects objects that were returned by mistake, such as `[]` or a `Response`. A valid identity is `{}`, has only
+  // the `claims` of an anonymous client, or has a property of `Identity`. The `in` operator also finds inherited getters.
   const isIdentity = IDENTITY_NAMES.some((name) => name in identity) ||
-    (names.length === 0 && isPlainObject(identity));
+    (names.every((name) => name === "claims") && isPlainObject(identity));
   if (!isIdentity) {
     const fields = { identity: shown(identity), properties: shown(names.join(", ")) };
     return invalid("has none of the expected properties", fields);

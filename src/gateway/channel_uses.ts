@@ -1,7 +1,7 @@
 import { channelAudience } from "../channel/audiences.ts";
 import { Slots } from "../channel/slots.ts";
 import type { ConnectionSink } from "../connection/sink.ts";
-import { type Bytes, hex } from "../lib/bytes.ts";
+import { hex } from "../lib/bytes.ts";
 import { OrderedNameMap } from "../lib/collections/name_map.ts";
 import { FlotillaError, shown } from "../lib/errors.ts";
 import { Scheduler } from "../load/scheduler.ts";
@@ -10,6 +10,7 @@ import type { ProducerMark } from "../log/store.ts";
 import type { PublishCall, Result, StateChange } from "../protocol/commands.ts";
 import type { Frame } from "../protocol/contract.ts";
 import { ANSWER_STEPS, type ClientRights, VERBS } from "./client_rights.ts";
+import type { RequestKey } from "./publication_ids.ts";
 import type { PublishGate } from "./publish_gate.ts";
 import type { Serving } from "./serving.ts";
 
@@ -63,8 +64,7 @@ export class ChannelUses {
     this.#client = client;
   }
 
-  /** `client` identifies the client on all its connections. */
-  async publish(call: PublishCall, client: Bytes): Promise<Result> {
+  async publish(call: PublishCall, request: RequestKey): Promise<Result> {
     const { channel, once, isEphemeral } = call;
     const { serving, sender, gate } = this.#client;
     if (
@@ -77,7 +77,7 @@ export class ChannelUses {
     }
     const mark: ProducerMark | undefined = once &&
       {
-        id: this.#producerId ??= hex(client),
+        id: this.#producerId ??= hex(request.sender),
         epoch: 0,
         sequence: once.sequence,
         previous: once.previous,
@@ -85,7 +85,7 @@ export class ChannelUses {
       };
     await this.#checkPublishing(channel);
     if (isEphemeral) serving.channels.demand(channel, "ephemeral");
-    const data = gate === undefined ? call.data : await gate.pass(call);
+    const data = gate === undefined ? call.data : await gate.pass(call, request);
     const publish = () =>
       Promise.allSettled([serving.channels.publish(channel, data, { ephemeral: isEphemeral }, sender, mark)]);
     const [result] = await this.#underWay.run("", this.#recentCopies, publish);

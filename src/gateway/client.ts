@@ -298,8 +298,8 @@ export class Client implements ConnectionSink {
     return serving.reply(this.#connectionId, this, frame, kind === "members" ? "delayed" : "burst");
   }
 
-  #answer({ call, payload, sender }: Request): Promise<Result> {
-    const { onRequest } = this.#options;
+  #answer({ call, payload, sender, number }: Request): Promise<Result> {
+    const { onMessage, onRequest } = this.#options;
     switch (call.kind) {
       case "invalid":
         return Promise.resolve(failed(call.error));
@@ -307,7 +307,7 @@ export class Client implements ConnectionSink {
         return Promise.resolve(this.#inTurn(() => {})).then(() => DONE);
       case "message":
         this.#trace("received", call.data);
-        return this.#ask(() => this.#confirmed(call.data));
+        return this.#ask(onMessage && (() => this.#confirmed(call.data)));
       case "application":
         this.#trace("received", call.data, "as a request");
         return this.#ask(
@@ -315,7 +315,7 @@ export class Client implements ConnectionSink {
             (() => onRequest(this.#connectionId, call.data, this.#cluster, this.#identity.original)),
         );
       default:
-        return this.#channels.answer(call, payload.length, sender).catch(channelFailure);
+        return this.#channels.answer(call, payload.length, { sender, number }).catch(channelFailure);
     }
   }
 

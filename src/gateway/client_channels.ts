@@ -3,7 +3,6 @@ import { checkChannelName } from "../channel/contract.ts";
 import type { MemberChange } from "../channel/subscriptions.ts";
 import type { CarriedSubscription } from "../channel/transfers.ts";
 import type { ConnectionSink, RemovedBy } from "../connection/sink.ts";
-import type { Bytes } from "../lib/bytes.ts";
 import { OrderedNameMap } from "../lib/collections/name_map.ts";
 import { FlotillaError, hasCode, reasonOf, shown } from "../lib/errors.ts";
 import { Scheduler } from "../load/scheduler.ts";
@@ -14,6 +13,7 @@ import type { Grant, IdentityCopy } from "./admission.ts";
 import { ChannelUses } from "./channel_uses.ts";
 import { ClientLogs } from "./client_logs.ts";
 import { ClientRights, type OnRefused, VERBS } from "./client_rights.ts";
+import type { RequestKey } from "./publication_ids.ts";
 import { type JudgePublication, PublishGate } from "./publish_gate.ts";
 import { RequestWindow } from "./request_window.ts";
 import type { RouteOptions, Serving } from "./serving.ts";
@@ -159,11 +159,8 @@ export class ClientChannels {
     this.#sink.close(code, reason);
   }
 
-  /**
-   * Handles a call whose payload has this `length`. `sender` identifies the client on all its connections. Rejects with
-   * the error to send to the client.
-   */
-  async answer(call: ChannelCall | LogCall, length: number, sender: Bytes): Promise<Result> {
+  /** Handles a call whose payload has this `length`. Rejects with the error to send to the client. */
+  async answer(call: ChannelCall | LogCall, length: number, request: RequestKey): Promise<Result> {
     switch (call.kind) {
       case "subscribe": {
         const { channel, presence, state } = call;
@@ -179,7 +176,7 @@ export class ClientChannels {
         this.#rights.requests.charge(LEAVE_STEPS);
         return DONE;
       case "publish":
-        return await this.#counted(length, () => this.#uses.publish(call, sender));
+        return await this.#counted(length, () => this.#uses.publish(call, request));
       case "state":
         await this.#counted(length, () => this.#uses.setState(call.channel, call.state));
         return DONE;
@@ -249,7 +246,7 @@ export class ClientChannels {
     return this.#ownUses ??= new ChannelUses({
       serving: this.#serving,
       rights: this.#rights,
-      gate: this.#judge && new PublishGate(this.#serving, this.#rights, this.#judge),
+      gate: this.#judge && new PublishGate(this.#serving, this.#rights, this.#judge, this.#userId),
       sink: this.#sink,
       sender: { connectionId: this.#connectionId, userId: this.#userId },
       decisionOn: (channel) => this.#subscribed.get(channel)?.decision?.promise,
@@ -375,7 +372,9 @@ export class ClientChannels {
         this.#rights.requests.charge(channels.presenceSteps(channel) / 2);
       }
       return channels.stateChange(channel, state);
-    } catch {
+    } catch (thrown) {
+      // The client subscribes again after this error, and so keeps its state.
+      if (hasCode(thrown, "handler-failed")) throw thrown;
       return undefined;
     }
   }

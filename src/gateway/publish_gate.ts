@@ -5,6 +5,7 @@ import { isPromise } from "../lib/is_promise.ts";
 import { Scheduler } from "../load/scheduler.ts";
 import type { PublishCall } from "../protocol/commands.ts";
 import { ANSWER_STEPS, type ClientRights, VERBS } from "./client_rights.ts";
+import { PublicationIds, type RequestKey } from "./publication_ids.ts";
 import type { ClientPublication, Serving } from "./serving.ts";
 import { withDeadline } from "./with_deadline.ts";
 
@@ -19,33 +20,38 @@ export class PublishGate {
   readonly #serving: Serving;
   readonly #rights: ClientRights;
   readonly #judge: JudgePublication;
+  readonly #ids: PublicationIds;
   readonly #turns = new Slots(1);
 
-  constructor(serving: Serving, rights: ClientRights, judge: JudgePublication) {
+  constructor(serving: Serving, rights: ClientRights, judge: JudgePublication, userId: string | null) {
+    this.#ids = new PublicationIds(userId);
     this.#serving = serving;
     this.#rights = rights;
     this.#judge = judge;
   }
 
   /** Resolves with what is to be published. Rejects with `unauthorized` or `handler-failed`. */
-  async pass(call: PublishCall): Promise<string | Uint8Array> {
+  async pass(call: PublishCall, request: RequestKey): Promise<string | Uint8Array> {
     // A task of `Slots` that rejected would take the waiting ones with it.
-    const verdict = await this.#turns.run("", 1, () => this.#verdictOn(call));
+    const verdict = await this.#turns.run("", 1, () => this.#verdictOn(call, request));
     if (!(verdict instanceof FlotillaError)) return verdict;
     this.#serving.countRejection(verdict.code === "unauthorized" ? "unauthorized" : "handler-failed");
     throw verdict;
   }
 
   async #verdictOn(
-    { channel, data, isEphemeral }: PublishCall,
+    call: PublishCall,
+    request: RequestKey,
   ): Promise<string | Uint8Array | FlotillaError> {
-    const { clock, logger } = this.#serving;
+    const { channel, data, isEphemeral } = call, { clock, logger } = this.#serving;
     const refusal = (code: "unauthorized" | "handler-failed", why: string): FlotillaError =>
       new FlotillaError(code, `cannot ${VERBS.publish} ${shown(channel)}: ${why}`);
     try {
+      const id = await this.#ids.of(call, request);
       const { returned } = await Scheduler.of(clock).call("request", this.#rights, () => {
         const returned = this.#judge({
           identity: this.#rights.identity(),
+          id,
           channel,
           data,
           ...isEphemeral && { ephemeral: true },

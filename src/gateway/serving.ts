@@ -223,6 +223,11 @@ export interface ChannelAccess {
 export interface ClientPublication {
   /** As in `ChannelAccess`. */
   readonly identity: Identity & { readonly connectionId: string };
+  /**
+   * The same if the SDK repeats the publication, through any node, and different for each other one. At most 64 ASCII
+   * characters. A hostile client can reuse its own ids for other data, but cannot get those of another user.
+   */
+  readonly id: string;
   readonly channel: string;
   readonly data: string | Bytes;
   /** Set if no history will keep the message. Only in channels with the option `ephemeral`. */
@@ -298,7 +303,7 @@ export interface RouteOptions {
    *
    * After a refusal, the client's `publish()` rejects with `unauthorized` and the reason. It rejects with
    * `handler-failed` if the function returns anything else, throws, or takes more than 10 s. In a channel with `history`,
-   * the SDK repeats publications, so the function may see one twice. Default: all publications pass.
+   * the SDK repeats publications, so the function may see one twice, with the same `id`. Default: all publications pass.
    */
   readonly onPublish?: (
     publication: ClientPublication,
@@ -313,7 +318,8 @@ export interface RouteOptions {
   /**
    * Called for each message of a connection, in order. `identity` is what `authenticate` has returned for the
    * client. The next message waits until the returned promise has settled. If too many messages are waiting,
-   * the server pauses reading from the client. Default: messages are ignored.
+   * the server pauses reading from the client. Default: messages are ignored, and one with `acknowledge` gets
+   * the error `unsupported`.
    *
    * If this function throws or rejects, the connection closes with 1011. But if the client sent the message
    * with `acknowledge`, the client gets an error and stays connected.

@@ -72,3 +72,54 @@ test("an onPublish that throws or returns nothing lets nothing through, and only
   expect(errors[0].message).not.toContain("secret");
   expect(logged).toEqual(["secret", expect.stringContaining("must return true, false")]);
 });
+
+test("a publication has the same id when it is repeated through another node, and each other one has its own", async () => {
+  const calls = [], stalled = Promise.withResolvers();
+  const onPublish = ({ id }) => calls.push(id) > 1 || stalled.promise;
+  await using nodes = await LogNodes.start(2, { channels: { ...channels, typing: { ephemeral: true } } }, {
+    onPublish,
+  });
+  const { client, leave, comeBack } = await nodes.traveller(nodes.nodes[0]);
+  const published = client.channel("kept:1").publish("ok");
+  await until("the first call", () => calls.length === 1);
+  await leave();
+  comeBack(nodes.nodes[1]);
+  await published;
+  stalled.resolve(true);
+  for (const sender of [client, await nodes.client(nodes.nodes[0])]) {
+    for (const name of ["kept:1", "kept:2", "kept:1", "room", "typing", "typing"]) {
+      await sender.channel(name).publish("ok", name === "typing" ? { ephemeral: true } : {});
+    }
+  }
+  expect([calls[1], calls.length, new Set(calls).size]).toEqual([calls[0], 14, 13]);
+  expect(calls.join("\n")).toMatch(/^([\w-]{1,64}(\n|$))+$/);
+});
+
+test("a client that copies another user's frames does not get that user's ids", async () => {
+  const ids = [], frames = [];
+  await using nodes = await LogNodes.start(2, { channels }, { onPublish: ({ id }) => (ids.push(id), false) });
+  let socket;
+  class Tapped extends WebSocket {
+    send(frame) {
+      socket = this;
+      frames.push(frame.slice());
+      super.send(frame);
+    }
+  }
+  const ann = await nodes.client(nodes.nodes[0], { WebSocket: Tapped });
+  await failureOf(ann.channel("kept:1").publish("ok"));
+  const copied = frames.at(-1);
+  await (await nodes.client(nodes.nodes[1], { WebSocket: Tapped }, "eve")).channel("room").subscribe();
+  socket.send(copied);
+  await until("the copy", () => ids.length === 2);
+  expect(ids[1]).not.toBe(ids[0]);
+});
+
+test("a node without onMessage does not acknowledge a message", async () => {
+  await using nodes = await LogNodes.start(1);
+  const client = await nodes.client(nodes.nodes[0]);
+  expect([await client.send("an order", { acknowledge: true }), client.connected]).toEqual([
+    "unsupported",
+    true,
+  ]);
+});

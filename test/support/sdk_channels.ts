@@ -18,10 +18,10 @@ export class SdkChannels extends ClientChannels {
     );
   }
 
-  answer({ topic, data, sender }) {
+  answer({ topic, data, sender, number }) {
     const call = decodeCall(topic, data);
     return call.kind === "invalid"
       ? Promise.reject(call.error)
-      : super.answer(call, data.length, sender).then(payloadOf);
+      : super.answer(call, data.length, { sender, number }).then(payloadOf);
   }
 }
