@@ -111,6 +111,7 @@ const RUNS_ON_ALL = [
   /^test\/server\/(acceptor|adapter_ends|adapters|api_backup|api_streams|attach|bodies|compress|limits|tls)\./,
   /^test\/server\/(idle_connections|message_limits|private_parts|server_close|unread_replies)\./,
   /^test\/server\/(bun_\w+|deno_\w+|ws_\w+|\w+_sockets|\w+_writes)\./,
+  /^test\/backend\/posting\./,
   /^test\/operations\/folders\./,
   /^test\/stream\/source\./,
   /^test\/transports\/(ws_sockets|brokers\/(broker_tls|tls))\./,

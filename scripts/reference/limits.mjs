@@ -160,6 +160,14 @@ export const LIMITS = {
     ["`Stream-Seq`", `${count(constant("STREAM_SEQ_CHARS_MAX"))} characters`, "status 400"],
     ["bodies that clients are appending on a node", bytes(constant("CLIENT_BODIES_BYTES_MAX")), "status 503"],
   ],
+  "Webhooks and calls to a backend": [
+    ["`timeoutMs` of `webhook`", time(constant("WEBHOOK_TIMEOUT_MS_DEFAULT")), "the events are posted again"],
+    ["the answer to a webhook", bytes(constant("WEBHOOK_ANSWER_BYTES_MAX")), "the events are posted again"],
+    ["`timeoutMs` of `backend`", time(constant("CALL_TIMEOUT_MS_DEFAULT")), "the call fails"],
+    ["`answerBytesMax`", bytes(constant("CALL_ANSWER_BYTES_DEFAULT")), "the call fails"],
+    ["`concurrency` of `backend`", `${count(constant("CALLS_IN_FLIGHT_DEFAULT"))} calls of a node`, "further calls wait"],
+    ["the wait of such a call", `${time(constant("CALL_WAIT_MS_MAX"))}, or \`timeoutMs\` if that is less`, "the call fails"],
+  ],
   "`useAssistant`": [
     ["silence during an answer", `${time(constant("QUIET_MS", "react/answer.ts"))}, and ${time(constant("PROBE_MS", "react/answer.ts"))} for a sign of life`, "it connects again"],
     ["getting a token, connecting and signing in", time(constant("DIAL_MS", "react/dialer.ts")), "it tries again"],

@@ -52,6 +52,12 @@ const SECTIONS = [
   ["`client.subscribe`", ["SubscriptionOptions"], {}],
   ["`client.listen`", ["ClientListenOptions"], {}],
   ["`jwt`", ["JwtOptions"], {}],
+  ["`webhook`", ["WebhookOptions"], { timeoutMs: constant("WEBHOOK_TIMEOUT_MS_DEFAULT") }],
+  ["`backend`", ["BackendOptions"], {
+    timeoutMs: constant("CALL_TIMEOUT_MS_DEFAULT"),
+    concurrency: constant("CALLS_IN_FLIGHT_DEFAULT"),
+    answerBytesMax: constant("CALL_ANSWER_BYTES_DEFAULT"),
+  }],
   ["`chatServer`", ["ChatServerOptions"], {}],
   ["`useAssistant`", ["AssistantSettings"], {}],
   ["`createResumableStreamContext`", ["ResumableStreamOptions"], {}],
@@ -62,7 +68,13 @@ export function withPublicTypes(use) {
   const api = new API({ cwd: root });
   try {
     const [{ checker, program }] = api.updateSnapshot({ openProject: `${root}/tsconfig.json` }).getProjects();
-    const exported = ["mod.ts", "src/jwt/mod.ts", "src/ai/mod.ts", "src/ai/react/mod.ts"].flatMap((file) =>
+    const exported = [
+      "mod.ts",
+      "src/jwt/mod.ts",
+      "src/backend/mod.ts",
+      "src/ai/mod.ts",
+      "src/ai/react/mod.ts",
+    ].flatMap((file) =>
       checker.getExportsOfModule(checker.getSymbolAtLocation(program.getSourceFile(`${root}/${file}`)))
     );
     const propertiesOf = (type) => {

@@ -278,6 +278,12 @@ const ROOMS: readonly Room[] = [
   { room: "react", may: ["lib", "client", "events", "protocol"], because: "runs in browsers" },
   { room: "jwt", may: ["lib"], types: ["gateway"], because: "only makes two options of the server" },
   {
+    room: "backend",
+    may: ["lib"],
+    types: ["gateway", "consumer"],
+    because: "only makes options of the server, and handlers for consumers",
+  },
+  {
     room: "ai",
     may: ["lib"],
     types: ["cluster contract", "gateway", "log"],

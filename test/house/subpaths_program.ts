@@ -6,6 +6,7 @@ import { createUIMessageStream, readUIMessageStream, WebSocketChatTransport } fr
 import { attach, createCluster, FlotillaError } from "flotilla";
 import { chatServer, createResumableStreamContext } from "flotilla/ai";
 import { useAssistant } from "flotilla/ai/react";
+import { backend, BackendError } from "flotilla/backend";
 import { createClient } from "flotilla/client";
 import { defineEvents, typed } from "flotilla/events";
 import { jwt } from "flotilla/jwt";
@@ -50,6 +51,16 @@ await assert.rejects(
 );
 await room.emit("message", "hi");
 assert.equal(await heard.promise, "ann: hi");
+
+const calls = backend({
+  url: `http://${host}/ops/api/none`,
+  secret: btoa(`${secret}`),
+  calls: ["authenticate"],
+});
+await assert.rejects(
+  calls.authenticate(new Request(`http://${host}/ws`), { address: "127.0.0.1" }),
+  (error) => error instanceof BackendError && error instanceof FlotillaError && error.status >= 400,
+);
 
 assert.equal(
   renderToString(createElement(FlotillaProvider, null, createElement(() => useChannel("room").status))),

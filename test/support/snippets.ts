@@ -65,7 +65,7 @@ declare global {
   };
   function express(): { listen(port: number): import("node:http").Server };
 
-  const secret: string, url: string, tokenOfMonitor: string, tokenOfBackend: string;
+  const secret: string, secretOfBackend: string, url: string, tokenOfMonitor: string, tokenOfBackend: string;
   const model: import("ai").LanguageModel;
   const readable: ReadableStream<Uint8Array<ArrayBuffer>>;
   function askModel(question: string, signal: AbortSignal): Promise<AsyncIterable<{ text: string }>>;
