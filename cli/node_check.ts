@@ -9,6 +9,7 @@ import { text } from "../src/lib/option_rules.ts";
 import { readCertificate } from "../src/net/tls_node.ts";
 import { nodeRoutes } from "../src/server/routes.ts";
 import { checkServeOptions } from "../src/server/serve.ts";
+import { callsOf, startWebhook } from "./node_backend.ts";
 import type { Config, ConfigKey } from "./node_config.ts";
 import type { NodeSettings } from "./node_flags.ts";
 import { type FileOptions, type NodeOptions, optionsOf } from "./node_options.ts";
@@ -57,6 +58,8 @@ function problemOf(options: NodeOptions): string | undefined {
     nodeRoutes(cluster, path);
     for (const files of [tls, nodeTls]) if (files !== undefined) readCertificate(files);
     if (options.jwt !== undefined) jwt({ ...options.jwt, logger: silentLogger });
+    callsOf(options);
+    startWebhook(cluster, options);
     return undefined;
   } catch (thrown) {
     if (thrown instanceof FlotillaError) return thrown.message;

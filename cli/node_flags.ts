@@ -41,6 +41,14 @@ export interface NodeSettings {
   readonly jwksUrl?: string;
   readonly jwtIssuer?: string;
   readonly jwtAudience?: string;
+  readonly webhookUrl?: string;
+  readonly webhookSecret?: readonly string[];
+  readonly webhookEvents?: readonly string[];
+  readonly webhookChannels?: readonly string[];
+  readonly backendUrl?: string;
+  readonly backendSecret?: readonly string[];
+  readonly backendCalls?: readonly string[];
+  readonly backendHeaders?: readonly string[];
   readonly origins?: readonly string[];
   readonly nodeUrl?: string;
   readonly publicUrl?: string;
@@ -217,6 +225,26 @@ const FLAGS: readonly { readonly [Name in keyof Required<NodeSettings>]: Flag<Na
     { name: "jwksUrl", kind: url, help: "the same, with the keys of this key server" },
     { name: "jwtIssuer", kind: word, help: "what the claim iss must be" },
     { name: "jwtAudience", kind: word, help: "what the claim aud must contain" },
+    { name: "webhookUrl", kind: url, help: "where events are posted" },
+    {
+      name: "webhookSecret",
+      kind: list,
+      help: "signs them: whsec_$(openssl rand -base64 32); to change it: both",
+    },
+    {
+      name: "webhookEvents",
+      kind: list,
+      help: "message, deleted, online, offline, join, leave, occupied, vacated",
+    },
+    {
+      name: "webhookChannels",
+      kind: list,
+      help: "channels whose events are posted, such as 'room:*' (default: all)",
+    },
+    { name: "backendUrl", kind: url, help: "where the backend is asked what clients may do" },
+    { name: "backendSecret", kind: list, help: "signs these calls, like --webhook-secret" },
+    { name: "backendCalls", kind: list, help: "authenticate, authorize, publish, message, request" },
+    { name: "backendHeaders", kind: list, help: "headers of clients that authenticate gets, such as cookie" },
     { name: "origins", kind: list, help: "web pages that may connect, such as https://example.com; or '*'" },
     { name: "logs", kind: url, help: "Redis server for logs and history: redis:// (default: the nodes)" },
     {
@@ -353,7 +381,7 @@ export function parseFlags(
     }
     const earlier = said.get(flag.name);
     // A second list adds to the first, except that a second secret replaces the first.
-    const adds = Array.isArray(earlier) && Array.isArray(read) && flag.name !== "secret";
+    const adds = Array.isArray(earlier) && Array.isArray(read) && !/secret$/i.test(flag.name);
     said.set(flag.name, adds ? [...earlier, ...read] : read);
   }
   for (const flag of FLAGS) {

@@ -1,5 +1,7 @@
 /** Turns the flags of a node and its file into the options of the library. */
 import type { ClusterOptions, ServeOptions } from "../mod.ts";
+import type { BackendOptions, WebhookOptions } from "../src/backend/mod.ts";
+import type { ConsumeOptions } from "../src/consumer/contract.ts";
 import type { JwtOptions } from "../src/jwt/mod.ts";
 import { matcherOf } from "../src/lib/pattern.ts";
 import type { NodeSettings } from "./node_flags.ts";
@@ -12,7 +14,11 @@ export interface NodeOptions {
   readonly serve: ServeOptions;
   /** Undefined if clients need no token. */
   readonly jwt?: JwtOptions | undefined;
+  readonly webhook?: NodeWebhookOptions | undefined;
+  readonly backend?: BackendOptions | undefined;
 }
+
+type NodeWebhookOptions = WebhookOptions & Partial<Omit<ConsumeOptions, "timeoutMs">>;
 
 export type FileOptions = { readonly [Section in keyof NodeOptions]?: Partial<NodeOptions[Section]> };
 
@@ -21,7 +27,9 @@ export const OPTION_PATHS: {
   readonly [Name in keyof NodeSettings]:
     | `cluster.${keyof ClusterOptions}${"" | `.${string}`}`
     | `serve.${keyof ServeOptions}`
-    | `jwt.${keyof JwtOptions}`;
+    | `jwt.${keyof JwtOptions}`
+    | `webhook.${keyof NodeWebhookOptions}`
+    | `backend.${keyof BackendOptions}`;
 } = {
   engine: "cluster.engine",
   raft: "cluster.raft",
@@ -58,6 +66,14 @@ export const OPTION_PATHS: {
   jwksUrl: "jwt.jwksUrl",
   jwtIssuer: "jwt.issuer",
   jwtAudience: "jwt.audience",
+  webhookUrl: "webhook.url",
+  webhookSecret: "webhook.secret",
+  webhookEvents: "webhook.events",
+  webhookChannels: "webhook.channels",
+  backendUrl: "backend.url",
+  backendSecret: "backend.secret",
+  backendCalls: "backend.calls",
+  backendHeaders: "backend.headers",
 };
 
 /** Settings win over the file. Options that neither gives are left out, so that the library's defaults apply. */
@@ -70,6 +86,9 @@ export function optionsOf(settings: NodeSettings, file: FileOptions = {}): NodeO
   const hasKey = (settings.jwtSecret ?? settings.jwtPublicKey ?? settings.jwksUrl) !== undefined;
   for (const [name, value] of Object.entries(file.jwt ?? {})) {
     if (!hasKey || !["secret", "publicKey", "jwksUrl"].includes(name)) set(["jwt", name], value);
+  }
+  for (const section of ["webhook", "backend"] as const) {
+    for (const [name, value] of Object.entries(file[section] ?? {})) set([section, name], value);
   }
   for (const [name, path] of Object.entries(OPTION_PATHS)) {
     set(path.split("."), settings[name as keyof NodeSettings]);

@@ -24,7 +24,7 @@ export function hintFor(message: string): string | undefined {
   const text = message.replace(/"(\\.|[^"\\])*"|\S*[/@]\S*/g, ""),
     isOfTokens = text.startsWith("cannot check tokens");
   const hints = new Set<string>();
-  for (const { 0: word, index } of text.matchAll(/\w+\(\)|((logs|limits)\.)?\w+/g)) {
+  for (const { 0: word, index } of text.matchAll(/\w+\(\)|((logs|limits|webhook|backend)\.)?\w+/g)) {
     const before = text.slice(0, index), after = text.slice(index + word.length);
     const isOption = /\bthe option $/.test(before) || /\.|[a-z](Max|Ms|Tls)$/.test(word);
     // "nodes" and "secret" are also ordinary words.

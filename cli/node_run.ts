@@ -65,11 +65,13 @@ async function configure(given: NodeSettings, isWitness: boolean, env: Environme
 async function run(options: NodeOptions, noticeMs: number | undefined, env: Environment): Promise<void> {
   const { createCluster, serve } = await import("../mod.ts");
   const access = options.jwt && (await import("../src/jwt/mod.ts")).jwt({ ...options.jwt, logger: log });
+  const { callsOf, startWebhook } = await import("./node_backend.ts"), calls = callsOf(options);
   const apiToken = options.serve.apiToken ?? (options.cluster.dev ? undefined : crypto.randomUUID());
   const cluster = createCluster({
     ...options.cluster,
     logger: log,
   });
+  startWebhook(cluster, options);
   cluster.on("fatal", ({ message }) => fail(1, message));
   cluster.on("drain", ({ left, moved, batch }) => log.info("clients move", { batch, moved, left }));
   let listener: Listener | undefined = undefined;
@@ -97,6 +99,7 @@ async function run(options: NodeOptions, noticeMs: number | undefined, env: Envi
   listener = await serve(cluster, {
     ...options.serve,
     ...access,
+    ...calls,
     ...apiToken === undefined ? {} : { apiToken },
     shutdown: leave,
   });
@@ -117,8 +120,16 @@ async function run(options: NodeOptions, noticeMs: number | undefined, env: Envi
   }
 }
 
-function warnIfOpen({ cluster: { dev, nodeId, witness }, jwt }: NodeOptions): void {
-  if (jwt !== undefined || dev || (witness !== undefined && witness === nodeId)) return;
+function warnIfOpen({ cluster: { dev, nodeId, witness }, serve, jwt, backend }: NodeOptions): void {
+  if (serve.origins === "*" && backend?.headers?.some((name) => /^cookie$/i.test(name))) {
+    log.warn(
+      "any web page can connect with the cookies of its visitors: list your own pages in --origins, instead of *",
+    );
+  }
+  if (
+    jwt !== undefined || backend?.calls.includes("authenticate") || dev ||
+    (witness !== undefined && witness === nodeId)
+  ) return;
   log.warn(
     "anybody can connect as a client and read broadcasts: to require tokens, give a value to " +
       "FLOTILLA_JWT_SECRET (--jwt-secret), --jwt-public-key or --jwks-url",

@@ -12,6 +12,7 @@ import { hintFor } from "../../cli/node_remedies.ts";
 import { emptyFolder } from "../support/getting.ts";
 
 const SECRET = "hush".repeat(8);
+const KEY = btoa("a key that signs requests");
 const folder = emptyFolder();
 afterAll(() => folder[Symbol.asyncDispose]());
 
@@ -95,6 +96,16 @@ describe("--config", () => {
     },
   );
 
+  test("the file can describe a backend whose secret is a variable, beside tokens that sign clients in", () => {
+    const backend = { url: "http://127.0.0.1", calls: ["publish"], timeoutMs: 100 };
+    const flags = { backendSecret: [KEY], jwtSecret: SECRET }, file = JSON.stringify({ backend });
+    expect(load(file, flags).backend).toEqual({ ...backend, secret: [KEY] });
+    expect(() => load(file, { ...flags, backendCalls: ["authenticate"] })).toThrow(
+      "both tokens and the backend",
+    );
+    expect(() => load(file.replace("100", '"1s"'), flags)).toThrow("line 1, backend.timeoutMs: ");
+  });
+
   test("flags replace only what they name", () => {
     const file = {
       cluster: { logs: { bytesMax: 9e6 }, channels: { "room:*": { history: { entries: 1, ageMs: 5_000 } } } },
@@ -161,6 +172,10 @@ test("--check shows no secret", () => {
     apiToken: "hush",
     readToken: "hush",
     jwtSecret: SECRET,
+    webhookUrl: "https://me:hush@host/events?key=hush",
+    webhookSecret: ["hush"],
+    backendUrl: "https://host/calls?key=hush",
+    backendSecret: ["hush", "hush"],
     redis: "redis://:hush@hush@host:1",
     rabbitmq: "u:hush@host",
     logs: "redis+sentinel://a/m?sentinel_password=hush@hush",
@@ -187,6 +202,11 @@ test.each([
   ["--logs", { logs: "host:6379" }],
   ["--origins", { origins: ["example.com/x"] }],
   ["--nodes", { nodes: ["no address"] }],
+  ["--webhook-url", { webhookSecret: [KEY], webhookEvents: ["message"] }],
+  ["--webhook-secret", { webhookUrl: "http://127.0.0.1", webhookSecret: ["my passphrase"] }],
+  ["--webhook-events", { webhookUrl: "http://127.0.0.1", webhookSecret: [KEY] }],
+  ["--backend-secret", { backendUrl: "http://127.0.0.1", backendCalls: ["publish"] }],
+  ["--backend-calls", { backendUrl: "http://127.0.0.1", backendSecret: [KEY], backendCalls: ["connect"] }],
   ["--dev", { dev: true, host: "0.0.0.0" }],
 ])("an error of the library gets a hint that names %s", async (flag, settings) => {
   const { message } = await Promise.try(() => checkSettings(settings)).catch((error) => error);
