@@ -29,6 +29,7 @@ const NEEDS = [
     kind: "brokers",
   },
   { supports: ["support/prometheus.ts"], program: "prometheus", kind: "brokers" },
+  { supports: ["support/python.ts"], program: "python3", kind: "brokers" },
   { supports: ["support/browser.ts"], program: "chromium", named: "CHROMIUM_PATH", kind: "browser" },
   { supports: ["support/nginx.ts"], program: "nginx", at: "/usr/sbin/nginx", kind: "browser" },
 ];

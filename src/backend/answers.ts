@@ -19,7 +19,7 @@ export function identityIn(text: string): BackendIdentity | null {
     "tags",
   ]);
   if (!allow) return null;
-  if (!isPlainObject(claims)) refuse(`has the claims ${shown(claims)}; send an object`);
+  if (!isPlainObject(claims)) refuse("has claims of another type; send an object");
   if (userId === undefined) return { ...rest, claims: claims as Fields };
   // A larger number has been rounded, and may name another user.
   if (typeof userId !== "string" && !Number.isSafeInteger(userId)) {
@@ -53,7 +53,7 @@ function decisionIn(text: string, names: readonly string[]): Fields & { readonly
 /** Leaves out fields that are null. Refuses unknown ones: with `user_id`, for example, the client would be anonymous. */
 function fieldsIn(text: string, names: readonly string[]): Fields {
   const answer = parsed(text);
-  if (!isPlainObject(answer)) refuse(`is ${shown(text.trim())}; answer with a JSON object`);
+  if (!isPlainObject(answer)) refuse("must be a JSON object");
   const entries = Object.entries(answer).filter(([, value]) => value !== null);
   const [unknown] = entries.find(([name]) => !names.includes(name)) ?? [];
   if (unknown !== undefined) refuse(`has the field ${shown(unknown)}; use only ${names.join(", ")}`);

@@ -7,8 +7,8 @@ import { onAbort } from "../lib/on_abort.ts";
 import type { WebhookOptions } from "./contract.ts";
 import { type Sign, signerOf } from "./signature.ts";
 
-/** How much of an answer is read if it can only serve as a quotation in an error. */
-const EXCERPT_BYTES = 256;
+/** A limit with which `beginningOf()` reads nothing. */
+const NO_BODY = -1;
 /** Looks at the body, because Flask, Express and PHP declare even the answer "ok" as HTML. */
 const HTML_PAGE = /^\s*<(!doctype html|html|head|body|br)\b/i;
 
@@ -63,7 +63,7 @@ export class Endpoint {
   /** Resolves with the body of a 2xx answer. Rejects with a `BackendError`. */
   async post(post: Post): Promise<string> {
     const { action } = post, { response, text, isCut } = await this.#answerInTime(post);
-    if (!response.ok) throw this.failure(action, "unavailable", problemOf(response, text), response.status);
+    if (!response.ok) throw this.failure(action, "unavailable", problemOf(response), response.status);
     if (HTML_PAGE.test(text)) {
       const problem = "it has answered with an HTML page; check that the URL names the backend's route";
       throw this.failure(action, "malformed", problem);
@@ -118,7 +118,7 @@ export class Endpoint {
       redirect: "manual",
       signal,
     });
-    const bytesMax = response.ok ? this.#answerBytesMax : EXCERPT_BYTES;
+    const bytesMax = response.ok ? this.#answerBytesMax : NO_BODY;
     const read = await beginningOf(response, bytesMax, signal);
     return { response, text: new TextDecoder().decode(read), isCut: read.byteLength > bytesMax };
   }
@@ -139,20 +139,19 @@ async function beginningOf({ body }: Response, bytesMax: number, signal: AbortSi
   return joinBytes(chunks);
 }
 
-/** Describes an answer whose status is not 2xx. */
-function problemOf({ status, headers }: Response, text: string): string {
+/** Describes an answer whose status is not 2xx. Does not quote its body, which may repeat a cookie or a message. */
+function problemOf({ status, headers }: Response): string {
   const answered = `it has answered with status ${status}`;
   if (status >= 300 && status < 400) {
     const target = shown(headers.get("location")?.split("?")[0] ?? "");
     return `${answered}, a redirect to ${target}, which is not followed; use the final URL, without a login page`;
   }
-  const body = HTML_PAGE.test(text) ? " and an HTML page" : text.trim() && ` and ${shown(text.trim())}`;
   const remedy = status === 401 || status === 403
     ? "check that both sides have the same secret and the same time, and that the route needs no CSRF token"
     : status === 404 || status === 405
     ? "check that the URL names a route for POST"
     : "see the backend's log";
-  return `${answered}${body}, but only 2xx succeeds; ${remedy}`;
+  return `${answered}, but only 2xx succeeds; ${remedy}`;
 }
 
 /** Node says only "fetch failed", and has the reason in `cause`. */

@@ -11,15 +11,15 @@ export const FAULTS = {
   hangs: [() => {}, "timeout", /not answered within \d+ ms/],
   "stalls in its answer": [(response) => response.write('{"allow":true}'), "timeout", /not answered within/],
   redirects: [
-    (response) => response.writeHead(307, { location: "/login?next=hush" }).end(),
+    (response) => response.writeHead(307, { location: "/login\u009b?next=hush" }).end(),
     "unavailable",
-    /status 307, a redirect to "\/login"/,
+    /status 307, a redirect to "\/login/,
   ],
   "answers 401": [(response) => response.writeHead(401).end(), "unavailable", /status 401.*same secret/],
   "answers 500": [
-    (response) => response.writeHead(500).end('{"allow":true}\n\u001b[2J\u009b'),
+    (response) => response.writeHead(500).end('{"allow":true,"reason":"hush"}'),
     "unavailable",
-    /status 500 and .*backend's log/,
+    /status 500.*backend's log/,
   ],
   "answers with HTML": [(response) => response.end("\n<!DOCTYPE html><p>Sign in"), "malformed", /HTML page/],
   "answers without end": [
