@@ -1,5 +1,7 @@
 import type { LocalConnection } from "../connection/local_connection.ts";
 import type { Outbox } from "../connection/outbox.ts";
+import type { Place } from "../consumer/claims.ts";
+import type { Listeners } from "../consumer/consumers.ts";
 import type { Directory } from "../directory/directory.ts";
 import type { ByteBudget } from "../lib/byte_budget.ts";
 import { getUint32 } from "../lib/bytes.ts";
@@ -15,6 +17,7 @@ import { Tally } from "../load/tally.ts";
 import type { PresenceEvent } from "../protocol/values.ts";
 import { Claims } from "../replica/claims.ts";
 import { Replication } from "../replica/replication.ts";
+import type { Address } from "../router/publisher.ts";
 import { type ChannelOptions, type ChannelsOptions, LEAVE_DELAY_MS_DEFAULT } from "./contract.ts";
 import { Partitions } from "./partitions.ts";
 import { matcherOf } from "../lib/pattern.ts";
@@ -66,6 +69,7 @@ export interface ChannelPresence {
  */
 export class Audiences {
   watcher: AudienceWatcher | undefined;
+  readonly consumers: Listeners = { entered: undefined, left: undefined, published: undefined };
   readonly #directory: Pick<Directory, "localConnection">;
   readonly #links: Pick<Links, "sessions">;
   readonly #clock: Clock;
@@ -109,7 +113,7 @@ export class Audiences {
       this.#memberClaims,
       clock,
       (nodeId) => this.#isLearning(nodeId),
-      (channel) => this.optionsOf(channel).leaveDelayMs ?? LEAVE_DELAY_MS_DEFAULT,
+      (channel) => this.leaveDelayMs(channel),
       departed,
     );
     this.#memberReplication = new Replication(MEMBERS_PORT, this.#memberClaims, clock, logger);
@@ -205,6 +209,23 @@ export class Audiences {
     return this.#subscriptions.of(audience);
   }
 
+  /** Yields each connection of this node once for each of its audiences. */
+  *places(): Iterable<Place> {
+    for (const [audience, { userId }] of this.#subscriptions.all()) yield placeOf(audience, userId);
+  }
+
+  /** That of a channel, or without one, of users. */
+  leaveDelayMs(channel: string | undefined): number {
+    const options = channel === undefined ? this.#options.users : this.optionsOf(channel);
+    return options.leaveDelayMs ?? LEAVE_DELAY_MS_DEFAULT;
+  }
+
+  /** See `Reach.sending`. */
+  sending({ channel, sender, isEphemeral }: Address, payload: Uint8Array, isText: boolean): void {
+    if (channel === undefined || isEphemeral === true) return;
+    this.consumers.published?.(channel, payload, isText, sender?.userId ?? null);
+  }
+
   countOf(audience: string): number {
     return this.#subscriptions.countOf(audience);
   }
@@ -296,6 +317,10 @@ export class Audiences {
     };
     this.#subscriptions.add(audience, subscription);
     if (earlier === undefined) this.watcher?.joined(audience, connectionId, outbox);
+    if (earlier?.userId !== details.userId) {
+      this.consumers.entered?.(placeOf(audience, details.userId));
+      if (earlier !== undefined) this.consumers.left?.(placeOf(audience, earlier.userId), true);
+    }
     if (isChannel(audience)) {
       if (earlier === undefined) Tally.of(this.#directory).subscriptions++;
       this.#weight += subscriptionWeight(subscription) -
@@ -333,6 +358,7 @@ export class Audiences {
     const subscription = this.#subscriptions.remove(audience, outbox);
     if (subscription === undefined) return false;
     this.watcher?.left(audience, outbox);
+    this.consumers.left?.(placeOf(audience, subscription.userId), isFinal);
     if (isChannel(audience)) {
       Tally.of(this.#directory).subscriptions--;
       this.#weight -= subscriptionWeight(subscription);
@@ -416,6 +442,12 @@ export class Audiences {
   optionsOf(channel: string): ChannelOptions {
     return this.#patterns.find(([matches]) => matches(channel))?.[1] ?? {};
   }
+}
+
+function placeOf(audience: string, userId: string | null): Place {
+  return isChannel(audience)
+    ? { channel: audience.slice(1), userId }
+    : { channel: undefined, userId: audience.slice(1) };
 }
 
 function serviceOf(replication: Replication): LinkService {

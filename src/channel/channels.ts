@@ -62,7 +62,7 @@ const MEMBERS_MS_MAX = 250;
 const REQUEST_BYTES_MIN = 32 * 1_048_576;
 
 export interface ChannelsContext
-  extends Pick<OwnerRequestsContext, "missingHost">, Pick<HistoriesContext, "logs"> {
+  extends Pick<OwnerRequestsContext, "missingHost">, Pick<HistoriesContext, "logs" | "redact"> {
   readonly links: Pick<Links, "nodeId" | "greeting" | "incarnation" | "register" | "sessions">;
   readonly directory: Pick<
     Directory,
@@ -105,6 +105,8 @@ export class Channels {
   readonly histories: Histories;
   readonly transfers: Transfers;
   readonly barrier: PublicationBarrier;
+  /** What consumers need to know of this node's connections. */
+  readonly forConsumers: Pick<Audiences, "consumers" | "places" | "leaveDelayMs">;
   readonly #context: ChannelsContext;
   readonly #audiences: Audiences;
   readonly #publisher: Publisher;
@@ -141,6 +143,7 @@ export class Channels {
     this.rightsBudget = account("rights");
     this.#missedFrames = new MissedFrames(clock, () => this.#subscribedClients());
     this.#audiences = new Audiences(context, () => this.#missedFrames.sendToAll(), account("departed"));
+    this.forConsumers = this.#audiences;
     const histories = this.histories = new Histories({ ...context, recoveries: tally.recoveries });
     if (histories.rules.hasAny) this.#audiences.watcher = histories;
     const messageListeners = new MessageListeners(this.#audiences, logger, histories.listen.bind(histories));

@@ -40,6 +40,8 @@ export interface ChannelOptions {
 export interface UsersOptions {
   /** Gives each user an inbox, which keeps what `user().publish()` sends, like the `history` of a channel. */
   readonly history?: Retention | undefined;
+  /** How long a user may be without a connection before consumers get `offline`, in milliseconds. Default 5,000. */
+  readonly leaveDelayMs?: number | undefined;
 }
 
 export interface ChannelsOptions {
@@ -65,6 +67,8 @@ export const CHANNELS_DEFAULTS: ChannelsOptions = {
 };
 
 export const LEAVE_DELAY_MS_DEFAULT = 5_000;
+/** The longest `messageId` of a publication, in bytes of UTF-8. */
+export const PUBLICATION_ID_BYTES_MAX = 255;
 
 export interface ChannelPublishOptions extends PublishOptions {
   /** The id of a connection to exclude, for example the sender's. */
@@ -294,4 +298,13 @@ export function checkChannelName(name: unknown): asserts name is string {
   const rule = `its name must be 1 to ${CHANNEL_BYTES_MAX} bytes of well-formed text, other than . and ..`;
   // The name comes last, because this message may become a close reason, which is cut after 123 bytes.
   throw new FlotillaError("invalid-option", `cannot use a channel: ${rule}; got ${shown(name)}`);
+}
+
+/** Throws `invalid-option` unless `id` is valid as the `messageId` of a publication. */
+export function checkPublicationId(id: unknown): void {
+  if (
+    typeof id === "string" && id !== "" && id.isWellFormed() && utf8Length(id) <= PUBLICATION_ID_BYTES_MAX
+  ) return;
+  const rule = `messageId must be well-formed text of 1 to ${PUBLICATION_ID_BYTES_MAX} bytes`;
+  throw new FlotillaError("invalid-option", `cannot publish: ${rule}, not ${shown(id)}`);
 }

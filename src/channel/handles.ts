@@ -14,6 +14,7 @@ import {
   type Channel,
   type ChannelPublishOptions,
   checkChannelName,
+  checkPublicationId,
   type HistoryMessage,
   type HistoryOptions,
   type Member,
@@ -120,7 +121,12 @@ export class Handles {
     mark?: ProducerMark,
   ): Promise<Published> {
     checkObject(options);
-    const { except, ephemeral = false } = options, { audiences, histories, publisher } = this.#parts;
+    const { except, ephemeral = false, messageId } = options,
+      { audiences, histories, publisher } = this.#parts;
+    if (messageId !== undefined) {
+      checkPublicationId(messageId);
+      options = { ...options, messageId: undefined };
+    }
     if (except !== undefined && !isConnectionId(except)) {
       throw new FlotillaError(
         "invalid-option",
@@ -138,7 +144,7 @@ export class Handles {
     const settings = histories.rules.forPublishing(address.audience);
     if (settings === undefined) return publisher.publish(to, data, audiences, options);
     const { except: _, ephemeral: _ephemeral, ...rest } = options;
-    return histories.publish(to, settings, data, rest, this.#copier(to), mark);
+    return histories.publish(to, settings, data, rest, this.#copier(to), mark, messageId);
   }
 
   #copier(address: Address): SendCopies {

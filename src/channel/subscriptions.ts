@@ -74,6 +74,13 @@ export class Subscriptions {
     return this.#audiences.get(name)?.subscriptions.values() ?? [];
   }
 
+  /** Yields the subscriptions of all local connections, each with its audience. */
+  *all(): Iterable<readonly [string, Subscription]> {
+    for (const [outbox, names] of this.#ofConnection) {
+      for (const name of names) yield [name, this.get(name, outbox) as Subscription];
+    }
+  }
+
   countOf(name: string): number {
     return this.#audiences.get(name)?.subscriptions.size ?? 0;
   }

@@ -2,6 +2,7 @@ import type { Channels } from "../channel/channels.ts";
 import type { Pace } from "../connection/fill.ts";
 import type { Outboxes } from "../connection/outboxes.ts";
 import type { ConnectionSink } from "../connection/sink.ts";
+import type { Consumers } from "../consumer/consumers.ts";
 import type { Directory } from "../directory/directory.ts";
 import type { ClusterLinks } from "../link/links.ts";
 import { Tally } from "../load/tally.ts";
@@ -25,6 +26,7 @@ interface Parts extends Pick<DrainParts, "unhandled" | "flushes" | "departures">
   readonly streams: ClusterStreams;
   readonly channels: Channels;
   readonly logs: Logs;
+  readonly consumers: Consumers;
   readonly nodeRequests: NodeRequests;
   readonly turnAway: (endpoint: string, ownId: string | null, requestUrl?: string) => string | null;
 }
@@ -48,6 +50,7 @@ export class BackDoor {
   readonly channels: Channels;
   readonly arrivals: Arrivals;
   readonly logs: Logs;
+  readonly consumers: Consumers;
   readonly turnAway: Parts["turnAway"];
   readonly tally: Tally;
   readonly hasStopped: Parts["hasStopped"];
@@ -60,6 +63,7 @@ export class BackDoor {
     this.channels = parts.channels;
     this.arrivals = parts.arrivals;
     this.logs = parts.logs;
+    this.consumers = parts.consumers;
     this.turnAway = parts.turnAway;
     backDoors.set(cluster, this);
   }

@@ -8,6 +8,8 @@ import { listHistories } from "../channel/history/listing.ts";
 import { QuietRetention } from "../channel/history/retention.ts";
 import type { Outboxes } from "../connection/outboxes.ts";
 import type { ConnectionDetails, ConnectionProvider, ConnectionSink } from "../connection/sink.ts";
+import type { Consumers } from "../consumer/consumers.ts";
+import type { ConsumerHandler } from "../consumer/contract.ts";
 import type { Directory } from "../directory/directory.ts";
 import { EngineNode } from "../engine/engine_node.ts";
 import { Placement, RAFT_PLACE } from "../engine/placement.ts";
@@ -45,6 +47,7 @@ import { Departures } from "./departures.ts";
 import { Drain, type DrainParts } from "./drain.ts";
 import { type DrainSettings, resolveDrainOptions } from "./drain_options.ts";
 import { Joining } from "./joining.ts";
+import { nodeConsumers } from "./node_consumers.ts";
 import { NodeLogs } from "./node_logs.ts";
 import { NodeStatuses } from "./node_status.ts";
 import { type ResolvedOptions, routerOptionsOf, streamOptionsOf } from "./options.ts";
@@ -76,6 +79,7 @@ export class ClusterManager implements Cluster, AsyncDisposable {
   readonly #streams: ClusterStreams;
   readonly #logs: NodeLogs;
   readonly #channels: Channels;
+  readonly #consumers: Consumers;
   readonly #retention: QuietRetention | undefined;
   readonly #nodeRequests: NodeRequests;
   readonly #moveRequests: MoveRequests;
@@ -123,6 +127,11 @@ export class ClusterManager implements Cluster, AsyncDisposable {
       options: { ...options, ...routerOptions },
       joined: (options) => this.#joined("use channels", options),
       missingHost: (silentPeers) => this.#statuses.missingHost(silentPeers),
+      redact: (unwanted) => this.#consumers.redaction.erase(unwanted),
+    });
+    this.#consumers = nodeConsumers(this.#logs, this.#channels, options, {
+      hasJoined: node.hasJoined,
+      joined: () => this.#joined("use consumers"),
     });
     const { rules } = this.#channels.histories;
     this.#retention = !rules.hasAny || this.#takesNoClients ? undefined : new QuietRetention({
@@ -212,6 +221,7 @@ export class ClusterManager implements Cluster, AsyncDisposable {
       streams: this.#streams,
       channels: this.#channels,
       logs: this.#logs,
+      consumers: this.#consumers,
       nodeRequests: this.#nodeRequests,
       hasStopped: () => this.#state === "stopped",
       arrivals: new Arrivals({
@@ -284,6 +294,7 @@ export class ClusterManager implements Cluster, AsyncDisposable {
       this.#placement?.warning,
       raft?.warning,
       ...this.#logs.warnings,
+      ...this.#consumers.warnings,
     ];
     return this.running ? [...new Set(warnings)].filter((warning) => warning !== undefined) : [];
   }
@@ -312,6 +323,7 @@ export class ClusterManager implements Cluster, AsyncDisposable {
     this.#retention?.start();
     try {
       await Promise.all([this.#logs.start(), raft?.start()]);
+      if (options.witness !== this.nodeId) this.#consumers.start();
       await links.start();
       this.#joining.start();
       if (this.#channels.histories.rules.hasAny || options.logs.store !== undefined) {
@@ -421,11 +433,10 @@ export class ClusterManager implements Cluster, AsyncDisposable {
   readonly backup: Cluster["backup"] = (options) => backup(this.#forBackups, options);
   readonly restore: Cluster["restore"] = (source, options) => restore(this.#forBackups, source, options);
 
-  readonly consume: Cluster["consume"] = () => {
-    throw new FlotillaError("unsupported", "cannot use consumers");
-  };
-  readonly consumers: Cluster["consumers"] = () => Promise.resolve([]);
-  readonly removeConsumer: Cluster["removeConsumer"] = () => Promise.resolve(false);
+  readonly consume: Cluster["consume"] = (name, options, handler) =>
+    this.#consumers.consume(name, options, handler as ConsumerHandler);
+  readonly consumers: Cluster["consumers"] = () => this.#consumers.list();
+  readonly removeConsumer: Cluster["removeConsumer"] = (name) => this.#consumers.remove(name);
 
   get #forBackups(): BackupContext {
     const { clock, random, logger } = this.#parts.options;
@@ -683,6 +694,8 @@ export class ClusterManager implements Cluster, AsyncDisposable {
     if (this.#state === "running") this.#state = "leaving";
     if (!settings.force) raft?.beginToStop?.();
     const report = await this.#drain.run(settings, true);
+    if (!this.#consumers.leave()) await this.#drain.awaitCondition(() => this.#consumers.leave());
+    this.#consumers.stop();
     if (!this.#logs.leave()) await this.#drain.awaitCondition(() => this.#logs.leave());
     this.#state = "stopped";
     this.#health?.cancel();

@@ -160,6 +160,10 @@ export class NodeLogs extends Logs {
     if (older.length > 0) throw needsUpgrade(action, older);
   }
 
+  get hasOlderPeers(): boolean {
+    return this.#olderPeers.length > 0;
+  }
+
   get #olderPeers(): string[] {
     return [...this.#links.sessions()]
       .filter(({ settings, capabilities }) =>

@@ -469,8 +469,13 @@ const RULES: OptionRules<CurrentOptions> = {
     'an object such as { "room:*": { presence: true, leaveDelayMs: 5_000, history: { entries: 100 } } }, with the further flags ephemeral and state, which needs presence',
   ],
   users: [
-    (value) => isObject(value) && Object.keys(value).every((name) => name === "history"),
-    "an object such as { history: { ageMs: 86_400_000 } }",
+    (value) =>
+      isObject(value) &&
+      Object.entries(value).every(([name, given]) =>
+        name === "history" ||
+        (name === "leaveDelayMs" && (given === undefined || whole(0, TIMER_MS_MAX)(given)))
+      ),
+    "an object such as { history: { ageMs: 86_400_000 }, leaveDelayMs: 5_000 }",
   ],
   connectionChannelsMax: [whole(1, BYTES_MAX), "a number above 0"],
   nodeSubscriptionsMax: [whole(1, BYTES_MAX), "a number above 0"],

@@ -4,6 +4,7 @@ import type { Cluster, DrainOptions, RejectionKind } from "../cluster/contract.t
 import type { MemberOptions } from "../channel/contract.ts";
 import type { Pace } from "../connection/fill.ts";
 import type { ConnectionDetails, ConnectionSink } from "../connection/sink.ts";
+import type { Consumers } from "../consumer/consumers.ts";
 import type { Bytes } from "../lib/bytes.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { Logger } from "../lib/logger.ts";
@@ -141,6 +142,7 @@ export interface Serving {
     Logs,
     "store" | "clients" | "appendBytesMax" | "log" | "list" | "page" | "writes" | "fill" | "fullness"
   >;
+  readonly consumers: Pick<Consumers, "known" | "counts">;
   readonly tally: Tally;
   /** See `ClusterLinks.traffic`. */
   traffic(): ReadonlyMap<string, number>;

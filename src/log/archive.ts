@@ -1,6 +1,7 @@
 /** The contract of a store as a whole: what it has, and how its logs are copied out and in. Calls fail as in store.ts. */
 import type { Clock } from "../lib/clock.ts";
 import { Scheduler } from "../load/scheduler.ts";
+import type { BacklogViews } from "./backlogs.ts";
 import type { Fullness } from "./fullness.ts";
 import { patiently } from "./reading.ts";
 import type { LatestAppend, ListQuery, LogInfo, LogSettings, Retention, StoredEntry } from "./store.ts";
@@ -72,6 +73,7 @@ export type Holding = "free" | "held" | "claimed";
  */
 export interface LogArchive {
   readonly fullness: Fullness;
+  readonly backlogs: BacklogViews;
   /** Like `LogStore.list`, but lists histories if the prefix begins with a slash. Also works during a restore. */
   survey(query: ListQuery): Promise<readonly LogSummary[]>;
   /** The limits are those of `Query`. Resolves with undefined if there is no such log. */

@@ -6,11 +6,15 @@
  * `unavailable`, `unsupported`, `backpressure`, `storage-failed` or `not-running`. No call waits for ever.
  */
 import type { Unsubscribe } from "../lib/events.ts";
+import type { BacklogWrite } from "./backlogs.ts";
 
 /** How many producers a log remembers. It forgets the one that has not written for the longest time. */
 export const PRODUCERS_MAX = 2_048;
 /** A producer that names `previous` may be forgotten after this many milliseconds without a write. */
 export const PASSING_PRODUCER_MS = 300_000;
+/** How long a history remembers the `once` of an append, in milliseconds, and how many of them at most. */
+export const ONCE_MS = 300_000;
+export const ONCE_MAX = 10_000;
 /** How long a request to stop waits for its log to be created, in milliseconds. */
 export const EARLY_STOP_MS = 600_000;
 /** About so many of these requests wait at most. A further one replaces the oldest. */
@@ -114,6 +118,11 @@ export interface Append {
   /** Must equal `mediaTypeOf()` of the log's content type. */
   readonly mediaType?: string | undefined;
   readonly producer?: ProducerMark | undefined;
+  /**
+   * Only for a history. If that remembers the key, the outcome is `duplicate` before all other checks, and `producer` has
+   * the checksum and the offset of the earlier append.
+   */
+  readonly once?: { readonly key: string; readonly checksum: number } | undefined;
   /** Must sort after the `order` of all earlier appends to the log. Latin-1 text, compared by code points. */
   readonly order?: string | undefined;
   /**
@@ -149,6 +158,7 @@ export type Write =
   | Create
   | Append
   | Edit
+  | BacklogWrite
   /** Gives a log its full `ttlMs` again. The outcome is `done` or `not-found`. */
   | { readonly kind: "touch" }
   /** Sets `Slice.isStopRequested` until the log is deleted, even before it exists. The outcome is `done` or `full`. */

@@ -1,5 +1,5 @@
 /** The table of all metrics. No label is a connection, a user or a channel. */
-import type { ClusterStats, ClusterView } from "../cluster/contract.ts";
+import type { ClusterStats, ClusterView, ConsumerInfo } from "../cluster/contract.ts";
 import type { ServedCluster } from "../gateway/serving.ts";
 import { VERSION } from "../lib/version.ts";
 import { accountLimits } from "../load/ledger.ts";
@@ -48,6 +48,10 @@ function metric(head: string, help: string, read: Metric["read"], type?: Metric[
 }
 
 const peersOf = ({ view }: Sources): ClusterView["nodes"] => view.nodes.slice(1);
+const backlogs = (read: (backlog: ConsumerInfo["backlog"]) => number): Metric["read"] => ({ cluster }) =>
+  Object.fromEntries(cluster.serving.consumers.known.map(({ name, backlog }) => [name, read(backlog)]));
+const handlers = (count: "handled" | "failures"): Metric["read"] => ({ cluster }) =>
+  Object.fromEntries(cluster.serving.consumers.counts.map(([name, counts]) => [name, counts[count]]));
 
 // deno-fmt-ignore
 export const METRICS: readonly Metric[] = [
@@ -71,6 +75,11 @@ export const METRICS: readonly Metric[] = [
   metric("log_bytes", "Size of this node's copy of all logs and histories", ({ cluster }) => cluster.serving.logs.fill?.bytes),
   metric("log_limit_bytes", "The option logs.bytesMax, if this node has such a copy", ({ cluster }) => cluster.serving.logs.fill?.bytesMax),
   metric("log_fill_ratio", "Used share of the store's fullest limit: logs.bytesMax, logs.countMax, or maxmemory of Redis", ({ cluster }) => cluster.serving.logs.fullness),
+  metric("consumer_events_total{consumer}", "Events that a consumer has handled on this node", handlers("handled")),
+  metric("consumer_failures_total{consumer}", "Calls of its handler that have failed", handlers("failures")),
+  metric("consumer_backlog_events{consumer}", "Events that wait for a consumer; equal on all nodes, and a few seconds old", backlogs(({ events }) => events)),
+  metric("consumer_backlog_fill_ratio{consumer}", "Used share of its backlogBytesMax", backlogs(({ bytes, bytesMax }) => bytes / bytesMax)),
+  metric("consumer_backlog_age_seconds{consumer}", "How long its oldest event has waited", backlogs(({ ageMs }) => ageMs / 1_000)),
   metric("peers{status}", "Other nodes, as this node sees them", (sources) => Object.fromEntries(["up", "suspect", "down"].map((status) => [status, peersOf(sources).filter((peer) => peer.status === status).length]))),
   metric("link_latency_seconds{peer}", "Round-trip time to another node", (sources) => Object.fromEntries(peersOf(sources).map(({ nodeId, latencyMs, status }) => [nodeId, status === "down" || latencyMs === null ? null : latencyMs / 1_000]))),
   metric("link_bytes_total{direction}", "Traffic with other nodes", ({ stats }) => ({ in: stats.links.bytesReceived, out: stats.links.bytesSent })),

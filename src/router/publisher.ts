@@ -84,6 +84,8 @@ export interface Reach {
   nodesOf(audience: string): readonly string[];
   /** Counts the other nodes that may have subscribers. They get no copy, because their links are congested. */
   countBehind?(except: readonly string[]): number;
+  /** Called for each publication that is sent, in order. */
+  sending?(address: Address, payload: Uint8Array, isText: boolean): void;
 }
 
 interface Peer {
@@ -136,6 +138,7 @@ export class Publisher implements LinkService {
     const earlierLosses = this.#losses;
     message.remainingMs = await this.#context.joined(options) ?? message.remainingMs;
     this.#checkWanted(options.signal);
+    reach.sending?.(address, payload, message.text);
     const publication = new PendingPublication(++this.#lastNumber), nodeIds = reach.nodesOf(address.audience);
     // A peer that was lost while this node was joining may have subscribers, but `reach` no longer names it.
     publication.unknown = this.#losses - earlierLosses + (reach.countBehind?.(nodeIds) ?? 0);

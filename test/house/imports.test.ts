@@ -49,6 +49,7 @@ const BELOW_CLUSTER = [
   "log redis",
   "log move",
   "backup",
+  "consumer",
   "engine",
   ...RAFT,
 ];
@@ -120,8 +121,15 @@ const ROOMS: readonly Room[] = [
     because: "copies the stores through their contracts, in the encoding of the embedded one",
   },
   {
+    room: "consumer",
+    may: ["lib", "load", "log"],
+    because:
+      "works through the contract of the store, and knows neither the links nor other nodes' connections",
+  },
+  {
     room: "channel",
     may: ["lib", "load", "link", "replica", "directory", "connection", "router", "protocol", "log"],
+    types: ["consumer"],
     because: "belongs to the data plane, which must not depend on Raft or on a client's encoding",
   },
   {
@@ -188,7 +196,7 @@ const ROOMS: readonly Room[] = [
   {
     room: "gateway",
     may: ["lib", "load", "sockets", "channel", "log", "protocol"],
-    types: ["cluster contract", "connection", "transport"],
+    types: ["cluster contract", "connection", "transport", "consumer"],
     because: "serves one client, whatever has accepted its socket",
   },
   {

@@ -92,6 +92,7 @@ function countWatches(run) {
   const { store } = run.cluster.serving.logs, watch = store.watch.bind(store);
   store.watch = (...parameters) => {
     const unwatch = watch(...parameters);
+    if (parameters[0].startsWith("/consumers")) return unwatch;
     run.watches++;
     return () => (run.watches--, unwatch());
   };

@@ -1,3 +1,4 @@
+import type { Unwanted } from "../../consumer/redaction.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { FlotillaError, shown } from "../../lib/errors.ts";
 import { countOf, isOffset } from "../../lib/offset.ts";
@@ -7,7 +8,7 @@ import { HISTORY_PREFIXES, type LogArchive, surveyAll, type Unreached } from "..
 import { decodeEntry } from "../../log/entry.ts";
 import { endOf, patiently } from "../../log/reading.ts";
 import type { Edit, LogStore, Query } from "../../log/store.ts";
-import { userAudience } from "../audiences.ts";
+import { isChannel, userAudience } from "../audiences.ts";
 import type { Erased, EraseOptions } from "./contract.ts";
 import { logNameOf } from "./rules.ts";
 
@@ -34,8 +35,12 @@ export interface EditableLogs {
   unreached?(): Promise<Unreached>;
 }
 
+/** Erases messages from the backlogs of the consumers. */
+export type Redact = (unwanted: Unwanted) => Promise<void>;
+
 interface Context {
   readonly logs: EditableLogs;
+  readonly redact?: Redact | undefined;
   readonly clock: Clock;
   /** Resolves when this node knows its peers. */
   joined(): Promise<unknown>;
@@ -74,6 +79,7 @@ export class Eraser {
     await joined();
     checkSignal();
     logs.demandUpkeep(action);
+    await this.#context.redact?.({ userId });
     const inbox = await logs.store.write(logNameOf(userAudience(userId)), { kind: "clear" });
     let messages = inbox.deleted ?? 0, histories = 0, totalHistories = 0;
     if (options.onProgress !== undefined) {
@@ -98,6 +104,13 @@ export class Eraser {
     const { logs, joined, demand } = this.#context;
     await joined();
     logs.demandUpkeep(action);
+    // This comes first, because only the edit makes the store remove the traces of what a consumer has just handled.
+    if (isChannel(audience)) {
+      await this.#context.redact?.({
+        channel: audience.slice(1),
+        offset: edit.kind === "erase" ? edit.offsets[0] : undefined,
+      });
+    }
     const { outcome, deleted = 0 } = await logs.store.write(logNameOf(audience), edit);
     // A history whose option was removed can still be erased.
     if (outcome === "not-found") demand(audience);
@@ -108,7 +121,10 @@ export class Eraser {
   async #finish(messages: number, repeat: (former: Eraser) => Promise<Erased>): Promise<Erased> {
     const { logs } = this.#context, { former } = logs;
     if (former === undefined) return { messages, ...await (logs.unreached?.() ?? logs.archive.unreached()) };
-    return { ...await repeat(new Eraser({ ...this.#context, logs: former, demand() {} })), messages };
+    return {
+      ...await repeat(new Eraser({ ...this.#context, logs: former, redact: undefined, demand() {} })),
+      messages,
+    };
   }
 
   /** Erases what a user has published in one history until now. Resolves with the number of messages. */

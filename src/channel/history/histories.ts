@@ -23,8 +23,9 @@ import type { Address } from "../../router/publisher.ts";
 import { isChannel } from "../audiences.ts";
 import type { ChannelsOptions } from "../contract.ts";
 import type { MessageListener } from "../message_listeners.ts";
-import { type EditableLogs, Eraser } from "./eraser.ts";
+import { type EditableLogs, Eraser, type Redact } from "./eraser.ts";
 import { Feed, type Follower } from "./feed.ts";
+import { offsetOfRepeated, onceOf } from "./once.ts";
 import { infoOf, type Publication, publicationOf } from "./page.ts";
 import { Positions, type Step } from "./positions.ts";
 import { HistoryRules, logNameOf, type PeerStores } from "./rules.ts";
@@ -35,6 +36,7 @@ export interface HistoriesContext extends Pick<SubscriberContext, "recoveries"> 
   readonly logs: Pick<Logs, "appendBytesMax"> & EditableLogs & { readonly places: PeerStores };
   /** Resolves when this node knows its peers. */
   readonly joined: () => Promise<unknown>;
+  readonly redact?: Redact;
   readonly memory: Pick<ClientMemory, "makeRoom">;
   readonly clock: Clock;
   readonly random: Random;
@@ -80,14 +82,11 @@ export class Histories {
     options: PublishOptions,
     sendCopies: SendCopies,
     producer?: ProducerMark,
+    messageId?: string,
   ): Promise<Published> {
     const { logs, clock, options: defaults } = this.#context;
     const message = deliveryOf(data, options, clock, defaults), { text, payload } = message;
     const action = (): string => `publish to ${describe(audience)}`;
-    if (message.messageId !== undefined) {
-      const why = "messageId is only for messages to a connection, and a history would keep a repetition";
-      throw new FlotillaError("invalid-option", `cannot ${action()}: ${why}`);
-    }
     if (options.signal?.aborted === true) throw gaveUp("aborted", action(), false);
     if (payload.byteLength > logs.appendBytesMax) {
       checkAppendBytes(payload.byteLength, logs.appendBytesMax, action());
@@ -101,9 +100,21 @@ export class Histories {
       : { connectionId: sender?.connectionId ?? "", userId: sender?.userId ?? "", except };
     const copy = this.rules.isMixed ? message.data : undefined,
       entries = [encodeEntry(payload, text, addressing)];
+    const once = messageId === undefined ? undefined : onceOf(messageId, sender, payload);
+    if (once !== undefined) logs.demandUpkeep("publish with a messageId");
     const writing = logs.store
-      .write(logNameOf(audience), { kind: "append", entries, settings, replacesSettings: true, producer });
+      .write(logNameOf(audience), {
+        kind: "append",
+        entries,
+        settings,
+        replacesSettings: true,
+        producer,
+        once,
+      });
     const written = await this.#within(options, writing, action);
+    if (once !== undefined && written.outcome === "duplicate" && written.producer !== undefined) {
+      return { connections: 0, unknown: 0, offset: offsetOfRepeated(written.producer, once, action()) };
+    }
     const offset = written.outcome === "done" ? written.offset : offsetOfAppend(written, action(), producer);
     if (offset === undefined) return { connections: 0, unknown: 0 };
     if (copy === undefined || written.outcome !== "done") return { connections: 0, unknown: 0, offset };

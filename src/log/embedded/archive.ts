@@ -35,7 +35,7 @@ const REPORT: Topic<void, Report> = {
   result: record<Report>({ members: list(TEXT), files: list(TEXT), withinMs: NUMBER }),
 };
 
-interface Parts extends Pick<LogArchive, "survey"> {
+interface Parts extends Pick<LogArchive, "survey" | "backlogs"> {
   readonly nodeId: string;
   readonly calls: Calls;
   readonly copy: LogCopy | undefined;
@@ -47,6 +47,7 @@ interface Parts extends Pick<LogArchive, "survey"> {
 /** Only a node with a copy of its own can export and load logs. */
 export class EmbeddedArchive implements LogArchive {
   readonly survey: LogArchive["survey"];
+  readonly backlogs: LogArchive["backlogs"];
   readonly #parts: Parts;
   /** The id of the cluster at the latest `hold()`. A re-formed cluster may lack pieces that were acknowledged. */
   #heldIn: string | undefined;
@@ -54,6 +55,7 @@ export class EmbeddedArchive implements LogArchive {
   constructor(parts: Parts) {
     this.#parts = parts;
     this.survey = parts.survey;
+    this.backlogs = parts.backlogs;
     parts.calls.handle(REPORT, () => this.#report());
   }
 

@@ -16,7 +16,9 @@ import { wrong } from "../../lib/codec/shape.ts";
 import type { ByteReader } from "../../lib/codec/varint.ts";
 import { isOffset } from "../../lib/offset.ts";
 import type { LogImage, LogSummary, Piece } from "../archive.ts";
+import { isBacklogWrite, type NoteChange } from "../backlogs.ts";
 import {
+  type Append,
   type Closing,
   type LatestAppend,
   type LogInfo,
@@ -52,8 +54,10 @@ export type RestoreStep =
 /** Whether only nodes with `UPKEEP` know a change. */
 export function needsUpkeep({ change }: NamedChange): boolean {
   const { kind } = change;
-  return kind !== "append" &&
-    (kind === "erase" || kind === "clear" || kind === "configure" || kind === "move" || "token" in change);
+  if (kind === "append") return change.once !== undefined;
+  return kind === "erase" || kind === "clear" || kind === "configure" || kind === "move" ||
+    "token" in change ||
+    isBacklogWrite(change);
 }
 
 export interface NamedChange {
@@ -184,7 +188,11 @@ const APPEND = {
   close: CLOSE,
 };
 const APPEND_KIND = Uint8Array.of(0);
-const CHANGE = union<Change, "kind">("kind", {
+/** An append with `once` begins with this byte and that field. */
+const ONCE_KIND = Uint8Array.of(255);
+const ONCE = record({ key: TEXT, checksum: NUMBER });
+const OF_BACKLOG = { shard: NUMBER, consumer: TEXT };
+const CHANGE = union<Exclude<Change, Append> | Omit<Append, "once">, "kind">("kind", {
   append: APPEND,
   create: { settings: SETTINGS, entries: list(BYTES), close: CLOSE },
   touch: {},
@@ -199,11 +207,22 @@ const CHANGE = union<Change, "kind">("kind", {
   load: { token: NUMBER, piece: nullable(PIECE) },
   release: { token: NUMBER },
   move: { stage: oneOf("stage", STAGES) },
+  post: { notes: list(record<NoteChange>({ key: TEXT, expected: TEXT, value: TEXT })) },
+  enrol: { consumer: TEXT, terms: TEXT },
+  tell: { holder: TEXT, entries: list(BYTES) },
+  sweep: { shard: NUMBER, holder: TEXT },
+  ack: { ...OF_BACKLOG, cursor: OFFSET },
+  trim: { ...OF_BACKLOG, bytesMax: NUMBER },
+  redact: { ...OF_BACKLOG, cursors: list(OFFSET) },
 });
 
 /** Every node reads every append, and a literal is several times as fast as the loop of `union()`. */
 function readChange(reader: ByteReader): Change {
-  if (!reader.skip(APPEND_KIND)) return CHANGE.read(reader);
+  if (!reader.skip(APPEND_KIND)) {
+    return reader.skip(ONCE_KIND)
+      ? { once: ONCE.read(reader), ...readChange(reader) as Append }
+      : CHANGE.read(reader);
+  }
   return {
     kind: "append",
     entries: APPEND.entries.read(reader),
@@ -220,6 +239,10 @@ function readChange(reader: ByteReader): Change {
 export const CHANGES: Codec<readonly NamedChange[]> = list<NamedChange>({
   write(writer, { name, change }) {
     TEXT.write(writer, name);
+    if (change.kind === "append" && change.once !== undefined) {
+      writer.rest(ONCE_KIND);
+      ONCE.write(writer, change.once);
+    }
     CHANGE.write(writer, change);
   },
   read: (reader) => ({ name: TEXT.read(reader), change: readChange(reader) }),

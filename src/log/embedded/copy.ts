@@ -6,6 +6,7 @@ import { type Random, randomBelow } from "../../lib/random.ts";
 import { UPKEEP } from "../../link/capabilities.ts";
 import type { Session } from "../../link/contract.ts";
 import type { Annex, AnnexCommand, AnnexDraft, AnnexHost, AppliedLog, Shelf } from "../../raft/annex.ts";
+import { BOARD, eventsName, isBacklogWrite } from "../backlogs.ts";
 import type { ListQuery, Query, Slice, Written } from "../store.ts";
 import { type Calls, LOGS_CAPABILITY } from "./calls.ts";
 import { BATCH, type Capacity, type NamedChange, needsUpkeep } from "./codecs.ts";
@@ -126,9 +127,10 @@ export class LogCopy implements Annex {
     if (!this.host.isEnabled(UPKEEP)) {
       const isNeeded = changes.some(needsUpkeep);
       if (isNeeded || (this.#mayOverflow(changes) && this.host.mayEnable(UPKEEP))) {
-        const refusal = await this.host.enable(UPKEEP, "erase or restore stored data").catch((
-          error: FlotillaError,
-        ) => error.code === "unsupported" ? error : explained("write to a log")(error));
+        const refusal = await this.host.enable(UPKEEP, "erase, restore, or use consumers and messageId")
+          .catch((
+            error: FlotillaError,
+          ) => error.code === "unsupported" ? error : explained("write to a log")(error));
         if (isNeeded && refusal !== undefined) {
           const others = [...await this.#propose(changes.filter((change) => !needsUpkeep(change)))];
           return changes.map((change) =>
@@ -200,7 +202,10 @@ export class LogCopy implements Annex {
     }
     if (wasHeld && this.#table.hold === undefined) this.#context.changed(undefined);
     if (own !== undefined) own.results = results;
-    for (const { name } of batch.changes) this.#context.changed(name);
+    for (const { name, change } of batch.changes) {
+      if (!isBacklogWrite(change) || name === BOARD) this.#context.changed(name);
+    }
+    if (execution.recorder.hasRecorded) this.#context.changed(eventsName(0));
   }
 
   save(isForced: boolean): void {

@@ -27,7 +27,7 @@ export interface Need {
 export function makeRoom(table: LogTable, { writer, retains, bytes, bytesMax }: Need, now: number): boolean {
   const excess = table.bytes + bytes - bytesMax;
   // A store whose limit was lowered gets down to it with the slack of many writes.
-  const needed = Math.min(excess, bytes), heads = table.all();
+  const needed = Math.min(excess, bytes), heads = table.all().filter(({ role }) => role !== "consumers");
   const smallest = bytes + (retains || writer === undefined ? 0 : entryBytesOf(writer));
   const sizeOf = (head: Head): number => entryBytesOf(head) + (head === writer ? bytes : 0);
   const precedes = (a: Head, b: Head): boolean => {

@@ -1,6 +1,10 @@
 /** Executes changes on a copy of the logs. Equal copies get equal results and stay equal. */
+import { encode } from "../../lib/codec/codec.ts";
 import { ERAS_PER_MS } from "../../lib/offset.ts";
+import { CHANNELS_PREFIX } from "../archive.ts";
+import { isBacklogWrite } from "../backlogs.ts";
 import { noticeOf } from "../deletions.ts";
+import { KINDS } from "../events.ts";
 import {
   type Append,
   CLEARED_MS,
@@ -33,10 +37,13 @@ import {
   idleAt,
   messagesOf,
   offsetAt,
+  ONCE_PREFIX,
   type Producer,
   PRODUCER_BYTES,
 } from "./head.ts";
 import { enterStage, isFrozen } from "./move.ts";
+import { ONCE_SETTINGS, REMEMBERED, type Remembered } from "./once_index.ts";
+import { Recorder } from "./recorder.ts";
 import { runRestoreStep } from "./restore.ts";
 import type { LogTable } from "./table.ts";
 
@@ -48,6 +55,7 @@ const LEAP_ERAS = 10_000 * ERAS_PER_MS;
 export class Execution {
   /** Whether the batch has deleted something whose bytes must leave this node. */
   hasErased = false;
+  readonly recorder: Recorder;
   readonly #table: LogTable;
   readonly #batch: Batch;
   readonly #index: number;
@@ -66,6 +74,8 @@ export class Execution {
     this.#index = index;
     this.#now = now;
     this.#isOwn = isOwn;
+    const eras = { begin: (): number => this.#newEra(), renew: (head: Head): void => this.#renewEra(head) };
+    this.recorder = new Recorder(table, batch.time, eras);
   }
 
   /** Returns undefined if a restore or a move holds the change back. */
@@ -77,6 +87,10 @@ export class Execution {
         : undefined;
     }
     if (isFrozen(this.#table)) return undefined;
+    if (isBacklogWrite(change)) {
+      this.hasErased ||= change.kind === "redact" || (change.kind === "enrol" && change.terms === "");
+      return this.recorder.run(change);
+    }
     if (change.kind !== "append" && "token" in change) {
       return runRestoreStep(this.#table, this.#batch, name, change);
     }
@@ -88,7 +102,9 @@ export class Execution {
           ? this.#append(name, found, { ...change, kind: "append" })
           : written("exists", head);
       case "append":
-        return this.#append(name, found, change);
+        return change.once === undefined
+          ? this.#append(name, found, change)
+          : this.#appendOnce(name, found, change, change.once);
       case "stop":
         return this.#stop(name, found);
       case "delete":
@@ -137,6 +153,15 @@ export class Execution {
     head.writtenAt = Math.max(head.writtenAt, time);
     this.#renewEra(head);
     appendDeletion(this.#table, head, time, noticeOf(offsets));
+    if (!this.#isReported(head)) return;
+    const channel = head.name.slice(CHANNELS_PREFIX.length);
+    for (const text of offsets.length > 0 ? offsets : [""]) {
+      this.recorder.record({ kind: KINDS.deleted, channel, text });
+    }
+  }
+
+  #isReported({ name }: Head): boolean {
+    return this.#table.backlogs.length > 0 && name.startsWith(CHANNELS_PREFIX);
   }
 
   /** Must be called before an entry is appended. */
@@ -174,6 +199,30 @@ export class Execution {
     return written("done");
   }
 
+  #appendOnce(
+    name: string,
+    found: Head | undefined,
+    append: Append,
+    once: Omit<Remembered, "offset">,
+  ): Written {
+    const table = this.#table, { time } = this.#batch, old = this.#aged(ONCE_PREFIX + name);
+    const known = old && table.onceIndex.find(old, once.key, time);
+    if (known !== undefined) {
+      const { checksum, offset } = known;
+      return { ...written("duplicate"), producer: { epoch: 0, sequence: 0, checksum, offset } };
+    }
+    const result = this.#append(name, found, append), head = table.get(name);
+    if (result.outcome !== "done" || head === undefined) return result;
+    const keys = old ?? this.#create(ONCE_PREFIX + name, undefined, ONCE_SETTINGS);
+    table.beginChange(keys);
+    this.#renewEra(keys);
+    keys.writtenAt = keys.appendedAt = Math.max(keys.appendedAt, time);
+    table.append(keys, keys.appendedAt, encode(REMEMBERED, { ...once, offset: offsetAt(head, head.count) }));
+    this.#trim(keys, 0);
+    table.endChange(keys);
+    return result;
+  }
+
   #append(name: string, found: Head | undefined, append: Append): Written {
     const table = this.#table, old = exists(found) ? found : undefined;
     const settings = append.replacesSettings === true
@@ -191,7 +240,12 @@ export class Execution {
     if (head.settings !== settings) head.settings = table.shared(settings);
     if (append.entries.length > 0) {
       this.#renewEra(head);
-      for (const entry of append.entries) table.append(head, time, entry);
+      for (const rest of append.entries) {
+        table.append(head, time, rest);
+        if (!this.#isReported(head)) continue;
+        const channel = name.slice(CHANNELS_PREFIX.length);
+        this.recorder.record({ kind: KINDS.kept, channel, text: offsetAt(head, head.count), rest });
+      }
       head.appendedAt = time;
     }
     head.writtenAt = Math.max(head.writtenAt, time);

@@ -1,6 +1,7 @@
 /** The _head_ of a log is all that a node knows of it besides its entries. It stays in memory. */
 import { type Codec, FLAG, list, nullable, record, whole } from "../../lib/codec/codec.ts";
 import { countOf, eraOf, offsetOf } from "../../lib/offset.ts";
+import { BOARD } from "../backlogs.ts";
 import { type LogInfo, type LogSettings, PASSING_PRODUCER_MS } from "../store.ts";
 import type { Block } from "./blocks.ts";
 import { extended, NUMBER, optional, SETTINGS, STATE, TEXT } from "./codecs.ts";
@@ -13,6 +14,11 @@ export const ENTRY_BYTES = 16;
 const CLEARED_HEAD_BYTES = 256;
 /** Old entries are dropped this much later at most, so that a steady log does not need a command for each one. */
 const AGE_SLACK_MS_MAX = 60_000;
+
+/** The names of the heads that have the `once` keys of a history, a consumer's backlog, and a claim. */
+export const ONCE_PREFIX = "/once";
+export const BACKLOG_PREFIX: string = `${BOARD}/backlogs/`;
+export const CLAIM_PREFIX: string = `${BOARD}/claims/`;
 
 export interface Producer {
   readonly id: string;
@@ -69,6 +75,8 @@ export interface Deletions {
 
 export interface Head extends Omit<HeadFields, keyof Deletions>, Deletions {
   key: number;
+  /** Follows from the name. Only a `log` is listed, lingers and counts as a log; a backlog has a limit of its own. */
+  readonly role: "log" | "once" | "consumers";
   blocks: Block[] | undefined;
   /** This node has the entries after this position. Those up to `dropped` linger. */
   freed: number;
@@ -154,6 +162,7 @@ export function headOf(
     notices: fields.notices ?? 0,
     editedAt: fields.editedAt ?? 0,
     key,
+    role: name.startsWith(BOARD) ? "consumers" : name.startsWith(ONCE_PREFIX) ? "once" : "log",
     blocks: undefined,
     freed: fields.dropped ?? 0,
     wiped: 0,

@@ -16,6 +16,7 @@ import {
   type Write,
   type Written,
 } from "../store.ts";
+import { BOARD_TOPIC, CENSUS, PENDING } from "./backlog_views.ts";
 import { type Calls, NOTHING, type Topic } from "./calls.ts";
 import {
   CHANGES,
@@ -89,7 +90,7 @@ export const GONE: Topic<void, void> = notice(11, NOTHING);
 
 /** The logs that a node offers to its peers. */
 export interface Hosted extends Omit<LogStore, "start" | "stop"> {
-  readonly archive: Pick<LogArchive, "survey">;
+  readonly archive: Pick<LogArchive, "survey" | "backlogs">;
 }
 
 export class Hosting {
@@ -124,6 +125,9 @@ export class Hosting {
       );
     });
     calls.handle(SURVEY, (query) => copy().archive.survey(query));
+    calls.handle(BOARD_TOPIC, (isFresh) => copy().archive.backlogs.board(isFresh));
+    calls.handle(PENDING, (query) => copy().archive.backlogs.pending(query));
+    calls.handle(CENSUS, (query) => copy().archive.backlogs.census(query));
     calls.handle(LIST, (query) => copy().list(query));
     calls.handle(WATCH, (name, from) => {
       if (serving() === undefined) return calls.tell(from, GONE, undefined);

@@ -7,9 +7,11 @@ import type { Links, Session } from "../../link/contract.ts";
 import type { StateArchive } from "../../raft/annex.ts";
 import type { RaftPart } from "../../raft/contract.ts";
 import type { LogArchive } from "../archive.ts";
+import { type BacklogViews, BOARD, type Board } from "../backlogs.ts";
 import type { ListQuery, LogStore, Query, Slice, Write, Written } from "../store.ts";
 import { Watchers } from "../watchers.ts";
 import { EmbeddedArchive } from "./archive.ts";
+import { BOARD_TOPIC, boardOf, CENSUS, EMPTY_BOARD, PENDING, viewsOf } from "./backlog_views.ts";
 import { Calls, type Topic } from "./calls.ts";
 import { type Capacity, type NamedChange, needsUpkeep } from "./codecs.ts";
 import { LogCopy } from "./copy.ts";
@@ -97,12 +99,28 @@ export class EmbeddedLogStore implements LogStore {
         (copy) => copy.current((table) => surveyOf(table, query)),
         (host) => this.#call(upgraded(host, SURVEY.action), SURVEY, query),
       );
+    const view = <Query, Result>(
+      topic: Topic<Query, Result>,
+      query: Query,
+      here: (views: BacklogViews) => Promise<Result>,
+    ): Promise<Result> =>
+      this.#use(
+        topic,
+        (copy) => here(viewsOf(copy)),
+        (host) => this.#call(upgraded(host, topic.action), topic, query),
+      );
+    const backlogs: BacklogViews = {
+      board: (isFresh) => isFresh ? view(BOARD_TOPIC, true, (views) => views.board(true)) : this.#glance(),
+      pending: (query) => view(PENDING, query, (views) => views.pending(query)),
+      census: (query) => view(CENSUS, query, (views) => views.census(query)),
+    };
     this.archive = new EmbeddedArchive({
       ...context,
       nodeId: links.nodeId,
       calls,
       copy,
       survey,
+      backlogs,
       hosts: () => this.#hosts,
     });
     links.greeting.capabilities.add(UPKEEP);
@@ -192,6 +210,13 @@ export class EmbeddedLogStore implements LogStore {
 
   watch(name: string, changed: () => void): Unsubscribe {
     return this.#watchers.add(name, changed);
+  }
+
+  /** Returns the board without waiting for a copy. The watchers are told when one appears. */
+  async #glance(): Promise<Board> {
+    const table = this.#copy?.table, host = this.#chooseHost();
+    if (host?.capabilities.has(UPKEEP) === true) return await this.#call(host, BOARD_TOPIC, false);
+    return table?.get(BOARD) === undefined ? EMPTY_BOARD : boardOf(table);
   }
 
   #submit(changes: readonly NamedChange[]): Promise<readonly (Written | FlotillaError)[]> {
@@ -324,7 +349,7 @@ function hostedOf(copy: LogCopy, watchers: Watchers): Hosted {
     read: (name, query) => copy.read(name, query),
     list: (query) => copy.list(query),
     watch: (name, changed) => watchers.add(name, changed),
-    archive: { survey: (query) => copy.current((table) => surveyOf(table, query)) },
+    archive: { survey: (query) => copy.current((table) => surveyOf(table, query)), backlogs: viewsOf(copy) },
   };
 }
 

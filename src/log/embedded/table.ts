@@ -6,12 +6,24 @@ import { NameMap } from "../../lib/collections/name_map.ts";
 import { OrderedKeys } from "../../lib/collections/ordered_keys.ts";
 import { FlotillaError, shown } from "../../lib/errors.ts";
 import type { Shelf } from "../../raft/annex.ts";
+import { BOARD } from "../backlogs.ts";
 import { NOTICE, TOMBSTONE } from "../deletions.ts";
 import { isHistory, LINGER_BYTES_MAX, LINGER_MS, type ListQuery, type LogSettings } from "../store.ts";
 import { Blocks, sealed, unsealed } from "./blocks.ts";
 import { extended, NUMBER } from "./codecs.ts";
 import { EarlyStops } from "./early_stops.ts";
-import { dueAt, entryBytesOf, type Era, exists, HEAD, type Head, headBytesOf, headOf } from "./head.ts";
+import {
+  BACKLOG_PREFIX,
+  dueAt,
+  entryBytesOf,
+  type Era,
+  exists,
+  HEAD,
+  type Head,
+  headBytesOf,
+  headOf,
+} from "./head.ts";
+import { OnceIndex } from "./once_index.ts";
 
 /** The shelf is written when so much has changed. Raft's log keeps the changes durable until then. */
 const UNSAVED_BYTES_MAX = 1_048_576;
@@ -84,6 +96,9 @@ export class LogTable {
   readonly borrowers: Set<Borrower> = new Set();
   hold: Head | undefined;
   move: Head | undefined;
+  /** The backlogs of the consumers, sorted by name. */
+  backlogs: readonly Head[] = [];
+  readonly onceIndex: OnceIndex;
   /** While this is set, it collects the names of the logs that change. */
   changedNames: Set<string> | undefined;
   readonly earlyStops: EarlyStops = new EarlyStops();
@@ -109,6 +124,7 @@ export class LogTable {
   constructor(shelf: Shelf | undefined, clock: Pick<Clock, "now">) {
     this.shelf = shelf;
     this.blocks = new Blocks(shelf);
+    this.onceIndex = new OnceIndex(this.blocks);
     this.#clock = clock;
     if (shelf !== undefined) this.#load(shelf);
   }
@@ -128,7 +144,7 @@ export class LogTable {
 
   listHistories({ prefix, after, limit }: ListQuery): string[] {
     const keys = (): string[] =>
-      this.all().filter((head) => exists(head) && !isListed(head)).map(({ name }) => name);
+      this.all().filter((head) => isLog(head) && !isListed(head)).map(({ name }) => name);
     return this.#historyNames.page({ keys }, prefix, after, limit);
   }
 
@@ -151,7 +167,10 @@ export class LogTable {
   add(head: Head): void {
     this.#heads.set(head.name, head);
     if (isListed(head)) this.#names.add(head.name);
-    else if (exists(head)) this.#historyNames.add(head.name);
+    else if (isLog(head)) this.#historyNames.add(head.name);
+    if (head.name.startsWith(BACKLOG_PREFIX)) {
+      this.backlogs = [...this.backlogs, head].sort((a, b) => a.name < b.name ? -1 : 1);
+    }
     if (head.name === HOLD_NAME) this.hold = head;
     if (head.name === MOVE_NAME) this.move = head;
     if (!exists(head)) this.earlyStops.add(head);
@@ -160,7 +179,9 @@ export class LogTable {
 
   delete(head: Head): void {
     this.beginChange(head);
-    this.changedNames?.add(head.name);
+    if (head.role === "log") this.changedNames?.add(head.name);
+    else if (head.role === "once") this.onceIndex.forget(head);
+    else if (this.backlogs.includes(head)) this.backlogs = this.backlogs.filter((each) => each !== head);
     this.#heads.delete(head.name);
     this.#names.delete(head.name);
     this.#historyNames.delete(head.name);
@@ -175,17 +196,21 @@ export class LogTable {
   /** Must be called before a head in the table changes. Until `endChange()`, the table's sizes leave it out. */
   beginChange(head: Head): void {
     for (const borrower of this.borrowers) borrower.freeze(head);
-    this.bytes -= entryBytesOf(head);
-    this.headBytes -= headBytesOf(head);
+    this.#count(head, -1);
   }
 
   endChange(head: Head): void {
-    this.changedNames?.add(head.name);
-    this.bytes += entryBytesOf(head);
-    this.headBytes += headBytesOf(head);
+    if (head.role === "log") this.changedNames?.add(head.name);
+    this.#count(head, 1);
     if (head.heldAt > 0 || dueAt(head) < Infinity) this.timed.add(head);
     else this.timed.delete(head);
     if (this.shelf !== undefined) this.#unsaved.set(head.key, head);
+  }
+
+  /** The board counts as a log, so that a store that has only consumers is not empty. */
+  #count(head: Head, sign: 1 | -1): void {
+    if (head.role !== "consumers") this.bytes += sign * entryBytesOf(head);
+    if (head.role === "log" || head.name === BOARD) this.headBytes += sign * headBytesOf(head);
   }
 
   append(head: Head, time: number, entry: Uint8Array): void {
@@ -211,7 +236,7 @@ export class LogTable {
     const spare = this.counters.termFloor === undefined ? 0 : 1;
     while ((head.eras[1 + spare]?.from ?? Infinity) <= head.dropped) head.eras = head.eras.slice(1);
     if (head.eras !== eras) this.free(head, (head.eras[0] as Era).from);
-    if (isHistory(head.name)) this.linger(head, bytesBefore - entryBytesOf(head), now);
+    if (head.role === "log" && isHistory(head.name)) this.linger(head, bytesBefore - entryBytesOf(head), now);
     else this.free(head, head.dropped);
   }
 
@@ -262,6 +287,8 @@ export class LogTable {
     this.#names = new OrderedKeys();
     this.#historyNames = new OrderedKeys();
     this.hold = this.move = undefined;
+    this.backlogs = [];
+    this.onceIndex.clear();
     this.bytes = this.headBytes = this.#lingeringBytes = 0;
     this.counters = counters;
     for (const head of heads) {
@@ -348,6 +375,10 @@ export class LogTable {
     this.#unsaved.clear();
     this.#savedAt = this.counters.applied;
   }
+}
+
+function isLog(head: Head): boolean {
+  return exists(head) && head.role === "log";
 }
 
 function isListed(head: Head): boolean {

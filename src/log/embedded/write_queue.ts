@@ -62,6 +62,7 @@ export class WriteQueue {
     else if (change.kind === "load") {
       for (const entry of change.piece?.entries ?? []) bytes += entry.bytes.byteLength + 8;
     } else if (change.kind === "erase") bytes += change.offsets.length * ERASURE_BYTES;
+    else if (change.kind === "redact") bytes += change.cursors.length * ERASURE_BYTES;
     if (this.#bytes + bytes > WAITING_BYTES_MAX) {
       const why = `${WAITING_BYTES_MAX} bytes are already waiting on this node; await the earlier writes`;
       return Promise.reject(new FlotillaError("backpressure", `cannot write to a log: ${why}`));

@@ -112,7 +112,8 @@ export class Choice {
   }
 
   async #hasConflicts(): Promise<boolean> {
-    const { embedded, redis } = this.#context, heads = embedded.copy?.table.all().filter(exists) ?? [];
+    const { embedded, redis } = this.#context;
+    const heads = embedded.copy?.table.all().filter((head) => exists(head) && head.role === "log") ?? [];
     for (let at = 0; at < heads.length; at += SURVEY_LOGS) {
       const round = heads.slice(at, at + SURVEY_LOGS).map(({ name }) => redis.moveTarget.inspect(0, name));
       if ((await Promise.all(round)).includes(undefined)) return true;

@@ -9,6 +9,7 @@ import { isFrozen, stageOf } from "../embedded/move.ts";
 import type { Places } from "../embedded/places.ts";
 import { type LogTable, MOVE_NAME } from "../embedded/table.ts";
 import type { RedisLogStore } from "../redis/store.ts";
+import { copyConsumers, copyOnceKeys } from "./backlog_transfer.ts";
 import type { SameRedis } from "./same_redis.ts";
 import { evicted, Transfer } from "./transfer.ts";
 
@@ -98,7 +99,7 @@ export class Mover {
         throw new FlotillaError("no-leader", "the members of the cluster have changed");
       });
     if (table.move === undefined) await this.#enter("begun");
-    const move = (table.move as Head).createdAt, logs = table.all().length - 1;
+    const move = (table.move as Head).createdAt, logs = logNamesIn(table).length - 1;
     const generations = await target.generations();
     const demandSteadyRedis = async (): Promise<void> => {
       if (String(await target.generations()) === String(generations)) return;
@@ -112,6 +113,9 @@ export class Mover {
         if (isLasting && !isFrozen(table)) await transfer.withdraw(await this.#namesInRedis());
         throw thrown;
       }).finally(() => transfer.end());
+      for (const copy of [copyConsumers, copyOnceKeys]) {
+        await copy({ table, redis: this.#context.redis, confirm });
+      }
       await confirm();
       const time = Math.floor(clock.wallTime()), { eraFloor } = table.counters;
       await target.setMarker({ move, time, generation, eraFloor, generations });
@@ -124,7 +128,7 @@ export class Mover {
   /** Resolves when the logs are frozen and Redis has them. */
   async #copyAll(transfer: Transfer, table: LogTable, demandSteadyRedis: () => Promise<void>): Promise<void> {
     const { redis, places, clock, logger } = this.#context;
-    const own = table.all().map(({ name }) => name), wasFrozen = isFrozen(table);
+    const own = logNamesIn(table), wasFrozen = isFrozen(table);
     const demandNoWarning = (): void => {
       const unproven = this.#context.sameRedis.unprovenMembers.sort().join(", ");
       if (unproven !== "") {
@@ -169,4 +173,8 @@ export class Mover {
     });
     if (outcome !== "done") throw new FlotillaError("no-leader", "the cluster was formed anew");
   }
+}
+
+function logNamesIn(table: LogTable): string[] {
+  return table.all().filter(({ role }) => role === "log").map(({ name }) => name);
 }

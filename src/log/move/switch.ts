@@ -49,6 +49,11 @@ export class Switch implements Side {
       get fullness() {
         return side()?.archive.fullness ?? {};
       },
+      backlogs: {
+        board: (isFresh) => this.#call(({ archive }) => archive.backlogs.board(isFresh)),
+        pending: (query) => this.#call(({ archive }) => archive.backlogs.pending(query)),
+        census: (query) => this.#call(({ archive }) => archive.backlogs.census(query)),
+      },
       survey: (query) => this.#call(({ archive }) => archive.survey(query)),
       export: (name, limit, bytesMax) => this.#call(({ archive }) => archive.export(name, limit, bytesMax)),
       holding: () => this.#call(({ archive }) => archive.holding()),

@@ -19,6 +19,7 @@ const [FIRST = 0, ...OTHERS] = Array.from({ length: BUCKETS }, (_, bucket) => bu
 
 interface Parts {
   readonly clusterName: string;
+  readonly backlogs: LogArchive["backlogs"];
   run<Result>(bucket: number, step: Step<Result>): Promise<Result>;
   list(query: ListQuery, ofHistories: boolean): Promise<string[]>;
   wipe(name: string, goal: number): Promise<void>;
@@ -27,11 +28,13 @@ interface Parts {
 }
 
 export class RedisArchive implements LogArchive {
+  readonly backlogs: LogArchive["backlogs"];
   readonly #parts: Parts;
   #indexed: Promise<void> | undefined;
 
   constructor(parts: Parts) {
     this.#parts = parts;
+    this.backlogs = parts.backlogs;
   }
 
   get fullness(): Fullness {

@@ -10,7 +10,7 @@ import type { Space } from "./access.ts";
 import type { runScript, ScriptResult } from "./call_tcp.ts";
 import { Continuity, type Expectation } from "./continuity.ts";
 import { isHistory } from "../store.ts";
-import { bucketKeys, logKeys, spareKey } from "./keys.ts";
+import { BACKLOGS_KEY, bucketKeys, logKeys, spareKey } from "./keys.ts";
 import type { Master, Masters } from "./masters.ts";
 import { APPEND_SCRIPT, SCRIPT, scriptOf } from "./script.ts";
 import type { Reply, Step } from "./steps.ts";
@@ -155,11 +155,13 @@ export class Bucket {
       }
       return { log: logs.get(name), at, ...fields };
     });
-    call.forEach(({ step: { name = "", usesSpare } }, index) => {
+    call.forEach(({ step: { name = "", usesSpare, ownKey } }, index) => {
       if (usesSpare === true) {
         steps[index] = { ...steps[index], spare: keys.push(spareKey(this.prefix, name)) };
       }
+      if (ownKey !== undefined) steps[index] = { ...steps[index], own: keys.push(this.prefix + ownKey) };
     });
+    if (this.#spaceScript === undefined) keys.push(this.prefix + BACKLOGS_KEY);
     const script = this.#spaceScript ?? (call.every(({ step }) => step.isAppend) ? APPEND_SCRIPT : SCRIPT);
     // Redis is slow at parsing, so fields that are not set are left out.
     return runScript(master.client, script, keys, {

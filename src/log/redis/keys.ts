@@ -1,16 +1,16 @@
 /** The names of the keys and channels in Redis. They are part of the stored format. */
-import { utf8 } from "../../lib/bytes.ts";
+export { bucketOf, BUCKETS } from "../buckets.ts";
 
-/** Logs are spread over this many buckets. All keys of a bucket are in one hash slot. */
-export const BUCKETS = 256;
 /** A stored entry begins with its time, in this many bytes. */
 export const TIME_BYTES = 6;
 
-/** Returns the bucket of a log, from the FNV-1a hash of its name. */
-export function bucketOf(name: string): number {
-  let hash = 0x811c9dc5;
-  for (const byte of utf8(name)) hash = Math.imul(hash ^ byte, 0x01000193);
-  return (hash ^ hash >>> 16) & (BUCKETS - 1);
+/** The keys of a bucket that ../backlogs.ts needs, without its prefix. */
+export const BACKLOGS_KEY = "backlogs";
+export const CLAIMS_KEY = "claims";
+
+/** Returns the key of a history's `once` keys, without the bucket's prefix. The number is the version of the format. */
+export function onceKey(name: string): string {
+  return `once:1:${name}`;
 }
 
 export function clusterPrefix(clusterName: string): string {

@@ -1,10 +1,12 @@
 /** What a move of the embedded logs does in Redis: see ../move/README.md. Calls fail as in ../store.ts. */
 import { FlotillaError, shown } from "../../lib/errors.ts";
 import type { LogImage, Piece } from "../archive.ts";
+import type { StoredEvent } from "../backlogs.ts";
 import type { RedisAccess, RunStep } from "./access.ts";
 import { imageFields } from "./archive_steps.ts";
-import { bucketOf, bucketPrefix, BUCKETS } from "./keys.ts";
-import { offsetOfId, plainStep, type Step } from "./steps.ts";
+import { backlogStep, storedForm } from "./backlogs.ts";
+import { bucketOf, bucketPrefix, BUCKETS, onceKey } from "./keys.ts";
+import { idOfOffset, offsetOfId, plainStep, type Step } from "./steps.ts";
 
 const MARKER_FORMAT = 1;
 const MARKER_LUA = `
@@ -47,6 +49,20 @@ export interface Extension extends Pick<Piece, "era" | "entries">, Pick<Copy, "s
   readonly holdMs: number | undefined;
   /** Whether the copy begins anew, at the image's `firstOffset`. */
   readonly replaces: boolean;
+}
+
+/** A part of what a shard gets: a new token, which empties it, or a consumer's next events, or a holder's arrivals. */
+export type ShardPart =
+  | { readonly token: string }
+  | { readonly consumer: string; readonly events: readonly Omit<StoredEvent, "cursor">[] }
+  | { readonly holder: string; readonly arrivals: readonly Uint8Array[] };
+
+/** See `Append.once`. */
+export interface OnceKey {
+  readonly key: string;
+  readonly checksum: number;
+  readonly offset: string;
+  readonly time: number;
 }
 
 type Answer = "foreign" | "changed" | "full" | [
@@ -125,6 +141,24 @@ export class MoveTarget {
     const bytes = entries.reduce((sum, { length }) => sum + length, 0);
     const step = { ...plainStep(name, fields, asAnswer), isWrite: true, entries, bytes };
     return this.#copyOf(await this.#run(bucketOf(name), step), name);
+  }
+
+  /** Resolves with the token of the latest copy of the backlogs in a shard, or with an empty text. */
+  tokenOf(shard: number): Promise<string> {
+    return this.#run(shard, plainStep(undefined, { kind: "copyToken" }, String));
+  }
+
+  /** Changes a shard if it still has the `expected` token. Also rejects with `store-full`. */
+  async fill(shard: number, expected: string, part: ShardPart): Promise<void> {
+    const fields = { kind: "copyBacklogs", expected, ...part, events: undefined, arrivals: undefined };
+    const entries = "events" in part ? part.events.map(storedForm) : "arrivals" in part ? part.arrivals : [];
+    const { outcome } = await this.#run(shard, backlogStep(fields, entries));
+    if (outcome !== "done") this.#copyOf(outcome === "full" ? outcome : "changed", "the backlogs");
+  }
+
+  async remember(name: string, remembered: readonly OnceKey[]): Promise<void> {
+    const keys = remembered.map(({ offset, ...once }) => ({ ...once, id: idOfOffset(offset) }));
+    await this.#run(bucketOf(name), { ...backlogStep({ kind: "copyOnce", keys }), ownKey: onceKey(name) });
   }
 
   conflictOf(name: string): FlotillaError {

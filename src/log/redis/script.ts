@@ -1,11 +1,12 @@
 /**
  * The Lua script that runs all steps of one call atomically. README.md describes the keys, and steps.ts the steps.
  *
- * KEYS are those of the bucket, and then those of each log. ARGV[1] is the call as JSON, and ARGV[2] has the bytes of
- * all new entries. The script returns its answers as JSON, and the bytes of all entries that it has read. Redis does
+ * KEYS are those of the bucket, of each log, of single steps, and of the backlogs. ARGV[1] is the call as JSON, and ARGV[2]
+ * has the bytes of all new entries. The script returns its answers as JSON, and the bytes of all entries that it has read. Redis does
  * not undo a script that fails, so everything that can be refused is tried before the first change.
  */
 import { NOTICE, TOMBSTONE } from "../deletions.ts";
+import { KINDS } from "../events.ts";
 import {
   EARLY_STOP_MS,
   EARLY_STOPS_MAX,
@@ -18,6 +19,7 @@ import {
 import { BUCKETS, TIME_BYTES } from "./keys.ts";
 import { NOTICES } from "./notice.ts";
 import { ARCHIVE } from "./script_archive.ts";
+import { BACKLOG_STEPS, RECORDING } from "./script_backlogs.ts";
 import { EDITS } from "./script_edits.ts";
 import { FINISH, START } from "./script_start.ts";
 
@@ -284,11 +286,14 @@ end
 
 local function addEntries(log, step)
   local head, at, time = log.head, step.at, struct.pack('>I${TIME_BYTES}', now)
+  local channel = reportedChannel(log)
   renewEra(head)
   if head.kept == 0 then head.oldestTime = now end
   for _, size in ipairs(step.sizes) do
     head.count, head.longest = head.count + 1, math.max(head.longest, size)
-    redis.call('XADD', log.entries, idOf(head.era, head.count), 'e', time .. newBytes:sub(at + 1, at + size))
+    local entry = newBytes:sub(at + 1, at + size)
+    redis.call('XADD', log.entries, idOf(head.era, head.count), 'e', time .. entry)
+    if channel then report('${KINDS.kept}', channel, string.format('%016d_%016d', head.era, head.count), entry) end
     at = at + size
   end
   head.kept, head.bytes, head.lastTime = head.kept + #step.sizes, head.bytes + step.bytes, now
@@ -307,6 +312,11 @@ local function remember(log, mark, known)
 end
 
 function steps.append(log, step)
+  if not log.name and backlogs() == nil then return false end
+  if step.once then
+    local checksum, id = recall(step)
+    if checksum then return written('duplicate', log.head, string.format('[0,0,%d,"%s"]', checksum, id)) end
+  end
   local refusal, known = refusalOf(log, step)
   if refusal then return written(refusal, log.head, known) end
   if not log.head.settings then
@@ -319,6 +329,7 @@ function steps.append(log, step)
   log.isNews = not carry(log, step)
   if #step.sizes > 0 then addEntries(log, step) end
   if step.producer then remember(log, step.producer, known) end
+  if step.once then rememberOnce(KEYS[step.own], step.once, now, idOf(head.era, head.count)) end
   if step.holdMs then head.holdMs, head.heldAt = step.holdMs, now end
   if step.closes then head.isClosed, head.failure = true, step.failure end
   head.order = step.order or head.order
@@ -463,11 +474,13 @@ for index, step in ipairs(call.steps) do
 end
 for _, log in pairs(logs) do save(log) end
 for _, log in pairs(logs) do announce(log) end
+saveBacklogs()
 ${FINISH}`;
 
-export const SCRIPT: string = START + LOGS + NOTICES + APPENDS + WRITES + READS + EDITS + ARCHIVE + RUN;
+export const SCRIPT: string = START + LOGS + NOTICES + RECORDING + APPENDS + WRITES + READS + EDITS +
+  ARCHIVE + BACKLOG_STEPS + RUN;
 /** Redis creates all functions of a script anew for each call, so the most frequent calls get a shorter one. */
-export const APPEND_SCRIPT: string = START + LOGS + NOTICES + APPENDS + RUN;
+export const APPEND_SCRIPT: string = START + LOGS + NOTICES + RECORDING + APPENDS + RUN;
 
 /** Returns the script of a `Space`. */
 export function scriptOf(lua: string): string {

@@ -4,6 +4,7 @@
  * short steps. The copies are numbered: `head.wipes` are complete, and `head.wipeGoal` are needed.
  */
 import { NOTICE } from "../deletions.ts";
+import { KINDS } from "../events.ts";
 import { CLEARED_MS } from "../store.ts";
 import { TIME_BYTES } from "./keys.ts";
 
@@ -33,6 +34,8 @@ local function notify(log, offsets)
   put(log, struct.pack('>I${TIME_BYTES}', now) .. string.char(${NOTICE}) .. table.concat(offsets, ' '))
   log.head.lastTime, log.isNews = now, true
   touch(log)
+  local channel = reportedChannel(log)
+  for index = 1, channel and math.max(#offsets, 1) or 0 do report('${KINDS.deleted}', channel, offsets[index] or '', '') end
 end
 
 local function edited(head, deleted)

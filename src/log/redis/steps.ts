@@ -4,6 +4,7 @@
  */
 import { getUint48 } from "../../lib/bytes.ts";
 import { countOf, DIGITS, eraOf, ZERO_OFFSET } from "../../lib/offset.ts";
+import type { BacklogWrite } from "../backlogs.ts";
 import {
   type Append,
   type Edit,
@@ -17,7 +18,7 @@ import {
   type Write,
   type Written,
 } from "../store.ts";
-import { TIME_BYTES } from "./keys.ts";
+import { onceKey, TIME_BYTES } from "./keys.ts";
 
 /** What the script has returned for all steps of a call, besides their answers. */
 export interface Reply {
@@ -38,6 +39,8 @@ export interface Step<Result = unknown> {
   readonly isAppend?: boolean;
   /** Whether the script also needs the `spareKey()` of the log. */
   readonly usesSpare?: boolean;
+  /** A further key of the bucket, without its prefix. The script finds it at `KEYS[step.own]`. */
+  readonly ownKey?: string | undefined;
   /** What the script gets, besides the places of the log's keys and of the `entries`. */
   readonly fields: object;
   readonly entries: readonly Uint8Array[];
@@ -83,7 +86,7 @@ interface ReadAnswer {
   readonly found?: readonly (string | number)[];
 }
 
-export function writeStep(name: string, write: Write): Step<Written> {
+export function writeStep(name: string, write: Exclude<Write, BacklogWrite>): Step<Written> {
   const entries = "entries" in write ? write.entries : [];
   const bytes = entries.reduce((sum, { length }) => sum + length, 0);
   const fields = "entries" in write ? appendFields(write, bytes) : { kind: write.kind };
@@ -91,6 +94,7 @@ export function writeStep(name: string, write: Write): Step<Written> {
     name,
     isWrite: true,
     isAppend: write.kind === "append",
+    ownKey: write.kind === "append" && write.once !== undefined ? onceKey(name) : undefined,
     fields,
     entries,
     bytes,
@@ -186,7 +190,8 @@ export function compareNames(a: string, b: string): number {
 }
 
 function appendFields(write: Omit<Append, "kind"> & Pick<Write, "kind">, bytes: number): object {
-  const { kind, entries, settings, replacesSettings, mediaType, producer, order, holdMs, close } = write;
+  const { kind, entries, settings, replacesSettings, mediaType, producer, once, order, holdMs, close } =
+    write;
   return {
     kind,
     sizes: entries.map(({ length }) => length),
@@ -201,6 +206,7 @@ function appendFields(write: Omit<Append, "kind"> & Pick<Write, "kind">, bytes: 
         previous: producer.previous ?? producer.sequence - 1,
         claims: producer.previous === -1,
       },
+    once,
     order,
     holdMs: finite(holdMs),
     closes: close && true,

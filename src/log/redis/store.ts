@@ -9,9 +9,11 @@ import { type BrokerTls, checkBrokerTls, checkBrokerTlsFiles } from "../../net/b
 import { loadRedis } from "../../net/redis/redis.ts";
 import { RedisConnector } from "../../net/redis/redis_connector.ts";
 import { parseRedisUrl, REDIS_FORMS } from "../../net/redis/redis_url.ts";
+import { isBacklogWrite } from "../backlogs.ts";
 import type { Edit, ListQuery, LogStore, Query, Slice, Write, Written } from "../store.ts";
 import type { RedisAccess, RunStep, Space } from "./access.ts";
 import { RedisArchive } from "./archive.ts";
+import { RedisBacklogs } from "./backlogs.ts";
 import { Bucket, type BucketOptions, failure } from "./bucket.ts";
 import { Canaries } from "./canaries.ts";
 import { Checkup } from "./checkup.ts";
@@ -69,6 +71,7 @@ export class RedisLogStore implements LogStore, RedisAccess {
   readonly #masters: Masters;
   readonly #subscriptions: Subscriptions;
   readonly #tails: Tails;
+  readonly #backlogs: RedisBacklogs;
   readonly #database: number;
   /** By the name of the log. */
   readonly #watches = new Map<string, LogWatch>();
@@ -102,8 +105,10 @@ export class RedisLogStore implements LogStore, RedisAccess {
     this.#subscriptions = new Subscriptions(this.#topology, this.#surroundings);
     this.#masters = new Masters(this.#topology, random, this.#surroundings);
     this.moveTarget = new MoveTarget(this, options.clusterName, (bucket, step) => this.#run(bucket, step));
+    this.#backlogs = new RedisBacklogs(this, options.clusterName, (bucket, step) => this.#run(bucket, step));
     this.archive = new RedisArchive({
       clusterName: options.clusterName,
+      backlogs: this.#backlogs,
       run: (bucket, step) => this.#run(bucket, step),
       list: (query, ofHistories) => this.list(query, ofHistories),
       wipe: (name, goal) => this.#wipe(name, goal),
@@ -155,6 +160,7 @@ export class RedisLogStore implements LogStore, RedisAccess {
   }
 
   write(name: string, write: Write): Promise<Written> {
+    if (isBacklogWrite(write)) return this.#backlogs.write(name, write);
     if (write.kind === "erase" || write.kind === "clear" || write.kind === "configure") {
       return this.#edit(name, write);
     }
@@ -190,6 +196,10 @@ export class RedisLogStore implements LogStore, RedisAccess {
   }
 
   watch(name: string, changed: () => void): Unsubscribe {
+    return this.#backlogs.watch(name, changed) ?? this.#watchLog(name, changed);
+  }
+
+  #watchLog(name: string, changed: () => void): Unsubscribe {
     const bucket = bucketOf(name), prefix = bucketPrefix(this.#options.clusterName, bucket);
     const channel = channelOf(prefix, name), isNew = !this.#watches.has(name);
     const dueInMs = async (): Promise<number> => {

@@ -1,0 +1,114 @@
+/**
+ * Passes the messages of channels without history to the store, after they were published. One round is on its way at a
+ * time, with one write for each channel, so a write that must be repeated keeps the order of its channel.
+ */
+import { sleep } from "../lib/clock.ts";
+import { Deque } from "../lib/collections/deque.ts";
+import { OrderedNameMap } from "../lib/collections/name_map.ts";
+import { hasCode } from "../lib/errors.ts";
+import { encodeEvent, homeOf, KINDS } from "../log/events.ts";
+import { RETRY_MS } from "../log/reading.ts";
+import { type Context, randomId } from "./context.ts";
+
+/** How many bytes may wait on this node. Each message counts with `REPORT_BYTES` more. */
+export const REPORTS_BYTES_MAX: number = 16 * 1_048_576;
+const REPORT_BYTES = 200;
+const ROUND_BYTES = 1_048_576;
+
+interface Report {
+  /** Empty for a gap. */
+  readonly channel: string;
+  readonly event: Uint8Array;
+}
+
+export class Reports {
+  readonly #context: Context;
+  readonly #waiting = new Deque<Report>();
+  #wants: ((channel: string) => boolean) | undefined;
+  #id: string | undefined;
+  #count = 0;
+  #bytes = 0;
+  #hasLost = false;
+  #isSending = false;
+  #hasStopped = false;
+
+  constructor(context: Context) {
+    this.#context = context;
+  }
+
+  get isIdle(): boolean {
+    return !this.#isSending && this.#waiting.size === 0;
+  }
+
+  /** Until the first call, all messages wait, because there may be a consumer. */
+  want(wants: (channel: string) => boolean): void {
+    if (this.#wants === undefined) {
+      const early = Array.from({ length: this.#waiting.size }, () => this.#take());
+      for (const report of early) if (wants(report.channel)) this.#push(report);
+    }
+    this.#wants = wants;
+    void this.#send();
+  }
+
+  stop(): void {
+    this.#hasStopped = true;
+  }
+
+  /** `entry` returns the message as an entry of a log, or undefined if it is too long for the store. */
+  add(channel: string, entry: () => Uint8Array | undefined): void {
+    if (this.#wants?.(channel) === false) return;
+    const rest = this.#bytes < REPORTS_BYTES_MAX ? entry() : undefined;
+    const text = `${this.#id ??= randomId(this.#context)}_${++this.#count}`;
+    if (rest !== undefined) {
+      this.#push({ channel, event: encodeEvent({ kind: KINDS.passed, channel, text, rest }) });
+    } else if (!this.#hasLost) {
+      this.#context.logger.warn(
+        "the consumers miss a message: it is too long, or too many wait for the store",
+        { channel },
+      );
+      this.#push({ channel: "", event: encodeEvent({ kind: KINDS.gap, channel: "", text: `gap_${text}` }) });
+      this.#hasLost = true;
+    }
+    void this.#send();
+  }
+
+  #push(report: Report): void {
+    this.#waiting.pushBack(report);
+    this.#bytes += bytesOf(report);
+  }
+
+  #take(): Report {
+    const report = this.#waiting.popFront() as Report;
+    this.#bytes -= bytesOf(report);
+    if (report.channel === "") this.#hasLost = false;
+    return report;
+  }
+
+  async #send(): Promise<void> {
+    if (this.#isSending || this.#wants === undefined) return;
+    this.#isSending = true;
+    while (this.#waiting.size > 0 && !this.#hasStopped) {
+      const round = new OrderedNameMap<Uint8Array[]>();
+      for (let bytes = 0; bytes < ROUND_BYTES && this.#waiting.size > 0;) {
+        const report = this.#take(), events = round.get(report.channel) ?? [];
+        if (events.push(report.event) === 1) round.set(report.channel, events);
+        bytes += bytesOf(report);
+      }
+      await Promise.all(Array.from(round, ([channel, events]) => this.#insist(channel, events)));
+    }
+    this.#isSending = false;
+  }
+
+  /** A repeated event has the same id. A store that is `unsupported` has no consumers. */
+  async #insist(channel: string, entries: readonly Uint8Array[]): Promise<void> {
+    const { store, clock } = this.#context, name = homeOf({ kind: KINDS.passed, channel, text: "" });
+    const write = (): Promise<boolean> =>
+      store.write(name, { kind: "tell", holder: "", entries })
+        .then(({ outcome }) => outcome === "done", (thrown) => hasCode(thrown, "unsupported"));
+    while (!await write() && !this.#hasStopped) await sleep(clock, RETRY_MS);
+  }
+}
+
+function bytesOf({ event }: Report): number {
+  return event.byteLength + REPORT_BYTES;
+}

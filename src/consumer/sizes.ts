@@ -1,0 +1,64 @@
+/** Adds up the shards of the backlogs, and says what an operator must know of them. */
+import { shown } from "../lib/errors.ts";
+import type { Census } from "../log/backlogs.ts";
+import type { Terms } from "../log/events.ts";
+import { WARNING_SHARE } from "../log/fullness.ts";
+import type { ConsumerInfo } from "./contract.ts";
+import type { Notes, Sizes } from "./notes.ts";
+import { typesOf } from "./options.ts";
+
+/** A consumer is behind when an event has waited for so many ms. */
+export const BEHIND_MS = 60_000;
+
+/** `now` is in milliseconds since the Unix epoch. */
+export function sizesOf({ consumers }: Notes, counts: readonly Census[], now: number): Sizes {
+  const all = counts.flatMap(({ backlogs }) => backlogs);
+  return Object.fromEntries(Array.from(consumers, ([name, { terms }]) => {
+    const parts = all.filter(({ consumer }) => consumer === name), { bytesMax } = JSON.parse(terms) as Terms;
+    const sum = (field: "events" | "bytes" | "dropped"): number =>
+      parts.reduce((sum, part) => sum + part[field], 0);
+    const ageMs = Math.floor(now - Math.min(now, ...parts.map(({ oldestAt }) => oldestAt || now)));
+    return [name, { events: sum("events"), bytes: sum("bytes"), bytesMax, ageMs, dropped: sum("dropped") }];
+  }));
+}
+
+/** Returns the largest size to which `parts` can be cut, so that they have at most `limit` together. */
+export function shareOf(parts: readonly number[], limit: number): number {
+  let left = parts.length;
+  for (const part of parts.toSorted((a, b) => a - b)) {
+    if (part * left > limit) return Math.floor(limit / left);
+    limit -= part;
+    left--;
+  }
+  return Infinity;
+}
+
+export function infosOf(notes: Notes, sizes: Sizes): ConsumerInfo[] {
+  return Array.from(notes.consumers, ([name, registration]) => {
+    const terms = JSON.parse(registration.terms) as Terms, card = notes.tenantOf(name);
+    const backlog = Object.hasOwn(sizes, name) ? sizes[name] : undefined;
+    return {
+      name,
+      events: typesOf(terms),
+      channels: terms.channels.includes("*") ? null : terms.channels,
+      nodeId: card?.nodeId ?? null,
+      failure: card?.runs.find(([each]) => each === name)?.[1] ?? null,
+      backlog: backlog ?? { events: 0, bytes: 0, bytesMax: terms.bytesMax, ageMs: 0, dropped: 0 },
+    };
+  });
+}
+
+/** Anybody may see a warning, so it has no text of the handler. */
+export function warningOf({ name, nodeId, backlog }: ConsumerInfo): string | undefined {
+  const trouble = backlog.dropped > 0
+    ? "has a full backlog, and is losing events"
+    : backlog.bytes > WARNING_SHARE * backlog.bytesMax
+    ? `has filled its backlog above ${100 * WARNING_SHARE}%`
+    : backlog.ageMs > BEHIND_MS
+    ? "is more than a minute behind"
+    : undefined;
+  const remedy = nodeId === null
+    ? "no node runs it; start one that does, or remove it (flotilla consumers)"
+    : `see the log of node ${shown(nodeId)}`;
+  return trouble && `the consumer ${shown(name)} ${trouble}: ${remedy}`;
+}

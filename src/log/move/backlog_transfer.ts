@@ -1,0 +1,92 @@
+/** Copies what the frozen embedded store has besides its logs: the consumers, and the `once` keys of the histories. */
+import { type BacklogViews, BOARD, QUIETLY, type StoredEvent } from "../backlogs.ts";
+import { bucketOf, BUCKETS } from "../buckets.ts";
+import { arrivalOf, claimsIn, consumerOf, holdersOf } from "../embedded/backlog_heads.ts";
+import { boardOf, pendingOf } from "../embedded/backlog_views.ts";
+import { type Head, ONCE_PREFIX } from "../embedded/head.ts";
+import { decodeRemembered } from "../embedded/once_index.ts";
+import type { LogTable } from "../embedded/table.ts";
+import { decodeEvent, encodeEvent, homeOf, KINDS } from "../events.ts";
+import type { MoveTarget, OnceKey } from "../redis/move_target.ts";
+import type { LogStore } from "../store.ts";
+
+/** How many events, claims or keys are on their way at once, and about how many bytes. */
+const ROUND_ITEMS = 4_000;
+const ROUND_BYTES = 4_194_304;
+
+export interface BacklogTransferContext {
+  readonly table: LogTable;
+  readonly redis: Pick<LogStore, "write"> & {
+    readonly moveTarget: MoveTarget;
+    readonly archive: { readonly backlogs: BacklogViews };
+  };
+  /** See `TransferContext`. */
+  confirm(): Promise<void>;
+}
+
+/** Can be repeated, also by another leader. */
+export async function copyConsumers(context: BacklogTransferContext): Promise<void> {
+  const { table, redis, confirm } = context, target = redis.moveTarget;
+  if (table.backlogs.length === 0) return;
+  const found = await Promise.all(Array.from({ length: BUCKETS }, (_, shard) => target.tokenOf(shard)));
+  const old = new Map((await redis.archive.backlogs.board(true)).notes.map(({ key, value }) => [key, value]));
+  // A leader that is replaced after this point finds other tokens, so it cannot empty a shard that is in use.
+  await confirm();
+  const token = String(Math.max(...found.map(Number)) + 1);
+  await Promise.all(found.map((expected, shard) => target.fill(shard, expected, { token })));
+  for (const backlog of table.backlogs) await copyBacklog(context, backlog, token);
+  const claims = claimsIn(table);
+  for (let at = 0; at < claims.length; at += ROUND_ITEMS) {
+    const round = claims.slice(at, at + ROUND_ITEMS)
+      .flatMap((claim) => holdersOf(claim).map((holder) => ({ holder, arrival: arrivalOf(claim) })));
+    const parts = [...Map.groupBy(round, ({ holder }) => holder)].flatMap(([holder, held]) =>
+      Array.from(
+        Map.groupBy(held.map(({ arrival }) => arrival), (arrival) => bucketOf(homeOf(arrival))),
+        ([shard, arrivals]) => target.fill(shard, token, { holder, arrivals: arrivals.map(encodeEvent) }),
+      )
+    );
+    await Promise.all(parts);
+  }
+  const notes = boardOf(table).notes.map((note) => ({ ...note, expected: old.get(note.key) ?? "" }));
+  await redis.write(BOARD, { kind: "post", notes });
+}
+
+async function copyBacklog(
+  { table, redis }: BacklogTransferContext,
+  backlog: Head,
+  token: string,
+): Promise<void> {
+  const consumer = consumerOf(backlog),
+    query = { shard: 0, consumer, limit: ROUND_ITEMS, bytesMax: ROUND_BYTES };
+  await redis.write(QUIETLY, { kind: "enrol", consumer, terms: backlog.order as string });
+  for (let after = "";;) {
+    const { dropped, start, events, end } = pendingOf(table, { ...query, after });
+    const gap = { kind: KINDS.gap, channel: consumer, text: `gap_${start}` };
+    const all: Omit<StoredEvent, "cursor">[] = dropped === 0
+      ? [...events]
+      : [{ id: "", time: backlog.oldestAt, bytes: encodeEvent(gap) }, ...events];
+    const byShard = Map.groupBy(all, ({ bytes }) => bucketOf(homeOf(decodeEvent(bytes))));
+    await Promise.all(
+      Array.from(byShard, ([shard, events]) => redis.moveTarget.fill(shard, token, { consumer, events })),
+    );
+    if (end === start) return;
+    after = end;
+  }
+}
+
+export async function copyOnceKeys({ table, redis }: BacklogTransferContext): Promise<void> {
+  let round: Promise<void>[] = [], count = 0;
+  for (const head of table.all().filter(({ role }) => role === "once")) {
+    const keys: OnceKey[] = [];
+    table.blocks.visit(head, head.dropped + 1, head.count, (_, time, bytes) => {
+      keys.push({ ...decodeRemembered(bytes), time });
+      return true;
+    });
+    round.push(redis.moveTarget.remember(head.name.slice(ONCE_PREFIX.length), keys));
+    count += keys.length + 1;
+    if (count < ROUND_ITEMS) continue;
+    await Promise.all(round);
+    [round, count] = [[], 0];
+  }
+  await Promise.all(round);
+}
