@@ -10,6 +10,7 @@ const FLAGS: ReadonlyMap<string, string> = new Map([
   ),
   ["nodeAddress", sourcesOf("nodeUrl")],
   ["authenticate", sourcesOf("jwtSecret")],
+  ["events", sourcesOf("webhookEvents")],
   ["apiTokens", "--monitor-token, --read-token or --send-token"],
   ["channels", "--history and --presence"],
   ["recover()", "flotilla recover"],

@@ -204,7 +204,7 @@ test.each([
   ["--nodes", { nodes: ["no address"] }],
   ["--webhook-url", { webhookSecret: [KEY], webhookEvents: ["message"] }],
   ["--webhook-secret", { webhookUrl: "http://127.0.0.1", webhookSecret: ["my passphrase"] }],
-  ["--webhook-events", { webhookUrl: "http://127.0.0.1", webhookSecret: [KEY] }],
+  ["--webhook-events", { webhookUrl: "http://127.0.0.1", webhookSecret: [KEY], webhookEvents: ["chat"] }],
   ["--backend-secret", { backendUrl: "http://127.0.0.1", backendCalls: ["publish"] }],
   ["--backend-calls", { backendUrl: "http://127.0.0.1", backendSecret: [KEY], backendCalls: ["connect"] }],
   ["--dev", { dev: true, host: "0.0.0.0" }],
