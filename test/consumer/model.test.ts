@@ -14,6 +14,7 @@ const ALL_FAULTS = [
   "deploy",
   "delete",
   "kill all",
+  "cut off",
   "chat",
 ];
 const anySteps = (count) => Array.from({ length: count });

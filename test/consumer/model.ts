@@ -85,6 +85,16 @@ const STEPS = {
     await model.site.start(...machines);
     await model.reconnect(returning);
   },
+  async "cut off"(model) {
+    const machine = model.pick(model.site.running), all = model.clients;
+    model.forget(all.filter(({ cluster }) => cluster === machine.cluster));
+    const chat = model.chat(machine);
+    await model.site.cutOff(machine, model.below(2 * model.site.quietMs));
+    await model.site.settle(chat);
+    model.clients = all;
+    await model.check();
+    model.noteAbsences();
+  },
   check: (model) => model.check(),
 };
 
@@ -250,7 +260,7 @@ class Model {
     for (const cluster of new Set(this.passed.values())) {
       const sent = [...this.passed].filter(([text, by]) => by === cluster && Number(text) >= backend.since)
         .map(([text]) => text).sort((a, b) => a - b);
-      const heard = live.filter((text) => this.passed.get(text) === cluster);
+      const heard = live.filter((text) => this.passed.get(text) === cluster && Number(text) >= backend.since);
       expect(heard).toEqual(this.killed.has(cluster) ? sent.filter((text) => heard.includes(text)) : sent);
     }
   }

@@ -1,10 +1,12 @@
 /** Clusters on either store, with the same verbs: the embedded one in virtual time, and Redis in real time. */
+import { readdirSync, readFileSync } from "node:fs";
+import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { createCluster } from "../../mod.ts";
 import { systemClock } from "../../src/lib/clock.ts";
 import { Site } from "../operations/site.ts";
 import { FakeSink } from "../support/fake_sink.ts";
-import { someRedis } from "../support/redis.ts";
+import { askRedis, someRedis } from "../support/redis.ts";
 import { TcpProxy } from "../support/tcp_proxy.ts";
 import { until } from "../support/until.ts";
 
@@ -16,10 +18,20 @@ const optionsOf = (leaveDelayMs) => ({
 class Place {
   /** Called with each new node, before it starts if possible. */
   prepare = () => {};
+  /** Called when `start()` of a node has resolved. Returns the promises of what it publishes. */
+  started = () => [];
   #connections = 0;
 
   get any() {
     return this.running[0].cluster;
+  }
+
+  /** Runs a consumer on all nodes. */
+  async consume(options, name = "archive", isDown = false) {
+    const backend = Object.assign(new Backend(this), { isDown });
+    backend.consumers = this.running.map(({ cluster }) => cluster.consume(name, options, backend.handler));
+    await this.settle(Promise.all(backend.consumers.map(({ ready }) => ready)));
+    return backend;
   }
 
   connect({ cluster }, userId) {
@@ -45,7 +57,7 @@ export class EmbeddedSite extends Place {
   static async open(count, seed, options) {
     const site = new EmbeddedSite(seed, options);
     for (let at = 0; at < count; at++) await site.start(site.machine());
-    await site.whole();
+    if (count > 0) await site.whole();
     return site;
   }
 
@@ -62,8 +74,28 @@ export class EmbeddedSite extends Place {
   }
 
   async start(...machines) {
-    for (const machine of machines) this.prepare((await machine.start(machine.options)).cluster);
-    await this.until("the nodes are ready", () => machines.every(({ cluster }) => cluster.ready));
+    for (const machine of machines) {
+      const { cluster } = await this.settle(machine.start(machine.options));
+      this.prepare(cluster);
+      this.publishing = this.started(cluster);
+    }
+    await this.until(
+      "the nodes are ready",
+      () => machines.every(({ cluster, options }) => cluster.ready || options?.guest),
+    );
+  }
+
+  stores(text) {
+    return this.running.some(({ folder }) =>
+      readdirSync(folder).some((name) => readFileSync(join(folder, name)).includes(text))
+    );
+  }
+
+  async cutOff(machine, ms) {
+    const others = this.running.filter((each) => each !== machine);
+    this.sim.hub.partition([[machine.nodeId], others.map(({ nodeId }) => nodeId)]);
+    await this.pass(ms);
+    this.sim.hub.heal();
   }
 
   whole = () => this.until("the cluster is whole", () => this.sim.isWhole);
@@ -125,7 +157,8 @@ export class RedisSite extends Place {
       });
       this.prepare(cluster);
       await cluster.start();
-      await this.until("a node is ready", () => cluster.ready);
+      this.publishing = this.started(cluster);
+      await this.until("a node is ready", () => cluster.ready || machine.options?.guest);
       machine.cluster = cluster;
     }));
   }
@@ -141,6 +174,21 @@ export class RedisSite extends Place {
     const { cluster } = machine;
     machine.cluster = undefined;
     await Promise.all([machine.proxy[Symbol.asyncDispose](), cluster.shutdown({ force: true })]);
+  }
+
+  /** Looks at the backlogs only. */
+  async stores(text) {
+    const script = `for _, key in ipairs(redis.call('KEYS', ARGV[1])) do
+      if table.concat(redis.call('HVALS', key)):find(ARGV[2], 1, true) then return 1 end
+    end return 0`;
+    const pattern = `flotilla:${this.options.clusterName}:*:backlogs`;
+    return await askRedis(this.redis.url, "EVAL", script, "0", pattern, text) === 1;
+  }
+
+  async cutOff({ proxy }, ms) {
+    const count = proxy.connections;
+    for (let at = 0; at < count; at++) proxy.apply("stall", (at + 0.5) / count, ms);
+    await sleep(ms);
   }
 
   whole = () => {};
@@ -162,6 +210,14 @@ export class Backend {
   calls = 0;
   isDown = false;
   #byId = new Map();
+
+  constructor(site) {
+    this.heard = (count) =>
+      site.until(`${count} events`, () => this.events.length >= count)
+        .catch((cause) =>
+          Promise.reject(new Error(`heard only ${this.lines.slice(-20)}\n${site.log}`, { cause }))
+        );
+  }
 
   handler = (events) => {
     this.calls++;

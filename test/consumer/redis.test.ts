@@ -1,0 +1,124 @@
+/** Consumers while Redis loses data, fills up or fails over, and while the logs move there. */
+import { afterAll, describe, expect, test } from "bun:test";
+import { Site as MoveSite } from "../log/move/site.ts";
+import { removeFolders } from "../raft/storage/folders.ts";
+import { numbers } from "../support/log_nodes.ts";
+import { longTest } from "../support/long_test.ts";
+import {
+  asGuideUser,
+  askRedis,
+  guideUser,
+  startRedis,
+  startRedisCluster,
+  withoutBrokers,
+} from "../support/redis.ts";
+import { until } from "../support/until.ts";
+import { ALL_EVENTS, Backend, RedisSite } from "./sites.ts";
+
+const TEST_MS = 90_000;
+const EVENTS = { events: ["message", "online", "offline"] };
+
+afterAll(removeFolders);
+
+describe.skipIf(withoutBrokers)("consumers and the faults of Redis", () => {
+  test("an emptied Redis causes one gap, and those who are connected come online again", async () => {
+    await using redis = await startRedis(undefined, guideUser());
+    await using site = await RedisSite.open(2, 1, {}, { url: asGuideUser(redis.url) });
+    const backend = await site.consume(EVENTS);
+    site.connect(site.running[1], "ann");
+    await backend.heard(1);
+    await askRedis(redis.url, "FLUSHALL");
+    await backend.heard(3);
+    await site.any.channel("room:1").publish("after");
+    await backend.heard(4);
+    await site.pass(site.quietMs);
+    expect(backend.lines.slice(1).sort()).toEqual(["gap", "message room:1 after", "online ann"]);
+  }, TEST_MS);
+
+  test("a dead consumer gives up its backlog before it fills Redis", async () => {
+    await using redis = await startRedis(undefined, ["--maxmemory", "12mb"]);
+    await using site = await RedisSite.open(
+      1,
+      1,
+      { channels: { "room:*": { history: { entries: 2 } } } },
+      redis,
+    );
+    const backend = await site.consume(EVENTS, "archive", true);
+    const publish = (at) =>
+      site.any.channel(`room:${at % 10}`).publish(`${at}`.padEnd(20_000)).then(() => true, () => false);
+    for (let at = 0; at < 1_000; at++) await site.until("Redis takes a message", () => publish(at));
+    backend.isDown = false;
+    await site.until("the last message", () => backend.events.some(({ data }) => data?.startsWith("999 ")));
+    expect(backend.of("gap").length).toBeGreaterThan(0);
+  }, TEST_MS);
+
+  longTest("after a failover in a Redis Cluster, the consumer is told, and ends with the truth", async () => {
+    await using redis = await startRedisCluster();
+    await using site = await RedisSite.open(2, 1, { peerTimeoutMs: 3_000 }, {
+      url: redis.url,
+      isGroup: true,
+    });
+    const backend = await site.consume(EVENTS), users = numbers(0, 40);
+    const clients = users.map((userId, at) => site.connect(site.running[at % 2], userId));
+    await backend.heard(40);
+    await redis.kill(await redis.masterOf("{0}"));
+    for (const client of clients.slice(20)) client.close();
+    await site.until("a gap", () => backend.of("gap").length > 0);
+    await Promise.all(users.map((name) => site.any.channel(`room:${name}`).publish(name)));
+    const online = () =>
+      users.filter((name) => backend.events.findLast(({ userId }) => userId === name).type === "online");
+    await site.until("the truth", () => String(online()) === String(users.slice(0, 20)));
+    await site.until("the messages", () => backend.of("message").length === 40);
+    expect(backend.fault).toBeUndefined();
+  }, TEST_MS);
+
+  test("a move to Redis takes along the backlog, who is online, and the ids of messages", async () => {
+    await using site = await MoveSite.open(2, {
+      users: { leaveDelayMs: 3_000 },
+      peerTimeoutMs: 2_000,
+      pingIntervalMs: 300,
+    });
+    const backend = Object.assign(new Backend(), { isDown: true }), seen = new Map();
+    const consume = (cluster) =>
+      cluster.consume("archive", { events: ALL_EVENTS, channels: ["room:*"] }, (events) => {
+        for (const { id, data } of events) if (data !== null) seen.set(data, [...seen.get(data) ?? [], id]);
+        backend.handler(events);
+      }).ready;
+    await Promise.all(site.nodes.map(({ cluster }) => consume(cluster)));
+    const ann = await site.all.client(site.nodes, {}, "ann"), texts = numbers(0, 60);
+    await ann.channel("room:0").subscribe();
+    const publish = (text) => site.any.channel(`room:${text % 7}`).publish(text, { messageId: text });
+    const early = await Promise.all(texts.slice(0, 30).map(publish));
+    await until("a first delivery", () => seen.size === 30);
+    for (const nodeId of ["a", "b"]) {
+      await site.restart([nodeId]);
+      await consume(site.any);
+    }
+    const publishing = texts.slice(30).reduce(
+      (before, text) => before.then(() => publish(text)),
+      Promise.resolve(),
+    );
+    await Promise.all([site.moved(), publishing]);
+    expect(await Promise.all(texts.slice(0, 30).map(publish))).toEqual(early);
+    await ann.close();
+    backend.isDown = false;
+    await until("ann to go offline", () => backend.events.length >= 66, 40_000);
+    expect(backend.lines.filter((line) => !line.startsWith("message")).sort()).toEqual(
+      [
+        "join room:0 ann",
+        "leave room:0 ann",
+        "occupied room:0",
+        "offline ann",
+        "online ann",
+        "vacated room:0",
+      ],
+    );
+    for (let room = 0; room < 7; room++) {
+      expect(
+        backend.of("message").filter(({ channel }) => channel === `room:${room}`).map(({ data }) => data),
+      )
+        .toEqual(texts.filter((text) => text % 7 === room));
+    }
+    expect([...seen.values()].filter((ids) => new Set(ids).size > 1)).toEqual([]);
+  }, TEST_MS);
+});
