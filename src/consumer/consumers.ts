@@ -18,7 +18,7 @@ import { Steward, type StewardContext } from "./steward.ts";
 
 export const CONSUMERS_MAX = 64;
 /** How long a shutdown waits for the handlers, and then for the store, in ms. */
-export const LEAVE_MS = { handlers: 5_000, store: 2_000 } as const;
+export const HANDOVER_MS = { handlers: 5_000, store: 2_000 } as const;
 const OLDER_PEERS = "the consumers miss what happens on nodes of an older release: upgrade them";
 
 /** What the channels of a node tell its consumers. A method is set only while a consumer may want it. */
@@ -151,10 +151,10 @@ export class Consumers {
       for (const own of this.#own.values()) void this.#stopOwn(own);
       this.#roster.bell.ring();
     }
-    if (now >= this.#leftAt + LEAVE_MS.handlers) {
+    if (now >= this.#leftAt + HANDOVER_MS.handlers) {
       for (const { runner } of this.#own.values()) runner.interrupt();
     }
-    const limitMs = LEAVE_MS.store + (this.#own.size > 0 ? LEAVE_MS.handlers : 0);
+    const limitMs = HANDOVER_MS.store + (this.#own.size > 0 ? HANDOVER_MS.handlers : 0);
     return (this.#hasLeft && !this.#roster.isPosting && this.#reports.isIdle) ||
       now >= this.#leftAt + limitMs;
   }

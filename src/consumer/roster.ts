@@ -2,7 +2,7 @@
  * Keeps this node's card on the board, removes the cards of silent nodes, and takes and gives back leases. Silence is
  * measured by this node's own clock, and only while the store answers it. So an outage of the store removes nobody.
  */
-import { sleep, type Timer } from "../lib/clock.ts";
+import type { Timer } from "../lib/clock.ts";
 import { reasonOf } from "../lib/errors.ts";
 import type { Unsubscribe } from "../lib/events.ts";
 import { BOARD, type NoteChange, QUIETLY } from "../log/backlogs.ts";
@@ -42,6 +42,7 @@ export class Roster {
   readonly bell: Bell;
   readonly #context: Context;
   readonly #member: Member;
+  readonly #stopping: Bell;
   /** Names one run of this node. An id that was removed from the board never returns. */
   #id = "";
   #beat = 0;
@@ -62,6 +63,7 @@ export class Roster {
     this.timeoutMs = timeoutMs;
     this.beatMs = Math.min(timeoutMs / BEATS_PER_TIMEOUT, BEAT_MS_MAX);
     this.bell = new Bell(context.clock);
+    this.#stopping = new Bell(context.clock);
   }
 
   start(): void {
@@ -73,6 +75,7 @@ export class Roster {
     this.#hasStopped = true;
     this.#lapse?.cancel();
     this.#unwatch?.();
+    this.#stopping.ring();
     this.bell.ring();
   }
 
@@ -106,18 +109,19 @@ export class Roster {
   }
 
   async #run(): Promise<void> {
-    const { clock, logger } = this.#context;
+    const { logger } = this.#context;
     while (!this.#hasStopped) {
-      let pauseMs = this.beatMs;
+      let pauseMs = this.beatMs, leastMs = PAUSE_MS_MIN;
       try {
         if (!this.#isPosting) await this.#glance();
         if (this.#isPosting && await this.#post()) pauseMs = PAUSE_MS_MIN;
         if (!this.#isPosting) pauseMs = Infinity;
       } catch (thrown) {
         logger.debug("cannot reach the board of the consumers", { reason: reasonOf(thrown) });
+        leastMs = this.beatMs / 4;
       }
-      await this.bell.wait(pauseMs);
-      if (this.#isPosting && !this.#hasStopped) await sleep(clock, PAUSE_MS_MIN);
+      await this.#stopping.wait(leastMs);
+      await this.bell.wait(Math.max(pauseMs - leastMs, 0));
     }
   }
 

@@ -9,15 +9,15 @@ import type { Unsubscribe } from "../lib/events.ts";
 import { BOARD, type Census, eventsName, QUIETLY } from "../log/backlogs.ts";
 import { parseHolder } from "./claims.ts";
 import { allOf, type Context, randomId, tellGap } from "./context.ts";
-import { Notes } from "./notes.ts";
+import { LEASE, Notes, STEWARD } from "./notes.ts";
 import type { Roster } from "./roster.ts";
 import { shareOf, sizesOf } from "./sizes.ts";
 
 /** How many beats pass between two counts of the shards that have events, and of all shards. */
 const COUNT_BEATS = 5;
 const FULL_COUNT_BEATS = 60;
-/** While the store is this full, a backlog is halved in each count, down to so many bytes. */
-const CROWDED = { share: 0.95, bytes: 1_048_576 };
+/** While the store is this full, a backlog is halved in each beat, down to so many bytes. */
+const CROWDED = { share: 0.9, bytes: 1_048_576 };
 
 export interface StewardContext extends Context {
   /** The share of its memory that the store uses, if backlogs count towards that. */
@@ -71,13 +71,16 @@ export class Steward {
     const { clock, views } = this.#context, { notes, steadySince, beatMs } = this.#roster, now = clock.now();
     const situation = [steadySince, notes.claimsVersion, ...notes.holders].join();
     let isFull = situation !== this.#situation || now >= this.#fullCountAt;
-    if (isFull || now >= this.#countAt) {
+    const isCrowded = this.#due.size > 0 && this.#context.memoryShare() >= CROWDED.share;
+    if (isFull || isCrowded || now >= this.#countAt) {
       this.#situation = situation;
       if (!isFull) isFull = await this.#count([...this.#due], false);
       if (isFull) await this.#count(allOf(this.shards), true);
       // A holder is on the board before it makes a claim, so the board must be newer than the count.
       const current = new Notes(await views.board(true));
-      if (current.shards !== this.shards) return;
+      if (current.shards !== this.shards || current.get(LEASE + STEWARD) !== notes.get(LEASE + STEWARD)) {
+        return;
+      }
       if (isFull) this.#findGone(current);
       await this.#repair(current);
       await this.#trim(current);

@@ -284,10 +284,9 @@ export function historySuite(storeOf) {
     const warnings = [], logger = { ...silentLogger, warn: (_text, fields) => warnings.push(fields) };
     const client = await all.client(all.nodes[0], { logger }), room = client.channel(`room:${++count}`);
     const read = async () => client.log("x").read({ signal: new AbortController().signal });
-    const repeatable = a.channel(room.name).publish("x", { messageId: "1" });
-    const calls = [room.history({ after: "x" }), room.history(2), read(), repeatable];
+    const calls = [room.history({ after: "x" }), room.history(2), read()];
     expect((await Promise.all(calls.map(failureOf))).map((error) => error?.code))
-      .toEqual(Array(4).fill("invalid-option"));
+      .toEqual(Array(3).fill("invalid-option"));
     await room.subscribe({ since: "x" });
     expect(warnings).toEqual([{ unknown: "since" }]);
   });

@@ -197,19 +197,22 @@ for (const [store, Site] of [["the embedded store", EmbeddedSite], ["Redis", Red
     test("erasing reaches the backlog, also where the history no longer has the message", async () => {
       const channels = { short: { history: { entries: 1 } }, "room:*": { history: { entries: 100 } } };
       await using site = await Site.open(2, 1, { channels });
-      const backend = await site.consume({ events: ["message", "deleted"] }, "archive", true), { any } = site;
+      const backend = await site.consume({ events: ["message", "deleted"] }, "archive", true),
+        first = site.any;
       const secrets = [["short", "ann"], ["live", "ann"], ["room:1", "ann"], ["room:2", "bob"], [
         "room:3",
         "bob",
       ]];
       const published = [];
       for (const [name, userId] of secrets) {
-        published.push(await site.settle(asUser(any, name, userId, "a secret")));
+        published.push(await site.settle(asUser(first, name, userId, "a secret")));
       }
-      for (const name of ["short", "live", "room:2"]) await site.settle(asUser(any, name, "bob", "harmless"));
+      for (const name of ["short", "live", "room:2"]) {
+        await site.settle(asUser(first, name, "bob", "harmless"));
+      }
       await site.until(
         "the backlog",
-        async () => (await site.settle(any.consumers()))[0].backlog.events === 8,
+        async () => (await site.settle(first.consumers()))[0].backlog.events === 8,
       );
       expect(await site.stores("a secret")).toBe(true);
       const { cluster } = site.running[1];

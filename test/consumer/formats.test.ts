@@ -1,0 +1,51 @@
+/** What release 0.4 has stored for consumers opens whole: see the README of each folder of fixtures. */
+import { describe, expect, test } from "bun:test";
+import { Buffer } from "node:buffer";
+import { readFileSync } from "node:fs";
+import { fileURLToPath } from "node:url";
+import { askRedis, startRedis, withoutBrokers } from "../support/redis.ts";
+import { ALL_EVENTS, EmbeddedSite, RedisSite } from "./sites.ts";
+
+const pathOf = (path) => fileURLToPath(new URL(path, import.meta.url));
+
+/** The node was killed while the consumer "archive" was failing, and ann was connected and in `room:1`. */
+async function expectSample(site) {
+  const backend = await site.consume({ events: ALL_EVENTS });
+  await backend.heard(9);
+  const linesOf = (channel) => backend.lines.filter((_, at) => backend.events[at].channel === channel);
+  expect(linesOf("room:1")).toEqual([
+    "occupied room:1",
+    "join room:1 ann",
+    "message room:1 kept",
+    "deleted room:1",
+    "leave room:1 ann",
+    "vacated room:1",
+  ]);
+  await site.until("all events", () => backend.events.filter(({ type }) => type !== "gap").length === 9);
+  expect([linesOf("live"), linesOf(null).filter((line) => line !== "gap")])
+    .toEqual([["message live passed"], ["online ann", "offline ann"]]);
+  return backend.events.find(({ data }) => data === "kept");
+}
+
+describe("consumers that release 0.4 has stored", () => {
+  test("go on in a dataDir, which also remembers the ids of messages", async () => {
+    await using site = await EmbeddedSite.open(0, 1_000);
+    const machine = site.machine();
+    machine.putBack(pathOf("../raft/storage/fixtures/format-4-consumers"));
+    await site.start(machine);
+    const { offset } = await expectSample(site);
+    expect((await site.settle(site.any.channel("room:1").publish("kept", { messageId: "7" }))).offset).toBe(
+      offset,
+    );
+  });
+
+  test.skipIf(withoutBrokers)("go on in Redis", async () => {
+    await using redis = await startRedis();
+    const dumps = JSON.parse(readFileSync(pathOf("../log/redis/fixtures/consumers-1.json"), "utf8"));
+    for (const [key, dump] of Object.entries(dumps)) {
+      await askRedis(redis.url, "RESTORE", key, "0", Buffer.from(dump, "base64"));
+    }
+    await using site = await RedisSite.open(1, 1, { clusterName: "consumers-1" }, redis);
+    await expectSample(site);
+  }, 60_000);
+});
