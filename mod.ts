@@ -26,6 +26,7 @@ export type { ServableCluster } from "./src/create.ts";
 export type * from "./src/cluster/contract.ts";
 export type { RankWeights } from "./src/cluster/rank_targets.ts";
 export type * from "./src/log/contract.ts";
+export type { ChannelMessage, MessagesOptions } from "./src/channel/reading/contract.ts";
 export { CompactedError } from "./src/lib/compacted.ts";
 export { arrived, type Outcome } from "./src/lib/outcome.ts";
 export { chunker } from "./src/stream/cutter.ts";

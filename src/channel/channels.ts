@@ -38,6 +38,7 @@ import { type Membership, noConnection, OwnerRequests, type OwnerRequestsContext
 import { PresenceListeners } from "./presence/listeners.ts";
 import { PublicationBarrier } from "./publication_barrier.ts";
 import { PublicationCount } from "./publication_count.ts";
+import { Readers } from "./reading/readers.ts";
 import { RecentCloses } from "./recent_closes.ts";
 import type { MemberChange } from "./subscriptions.ts";
 import { Transfers } from "./transfers.ts";
@@ -117,6 +118,7 @@ export class Channels {
    */
   readonly #listRequests: ListRequests;
   readonly #userCloser: UserCloser;
+  readonly #readers: Readers;
   readonly #missedFrames: MissedFrames;
   readonly #feeds: Feeds;
   readonly #memberLists: MemberLists;
@@ -144,6 +146,7 @@ export class Channels {
     const histories = this.histories = new Histories({ ...context, recoveries: tally.recoveries });
     if (histories.rules.hasAny) this.#audiences.watcher = histories;
     const messageListeners = new MessageListeners(this.#audiences, logger, histories.listen.bind(histories));
+    this.#readers = new Readers(histories, messageListeners, clock);
     this.#feeds = new Feeds(this.#scheduler, memory, bytesOf("presence"));
     this.transfers = new Transfers(this.#audiences, this.#feeds);
     this.#publisher = new Publisher({
@@ -182,6 +185,7 @@ export class Channels {
       userCloser: this.#userCloser,
       memberLists: this.#memberLists,
       messageListeners,
+      readers: this.#readers,
       presenceListeners: new PresenceListeners(logger),
       presenceOf: (name) => this.#presenceOf(name),
     });
@@ -210,6 +214,7 @@ export class Channels {
     this.#publisher.stop();
     this.#ownerRequests.stop();
     this.#userCloser.stop();
+    this.#readers.stop();
     this.#listRequests.stop();
     this.barrier.stop();
   }

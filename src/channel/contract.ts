@@ -10,6 +10,7 @@ import { utf8Length } from "../lib/codec/utf8_length.ts";
 import type { Retention } from "../log/store.ts";
 import type { PublishOptions } from "../router/contract.ts";
 import type { Erased, EraseOptions } from "./history/contract.ts";
+import type { ChannelMessage, MessagesOptions } from "./reading/contract.ts";
 
 export type { HistoryMessage, HistoryOptions, Member, MessageInfo };
 
@@ -108,6 +109,21 @@ export interface Channel {
   publish(data: string | Uint8Array, options?: ChannelPublishOptions): Promise<Published>;
   /** Resolves with earlier messages, oldest first. Rejects with `unsupported` unless the channel has `history`. */
   history(options?: HistoryOptions): Promise<HistoryMessage[]>;
+  /**
+   * Yields the channel's messages from the first `next()` on, or from `after` on. Ends without an error when `signal`
+   * fires or this node stops. Throws `invalid-option`, or `unsupported` for `after` without `history`.
+   *
+   * With `history`, it yields the kept messages in order and once, at the reader's pace, and waits while the store is
+   * out of service. It rejects with a `CompactedError` if the history no longer has the next message, and with
+   * `not-running` before `start()`. Without
+   * `history`, it gets what `on("message")` gets, and rejects with `backpressure` if the reader falls 8 MiB behind.
+   *
+   * @example
+   * ```ts
+   * for await (const { data, offset } of cluster.channel("room:1").messages({ after, signal })) send(data, offset);
+   * ```
+   */
+  messages(options?: MessagesOptions): AsyncIterableIterator<ChannelMessage, undefined>;
   /**
    * Deletes a message from the history, if that still has it. SDK subscribers get the event `deleted`, also when they
    * return later. Rejects like `history()`, and with `unsupported` while the cluster has nodes of an older release.
@@ -216,6 +232,8 @@ export interface UserHandle {
   publish(data: string | Uint8Array, options?: ChannelPublishOptions): Promise<Published>;
   /** Resolves with the messages in the user's inbox, like `Channel.history`. */
   history(options?: HistoryOptions): Promise<HistoryMessage[]>;
+  /** Yields what `publish()` sends to the user, like `Channel.messages`. */
+  messages(options?: MessagesOptions): AsyncIterableIterator<ChannelMessage, undefined>;
   /** Deletes a message from the user's inbox, like `Channel.deleteMessage`. */
   deleteMessage(offset: string): Promise<Erased>;
   /** Empties the user's inbox, like `Channel.clearHistory`. */

@@ -28,6 +28,7 @@ import type { MessageListener, MessageListeners } from "./message_listeners.ts";
 import type { OwnerRequests } from "./owner_requests.ts";
 import type { PresenceListeners } from "./presence/listeners.ts";
 import type { PublicationCount } from "./publication_count.ts";
+import type { Readers } from "./reading/readers.ts";
 import type { UserCloser } from "./user_closer.ts";
 
 interface Parts {
@@ -41,6 +42,7 @@ interface Parts {
   readonly userCloser: UserCloser;
   readonly memberLists: MemberLists;
   readonly messageListeners: MessageListeners;
+  readonly readers: Readers;
   readonly presenceListeners: PresenceListeners;
   /** Throws `unsupported` unless the channel has presence. */
   presenceOf(name: string): ChannelPresence;
@@ -64,6 +66,7 @@ export class Handles {
       clearHistory: () => this.#parts.histories.eraser.clear(channelAudience(name)),
       add: (connectionId, options) => this.#parts.scheduler.after(this.#add(name, connectionId, options)),
       remove: (connectionId) => this.#parts.scheduler.after(this.#remove(name, connectionId)),
+      messages: (options) => this.#parts.readers.of(channelAudience(name), options),
       members: () => this.#parts.memberLists.ofChannel(name),
       on: (event: string, listener: (...args: never[]) => void) => this.#on(name, event, listener),
     };
@@ -81,6 +84,7 @@ export class Handles {
       deleteMessage: (offset) => this.#parts.histories.eraser.deleteMessage(audience, offset),
       clearHistory: () => this.#parts.histories.eraser.clear(audience),
       erase: (options) => this.#parts.histories.eraser.eraseUser(userId, options),
+      messages: (options) => this.#parts.readers.of(audience, options),
       connections: () => this.#parts.memberLists.ofUser(userId),
       close: (code = 1000, reason = "") =>
         this.#parts.scheduler.after(this.#parts.userCloser.close({ userId, code, reason })),

@@ -198,6 +198,12 @@ export class Histories {
     };
   }
 
+  /** Returns the feed of a history, until `release` is called once. Returns undefined if the audience has none. */
+  borrow(audience: string): { readonly feed: Feed; readonly release: Unsubscribe } | undefined {
+    const feed = this.#use(audience);
+    return feed && { feed, release: () => this.#release(feed) };
+  }
+
   #use(audience: string): Feed | undefined {
     const settings = this.rules.own(audience), { logs: { store }, clock, logger } = this.#context;
     if (settings === undefined) return undefined;
