@@ -1,10 +1,11 @@
 /**
- * Writes docs/api.md, docs/options.md, docs/limits.md and docs/metrics.md, and checks the numbers that other pages quote. `npm run format` runs this
+ * Writes docs/api.md, docs/options.md, docs/limits.md, docs/metrics.md and docs/openapi.json, and checks the numbers that other pages quote. `npm run format` runs this
  * script. `npm run check` runs it with `--check`, which fails for a stale page instead of writing it.
  */
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import process from "node:process";
+import { openApiDocument } from "../../src/server/api/openapi/document.ts";
 import { exists, textOf } from "../../test/support/source.ts";
 import { root } from "../install.mjs";
 import { apiPage } from "./api.mjs";
@@ -22,11 +23,13 @@ const pages = {
   "docs/options.md": optionsPage(problems),
   "docs/limits.md": limitsPage(),
   "docs/metrics.md": metricsPage(),
+  "docs/openapi.json": `${JSON.stringify(openApiDocument("http://127.0.0.1:8080"), null, 2)}\n`,
 };
 for (const [file, page] of Object.entries(pages)) {
-  if (exists(file) && textOf(file) === HEADER + page) continue;
+  const text = file.endsWith(".md") ? HEADER + page : page;
+  if (exists(file) && textOf(file) === text) continue;
   if (process.argv.includes("--check")) problems.push(`${file} is stale: run npm run format`);
-  else writeFileSync(join(root, file), HEADER + page);
+  else writeFileSync(join(root, file), text);
 }
 problems.push(...wrongQuotes());
 for (const problem of problems) process.stderr.write(`${problem}\n`);

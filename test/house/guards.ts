@@ -397,6 +397,14 @@ export const GUARDS: readonly Guard[] = [
       "clients may use neither ephemeral nor a state without the channel's option and the right to publish",
   },
   {
+    harm: "a token that may only send or monitor reads all data, as it may read the OpenAPI document",
+    file: "src/server/api/access.ts",
+    guard: 'if (isReading && path.endsWith("/api/openapi.json")) return true;',
+    instead: "if (isReading) return true;",
+    testFile: "test/server/openapi.test.ts",
+    testName: "each route refuses the tokens that the document does not list for it",
+  },
+  {
     harm: "a token that may only read sees the texts of traced messages",
     file: "src/server/api/observing.ts",
     guard: 'if (rightOf(c) === "all") return Response.json(trace);',

@@ -73,10 +73,11 @@ function withTokens(
 function coversApi(right: ApiRight, { method, path }: HttpContext["req"]): boolean {
   if (right === "all") return true;
   const isReading = method === "GET" || method === "HEAD";
+  if (isReading && path.endsWith("/api/openapi.json")) return true;
   if (right === "read") return isReading;
-  if (right === "monitor") return isReading && /\/api\/(cluster|overview|stats)$/.test(path);
+  if (right === "monitor") return isReading && /\/api\/(cluster|consumers|overview|stats)$/.test(path);
   return (method === "POST" || method === "PUT") &&
-    /\/api\/(broadcast|channels|messages|streams|users)(\/[^/]*)?$/.test(path);
+    /\/api\/(batch|broadcast|channels|messages|streams|users)(\/[^/]*)?$/.test(path);
 }
 
 function closed(serving: Pick<Serving, "countRejection">): AccessCheck {

@@ -2,7 +2,9 @@ import { FlotillaError, shown } from "../../lib/errors.ts";
 import { errorResponse } from "../../sockets/errors.ts";
 import type { ServedCluster } from "../../gateway/serving.ts";
 import type { HttpContext } from "../upgrade.ts";
+import { closeOf } from "./connections.ts";
 import { summaryOf } from "./history.ts";
+import { publishWithKey } from "./idempotency.ts";
 import { parseJson, readText, requireConnectionId, wholeNumber } from "./input.ts";
 import { messageOf } from "./messages.ts";
 
@@ -18,7 +20,8 @@ const INFO_BODY_BYTES_MAX = 4_096;
 export async function publishInChannel(c: HttpContext, cluster: ServedCluster): Promise<Response> {
   const channel = cluster.channel(nameOf(c));
   const data = await messageOf(c, cluster);
-  return data instanceof Response ? data : Response.json(await channel.publish(data, publishOptionsOf(c)));
+  if (data instanceof Response) return data;
+  return Response.json(await publishWithKey(c, cluster.serving.logger, channel, data, publishOptionsOf(c)));
 }
 
 /** `GET /api/channels/:name`: the members of a channel, and what its history keeps. */
@@ -80,7 +83,14 @@ export async function getUser(c: HttpContext, cluster: ServedCluster): Promise<R
 export async function postToUser(c: HttpContext, cluster: ServedCluster): Promise<Response> {
   const user = cluster.user(c.req.param("flotillaId") ?? "");
   const data = await messageOf(c, cluster);
-  return data instanceof Response ? data : Response.json(await user.publish(data, publishOptionsOf(c)));
+  if (data instanceof Response) return data;
+  return Response.json(await publishWithKey(c, cluster.serving.logger, user, data, publishOptionsOf(c)));
+}
+
+/** `DELETE /api/users/:id?code=&reason=`: closes all connections of a user. A user without any is no error. */
+export async function closeUser(c: HttpContext, cluster: ServedCluster): Promise<Response> {
+  const { code, reason } = closeOf(c);
+  return Response.json({ closed: await cluster.user(c.req.param("flotillaId") ?? "").close(code, reason) });
 }
 
 function publishOptionsOf(c: HttpContext): { readonly ephemeral: boolean } {

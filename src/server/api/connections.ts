@@ -58,6 +58,13 @@ function tagOf(text: string): [string, string] {
 /** `DELETE /api/connections/:id?code=&reason=`: closes a connection on any node. */
 export async function deleteConnection(c: HttpContext, cluster: ConnectionsCluster): Promise<Response> {
   const connectionId = requireConnectionId(c.req.param("flotillaId"));
+  const { code, reason } = closeOf(c);
+  const closed = await cluster.closeConnection(connectionId, code, reason);
+  return closed ? Response.json({ closed: true }) : notFound(connectionId);
+}
+
+/** Reads the parameters `code` and `reason`. @throws FlotillaError `malformed` */
+export function closeOf(c: HttpContext): { readonly code: number; readonly reason: string } {
   const code = wholeNumber("code", c.req.query("code") ?? String(CLOSE.normal), 1000, 4999);
   if (sendableCode(code) !== code) {
     throw new FlotillaError("malformed", `the close code ${code} cannot be sent (RFC 6455, 7.4)`);
@@ -69,8 +76,7 @@ export async function deleteConnection(c: HttpContext, cluster: ConnectionsClust
       `reason ${shown(reason)} is longer than ${CLOSE_REASON_BYTES_MAX} bytes`,
     );
   }
-  const closed = await cluster.closeConnection(connectionId, code, reason);
-  return closed ? Response.json({ closed: true }) : notFound(connectionId);
+  return { code, reason };
 }
 
 function notFound(connectionId: string): Response {

@@ -68,7 +68,7 @@ export async function messageOf(
 }
 
 /** Reads the message from the `text` or `base64` field of a JSON body. */
-function dataOf({ text, base64 }: Readonly<Record<string, unknown>>): string | Bytes {
+export function dataOf({ text, base64 }: Readonly<Record<string, unknown>>): string | Bytes {
   if ((text === undefined) === (base64 === undefined)) {
     throw new FlotillaError("malformed", "the message must be given as either text or base64");
   }

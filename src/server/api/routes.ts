@@ -10,7 +10,9 @@ import type { RouteOptions, ServedCluster } from "../../gateway/serving.ts";
 import type { HttpContext } from "../upgrade.ts";
 import { accessCheck, needsAll } from "./access.ts";
 import { getBackup, putBackup } from "./backup.ts";
+import { postBatch } from "./batch.ts";
 import {
+  closeUser,
   deleteMember,
   getChannel,
   getUser,
@@ -20,6 +22,7 @@ import {
   putMember,
 } from "./channels.ts";
 import { deleteConnection, getConnection, listConnections } from "./connections.ts";
+import { deleteConsumer } from "./consumers.ts";
 import { eraseUser, listHistories } from "./erasing.ts";
 import { getChannelHistory, getInbox } from "./history.ts";
 import { parseJson, readText } from "./input.ts";
@@ -60,6 +63,7 @@ export function apiRoutes(cluster: ServedCluster, options: RouteOptions): HonoAp
   app.post("/messages", (c) => postMessages(c, cluster));
   app.post("/messages/:flotillaId", (c) => postMessage(c, cluster));
   app.post("/broadcast", (c) => postBroadcast(c, cluster));
+  app.post("/batch", (c) => postBatch(c, cluster));
   app.get("/channels", (c) => listChannels(c, cluster));
   app.get("/channels/:flotillaName", (c) => getChannel(c, cluster));
   app.get("/channels/:flotillaName/history", (c) => getChannelHistory(c, cluster));
@@ -71,6 +75,7 @@ export function apiRoutes(cluster: ServedCluster, options: RouteOptions): HonoAp
   app.get("/users/:flotillaId", (c) => getUser(c, cluster));
   app.put("/users/:flotillaId", (c) => putToUser(c, cluster));
   app.post("/users/:flotillaId", (c) => postToUser(c, cluster));
+  app.delete("/users/:flotillaId", (c) => closeUser(c, cluster));
   app.post("/users/:flotillaId/erase", (c) => eraseUser(c, cluster));
   for (const kind of ["channel", "user"] as const) {
     const path = `/${kind}s/:flotillaName/history` as const;
@@ -82,6 +87,8 @@ export function apiRoutes(cluster: ServedCluster, options: RouteOptions): HonoAp
     );
   }
   app.get("/histories", needsAll, (c) => listHistories(c, cluster));
+  app.get("/consumers", async (c) => c.json({ consumers: await cluster.consumers() }));
+  app.delete("/consumers/:flotillaName", (c) => deleteConsumer(c, cluster));
   app.get("/backup", needsAll, (c) => getBackup(c, cluster));
   app.put("/backup", (c) => putBackup(c, cluster));
   app.get("/logs", (c) => listLogs(c, cluster));
@@ -114,6 +121,11 @@ export function apiRoutes(cluster: ServedCluster, options: RouteOptions): HonoAp
   app.post("/recover", async (c) => c.json(await cluster.recover()));
   const shutdown = options.shutdown ?? ((how) => cluster.shutdown(how));
   app.post("/shutdown", (c) => leave(c, cluster, "leaving", shutdown));
+  app.get("/openapi.json", async (c) => {
+    const { openApiDocument } = await import("./openapi/document.ts");
+    // The application may have mounted these routes below a path of its own.
+    return Response.json(openApiDocument(new URL("..", c.req.url).pathname.replace(/(?<=.)\/$/, "")));
+  });
   app.all("*", (c) => errorResponse(404, "not-found", `the API has no ${c.req.method} ${c.req.path}`));
   app.onError((thrown) => {
     const response = thrownResponse(thrown, cluster.serving.logger);

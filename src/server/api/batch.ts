@@ -1,0 +1,81 @@
+import type { Channel, ChannelPublishOptions } from "../../channel/contract.ts";
+import type { ServedCluster } from "../../gateway/serving.ts";
+import type { Bytes } from "../../lib/bytes.ts";
+import { FlotillaError, shown } from "../../lib/errors.ts";
+import type { Published } from "../../protocol/values.ts";
+import { errorBody, errorResponse, thrownResponse } from "../../sockets/errors.ts";
+import type { HttpContext } from "../upgrade.ts";
+import { batchIdsOf } from "./idempotency.ts";
+import { parseJson, readText } from "./input.ts";
+import { dataOf } from "./messages.ts";
+
+export const BATCH_PUBLICATIONS_MAX = 1_000;
+const BATCH_BODY_BYTES_MAX = 16_777_216;
+const FIELDS = ["channel", "userId", "text", "base64", "data", "messageId", "ephemeral"];
+
+type Item = Readonly<Record<string, unknown>>;
+
+/** `POST /api/batch`: many publications. Responds with 200 even if some fail, with a result or an error for each. */
+export async function postBatch(c: HttpContext, cluster: ServedCluster): Promise<Response> {
+  const { clock, logger } = cluster.serving;
+  const body = await readText(c.req.raw, BATCH_BODY_BYTES_MAX, clock);
+  if (body instanceof Response) return body;
+  const { publications } = parseJson(body);
+  if (!Array.isArray(publications)) {
+    throw new FlotillaError("malformed", `publications must be a list, not ${shown(publications)}`);
+  }
+  if (publications.length > BATCH_PUBLICATIONS_MAX) {
+    const rule = `a batch may have ${BATCH_PUBLICATIONS_MAX} publications, not ${publications.length}`;
+    return errorResponse(413, "too-large", `${rule}: split it`);
+  }
+  const idAt = await batchIdsOf(c);
+  let failed = 0;
+  const errorOf = (thrown: unknown): unknown => {
+    failed++;
+    if (thrown instanceof FlotillaError) return errorBody(thrown.code, thrown.message);
+    return thrownResponse(thrown, logger).json();
+  };
+  // All calls begin in one turn. So they keep their order, and share the writes to the store and to other nodes.
+  const results = await Promise.all(
+    publications.map((item, index) => publish(cluster, item, idAt(index)).catch(errorOf)),
+  );
+  return Response.json({ results, failed });
+}
+
+async function publish(cluster: ServedCluster, given: unknown, id: string | undefined): Promise<Published> {
+  const item = itemOf(given);
+  // `publish()` checks the options.
+  const options = { messageId: item.messageId ?? id, ephemeral: item.ephemeral } as ChannelPublishOptions;
+  return await targetOf(cluster, item).publish(contentOf(item), options);
+}
+
+/** Returns the fields of a publication. Many encoders write null for a field that is not set, so that counts as absent. */
+function itemOf(given: unknown): Item {
+  if (typeof given !== "object" || given === null || Array.isArray(given)) {
+    throw new FlotillaError("malformed", `a publication must be a JSON object, not ${shown(given)}`);
+  }
+  const item: Record<string, unknown> = {};
+  for (const [name, value] of Object.entries(given)) {
+    if (!FIELDS.includes(name)) {
+      const rule = `its fields are ${FIELDS.join(", ")}`;
+      throw new FlotillaError("malformed", `a publication has no field ${shown(name)}: ${rule}`);
+    }
+    item[name] = value ?? undefined;
+  }
+  return item;
+}
+
+function targetOf(cluster: ServedCluster, { channel, userId }: Item): Pick<Channel, "publish"> {
+  if ((channel === undefined) === (userId === undefined)) {
+    throw new FlotillaError("malformed", "a publication must have either channel or userId");
+  }
+  // Both methods check the name.
+  return channel === undefined ? cluster.user(userId as string) : cluster.channel(channel as string);
+}
+
+function contentOf(item: Item): string | Bytes {
+  if ([item.text, item.base64, item.data].filter((each) => each !== undefined).length !== 1) {
+    throw new FlotillaError("malformed", "a publication must have exactly one of text, base64 and data");
+  }
+  return item.data === undefined ? dataOf(item) : JSON.stringify(item.data);
+}
