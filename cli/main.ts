@@ -4,7 +4,9 @@ import { Command, InvalidArgumentError, Option } from "commander";
 import { VERSION } from "../src/lib/version.ts";
 import { Api } from "./api.ts";
 import { backup, restore } from "./backup.ts";
+import { channels, close } from "./channels.ts";
 import { completionFor, SHELLS } from "./completion.ts";
+import { consumers } from "./consumers.ts";
 import { clearHistory, deleteMessage, eraseUser, histories, history } from "./histories.ts";
 import { connections, status, top } from "./looking.ts";
 import { runNode } from "./node_run.ts";
@@ -59,6 +61,12 @@ talking("top", "show the load of each node, every second", top).option(
 talking("connections [prefix]", "list connections", connections)
   .option("--user <id>", "only those of this user").option("--node <id>", "only those of this node")
   .option("--limit <n>", "how many", whole, 100);
+talking("channels [prefix]", "list the channels that have subscribers", channels)
+  .option("--members", "list the members of the channel with this name")
+  .option("--limit <n>", "how many", whole, 100);
+talking("close <id>", "close a connection", close).option("--user", "the id is a user's")
+  .option("--code <code>", "the close code; after 4001, the SDK does not reconnect", whole)
+  .option("--reason <text>", "the close reason");
 talking("send <id> [text]", "send a message to a connection; without text, the standard input", send)
   .option("--user", "the id is a user's");
 talking("publish <channel> [text]", "publish in a channel; without text, the standard input", publish);
@@ -87,6 +95,8 @@ talking("clear-history <channel>", "erase all messages of a history", clearHisto
   .option("--yes", "do not ask");
 talking("erase-user <id>", "erase a user's inbox, and the user's messages in all histories", eraseUser)
   .option("--yes", "do not ask");
+talking("consumers", "list the consumers with their backlogs", consumers)
+  .option("--remove <name>", "delete this consumer and its backlog").option("--yes", "do not ask");
 talking("backup <file>", "save all logs, histories and the shared state; - is the standard output", backup);
 talking("restore <file>", "load a backup into an empty cluster; - is the standard input", restore)
   .addOption(new Option("--only <part>", "only this part, which must be empty").choices(["state", "logs"]));
