@@ -4,6 +4,7 @@ import type { NodeOverview, Overview } from "../src/observe/contract.ts";
 import { bytesText, type Rates, ratesOf, stateOf, versionOf } from "../src/observe/rates.ts";
 import { part } from "./api.ts";
 import { Chart, colourOf } from "./chart.tsx";
+import { Consumers } from "./consumers.tsx";
 import { Action, Card, count, Table } from "./parts.tsx";
 import { Picture } from "./picture.tsx";
 
@@ -173,6 +174,7 @@ export function ClusterView(
           empty=""
         />
       </Card>
+      <Consumers />
     </>
   );
 }

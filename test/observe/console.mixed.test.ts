@@ -1,6 +1,7 @@
 /** The console in Chromium, on three real nodes. The tests build on each other. */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { openBrowser, withoutBrowser } from "../support/browser.ts";
+import { LogNodes } from "../support/log_nodes.ts";
 import { until } from "../support/until.ts";
 import { startThree, TOKEN } from "./three_nodes.ts";
 
@@ -101,6 +102,28 @@ describe.skipIf(withoutBrowser)("the console", () => {
       [],
       0,
     ]);
+  }, PATIENCE_MS);
+
+  test("it shows consumers only if there are any, and removes one after a confirmation", async () => {
+    await using all = await LogNodes.start(1, { channels: { "*": { history: { entries: 10 } } } });
+    const [{ cluster, listener }] = all.nodes;
+    const consumer = cluster.consume("archive", { events: ["message", "offline"] }, () => {
+      throw new Error(EVIL);
+    });
+    await consumer.ready;
+    await cluster.channel("room").publish("hi");
+    await until("the failure", async () => (await cluster.consumers())[0].failure !== null);
+    const { page } = await browser.open(`${listener.url}/console`);
+    const panel = page.getByRole("region", { name: "Consumers" });
+    await panel.getByRole("row").filter({ hasText: /archive.*message, offline.*of 67 MB/ }).getByText(EVIL)
+      .waitFor();
+    await consumer.stop();
+    await panel.getByRole("button", { name: "Remove" }).click();
+    expect([await page.locator("img").count(), (await cluster.consumers()).length]).toEqual([0, 1]);
+    await page.getByRole("dialog").getByRole("button", { name: "Remove" }).click();
+    await panel.waitFor({ state: "detached" });
+    expect(await cluster.consumers()).toEqual([]);
+    await page.close();
   }, PATIENCE_MS);
 
   test("a drain is confirmed first, and followed to its end", async () => {
