@@ -104,9 +104,9 @@ test("messages() refuses a wrong offset, and any offset without history", async 
 
 test("a history cannot be read before the node has started", async () => {
   const cluster = createCluster({ ...OPTIONS, dev: true, logger: silentLogger });
-  expect((await failureOf(cluster.channel("room:1").messages().next())).message).toContain(
-    "first call start()",
-  );
+  const error = await failureOf(cluster.channel("room:1").messages().next());
+  await cluster.shutdown();
+  expect(error.message).toContain("first call start()");
 });
 
 test("a reader that falls out of the history gets what it has read ahead, and then a CompactedError", async () => {
