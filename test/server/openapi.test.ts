@@ -3,10 +3,12 @@ import { expect, test } from "bun:test";
 import { once } from "node:events";
 import { createServer } from "node:http";
 import { validate } from "@readme/openapi-parser";
-import { attach, createCluster, silentLogger } from "../../mod.ts";
+import { attach, createCluster, listen, silentLogger } from "../../mod.ts";
+import { backend, webhook } from "../../src/backend/mod.ts";
 import { apiRoutes } from "../../src/server/api/routes.ts";
 import { LogNodes } from "../support/log_nodes.ts";
 import { DOCUMENT, problemsOf } from "../support/openapi.ts";
+import { until } from "../support/until.ts";
 
 const RIGHTS = ["monitor", "read", "send", "all"];
 const apiTokens = Object.fromEntries(RIGHTS.map((right) => [right, right]));
@@ -153,3 +155,54 @@ test("a node serves the document with the path at which its API is mounted", asy
     server.close();
   }
 });
+
+test(
+  "webhooks and calls to a backend are as the document says, and so are the answers that nodes accept",
+  async () => {
+    const answers = {
+      authenticate: {
+        allow: true,
+        userId: 7,
+        expiresAt: Date.now() + 3_600_000,
+        claims: { role: "guest" },
+        connectionId: "tab",
+        channels: { lobby: { info: 1 } },
+        tags: { plan: "free" },
+      },
+      authorize: { allow: true, info: { name: "Ann" } },
+      publish: { allow: true, base64: "AQI=" },
+      request: { text: "pong" },
+    };
+    const seen = new Set(), problems = [];
+    const server = await listen({
+      port: 0,
+      async fetch(request) {
+        const body = await request.json(), name = body.call ?? "events", answer = answers[name];
+        const { parameters, requestBody, responses } = DOCUMENT.webhooks[name].post;
+        problems.push(
+          ...parameters.filter((header) => !request.headers.has(header.name)),
+          ...problemsOf(requestBody, "application/json", body),
+          ...answer ? problemsOf(responses[200], "application/json", answer) : [],
+        );
+        for (const each of [name, ...body.events?.map(({ type }) => `event ${type}`) ?? []]) seen.add(each);
+        return answer ? Response.json(answer) : new Response(null, { status: 204 });
+      },
+    });
+    await using _server = { [Symbol.asyncDispose]: () => server.close() };
+    const target = { url: server.url, secret: btoa("sixteen bytes or more") };
+    const calls = Object.keys(DOCUMENT.webhooks).filter((name) => name !== "events");
+    await using all = await LogNodes.start(1, OPTIONS, backend({ ...target, calls }));
+    const [cluster] = all.clusters, events = ["message", "deleted", "online", "join", "occupied"];
+    await cluster.consume("hooks", { events }, webhook(target)).ready;
+    const client = await all.client(all.nodes[0]), room = client.channel("room:1");
+    await room.subscribe();
+    await cluster.channel("room:1").deleteMessage((await room.publish("hi")).offset);
+    await cluster.channel("room:1").publish("of the server");
+    client.send(new Uint8Array([1]));
+    expect(await client.request("ping")).toBe("pong");
+    const expected = [...Object.keys(DOCUMENT.webhooks), ...events.map((type) => `event ${type}`)];
+    await until("each call and event", () => expected.every((each) => seen.has(each)), 20_000);
+    expect(problems).toEqual([]);
+  },
+  30_000,
+);
