@@ -47,14 +47,14 @@ export const CONTENDERS: Readonly<Record<ContenderName, Contender>> = {
 };
 
 /** With `history`, the rooms have a history in that store. */
-export function flotillaOn(runtime: Runtime, history?: "embedded" | "redis"): Contender {
+export function flotillaOn(runtime: Runtime, history?: "embedded" | "redis", consumes?: boolean): Contender {
   return {
     protocol: "plain",
     sdkProtocol: "sdk",
     async start(held, profiles) {
       const redis = history === "redis" ? held.use(await startRedis()) : undefined;
       const store = redis?.url ?? history;
-      const { ports, cpuClocks } = await startNodes(held, runtime, 2, { store, profiles });
+      const { ports, cpuClocks } = await startNodes(held, runtime, 2, { store, profiles, consumes });
       return {
         ports,
         cpuClocks: redis === undefined ? cpuClocks : [...cpuClocks, () => cpuMsOf(redis.server)],
@@ -67,7 +67,7 @@ export async function startNodes(
   held: AsyncDisposableStack,
   runtime: Runtime,
   count: number,
-  { profiles, ...options }: Pick<ServerOrder, "store" | "compress"> & {
+  { profiles, ...options }: Pick<ServerOrder, "store" | "compress" | "consumes"> & {
     readonly profiles?: string | undefined;
   },
 ): Promise<Nodes> {

@@ -59,6 +59,8 @@ export interface ServerOrder {
   readonly store?: string | undefined;
   /** For Flotilla: the option `compress`. */
   readonly compress?: boolean | undefined;
+  /** For Flotilla: whether a consumer takes all messages, and the events of all members. */
+  readonly consumes?: boolean | undefined;
 }
 
 export interface ClientsOrder {
@@ -75,3 +77,5 @@ export interface Received {
   readonly ms: number;
   readonly latencyMs: { readonly p50: number; readonly p99: number };
 }
+
+export const API_TOKEN = "the-token-of-the-backend-in-the-chat-race";

@@ -5,11 +5,11 @@
 import process from "node:process";
 import { liveMemory } from "../support/live_memory.ts";
 import { cpuMs, serveCommands } from "../support/worker.ts";
-import { HOST, roomOf, type ServerOrder } from "./contract.ts";
+import { API_TOKEN, HOST, roomOf, type ServerOrder } from "./contract.ts";
 
 const SECRET = "the secret of the nodes in the chat race";
 
-const { kind, port, urls, store, compress } = JSON.parse(process.argv[2] ?? "{}") as ServerOrder;
+const { kind, port, urls, store, compress, consumes } = JSON.parse(process.argv[2] ?? "{}") as ServerOrder;
 const [redisUrl = ""] = urls;
 const start = {
   flotilla: startFlotilla,
@@ -39,6 +39,7 @@ async function startFlotilla(): Promise<number> {
     port,
     hostname: HOST,
     compress,
+    apiToken: API_TOKEN,
     concurrency: 100,
     // The clients answer no pings.
     heartbeatTimeoutMs: 900_000,
@@ -59,6 +60,12 @@ async function startFlotilla(): Promise<number> {
     authorize: () => true,
     onMessage: (_connectionId, text) => cluster.channel(roomOf(text as string)).publish(text),
   });
+  if (consumes === true) {
+    cluster.consume("archive", { events: ["message", "join", "leave"] }, (events) => {
+      // The race then fails, because its clients miss messages.
+      if (events.some(({ type }) => type === "gap")) process.exit(1);
+    });
+  }
   await cluster.start();
   return port;
 }

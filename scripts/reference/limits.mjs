@@ -143,6 +143,8 @@ export const LIMITS = {
     ["`logs.countMax`", `one for each ${bytes(constant("HEAD_BYTES", "embedded/head.ts"))} in an eighth of the memory, at most ${count(LOG_MEMORY_BYTES_MAX / constant("HEAD_BYTES", "embedded/head.ts"))}; a producer counts as a quarter`, "`store-full` for new logs and histories"],
     ["a backup's attempts to read a log that drops entries faster", count(constant("ATTEMPTS", "log/pieces.ts")), "`backpressure`"],
     ["producers that a log remembers", count(constant("PRODUCERS_MAX")), "the one that was silent longest is forgotten, and must begin at sequence 0"],
+    ["the `messageId` of a publication", bytes(constant("PUBLICATION_ID_BYTES_MAX")), "`invalid-option`"],
+    ["such ids that a history remembers", `${time(constant("ONCE_MS"))}; the latest ${count(constant("ONCE_MAX"))}`, "a repetition is kept again"],
     ["appends that wait on a node", bytes(constant("WAITING_BYTES_MAX", "write_queue.ts")), "`backpressure`"],
     ["a page of `last()` or `history()`", `${count(PAGE_ENTRIES_MAX)} entries; ${bytes(PAGE_BYTES_MAX)}, for a client ${bytes(constant("CLIENT_PAGE_BYTES_MAX"))}`, "it has fewer entries"],
     ["logs that one client reads at once", count(constant("READERS_MAX")), "`backpressure`"],
@@ -161,6 +163,14 @@ export const LIMITS = {
     ["messages in one JSON array", `${count(constant("JSON_MESSAGES_MAX"))}; ${count(constant("BATCH_MESSAGES_MAX"))} with \`Producer-Id\` and an API token`, "status 413"],
     ["`Stream-Seq`", `${count(constant("STREAM_SEQ_CHARS_MAX"))} characters`, "status 400"],
     ["bodies that clients are appending on a node", bytes(constant("CLIENT_BODIES_BYTES_MAX")), "status 503"],
+  ],
+  "Consumers": [
+    ["consumers of a node; patterns of each", `${count(constant("CONSUMERS_MAX"))}; ${count(constant("PATTERNS_MAX"))}`, "`invalid-option`"],
+    ["`backlogBytesMax`", bytes(constant("BACKLOG_BYTES_DEFAULT")), "the oldest events are dropped, in Redis within seconds; `gap`"],
+    ["`timeoutMs` of `consume`", time(constant("HANDLER_MS_DEFAULT")), "the handler gets the events again"],
+    ["a batch", `${count(constant("BATCH_EVENTS_MAX"))} events; ${bytes(constant("BATCH_BYTES", "consumer/batches.ts"))}`, "the rest follows"],
+    ["messages without history that wait on a node for the store", bytes(constant("REPORTS_BYTES_MAX")), "`gap`"],
+    ["users, members and channels on a node that wait for `leaveDelayMs`", count(constant("WAITING_MAX", "consumer/claims.ts")), "further ones depart at once"],
   ],
   "Webhooks and calls to a backend": [
     ["`timeoutMs` of `webhook`", time(constant("WEBHOOK_TIMEOUT_MS_DEFAULT")), "the events are posted again"],

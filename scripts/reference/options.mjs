@@ -30,6 +30,7 @@ const FORMULAS = {
 const SECTIONS = [
   ["`createCluster`", ["ClusterOptions"], cluster],
   ["A pattern in `channels`", ["ChannelOptions"], { leaveDelayMs: constant("LEAVE_DELAY_MS_DEFAULT") }],
+  ["`users`", ["UsersOptions"], { leaveDelayMs: constant("LEAVE_DELAY_MS_DEFAULT") }],
   ["`logs`", ["LogsOptions"], {}],
   ["A new log", ["LogOptions"], {}],
   ["`retain` and `history`", ["Retention"], {}],
@@ -47,6 +48,10 @@ const SECTIONS = [
   ["`shutdown` and `drain`", ["DrainOptions"], { deadlineMs: constant("DEADLINE_MS_DEFAULT") }],
   ["The shared state", ["ReadOptions", "LeaseOptions", "WatchOptions"], {}],
   ["`histories`", ["HistoriesQuery"], {}],
+  ["`consume`", ["ConsumeOptions"], {
+    backlogBytesMax: constant("BACKLOG_BYTES_DEFAULT"),
+    timeoutMs: constant("HANDLER_MS_DEFAULT"),
+  }],
   ["`restore`", ["RestoreOptions"], {}],
   ["`connect`", ["ConnectOptions"], CONNECT_DEFAULTS],
   ["`client.subscribe`", ["SubscriptionOptions"], {}],

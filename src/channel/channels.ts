@@ -196,6 +196,7 @@ export class Channels {
 
   start(): void {
     this.#audiences.start();
+    this.histories.start();
     this.#context.joined().then(() => this.#audiences.joined(), () => {});
   }
 

@@ -230,9 +230,11 @@ export class Consumers {
   #reviewReports(): void {
     if (!this.#roster.isKnown) return;
     const filters = [...this.#roster.notes.consumers, ...this.#own]
-      .flatMap(([name, { terms }]) => filtersFor(name, terms, /r/));
+      .flatMap(([name, { terms }]) => filtersFor(name, terms, /r/).map((wants) => ({ name, wants })));
     this.#context.listeners.published = filters.length === 0 ? undefined : this.#published;
-    this.#reports.want((channel) => filters.some((wants) => wants(KINDS.passed, channel)));
+    this.#reports.want((channel) =>
+      filters.filter(({ wants }) => wants(KINDS.passed, channel)).map(({ name }) => name)
+    );
   }
 
   readonly #published: Listeners["published"] = (channel, payload, isText, userId) => {

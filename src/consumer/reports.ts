@@ -6,7 +6,7 @@ import { sleep } from "../lib/clock.ts";
 import { Deque } from "../lib/collections/deque.ts";
 import { OrderedNameMap } from "../lib/collections/name_map.ts";
 import { hasCode } from "../lib/errors.ts";
-import { encodeEvent, homeOf, KINDS } from "../log/events.ts";
+import { decodeEvent, encodeEvent, homeOf, KINDS } from "../log/events.ts";
 import { RETRY_MS } from "../log/reading.ts";
 import { type Context, randomId } from "./context.ts";
 
@@ -21,14 +21,18 @@ interface Report {
   readonly event: Uint8Array;
 }
 
+/** Returns the names of the consumers of a channel's messages. */
+type Hearers = (channel: string) => readonly string[];
+
 export class Reports {
   readonly #context: Context;
   readonly #waiting = new Deque<Report>();
-  #wants: ((channel: string) => boolean) | undefined;
+  /** The consumers for which a gap is waiting. An empty name stands for all. */
+  readonly #gaps = new Set<string>();
+  #hearersOf: Hearers | undefined;
   #id: string | undefined;
   #count = 0;
   #bytes = 0;
-  #hasLost = false;
   #isSending = false;
   #hasStopped = false;
 
@@ -41,12 +45,12 @@ export class Reports {
   }
 
   /** Until the first call, all messages wait, because there may be a consumer. */
-  want(wants: (channel: string) => boolean): void {
-    if (this.#wants === undefined) {
+  want(hearersOf: Hearers): void {
+    if (this.#hearersOf === undefined) {
       const early = Array.from({ length: this.#waiting.size }, () => this.#take());
-      for (const report of early) if (wants(report.channel)) this.#push(report);
+      for (const report of early) if (hearersOf(report.channel).length > 0) this.#push(report);
     }
-    this.#wants = wants;
+    this.#hearersOf = hearersOf;
     void this.#send();
   }
 
@@ -56,18 +60,24 @@ export class Reports {
 
   /** `entry` returns the message as an entry of a log, or undefined if it is too long for the store. */
   add(channel: string, entry: () => Uint8Array | undefined): void {
-    if (this.#wants?.(channel) === false) return;
+    const hearers = this.#hearersOf?.(channel) ?? [""];
+    if (hearers.length === 0) return;
     const rest = this.#bytes < REPORTS_BYTES_MAX ? entry() : undefined;
     const text = `${this.#id ??= randomId(this.#context)}_${++this.#count}`;
     if (rest !== undefined) {
       this.#push({ channel, event: encodeEvent({ kind: KINDS.passed, channel, text, rest }) });
-    } else if (!this.#hasLost) {
-      this.#context.logger.warn(
-        "the consumers miss a message: it is too long, or too many wait for the store",
-        { channel },
-      );
-      this.#push({ channel: "", event: encodeEvent({ kind: KINDS.gap, channel: "", text: `gap_${text}` }) });
-      this.#hasLost = true;
+    }
+    for (const consumer of rest === undefined ? hearers : []) {
+      if (this.#gaps.has(consumer)) continue;
+      this.#gaps.add(consumer);
+      this.#push({
+        channel: "",
+        event: encodeEvent({ kind: KINDS.gap, channel: consumer, text: `gap_${text}` }),
+      });
+      const why = "it exceeds logs.appendBytesMax, or too many wait for the store";
+      if (consumer !== "") {
+        this.#context.logger.warn(`a consumer misses a message: ${why}`, { consumer, channel });
+      }
     }
     void this.#send();
   }
@@ -80,12 +90,12 @@ export class Reports {
   #take(): Report {
     const report = this.#waiting.popFront() as Report;
     this.#bytes -= bytesOf(report);
-    if (report.channel === "") this.#hasLost = false;
+    if (report.channel === "") this.#gaps.delete(decodeEvent(report.event).channel);
     return report;
   }
 
   async #send(): Promise<void> {
-    if (this.#isSending || this.#wants === undefined) return;
+    if (this.#isSending || this.#hearersOf === undefined) return;
     this.#isSending = true;
     while (this.#waiting.size > 0 && !this.#hasStopped) {
       const round = new OrderedNameMap<Uint8Array[]>();

@@ -15,8 +15,8 @@ export const PATIENT_LEARNER = "patient-learner";
 /** Has a store of logs that understands `Slice.eraFloor`. */
 export const ERA_FLOOR = "era-floor";
 /**
- * Knows deleted messages, and the commands that erase, evict and restore. Raft enables it with the first such command.
- * It lacks the prefix `raft:`, so that even a new cluster admits older nodes until then.
+ * Knows deleted messages, and the commands that erase, evict, restore and serve consumers. Raft enables it with the first
+ * such command. It lacks the prefix `raft:`, so that even a new cluster admits older nodes until then.
  */
 export const UPKEEP = "upkeep";
 /** Reads the `state` of a member, and when the member was updated. */

@@ -1,6 +1,6 @@
 /** What subscribers can rely on in channels with history and in inboxes, with either store. */
 import { afterAll, beforeAll, expect, test } from "bun:test";
-import { silentLogger } from "../../mod.ts";
+import { createCluster, silentLogger } from "../../mod.ts";
 import { failureOf, LogNodes, numbers, record } from "../support/log_nodes.ts";
 import { until } from "../support/until.ts";
 
@@ -278,6 +278,25 @@ export function historySuite(storeOf) {
     client.on("message", (data) => got.push(data));
     await until("all messages", () => got.length >= 4);
     expect(got).toEqual(numbers(0, 4));
+  });
+
+  test("a listener that is added before start() hears the messages", async () => {
+    const heard = [], { clusterName, logs } = all.options, nodes = all.nodes.map(({ url }) => url);
+    await using late = createCluster({
+      clusterName,
+      logs,
+      nodes,
+      channels: CHANNELS,
+      guest: true,
+      dev: true,
+      logger: silentLogger,
+    });
+    const room = late.channel(`room:${++count}`);
+    room.on("message", (data) => heard.push(data));
+    await late.start();
+    await room.publish("first");
+    await until("the message", () => heard.length > 0);
+    expect(heard).toEqual(["first"]);
   });
 
   test("options that would have no effect are refused, or cause a warning in subscribe()", async () => {

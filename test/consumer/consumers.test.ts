@@ -307,6 +307,31 @@ describe("consumers in the embedded store alone", () => {
     expect(metricOf(site.any, "flotilla_consumer_events_total")).toBe(60);
   }, TEST_MS);
 
+  test(
+    "a message that is too long for the store is a gap, only for the consumers of its channel",
+    async () => {
+      await using site = await EmbeddedSite.open(1, 1, { logs: { appendBytesMax: 10_000 } });
+      const files = await site.consume({ ...MESSAGES, channels: ["files"] }, "files");
+      const others = await site.consume({ ...MESSAGES, channels: ["other"] }, "others");
+      await site.settle(site.any.channel("files").publish("x".repeat(10_001)));
+      await site.pass(1_000);
+      expect([files.lines, others.lines]).toEqual([["gap"], []]);
+    },
+    TEST_MS,
+  );
+
+  test("a user with tabs on two nodes comes online once, and goes offline with the last", async () => {
+    await using site = await EmbeddedSite.open(2);
+    const backend = await site.consume({ events: ["online", "offline"] });
+    for (const tab of site.running.map((machine) => site.connect(machine, "ann"))) {
+      await site.pass(site.quietMs);
+      expect(backend.lines).toEqual(["online ann"]);
+      tab.close();
+    }
+    await site.pass(site.leaveDelayMs + 200);
+    expect(backend.lines).toEqual(["online ann", "offline ann"]);
+  }, TEST_MS);
+
   test("a messageId survives a restart, and is forgotten after five minutes", async () => {
     await using site = await EmbeddedSite.open(1);
     const publish = async () =>

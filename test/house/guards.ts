@@ -16,6 +16,23 @@ export interface Guard {
 }
 
 export const GUARDS: readonly Guard[] = [
+  // --- Consumers ---
+  {
+    harm: "a repeated publication is kept twice",
+    file: "src/log/embedded/execute.ts",
+    guard: "const known = old && table.onceIndex.find(old, once.key, time);",
+    instead: "const known = undefined;",
+    testFile: "test/consumer/consumers.test.ts",
+    testName: "a messageId survives a restart, and is forgotten after five minutes",
+  },
+  {
+    harm: "a user goes offline although another node has a connection",
+    file: "src/log/embedded/recorder.ts",
+    guard: "if (after.length === 0 || before.length === 0) this.record(event);",
+    instead: "this.record(event);",
+    testFile: "test/consumer/consumers.test.ts",
+    testName: "a user with tabs on two nodes comes online once, and goes offline with the last",
+  },
   // --- Authentication and rights ---
   {
     harm: "another user takes a moving client's connection over with a stolen ticket",

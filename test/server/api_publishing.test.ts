@@ -129,3 +129,20 @@ test("DELETE /api/users/:id closes the user's connections on all nodes", async (
   expect([closes, await ask(1, "DELETE users/nobody")])
     .toEqual([Array(2).fill([4001, "banned"]), { status: 200, closed: 0 }]);
 });
+
+test("the right monitor sees that a consumer fails, but not the text of its error", async () => {
+  const apiTokens = { "token-of-the-monitor": "monitor", "token-of-the-reader": "read" };
+  await using own = await LogNodes.start(1, {}, { apiTokens });
+  const [{ cluster, listener }] = own.nodes;
+  const failureFor = async (token) => {
+    const response = await fetch(`${listener.url}/api/consumers`, {
+      headers: { authorization: `Bearer ${token}` },
+    });
+    return (await response.json()).consumers[0].failure;
+  };
+  await cluster.consume("archive", { events: ["message"] }, ([{ data }]) => Promise.reject(new Error(data)))
+    .ready;
+  await cluster.channel("room").publish("private words");
+  await until("the failure", async () => await failureFor("token-of-the-reader") === "private words");
+  expect(await failureFor("token-of-the-monitor")).toBe("the handler has failed; the node's log says why");
+});

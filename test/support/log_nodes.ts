@@ -27,6 +27,10 @@ export class LogNodes {
     return all;
   }
 
+  get options() {
+    return this.#options;
+  }
+
   get clusters() {
     return this.nodes.map(({ cluster }) => cluster);
   }

@@ -59,6 +59,9 @@ export class Histories {
   readonly #feeds = new NameMap<Feed>();
   readonly #subscribers = new Map<Outbox, OrderedNameMap<Subscriber>>();
 
+  readonly #started = Promise.withResolvers<void>();
+  #isStarted = false;
+
   /** Must run before the links start. */
   constructor(context: HistoriesContext) {
     const { links, clock, memory, random, options } = this.#context = context;
@@ -72,6 +75,12 @@ export class Histories {
       numbering,
       isComplete: () => rules.isComplete,
     };
+  }
+
+  /** Must be called in the turn in which the store starts. Listeners wait until then. */
+  start(): void {
+    this.#isStarted = true;
+    this.#started.resolve();
   }
 
   /** Appends a publication to its audience's history, whose `settings` come from `rules.forPublishing()`. */
@@ -199,7 +208,9 @@ export class Histories {
         });
       },
     };
-    void feed.insist(() => feed.positions.end(since), () => isWanted)
+    const end = (): Promise<Step> =>
+      this.#isStarted ? feed.positions.end(since) : this.#started.promise.then(end);
+    void feed.insist(end, () => isWanted)
       .then((step) => step !== undefined && isWanted && feed.place(follower, step.start, step));
     return () => {
       if (!isWanted) return;

@@ -2,6 +2,16 @@ import type { Cluster } from "../../cluster/contract.ts";
 import { shown } from "../../lib/errors.ts";
 import { errorResponse } from "../../sockets/errors.ts";
 import type { HttpContext } from "../upgrade.ts";
+import { rightOf } from "./access.ts";
+
+/** `GET /api/consumers`. The error of a handler may quote a message, and the right `monitor` sees no content. */
+export async function listConsumers(c: HttpContext, cluster: Pick<Cluster, "consumers">): Promise<Response> {
+  const all = await cluster.consumers(), hidden = "the handler has failed; the node's log says why";
+  const consumers = rightOf(c) === "monitor"
+    ? all.map((each) => ({ ...each, failure: each.failure && hidden }))
+    : all;
+  return Response.json({ consumers });
+}
 
 /** `DELETE /api/consumers/:name`: deletes a consumer and its backlog. */
 export async function deleteConsumer(

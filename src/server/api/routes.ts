@@ -22,7 +22,7 @@ import {
   putMember,
 } from "./channels.ts";
 import { deleteConnection, getConnection, listConnections } from "./connections.ts";
-import { deleteConsumer } from "./consumers.ts";
+import { deleteConsumer, listConsumers } from "./consumers.ts";
 import { eraseUser, listHistories } from "./erasing.ts";
 import { getChannelHistory, getInbox } from "./history.ts";
 import { parseJson, readText } from "./input.ts";
@@ -87,7 +87,7 @@ export function apiRoutes(cluster: ServedCluster, options: RouteOptions): HonoAp
     );
   }
   app.get("/histories", needsAll, (c) => listHistories(c, cluster));
-  app.get("/consumers", async (c) => c.json({ consumers: await cluster.consumers() }));
+  app.get("/consumers", (c) => listConsumers(c, cluster));
   app.delete("/consumers/:flotillaName", (c) => deleteConsumer(c, cluster));
   app.get("/backup", needsAll, (c) => getBackup(c, cluster));
   app.put("/backup", (c) => putBackup(c, cluster));
