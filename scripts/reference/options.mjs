@@ -39,7 +39,8 @@ const SECTIONS = [
   }],
   ["`limits`", ["ServerLimits"], resolveLimits()],
   ["What `authenticate` returns", ["Identity"], {}],
-  ["Messages and publications", ["DeliverOptions", "ChannelPublishOptions", "BroadcastOptions"], {}],
+  ["Messages and publications", ["DeliverOptions", "BroadcastOptions"], {}],
+  ["`publish` in a channel or to a user", ["ChannelPublishOptions"], {}],
   ["Streams", ["StreamOptions"], {
     chunkSize: cluster.chunkSize,
     idleTimeoutMs: constant("IDLE_TIMEOUT_MS_DEFAULT"),

@@ -18,8 +18,16 @@ export interface Batch {
   readonly cursors: ReadonlyMap<number, string>;
 }
 
-/** Takes one shard after the other, so that a batch needs few acknowledgements. What all shards have dropped comes first. */
-export function* batchesOf(pages: readonly Page[], wants: Filter, now: number): Generator<Batch, void> {
+/**
+ * Takes one shard after the other, so that a batch needs few acknowledgements. What all shards have dropped comes first.
+ * `limit` returns how many events the next batch may have.
+ */
+export function* batchesOf(
+  pages: readonly Page[],
+  wants: Filter,
+  now: number,
+  limit: () => number,
+): Generator<Batch, void> {
   const cut = pages.filter(({ dropped }) => dropped > 0), gaps = new Set<string>();
   let cursors = new Map(cut.map(({ shard, start }) => [shard, start]));
   let events: { readonly event: ConsumerEvent; readonly rank: number }[] = [], bytes = 0;
@@ -36,7 +44,7 @@ export function* batchesOf(pages: readonly Page[], wants: Filter, now: number): 
     // A batch is sorted by time. A clock that was set back must not change the order within a shard.
     let rank = 0;
     for (const stored of page.events) {
-      if (events.length >= BATCH_EVENTS_MAX || (bytes > 0 && bytes + stored.bytes.byteLength > BATCH_BYTES)) {
+      if (events.length >= limit() || (bytes > 0 && bytes + stored.bytes.byteLength > BATCH_BYTES)) {
         yield batch();
         [events, bytes, cursors] = [[], 0, new Map()];
       }

@@ -94,7 +94,7 @@ export interface ConsumeOptions<Type extends ConsumerEventType = ConsumerEventTy
 
 /**
  * Handles up to 500 events, with about 1 MiB of data. If it throws or rejects, it gets the events again, after a pause
- * that grows to 30 s. `signal` fires when its time is over, or when another node may take over.
+ * that grows to 30 s, in shorter batches. `signal` fires when its time is over, or when another node may take over.
  */
 export type ConsumerHandler<Type extends ConsumerEventType = ConsumerEventType> = (
   events: readonly ConsumerEvent<Type>[],

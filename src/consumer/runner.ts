@@ -5,7 +5,7 @@ import type { Unsubscribe } from "../lib/events.ts";
 import { onAbort } from "../lib/on_abort.ts";
 import { eventsName, QUIETLY } from "../log/backlogs.ts";
 import { type Filter, filterOf, type Terms } from "../log/events.ts";
-import { batchesOf, type Page } from "./batches.ts";
+import { BATCH_EVENTS_MAX, batchesOf, type Page } from "./batches.ts";
 import { Bell } from "./bell.ts";
 import { allOf, type Context } from "./context.ts";
 import type { ConsumerEvent, ConsumerHandler } from "./contract.ts";
@@ -19,6 +19,7 @@ const ROUND_MS_MAX = 1_000;
 const PACE_MS = { min: 20, shard: 2 };
 /** The pause after a failure of the handler, in ms. It doubles with each further one. */
 export const FAILURE_PAUSE_MS = { first: 250, max: 30_000 } as const;
+const BATCH_GROWTH = 1.25;
 const STORE_PAUSE_MS = 500;
 /** After so many ms, the runner reads all shards, in case a notice was lost. */
 const REREAD_MS = 60_000;
@@ -58,6 +59,8 @@ export class Runner {
   /** By shard: the cursors that the store does not have yet. */
   readonly #unacknowledged = new Map<number, string>();
   #tenure: Tenure | undefined;
+  /** Halves with each failure, because a backend may fail on a batch that is too long for its limits or its time. */
+  #batchEvents = BATCH_EVENTS_MAX;
   #pauseMs = 0;
   #dueAt = 0;
   #isFinishing = false;
@@ -129,7 +132,9 @@ export class Runner {
     for (const { shard } of pages) due.add(shard);
     const readAt = clock.now();
     let events = 0;
-    for (const batch of batchesOf(pages, this.#wants, Math.floor(clock.wallTime()))) {
+    for (
+      const batch of batchesOf(pages, this.#wants, Math.floor(clock.wallTime()), () => this.#batchEvents)
+    ) {
       if (this.#isFinishing || this.#tenure !== tenure || !this.#task.mayRun()) return;
       if (batch.events.length > 0 && !await this.#call(batch.events, tenure.end.signal)) return;
       for (const [shard, cursor] of batch.cursors) {
@@ -195,6 +200,7 @@ export class Runner {
       this.counts.handled += count;
       this.failure = null;
       this.#pauseMs = 0;
+      this.#batchEvents = Math.min(Math.ceil(BATCH_GROWTH * this.#batchEvents), BATCH_EVENTS_MAX);
       return true;
     } catch (thrown) {
       if (ended.aborted) return false;
@@ -210,6 +216,7 @@ export class Runner {
         ...details,
       });
       this.counts.failures++;
+      this.#batchEvents = Math.ceil(count / 2);
       this.failure = cutText(reasonOf(thrown), FAILURE_BYTES_MAX);
       this.#dueAt = clock.now() + pauseMs;
       return false;

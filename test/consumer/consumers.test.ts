@@ -332,6 +332,23 @@ describe("consumers in the embedded store alone", () => {
     expect(backend.lines).toEqual(["online ann", "offline ann"]);
   }, TEST_MS);
 
+  test("a backend that refuses long batches still catches up after an outage", async () => {
+    await using site = await EmbeddedSite.open(1);
+    const backend = Object.assign(new Backend(site), { isDown: true }), texts = numbers(0, 3_000);
+    await site.settle(
+      site.any.consume("archive", MESSAGES, (events) => {
+        if (events.length > 100) throw new Error("413 Content Too Large");
+        backend.handler(events);
+      }).ready,
+    );
+    await site.settle(Promise.all(texts.map((text) => site.any.channel("room:1").publish(text))));
+    await site.pass(120_000);
+    backend.isDown = false;
+    await backend.heard(3_000);
+    expect(backend.events.map(({ data }) => data)).toEqual(texts);
+    expect(backend.calls).toBeLessThan(100);
+  }, TEST_MS);
+
   test("a messageId survives a restart, and is forgotten after five minutes", async () => {
     await using site = await EmbeddedSite.open(1);
     const publish = async () =>
