@@ -3,7 +3,7 @@
  * tests run.
  */
 import { spawnSync } from "node:child_process";
-import { existsSync, readFileSync } from "node:fs";
+import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import process from "node:process";
 import { root } from "./install.mjs";
@@ -12,7 +12,7 @@ import { root } from "./install.mjs";
  * The programs that tests need.
  * - `program`: the name of the program and of its Debian package.
  * - `supports`: the modules of `test/` that use the program. Test files that import one of them need it.
- * - `at`: the program's path, for programs that do not support `--version`.
+ * - `at`: the program's path, for programs that do not support `--version`. `*` stands for one folder.
  * - `named`: an environment variable with the path of a program to use instead.
  * - `kind`: `--without-KIND` skips the tests that need the program.
  */
@@ -30,6 +30,12 @@ const NEEDS = [
   },
   { supports: ["support/prometheus.ts"], program: "prometheus", kind: "brokers" },
   { supports: ["support/python.ts"], program: "python3", kind: "brokers" },
+  {
+    supports: ["support/postgres.ts"],
+    program: "postgresql",
+    at: "/usr/lib/postgresql/*/bin/postgres",
+    kind: "brokers",
+  },
   { supports: ["support/browser.ts"], program: "chromium", named: "CHROMIUM_PATH", kind: "browser" },
   { supports: ["support/nginx.ts"], program: "nginx", at: "/usr/sbin/nginx", kind: "browser" },
 ];
@@ -50,6 +56,12 @@ export const withoutEnv = (kinds) => Object.fromEntries(kinds.map((kind) => [VAR
 
 const runs = (program) => spawnSync(program, ["--version"], { stdio: "ignore" }).status === 0;
 
+function exists(pattern) {
+  const [start, rest] = pattern.split("*");
+  if (rest === undefined) return existsSync(start);
+  return existsSync(start) && readdirSync(start).some((name) => existsSync(start + name + rest));
+}
+
 const imports = (file, supports) => {
   const text = readFileSync(join(root, file), "utf8");
   return supports.some((support) => text.includes(`/${support}"`));
@@ -66,7 +78,7 @@ export const brokersFor = (files, without) =>
  */
 export function installNeeded(files, without = []) {
   for (const { supports, program, at, named, kind } of NEEDS) {
-    const isThere = () => at === undefined ? runs(program) : existsSync(at);
+    const isThere = () => at === undefined ? runs(program) : exists(at);
     if (without.includes(kind) || !files.some((file) => imports(file, supports))) continue;
     const skip = `skip the tests that need it: npm test -- --without-${kind}`;
     const other = named === undefined ? undefined : process.env[named];

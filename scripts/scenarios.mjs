@@ -178,6 +178,18 @@ export const scenarios = {
       "Each acknowledged publication arrives once and in order, clients hear of a gap only after a master has changed, and tokens never go back.",
     files: ["test/engine/processes.verify.ts"],
   },
+  backends: {
+    claim:
+      "With each store, clients chat for five minutes while nodes are killed and deployed, and backends fail. " +
+      "PostgreSQL and a webhook then have each kept message exactly once and no other, and know who is online. " +
+      "Each committed row of an outbox is published once.",
+    files: [
+      "test/consumer/model.test.ts",
+      "test/consumer/redis.test.ts",
+      "test/backend/postgres/example.verify.ts",
+      "test/backend/postgres/faults.verify.ts",
+    ],
+  },
   "move-to-redis": {
     claim:
       "Three embedded nodes with 10,000 histories move to Redis while clients chat, also if the leader is killed. " +
@@ -249,8 +261,8 @@ export const scenarios = {
   },
   upgrade: {
     claim:
-      "The nodes of a 411be956 cluster are replaced one by one under traffic. SDKs of both releases stay connected, and no acknowledged write is lost. Tokens, ephemeral messages and states work beside nodes of 0.3. Needs the git history.",
-    files: ["test/processes/upgrade/upgrade.verify.ts", "test/protocol/releases.verify.ts"],
+      "The nodes of a 411be956 cluster are replaced one by one under traffic. SDKs of both releases stay connected, and no acknowledged write is lost. Tokens, ephemeral messages, states and consumers work beside nodes of 0.3. Needs the git history.",
+    files: ["test/processes/upgrade/upgrade.verify.ts", "test/protocol/releases.verify.ts", "test/consumer/releases.verify.ts"],
   },
   processes: {
     claim:
