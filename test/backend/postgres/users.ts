@@ -21,6 +21,7 @@ export class Users {
   counts = { acknowledged: 0, unacknowledged: 0, tabsOpened: 0, reconnects: 0, moves: 0 };
   #tabs = new Map([...REGULARS, ...VISITORS].map((userId) => [userId, []]));
   #pending = new Set();
+  #ended = [];
   #hasCrashes = false;
   #fleet;
 
@@ -79,11 +80,10 @@ export class Users {
   async settle() {
     await Promise.all(this.#pending);
     const tabs = [...this.#tabs.values()].flat();
-    await until("all tabs to be connected", () => tabs.every(({ isConnected }) => isConnected), WAIT_MS)
-      .catch((cause) => {
-        const stuck = tabs.filter(({ isConnected }) => !isConnected).map(({ userId, events }) => [userId, events]);
-        throw new Error(`${cause.message}: ${JSON.stringify(stuck)}`, { cause });
-      });
+    await until("all tabs to be connected", () => {
+      if (this.#ended.length > 0) throw new Error(`clients have ended by themselves: ${this.#ended.join("; ")}`);
+      return tabs.every(({ isConnected }) => isConnected);
+    }, WAIT_MS);
   }
 
   leave() {
@@ -99,13 +99,14 @@ export class Users {
     const { origins } = this.#fleet, urls = origins.map((_, at) => `${origins[(first + at) % origins.length]}/ws`);
     let client;
     await until(`${userId} to connect`, async () => {
-      client = await connect(urls, { token, logger: silentLogger, reconnectDelayMsMax: 500 }).catch(() => {});
+      client = await connect(urls, { token, logger: silentLogger, reconnectDelayMsMax: 500 })
+        .catch((error) => ["node-lost", "timeout"].includes(error.code) ? undefined : Promise.reject(error));
       return client !== undefined;
     }, WAIT_MS);
-    const tab = { client, userId, isConnected: true, events: [] };
-    for (const name of ["disconnect", "reconnecting", "reconnect", "close"]) {
-      client.on(name, (event) => tab.events = [...tab.events.slice(-7), { name, ...event }]);
-    }
+    const tab = { client, userId, isConnected: true };
+    client.on("close", ({ code, reason }) => {
+      if (this.#tabs.get(userId).includes(tab)) this.#ended.push(`${userId} with ${code}, ${reason}`);
+    });
     client.on("disconnect", () => {
       tab.isConnected = false;
       this.#noteAbsence(userId);
