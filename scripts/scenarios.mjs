@@ -262,7 +262,11 @@ export const scenarios = {
   upgrade: {
     claim:
       "The nodes of a 411be956 cluster are replaced one by one under traffic. SDKs of both releases stay connected, and no acknowledged write is lost. Tokens, ephemeral messages, states and consumers work beside nodes of 0.3. Needs the git history.",
-    files: ["test/processes/upgrade/upgrade.verify.ts", "test/protocol/releases.verify.ts", "test/consumer/releases.verify.ts"],
+    files: [
+      "test/processes/upgrade/upgrade.verify.ts",
+      "test/protocol/releases.verify.ts",
+      "test/consumer/releases.verify.ts",
+    ],
   },
   processes: {
     claim:

@@ -24,7 +24,9 @@ function apply(db: PoolClient, event: ChatEvent): Promise<unknown> {
   const room = storable(event.channel), user = storable(event.userId), time = new Date(event.time);
   switch (event.type) {
     case "message": {
-      const [text, bytes] = typeof event.data === "string" ? [storable(event.data), null] : [null, event.data];
+      const [text, bytes] = typeof event.data === "string"
+        ? [storable(event.data), null]
+        : [null, event.data];
       return db.query(
         `INSERT INTO messages (event_id, room, "offset", user_id, sent_at, text, bytes)
          VALUES ($1, $2, $3, $4, $5, $6, $7) ON CONFLICT DO NOTHING`,
@@ -43,7 +45,9 @@ function apply(db: PoolClient, event: ChatEvent): Promise<unknown> {
         [user, event.type === "online", time],
       );
     case "gap":
-      console.error("events are missing, so the tables messages and presence may be wrong: see the table gaps");
+      console.error(
+        "events are missing, so the tables messages and presence may be wrong: see the table gaps",
+      );
       return db.query("INSERT INTO gaps (noticed_at, dropped) VALUES ($1, $2)", [time, event.dropped]);
   }
 }

@@ -31,7 +31,9 @@ export async function relay(pool: Pool, cluster: Cluster, signal: AbortSignal): 
 }
 
 async function publishRows(db: PoolClient, cluster: Cluster): Promise<number> {
-  const lock = await db.query<{ held: boolean }>("SELECT pg_try_advisory_xact_lock($1) AS held", [RELAY_LOCK]);
+  const lock = await db.query<{ held: boolean }>("SELECT pg_try_advisory_xact_lock($1) AS held", [
+    RELAY_LOCK,
+  ]);
   if (!lock.rows[0]?.held) return 0;
   // Do not read `id > last`: a row with a lower id may commit later.
   const { rows } = await db.query<{ id: string; message_id: string; channel: string; text: string }>(

@@ -36,7 +36,15 @@ export class Postgres implements AsyncDisposable {
     const postgres = new Postgres(await freePort()), cwd = postgres.#folder;
     try {
       chmodSync(cwd, 0o1777);
-      const args = ["-D", "data", "--username=test", "--auth=trust", "--encoding=UTF8", "--locale=C", "--no-sync"];
+      const args = [
+        "-D",
+        "data",
+        "--username=test",
+        "--auth=trust",
+        "--encoding=UTF8",
+        "--locale=C",
+        "--no-sync",
+      ];
       const { code, output } = await runChild(...commandOf("initdb", args), { cwd, timeoutMs: WAIT_MS });
       if (code !== 0) throw new Error(`initdb has failed:\n${output}`);
       await postgres.start();

@@ -15,7 +15,9 @@ const withoutNul = (message) =>
 function difference(what, found, wanted) {
   const at = (found.length > wanted.length ? found : wanted).findIndex((_, at) => found[at] !== wanted[at]);
   if (at < 0) return undefined;
-  return `${what}: ${found.length} for ${wanted.length} expected; at ${at} is ${found[at]}, not ${wanted[at]}`;
+  return `${what}: ${found.length} for ${wanted.length} expected; at ${at} is ${found[at]}, not ${
+    wanted[at]
+  }`;
 }
 
 export class Audit {
@@ -34,7 +36,11 @@ export class Audit {
     const { users, hook } = this.#world;
     let seen;
     await users.settle();
-    await until("the backends to catch up", async () => (seen = await this.#look()).lag === undefined, WAIT_MS)
+    await until(
+      "the backends to catch up",
+      async () => (seen = await this.#look()).lag === undefined,
+      WAIT_MS,
+    )
       .catch((cause) => Promise.reject(new Error(`${cause.message}; ${seen?.lag}`, { cause })));
     this.#checkChat(seen.kept.filter(({ userId }) => userId !== null));
     await this.#checkOutbox(seen.kept.filter(({ userId }) => userId === null));
@@ -80,7 +86,8 @@ export class Audit {
   }
 
   async #checkOutbox(published) {
-    const { tables, announcer } = this.#world, rows = await tables.rows("SELECT room, text FROM announcements");
+    const { tables, announcer } = this.#world,
+      rows = await tables.rows("SELECT room, text FROM announcements");
     expect(difference(
       "the publications of the outbox",
       published.map(({ room, data }) => `${room} ${data}`).sort(),
@@ -100,7 +107,12 @@ export class Audit {
     }
     const falselyOffline = changes.slice(this.#checked[name])
       .filter(({ userId, isOnline }) => !isOnline && !away.has(userId));
-    expect({ name, gaps, repeated, falselyOffline }).toEqual({ name, gaps: 0, repeated: [], falselyOffline: [] });
+    expect({ name, gaps, repeated, falselyOffline }).toEqual({
+      name,
+      gaps: 0,
+      repeated: [],
+      falselyOffline: [],
+    });
     this.#checked[name] = changes.length;
   }
 }

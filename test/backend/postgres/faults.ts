@@ -12,7 +12,11 @@ export function nodeFaults(fleet, dice) {
       const { consumers } = await fleet.insist("/api/consumers"), name = dice.pick(["postgres", "webhook"]);
       const { nodeId } = consumers.find((consumer) => consumer.name === name);
       const views = await Promise.all(fleet.nodes.map((node) => fleet.ask(node, "/api/cluster")));
-      await restart([fleet.nodes.find((_, at) => views[at]?.nodeId === nodeId) ?? fleet.nodes[0]], "SIGKILL", 8_000);
+      await restart(
+        [fleet.nodes.find((_, at) => views[at]?.nodeId === nodeId) ?? fleet.nodes[0]],
+        "SIGKILL",
+        8_000,
+      );
     },
     killsOfAll: () => restart(fleet.nodes, "SIGKILL", 3_000),
   };

@@ -29,7 +29,9 @@ async function runRound(ms, faults, activities) {
     while (goesOn() && errors.length === 0) await step().catch((error) => errors.push(error));
   };
   await Promise.all([
-    Promise.all(faults.map((step) => repeat(step, () => performance.now() < endAt))).then(() => isOver = true),
+    Promise.all(faults.map((step) => repeat(step, () => performance.now() < endAt))).then(() =>
+      isOver = true
+    ),
     ...activities.map((step) => repeat(step, () => !isOver)),
   ]);
   if (errors.length > 0) throw errors[0];
@@ -44,9 +46,14 @@ test.each(STORES)(
     await using postgres = await Postgres.create();
     await using tables = await Tables.create(postgres.url);
     await using hook = await Hook.open();
-    await using fleet = await Fleet.open(folder.path, { DATABASE_URL: postgres.url, ENGINE: redis?.url, ...hook.env });
+    await using fleet = await Fleet.open(folder.path, {
+      DATABASE_URL: postgres.url,
+      ENGINE: redis?.url,
+      ...hook.env,
+    });
     using users = new Users(fleet);
-    const announcer = new Announcer(tables.pool), audit = new Audit({ fleet, tables, hook, users, announcer });
+    const announcer = new Announcer(tables.pool),
+      audit = new Audit({ fleet, tables, hook, users, announcer });
 
     /** Returns a step that pauses, and then acts. */
     const paced = (msMin, msMax, act) => {
@@ -102,7 +109,9 @@ test.each(STORES)(
         ...counts,
       });
     } catch (cause) {
-      throw new Error(`FLOTILLA_SEED=${seed}: ${cause.message}\n${JSON.stringify(counts)}\n${fleet.logs}`, { cause });
+      throw new Error(`FLOTILLA_SEED=${seed}: ${cause.message}\n${JSON.stringify(counts)}\n${fleet.logs}`, {
+        cause,
+      });
     }
   },
   (2 * SECONDS + 600) * 1_000,

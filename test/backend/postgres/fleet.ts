@@ -38,7 +38,11 @@ export class Fleet {
       const runtime = RUNTIMES[node.turn++ % RUNTIMES.length];
       node.child = startChild(...commandFor(runtime, `${ROOT}/test/backend/postgres/node.ts`), { env });
       await node.child.waitFor(/both consumers are registered/, WAIT_MS);
-      await until("a node to be ready", async () => (await this.ask(node, "/readyz"))?.status === "ready", WAIT_MS);
+      await until(
+        "a node to be ready",
+        async () => (await this.ask(node, "/readyz"))?.status === "ready",
+        WAIT_MS,
+      );
     }));
   }
 
@@ -48,13 +52,19 @@ export class Fleet {
     for (const { child } of nodes) {
       const ended = await child.ended(WAIT_MS);
       if (signal === "SIGTERM" ? ended.code === 0 : ended.signal === signal) continue;
-      throw new Error(`after ${signal}, a node has ended with ${ended.code ?? ended.signal}:\n${ended.output}`);
+      throw new Error(
+        `after ${signal}, a node has ended with ${ended.code ?? ended.signal}:\n${ended.output}`,
+      );
     }
   }
 
   /** Resolves with the answer of the HTTP API, or with undefined if the request fails. */
   async ask({ port }, path, method = "GET") {
-    const init = { method, headers: { authorization: `Bearer ${SECRET}` }, signal: AbortSignal.timeout(15_000) };
+    const init = {
+      method,
+      headers: { authorization: `Bearer ${SECRET}` },
+      signal: AbortSignal.timeout(15_000),
+    };
     try {
       const response = await fetch(`http://127.0.0.1:${port}${path}`, init), body = await response.json();
       return response.ok ? body : undefined;
@@ -66,7 +76,8 @@ export class Fleet {
   /** Asks one node after the other until one answers. */
   async insist(path, method = "GET") {
     let answer, turn = 0;
-    const isAnswered = async () => (answer = await this.ask(this.nodes[turn++ % 3], path, method)) !== undefined;
+    const isAnswered = async () =>
+      (answer = await this.ask(this.nodes[turn++ % 3], path, method)) !== undefined;
     await until(`an answer to ${method} ${path}`, isAnswered, WAIT_MS);
     return answer;
   }

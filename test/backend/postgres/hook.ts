@@ -42,7 +42,8 @@ export class Hook {
 
   /** Returns what the backend knows, in the form of `Tables.read()`. */
   read() {
-    const events = [...this.#events.values()], of = (...types) => events.filter(({ type }) => types.includes(type));
+    const events = [...this.#events.values()],
+      of = (...types) => events.filter(({ type }) => types.includes(type));
     const messages = new Set(), byOffset = new Map();
     for (const { type, channel: room, offset, userId, text, base64 } of of("message", "deleted")) {
       if (type === "deleted") messages.delete(byOffset.get(room + offset));
@@ -52,7 +53,10 @@ export class Hook {
         byOffset.set(room + offset, message);
       }
     }
-    const changes = of("online", "offline").map(({ userId, type }) => ({ userId, isOnline: type === "online" }));
+    const changes = of("online", "offline").map(({ userId, type }) => ({
+      userId,
+      isOnline: type === "online",
+    }));
     const online = [...new Map(changes.map(({ userId, isOnline }) => [userId, isOnline]))]
       .filter(([, isOnline]) => isOnline).map(([userId]) => userId);
     return { messages: [...messages], online, changes, gaps: of("gap").length };

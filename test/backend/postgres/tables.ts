@@ -25,7 +25,9 @@ export class Tables {
   }
 
   async read() {
-    const messages = await this.rows(`SELECT room, "offset", user_id, text, bytes FROM messages ORDER BY arrival`);
+    const messages = await this.rows(
+      `SELECT room, "offset", user_id, text, bytes FROM messages ORDER BY arrival`,
+    );
     return {
       messages: messages.map(({ room, offset, user_id: userId, text, bytes }) => ({
         room,
@@ -34,7 +36,9 @@ export class Tables {
         data: text ?? bytes,
       })),
       online: (await this.rows("SELECT user_id FROM presence WHERE is_online")).map((row) => row.user_id),
-      changes: await this.rows(`SELECT user_id AS "userId", is_online AS "isOnline" FROM changes ORDER BY arrival`),
+      changes: await this.rows(
+        `SELECT user_id AS "userId", is_online AS "isOnline" FROM changes ORDER BY arrival`,
+      ),
       gaps: (await this.rows("SELECT * FROM gaps")).length,
     };
   }

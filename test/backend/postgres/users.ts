@@ -34,7 +34,9 @@ export class Users {
   }
 
   async arrive(dice) {
-    for (const userId of [...REGULARS, ...REGULARS.slice(2), ...VISITORS]) await this.#open(userId, dice.below(3));
+    for (const userId of [...REGULARS, ...REGULARS.slice(2), ...VISITORS]) {
+      await this.#open(userId, dice.below(3));
+    }
   }
 
   /** Without crashes, a lost connection is no reason to go offline, because the client returns within `leaveDelayMs`. */
@@ -72,7 +74,9 @@ export class Users {
     if (step === "open") return tabs.length < TABS_MAX && await this.#open(userId, first);
     if (step === "reconnect") return tabs.at(first % tabs.length)?.client.reconnect();
     const closable = tabs.length - (REGULARS.includes(userId) ? 1 : 0);
-    for (const { client } of tabs.splice(0, step === "leave" ? closable : Math.min(closable, 1))) client.close();
+    for (const { client } of tabs.splice(0, step === "leave" ? closable : Math.min(closable, 1))) {
+      client.close();
+    }
     this.#noteAbsence(userId);
   }
 
@@ -81,7 +85,9 @@ export class Users {
     await Promise.all(this.#pending);
     const tabs = [...this.#tabs.values()].flat();
     await until("all tabs to be connected", () => {
-      if (this.#ended.length > 0) throw new Error(`clients have ended by themselves: ${this.#ended.join("; ")}`);
+      if (this.#ended.length > 0) {
+        throw new Error(`clients have ended by themselves: ${this.#ended.join("; ")}`);
+      }
       return tabs.every(({ isConnected }) => isConnected);
     }, WAIT_MS);
   }
@@ -96,7 +102,8 @@ export class Users {
   async #open(userId, first) {
     const token = await new SignJWT({ sub: userId, channels: { "room:*": ["subscribe", "publish"] } })
       .setProtectedHeader({ alg: "HS256" }).sign(new TextEncoder().encode(SECRET));
-    const { origins } = this.#fleet, urls = origins.map((_, at) => `${origins[(first + at) % origins.length]}/ws`);
+    const { origins } = this.#fleet,
+      urls = origins.map((_, at) => `${origins[(first + at) % origins.length]}/ws`);
     let client;
     await until(`${userId} to connect`, async () => {
       client = await connect(urls, { token, logger: silentLogger, reconnectDelayMsMax: 500 })
@@ -120,7 +127,9 @@ export class Users {
   }
 
   #noteAbsence(userId) {
-    if (!this.#tabs.get(userId).some(({ isConnected }) => isConnected || !this.#hasCrashes)) this.away.add(userId);
+    if (!this.#tabs.get(userId).some(({ isConnected }) => isConnected || !this.#hasCrashes)) {
+      this.away.add(userId);
+    }
   }
 
   [Symbol.dispose]() {
