@@ -58,6 +58,7 @@ export { attach, type Attachment, type AttachOptions, type HttpServer } from "./
 export { acceptor, type AcceptorOptions, type Handshake } from "./src/server/acceptor.ts";
 export { type BunSocketHandlers, bunSockets, type BunWebSocket } from "./src/sockets/bun_sockets.ts";
 export type { ServerWebSocket } from "./src/sockets/standard_sockets.ts";
+export type { ServedProtocol } from "./src/server/protocols.ts";
 export { type NodeListener, serve, type ServeOptions } from "./src/server/serve.ts";
 export { type HttpContext, upgrade } from "./src/server/upgrade.ts";
 export { listen } from "./src/sockets/listen.ts";

@@ -28,6 +28,7 @@ const EXPORTED = {
   parts: "src/parts",
   transports: "transports/mod",
   socket_io: "src/socket_io/mod",
+  centrifuge: "src/centrifuge/mod",
   testing: "src/testing",
 };
 /** The entry points that load no prelude, because they also run in browsers or on hosts that are not nodes. */
@@ -65,7 +66,7 @@ function compile() {
     rmSync(config);
   }
   cpSync(join(root, "src/lib/vendor"), join(dist, "src/lib/vendor"), { recursive: true });
-  for (const name of ["hono.js", "jose.js", "socket_io_adapter.js"]) {
+  for (const name of ["hono.js", "jose.js", "protobuf.js", "socket_io_adapter.js"]) {
     const file = join(dist, "src/runtime/packages", name);
     writeFileSync(file, withStaticImport(readFileSync(file, "utf8")));
   }

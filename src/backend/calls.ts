@@ -60,8 +60,13 @@ export function backend(options: BackendOptions): BackendHandlers {
         ask({ call: "message", ...senderOf(connectionId, identity), ...dataField(data) }, () => {}),
     },
     request: {
-      onRequest: (connectionId, data, _cluster, identity) =>
-        ask({ call: "request", ...senderOf(connectionId, identity), ...dataField(data) }, replyIn),
+      onRequest: (connectionId, data, _cluster, identity, method) =>
+        ask({
+          call: "request",
+          ...senderOf(connectionId, identity),
+          ...method && { method },
+          ...dataField(data),
+        }, replyIn),
     },
   };
   return Object.assign({}, ...options.calls.map((call) => handlers[call]));

@@ -53,11 +53,17 @@ export interface AudienceWatcher {
 /** The members of one channel that has `presence` enabled. */
 export interface ChannelPresence {
   members(): StoredMember[];
+  /** Like `members()`, without those in a grace period. */
+  connected(): StoredMember[];
   /** See `Presence.countOf`. */
   count(): number;
   /** See `Presence.watchCostOf`. */
   watchCost(): number;
-  watch(listener: (event: PresenceEvent, member: StoredMember) => void): Unsubscribe;
+  /** See `Presence.watch`. */
+  watch(
+    listener: (event: PresenceEvent, member: StoredMember) => void,
+    isPerConnection?: boolean,
+  ): Unsubscribe;
 }
 
 /**
@@ -275,9 +281,10 @@ export class Audiences {
     if (this.optionsOf(channel).presence !== true) return undefined;
     return {
       members: () => this.#presence.members(channel),
+      connected: () => this.#presence.connected(channel),
       count: () => this.#presence.countOf(channel),
       watchCost: () => this.#presence.watchCostOf(channel),
-      watch: (listener) => this.#presence.watch(channel, listener),
+      watch: (listener, isPerConnection) => this.#presence.watch(channel, listener, isPerConnection),
     };
   }
 
@@ -285,13 +292,14 @@ export class Audiences {
    * Adds a local connection to an audience (the connections of a channel or of a user). If the connection is
    * already a member, updates its userId and, if `newInfo` is given, its `info`. Throws `backpressure` if the
    * connection is in too many channels. `brought` replaces the member's state, and has the `joinedAt` of a moved connection.
+   * For the result, see `SubscriptionGate.entered`.
    */
   join(
     audience: string,
     connection: LocalConnection,
     newInfo: string | undefined,
     brought?: MemberChange & { readonly joinedAt?: number },
-  ): void {
+  ): Promise<void> | undefined {
     const { connectionId, details, outbox } = connection;
     const earlier = this.#subscriptions.get(audience, outbox);
     const info = newInfo ?? earlier?.info ?? "null";
@@ -327,6 +335,7 @@ export class Audiences {
         (earlier === undefined ? 0 : subscriptionWeight(earlier));
     }
     if (this.#hasPresence(audience)) this.#presence.put(audience.slice(1), subscription);
+    return earlier === undefined ? outbox.protocol.gate?.entered(audience) : undefined;
   }
 
   #changeOf(
@@ -358,6 +367,7 @@ export class Audiences {
     const subscription = this.#subscriptions.remove(audience, outbox);
     if (subscription === undefined) return false;
     this.watcher?.left(audience, outbox);
+    outbox.protocol.gate?.left(audience);
     this.consumers.left?.(placeOf(audience, subscription.userId), isFinal);
     if (isChannel(audience)) {
       Tally.of(this.#directory).subscriptions--;

@@ -18,7 +18,8 @@ import { type Job, Scheduler } from "../load/scheduler.ts";
 import { Tally } from "../load/tally.ts";
 import type { TimeShare } from "../load/time_share.ts";
 import type { ProducerMark } from "../log/store.ts";
-import type { StateChange } from "../protocol/commands.ts";
+import type { StoredMember } from "../protocol/members.ts";
+import type { MembersEncoder, StateChange } from "../protocol/commands.ts";
 import type { Frame } from "../protocol/contract.ts";
 import type { Joined, Published, PublishOptions, RouterOptions } from "../router/contract.ts";
 import { EVERYONE, Publisher, type Sender } from "../router/publisher.ts";
@@ -291,8 +292,9 @@ export class Channels {
     name: string,
     share: TimeShare,
     checkWanted: () => void,
+    encode?: MembersEncoder,
   ): Promise<Frame> {
-    const list = this.#memberLists.forClient(name, sink, share, checkWanted);
+    const list = this.#memberLists.forClient(name, sink, share, checkWanted, encode);
     list.then(({ length }) => {
       const connection = this.#connectionOf(connectionId, sink);
       if (connection !== undefined) this.#audiences.listed(name, connection.outbox, length);
@@ -457,6 +459,20 @@ export class Channels {
     return this.#context.memory.makeRoom(bytes + MESSAGE_MEMORY_BYTES, false);
   }
 
+  hasPresence(name: string): boolean {
+    return this.#audiences.optionsOf(name).presence === true;
+  }
+
+  /** Returns a connection of this node as a member of channel `name`, if it is one. */
+  memberOf(name: string, outbox: Outbox): Pick<StoredMember, "connectionId" | "userId" | "info"> | undefined {
+    return this.#audiences.subscriptionOf(channelAudience(name), outbox);
+  }
+
+  /** See `MemberLists.connected`. */
+  connectedMembers(name: string): Promise<readonly StoredMember[]> {
+    return this.#memberLists.connected(name);
+  }
+
   /** Whether a connection of this node is subscribed to channel `name`. */
   isSubscribed(connectionId: string, name: string): boolean {
     return this.#audiences.includes(channelAudience(name), connectionId);
@@ -502,12 +518,13 @@ export class Channels {
     info: string | undefined,
     wantsPresence: boolean,
     change?: MemberChange,
-  ): void {
+  ): Promise<void> | undefined {
     const presence = wantsPresence ? this.#presenceOf(name) : undefined;
     const audience = channelAudience(name);
     const isKnown = change?.state === this.#audiences.subscriptionOf(audience, connection.outbox)?.state;
-    this.#audiences.join(audience, connection, info, isKnown ? undefined : change);
+    const told = this.#audiences.join(audience, connection, info, isKnown ? undefined : change);
     if (presence !== undefined) this.#feeds.add(name, presence, connection.outbox);
+    return told;
   }
 
   #leave(audience: string, outbox: Outbox, isFinal: boolean): boolean {
@@ -534,9 +551,10 @@ export class Channels {
       const why = "too many calls of add() are waiting for a slow node; try again later";
       throw new FlotillaError("backpressure", `cannot add connection ${shown(connectionId)}: ${why}`);
     }
-    this.#subscribe(connection, name, info, false);
+    const told = this.#subscribe(connection, name, info, false);
     this.#waitingAdds++;
-    return this.#confirmed(name, connection.outbox).finally(this.#endAdd);
+    const confirmed = this.#confirmed(name, connection.outbox);
+    return (told === undefined ? confirmed : confirmed.then(() => told)).finally(this.#endAdd);
   }
 
   #removeHere({ connectionId, name }: Membership): boolean {

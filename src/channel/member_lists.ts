@@ -6,6 +6,7 @@ import { NameMap } from "../lib/collections/name_map.ts";
 import { isLonger } from "../lib/codec/utf8_length.ts";
 import { Scheduler } from "../load/scheduler.ts";
 import type { TimeShare } from "../load/time_share.ts";
+import type { MembersEncoder } from "../protocol/commands.ts";
 import type { Frame } from "../protocol/contract.ts";
 import type { Joined } from "../router/contract.ts";
 import { type Audiences, channelAudience, userAudience } from "./audiences.ts";
@@ -122,6 +123,7 @@ export class MemberLists {
     sink: ConnectionSink,
     share: TimeShare,
     checkWanted: () => void,
+    encoder?: MembersEncoder,
   ): Promise<Frame> {
     checkChannelName(name);
     await this.#scheduler.admit("request", share, REQUEST_STEPS);
@@ -136,8 +138,9 @@ export class MemberLists {
       checkWanted();
       // Sends the pending `join` and `leave` events first, because the list already includes these changes.
       const events = this.#feeds.flush(name, sink);
-      const encode = sink.protocol?.channels?.members ?? listJson;
-      const text = encode(presence?.members() ?? listed, LIST_BYTES_MAX);
+      const frames = sink.protocol?.channels, encode = encoder ?? frames?.members ?? listJson;
+      const members = frames?.isPerConnection === true ? presence?.connected() : presence?.members();
+      const text = encode(members ?? listed, LIST_BYTES_MAX);
       const steps = text.length / STEP_CHARACTERS + events * FRAME_STEPS;
       share.charge(Math.max(steps - paid, 0));
       return { result: text, steps };
@@ -145,6 +148,18 @@ export class MemberLists {
     if (!isLonger(list, LIST_BYTES_MAX)) return list;
     const why = `the list exceeds ${LIST_BYTES_MAX} bytes; use a shorter info, or smaller channels`;
     throw new FlotillaError("too-large", `cannot list the members of channel ${shown(name)}: ${why}`);
+  }
+
+  /** Resolves with a channel's members, without those in a grace period. */
+  async connected(name: string): Promise<readonly StoredMember[]> {
+    checkChannelName(name);
+    await this.#joined();
+    const presence = this.#audiences.presenceOf(name);
+    if (presence === undefined) return await this.#sharedListing(name);
+    return await this.#scheduler.call("request", name, () => ({
+      result: presence.connected(),
+      steps: presence.count() * MEMBER_STEPS,
+    }));
   }
 
   /**

@@ -7,7 +7,7 @@ import { FlotillaError, shown } from "../lib/errors.ts";
 import { Scheduler } from "../load/scheduler.ts";
 import { withoutDetails } from "../log/refusals.ts";
 import type { ProducerMark } from "../log/store.ts";
-import type { PublishCall, Result, StateChange } from "../protocol/commands.ts";
+import type { MembersEncoder, PublishCall, Result, StateChange } from "../protocol/commands.ts";
 import type { Frame } from "../protocol/contract.ts";
 import { ANSWER_STEPS, type ClientRights, VERBS } from "./client_rights.ts";
 import type { RequestKey } from "./publication_ids.ts";
@@ -113,7 +113,7 @@ export class ChannelUses {
    * after the other. A reply may have megabytes, so answering a burst of requests at once would
    * block the node and fill its memory.
    */
-  async members(channel: string): Promise<Frame> {
+  async members(channel: string, encode?: MembersEncoder): Promise<Frame> {
     const checkRight = async (): Promise<void> => {
       if (!this.#client.hasEnded()) await this.#client.rights.check("presence", channel);
     };
@@ -124,7 +124,7 @@ export class ChannelUses {
     await checkRight();
     const listings = this.#listings ??= new OrderedNameMap<Promise<void>>();
     const ready = listings.get(channel)?.then(checkRight) ?? Promise.resolve();
-    const list = ready.then(() => this.#members(channel));
+    const list = ready.then(() => this.#members(channel, encode));
     const forget = (): void => {
       if (listings.get(channel) === done) listings.delete(channel);
     };
@@ -133,7 +133,7 @@ export class ChannelUses {
     return await list;
   }
 
-  async #members(channel: string): Promise<Frame> {
+  async #members(channel: string, encode: MembersEncoder | undefined): Promise<Frame> {
     const checkConnected = (): void => {
       if (!this.#client.hasEnded()) return;
       throw new FlotillaError(
@@ -149,6 +149,7 @@ export class ChannelUses {
       channel,
       this.#client.rights.requests,
       checkConnected,
+      encode,
     );
   }
 

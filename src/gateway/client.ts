@@ -177,7 +177,7 @@ export class Client implements ConnectionSink {
   /** Handles one WebSocket message. Returns a promise while the application handles it. */
   received(frame: Frame): unknown {
     if (this.#awaitingIntroduction !== null) this.introduced();
-    // Counts the end of every upload, because `#accepts()` does not count a long reply.
+    // Counts the end of every upload, because `accepts()` does not count a long reply.
     if (this.isUploading) this.messagesIn++;
     this.isUploading = false;
     try {
@@ -192,9 +192,9 @@ export class Client implements ConnectionSink {
   #handle(command: Command): unknown {
     switch (command.kind) {
       case "message":
-        return this.#accepts(command.data) ? this.#message(command.data) : undefined;
+        return this.accepts(command.data) ? this.#message(command.data) : undefined;
       case "request":
-        return this.#accepts(command.payload) ? this.#request(command) : undefined;
+        return this.accepts(command.payload) ? this.#request(command) : undefined;
       case "upload":
         return void (this.isUploading = true);
       case "capabilities":
@@ -275,7 +275,7 @@ export class Client implements ConnectionSink {
    * Increments `messagesIn` and checks the length of a message. If the message is too long, closes the socket and
    * returns false. The socket itself may accept slightly longer messages, to leave room for the protocol's framing.
    */
-  #accepts(data: string | Bytes): boolean {
+  accepts(data: string | Bytes): boolean {
     this.messagesIn++;
     this.#count(data);
     if (!isLonger(data, this.#messageBytesMax)) return true;
@@ -290,15 +290,16 @@ export class Client implements ConnectionSink {
       frames = this.protocol.requests as RequestFrames;
     // A client that repeats a request for a list or a page after a reconnect needs the current one.
     const frame = !REMEMBERED.includes(kind) || (call.kind === "publish" && call.isEphemeral)
-      ? replyFrame(frames, request.number, this.#answer(request))
-      : serving.replies.to(request, this.#connectedAt, frames, () => this.#answer(request));
+      ? replyFrame(frames, request.number, this.answer(request))
+      : serving.replies.to(request, this.#connectedAt, frames, () => this.answer(request));
     // A shutdown must wait for the handler even if the client disconnects before the reply.
     serving.handling(frame);
     // The node spreads member lists over several turns, which must not count as slowness of the client.
     return serving.reply(this.#connectionId, this, frame, kind === "members" ? "delayed" : "burst");
   }
 
-  #answer({ call, payload, sender, number }: Request): Promise<Result> {
+  /** Never rejects. A protocol that sends its replies itself calls this after `accepts()`. */
+  answer({ call, payload, sender, number }: Omit<Request, "kind" | "ageMs">): Promise<Result> {
     const { onMessage, onRequest } = this.#options;
     switch (call.kind) {
       case "invalid":
@@ -312,7 +313,8 @@ export class Client implements ConnectionSink {
         this.#trace("received", call.data, "as a request");
         return this.#ask(
           onRequest &&
-            (() => onRequest(this.#connectionId, call.data, this.#cluster, this.#identity.original)),
+            (() =>
+              onRequest(this.#connectionId, call.data, this.#cluster, this.#identity.original, call.method)),
         );
       default:
         return this.#channels.answer(call, payload.length, { sender, number }).catch(channelFailure);
@@ -344,6 +346,19 @@ export class Client implements ConnectionSink {
       this.#identity,
       onPublish && ((publication) => onPublish(publication, this.#cluster)),
     );
+  }
+
+  get connectionId(): string {
+    return this.#connectionId;
+  }
+
+  /** That of the latest credentials. */
+  get identity(): IdentityCopy {
+    return this.#identity;
+  }
+
+  get rights(): ClientChannels["rights"] {
+    return this.#channels.rights;
   }
 
   /** Subscribes the client to the channels listed in its identity and its URL. */

@@ -181,7 +181,10 @@ export class ClientChannels {
         await this.#counted(length, () => this.#uses.setState(call.channel, call.state));
         return DONE;
       case "members":
-        return { kind: "members", list: await this.#counted(length, () => this.#uses.members(call.channel)) };
+        return {
+          kind: "members",
+          list: await this.#counted(length, () => this.#uses.members(call.channel, call.encode)),
+        };
       case "credit":
         return await this.#logs.answer(call);
       default:
@@ -399,6 +402,10 @@ export class ClientChannels {
     if (!channels.unsubscribe(this.#connectionId, this.#sink, channel, isFinal)) return;
     // Charges for the joining, too. If joining cost at once, a reconnect to many large channels would have to wait.
     this.#rights.requests.charge(channels.presenceSteps(channel));
+  }
+
+  get rights(): Pick<ClientRights, "check" | "vouch" | "requests"> {
+    return this.#rights;
   }
 
   /** See `ConnectionSink.wishFor`. */

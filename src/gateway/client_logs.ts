@@ -1,11 +1,12 @@
 import { channelAudience } from "../channel/audiences.ts";
-import { type Publication, publicationOf } from "../channel/history/page.ts";
+import { publicationOf } from "../channel/history/page.ts";
 import type { Outbox } from "../connection/outbox.ts";
 import { FlotillaError, shown } from "../lib/errors.ts";
 import { Scheduler } from "../load/scheduler.ts";
 import { checkPageSize, offsetIn } from "../log/options.ts";
 import { withoutDetails } from "../log/refusals.ts";
 import { DONE, type LogCall, type Result } from "../protocol/commands.ts";
+import type { WireEntry } from "../protocol/values.ts";
 import type { ClientRights } from "./client_rights.ts";
 import { LogReader } from "./log_reader.ts";
 import type { RequestWindow } from "./request_window.ts";
@@ -47,6 +48,13 @@ export class ClientLogs {
   async answer(call: LogCall): Promise<Result> {
     const { serving: { channels, logs }, rights, connectionId } = this.#client;
     if (call.kind === "resume") return await this.#resume(call);
+    if (call.kind === "select") {
+      if (!call.asSubscriber) {
+        await rights.check("history", call.name);
+        channels.histories.demand(channelAudience(call.name));
+      }
+      return await this.#page(call.read);
+    }
     if (call.kind === "history") {
       const audience = channelAudience(call.name);
       await rights.check(call.asSubscriber ? "subscribe" : "history", call.name);
@@ -115,7 +123,7 @@ export class ClientLogs {
     return DONE;
   }
 
-  #page(read: () => Promise<Publication[]>): Promise<Result> {
+  #page(read: () => Promise<readonly WireEntry[]>): Promise<Result> {
     const page = this.#paging.then(async (): Promise<Result> => {
       await this.#admit();
       if (this.#client.outbox() === undefined) throw connectionLost();

@@ -1,7 +1,7 @@
 import { checkChannelName, type MemberOptions } from "../channel/contract.ts";
 import { infoOf } from "../channel/member_info.ts";
 import { describeThrown, FlotillaError, hasCode, shown } from "../lib/errors.ts";
-import { saltedKey } from "../lib/collections/name_map.ts";
+import { OrderedNameMap, saltedKey } from "../lib/collections/name_map.ts";
 import { isPlainObject } from "../lib/plain_object.ts";
 import { type Owner, Scheduler } from "../load/scheduler.ts";
 import { STEPS_PER_MS, TimeShare } from "../load/time_share.ts";
@@ -89,6 +89,8 @@ export class ClientRights {
    * channel keeps its key, with the value undefined, so that `renew()` does not report the channel as new.
    */
   #given: Map<string, Grant | undefined>;
+  /** The channels for which the client has shown a token of their own. These outlast a renewal. */
+  #vouched: OrderedNameMap<Grant> | undefined;
 
   constructor(
     serving: Serving,
@@ -120,8 +122,15 @@ export class ClientRights {
     return this.#rights.get(keyOf(action, saltedKey(channel)))?.isGranted === true;
   }
 
+  /** Lets the client subscribe to `channel` without `authorize`, or without a `grant`, ends that. */
+  vouch(channel: string, grant: Grant | undefined): void {
+    if (grant === undefined) this.#vouched?.delete(channel);
+    else (this.#vouched ??= new OrderedNameMap()).set(channel, grant);
+  }
+
   /** Revokes all rights in one channel. */
   revoke(channel: string): void {
+    this.vouch(channel, undefined);
     if (this.#given.has(channel)) this.#given.set(channel, undefined);
     const salted = saltedKey(channel);
     const waiting = this.#waiting.get(salted);
@@ -183,7 +192,9 @@ export class ClientRights {
       throw error;
     };
     for (let staleAnswers = 0;;) {
-      const given = action === "subscribe" ? this.#given.get(channel) : undefined;
+      const given = action === "subscribe"
+        ? this.#vouched?.get(channel) ?? this.#given.get(channel)
+        : undefined;
       if (given !== undefined) return given;
       const waiting = this.#startWaiting(salted);
       const { revocations } = waiting;

@@ -121,6 +121,11 @@ export class Expiry {
     return this.#renew(query);
   }
 
+  /** In milliseconds since the Unix epoch. */
+  get expiresAt(): number {
+    return this.#expiresAt;
+  }
+
   /** Must be called when the socket has closed. */
   end(): void {
     this.#ended = true;

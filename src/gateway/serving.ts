@@ -122,6 +122,9 @@ export interface Serving {
     | "outboxOf"
     | "makeRoom"
     | "channelsOf"
+    | "hasPresence"
+    | "memberOf"
+    | "connectedMembers"
   >;
   /** Takes over the SDK clients that move here from other nodes: see `Arrivals`. */
   readonly arrivals: {
@@ -340,13 +343,14 @@ export interface RouteOptions {
   /**
    * Answers the requests of SDK clients (`client.request()`). The function returns text, bytes or a promise
    * of them. If it throws, the error is logged, and the client only gets the code `handler-failed`. Default:
-   * requests are answered with the error `unsupported`.
+   * requests are answered with the error `unsupported`. `method` is that of an `rpc()` of Centrifugo's SDKs.
    */
   readonly onRequest?: (
     connectionId: string,
     data: string | Uint8Array<ArrayBuffer>,
     cluster: ServedCluster,
     identity: Identity,
+    method?: string,
   ) => unknown;
   /**
    * A bearer token that grants full access to the HTTP API. If no token is configured, the API refuses all

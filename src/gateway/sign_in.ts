@@ -78,7 +78,9 @@ export class SignIn implements SocketEvents {
   }
 
   #hold(frame: Frame): unknown {
-    if (++this.#held > HELD_MAX) return this.#refuse(CLOSE.protocolError, "wait until the token is accepted");
+    if (++this.#held > (this.#frames.heldMax ?? HELD_MAX)) {
+      return this.#refuse(CLOSE.protocolError, "wait until the token is accepted");
+    }
     return this.#admitted?.then(() => {
       this.#held--;
       return this.#isOver ? undefined : this.#events?.message(frame);

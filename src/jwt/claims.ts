@@ -78,17 +78,25 @@ function problemOfRights(claims: JWTPayload): string | undefined {
     // PHP writes an empty map as `[]`.
     if (
       Array.isArray(rights)
-        ? rights.length === 0
+        ? rights.length === 0 || (claim === "channels" && rights.every(isChannelName))
         : isPlainObject(rights) && Object.values(rights).every(isList)
     ) continue;
     return `${claim} must map patterns to lists of ${actions.join(", ")}, like {"room:*":["${actions[0]}"]}`;
   }
 }
 
+/** A pattern in a list was meant as a right. */
+function isChannelName(value: unknown): boolean {
+  return typeof value === "string" && !value.includes("*");
+}
+
+/** In Centrifugo's tokens, `channels` is a list of channels to which the server subscribes the client. */
 export function identityOf(claims: JWTPayload): JwtIdentity {
-  const { sub, exp } = claims, userId = String(sub ?? "");
+  const { sub, exp, channels, info } = claims, userId = String(sub ?? "");
   return {
     claims,
+    ...Array.isArray(channels) && channels.length > 0 &&
+      { channels: Object.fromEntries(channels.map((name) => [name, { info }])) },
     ...userId !== "" && { userId },
     ...typeof exp === "number" && { expiresAt: Math.floor(1_000 * exp) },
   };
@@ -96,7 +104,8 @@ export function identityOf(claims: JWTPayload): JwtIdentity {
 
 export function authorize({ identity, kind, name, action }: ChannelAccess): boolean | { info: unknown } {
   const { claims = {} } = identity as Partial<JwtIdentity>;
-  const rights = Object.entries((kind === "log" ? claims.logs : claims.channels) ?? {}) as [
+  const granted = (kind === "log" ? claims.logs : claims.channels) ?? {};
+  const rights = Object.entries(Array.isArray(granted) ? {} : granted) as [
     string,
     string[] | null,
   ][];

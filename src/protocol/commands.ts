@@ -1,6 +1,7 @@
 /** What clients say, whatever protocol has carried it, and what the node answers. */
 import type { Bytes } from "../lib/bytes.ts";
 import type { FlotillaError } from "../lib/errors.ts";
+import type { StoredMember } from "./members.ts";
 import type { Published, ReplyData, WireEntry } from "./values.ts";
 
 /** One decoded WebSocket message of a client. Payloads may be views of that message. */
@@ -48,7 +49,7 @@ export type Call =
   | ChannelCall
   | LogCall
   /** A message that the client wants acknowledged, or a request for the application's `onRequest`. */
-  | { readonly kind: "message" | "application"; readonly data: string | Bytes }
+  | { readonly kind: "message" | "application"; readonly data: string | Bytes; readonly method?: string }
   /** Is answered when the application has all earlier messages. */
   | { readonly kind: "fence" }
   /** The protocol could not read the call. The client gets the error, and stays connected. */
@@ -63,8 +64,12 @@ export type ChannelCall =
     readonly state?: StateChange;
   }
   | { readonly kind: "state"; readonly channel: string; readonly state: StateChange }
-  | { readonly kind: "unsubscribe" | "members"; readonly channel: string }
+  | { readonly kind: "unsubscribe"; readonly channel: string }
+  /** `encode` takes the place of `ChannelFrames.members`. */
+  | { readonly kind: "members"; readonly channel: string; readonly encode?: MembersEncoder }
   | PublishCall;
+
+export type MembersEncoder = (members: readonly StoredMember[], bytesMax: number) => string | Bytes;
 
 export interface StateChange {
   /** JSON text, not checked yet. */
@@ -101,6 +106,13 @@ export type LogCall =
   /** `asSubscriber` asks for the newest page, which every subscriber may have. */
   | PageCall & { readonly kind: "history"; readonly asSubscriber: boolean }
   | PageCall & { readonly kind: "last" }
+  /** A page of a history that the protocol selects itself. `asSubscriber` is for what a subscriber has missed. */
+  | {
+    readonly kind: "select";
+    readonly name: string;
+    readonly asSubscriber: boolean;
+    readonly read: () => Promise<readonly WireEntry[]>;
+  }
   | {
     readonly kind: "read";
     readonly name: string;

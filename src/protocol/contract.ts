@@ -1,7 +1,7 @@
 /** The contract between a node and the protocols of its clients: see README.md. */
 import type { Bytes } from "../lib/bytes.ts";
 import { utf8Length } from "../lib/codec/utf8_length.ts";
-import type { Command, Result } from "./commands.ts";
+import type { Command, MembersEncoder, Result } from "./commands.ts";
 import type { StoredMember } from "./members.ts";
 import type { Over, Position, PresenceEvent, WireEntry } from "./values.ts";
 
@@ -20,8 +20,8 @@ export const CREDENTIALS_BYTES_MAX = 65_536;
 export const FRAMING_BYTES_MAX = 23;
 
 /**
- * What one kind of client understands. All such clients share the object. A client has a feature if its protocol has
- * the frames for it. Encoders are pure and do not use `this`: the node keeps one result for each function.
+ * What one kind of client understands. All such clients share the object, unless it has a `gate`. A client has a feature if
+ * its protocol has the frames for it. Encoders are pure and do not use `this`: the node keeps one result for each function.
  */
 export interface ClientProtocol {
   /** @throws FlotillaError `malformed`, which ends the connection */
@@ -36,9 +36,10 @@ export interface ClientProtocol {
   readonly requests?: RequestFrames | undefined;
   readonly channels?: ChannelFrames | undefined;
   /** Without them, the messages of a history arrive as publications, and the client cannot resume. */
-  readonly histories?: FeedFrames & { readonly tellsDeletions: boolean } | undefined;
+  readonly histories?: HistoryFrames | undefined;
   readonly logs?: FeedFrames | undefined;
   readonly moves?: MoveFrames | undefined;
+  readonly gate?: SubscriptionGate | undefined;
   /** Whether the client takes the stream frames of sdk/frames.ts, which nodes pass on unchanged. */
   readonly hasStreams: boolean;
 }
@@ -46,6 +47,8 @@ export interface ClientProtocol {
 /** A message to many clients. */
 export interface Publication {
   readonly data: Frame;
+  /** Like `relayed()`, without the data. Undefined for an entry of a history. */
+  readonly head?: Bytes;
   /** Returns the message with its channel and sender, for `decodePublication()`. */
   relayed(): Bytes;
 }
@@ -66,6 +69,8 @@ export interface SignInFrames {
   readonly tokenIn: (frame: Frame) => string;
   /** Says that the token is accepted. A protocol with a session says that in its `hello`. */
   readonly confirmation?: (userId: string | null) => Frame;
+  /** How many messages the client may send behind its token, before the node has accepted it. Default 16. */
+  readonly heldMax?: number;
 }
 
 /** For clients that look after their connection: they ping, renew their credentials, and leave when they are asked. */
@@ -103,15 +108,38 @@ export interface RequestFrames {
 
 export interface ChannelFrames {
   readonly tellsUpdates: boolean;
+  /** Whether each connection joins and leaves at once, instead of each user after a grace period. */
+  readonly isPerConnection?: boolean;
   readonly presence: (channel: string, event: PresenceEvent, member: StoredMember) => Frame;
   /** Encodes a list for a `Result`. May stop early once the result is longer than `bytesMax`. */
-  readonly members: (members: readonly StoredMember[], bytesMax: number) => Frame;
+  readonly members: MembersEncoder;
   /** The client is no longer subscribed, and must not subscribe again by itself. */
   readonly removed: (channel: string) => Frame;
   /** The node has dropped presence events, because the next list of members replaces them. */
-  readonly skipped: (channel: string) => Frame;
+  readonly skipped?: (channel: string) => Frame;
   /** The client may have missed publications or presence events, although it stayed connected. */
-  readonly missed: Frame;
+  readonly missed?: Frame;
+}
+
+/** Without `position` and `over`, the protocol needs a `gate`. */
+export interface HistoryFrames extends Pick<FeedFrames, "entries">, Partial<Omit<FeedFrames, "entries">> {
+  readonly tellsDeletions: boolean;
+}
+
+/**
+ * Belongs to one connection whose client must get nothing of a subscription before it was told of it. An `audience` is
+ * a channel or a user. The subscriber of a history has no position until it is given one with `goOnAfter()`.
+ */
+export interface SubscriptionGate {
+  /** Resolves when the client has been told, unless it has asked for the subscription itself. Never rejects. */
+  entered(audience: string): Promise<void> | undefined;
+  left(audience: string): void;
+  /** Whether publications without history, and presence events, are sent. Otherwise they are dropped. */
+  isOpen(audience: string): boolean;
+  /** Whether the entries between these offsets are sent. Otherwise the subscriber loses its position. */
+  admits(audience: string, from: string, to: string): boolean;
+  /** The subscriber has lost its position, because entries may be missing. The history goes on after `offset`. */
+  missed(audience: string, offset: string): void;
 }
 
 export interface FeedFrames {

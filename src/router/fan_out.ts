@@ -309,9 +309,13 @@ export class Copies implements Publication {
     this.relayed = relayed;
   }
 
-  /** Returns undefined if the protocol has no publications. */
-  for({ publication: encode }: ClientProtocol): SizedFrame | undefined {
-    if (encode === undefined) return undefined;
+  get head(): Bytes {
+    return this.to.head;
+  }
+
+  /** Returns undefined if the protocol has no publications, or its client does not know of the subscription yet. */
+  for({ publication: encode, gate }: ClientProtocol): SizedFrame | undefined {
+    if (encode === undefined || gate?.isOpen(this.to.audience) === false) return undefined;
     const known = this.#copies.get(encode);
     if (known !== undefined) return known;
     const frame = encode(this);

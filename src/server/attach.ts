@@ -18,6 +18,7 @@ import {
   nodeRoutes,
   withAllRoutes,
 } from "./routes.ts";
+import { isAmong, pathsOfProtocols } from "./protocols.ts";
 import { earlyCloseOf } from "./server_close.ts";
 import type { ServedCluster } from "../gateway/serving.ts";
 import { wantsWebSocket } from "../sockets/exchange.ts";
@@ -55,7 +56,7 @@ export interface Attachment {
 /**
  * Accepts clients and other nodes at the port of a `node:http` server that the application has started, for
  * example with Express or Fastify. Handles only WebSocket upgrades for `path` and for the cluster's
- * `channelName`. The application gets all other requests, as before.
+ * `channelName`, and the paths of `protocols` and `httpClients`. The application gets all other requests, as before.
  *
  * `server.close()` neither closes the cluster's sockets nor waits for them. `cluster.shutdown()` closes them.
  *
@@ -129,10 +130,12 @@ export function attach(cluster: ServedCluster, server: HttpServer, options: Atta
 
   const earlyClose = earlyCloseOf(server);
   earlyClose.addCluster(cluster);
+  const forUpgrades = [path, acceptor?.channelName ?? path, ...pathsOfProtocols(options)];
+  const forRequests = [...apiPath === undefined ? [] : [`${apiPath}/*`], ...pathsOfProtocols(options)];
   let isClosed = false;
   intercept(server, {
-    wantsUpgrade: (url) => !isClosed && [path, acceptor?.channelName].includes(pathOf(url ?? "")),
-    wantsRequest: (url) => !isClosed && apiPath !== undefined && pathOf(url ?? "").startsWith(`${apiPath}/`),
+    wantsUpgrade: (url) => !isClosed && isAmong(pathOf(url ?? ""), forUpgrades),
+    wantsRequest: (url) => !isClosed && isAmong(pathOf(url ?? ""), forRequests),
     upgrade(incoming, stream, head) {
       // The stream may fail before the handlers are ready. Without a listener, its error would end the
       // process.

@@ -14,7 +14,7 @@ import { shown } from "../lib/errors.ts";
 import { Scheduler } from "../load/scheduler.ts";
 import { NO_EVENTS } from "../net/socket.ts";
 import { RETRY_AFTER } from "../sockets/connection_limiter.ts";
-import type { OpenSocket, RemoteAddress } from "../sockets/contract.ts";
+import type { OpenSocket, RemoteAddress, RequestContext } from "../sockets/contract.ts";
 import { errorResponse } from "../sockets/errors.ts";
 import { negotiate } from "./negotiation.ts";
 import { type HttpContext, requestContext, upgrade, wantsWebSocket } from "./upgrade.ts";
@@ -39,22 +39,15 @@ export function clientRoute(
   return async (c) => {
     const context = requestContext(c);
     const { headers } = c.req.raw;
-    if (!isPageAllowed(c, cluster, options)) {
-      cluster.serving.countRejection("origin");
-      const origin = headers.get("origin") ?? "", remedy = remedyForOrigin(origin);
-      serving.logger.warn(`refused a web page: to admit it, ${remedy}`, { origin: shown(origin) });
-      return errorResponse(403, "unauthorized", `a page from ${shown(origin)} may not connect: ${remedy}`);
-    }
+    const forPage = refusalOfPage(c, cluster, options);
+    if (forPage !== undefined) return forPage;
     // Skips `authenticate` if the request is not a handshake or this server cannot accept WebSockets.
     // `upgrade()` reports the error.
     if (context === undefined || !wantsWebSocket(c)) {
       return upgrade(c, () => NO_EVENTS, { messageBytesMax: 0 });
     }
-    const refusal = serving.makeRoomForClient() ? context.refusal() : outOfMemory();
-    if (refusal !== undefined) {
-      cluster.serving.countRejection("too-many");
-      return refusal;
-    }
+    const refusal = refusalOfCrowd(serving, context);
+    if (refusal !== undefined) return refusal;
     const { protocol, isMoving, offersToken, subprotocol } = negotiate(
       c.req.header("sec-websocket-protocol"),
     );
@@ -78,8 +71,28 @@ export function clientRoute(
   };
 }
 
+/** Returns the response for a web page that may not be a client. */
+export function refusalOfPage(
+  c: HttpContext,
+  cluster: ServedCluster,
+  options: RouteOptions,
+): Response | undefined {
+  if (isPageAllowed(c, cluster, options)) return undefined;
+  cluster.serving.countRejection("origin");
+  const origin = c.req.header("origin") ?? "", remedy = remedyForOrigin(origin);
+  cluster.serving.logger.warn(`refused a web page: to admit it, ${remedy}`, { origin: shown(origin) });
+  return errorResponse(403, "unauthorized", `a page from ${shown(origin)} may not connect: ${remedy}`);
+}
+
+/** Returns the response for a client that exceeds the limits of the node or its listener. */
+export function refusalOfCrowd(serving: Serving, context: RequestContext): Response | undefined {
+  const refusal = serving.makeRoomForClient() ? context.refusal() : outOfMemory();
+  if (refusal !== undefined) serving.countRejection("too-many");
+  return refusal;
+}
+
 /** Returns a function that authenticates a handshake, and resolves with what admits or refuses its client. */
-function admitter(
+export function admitter(
   cluster: ServedCluster,
   options: RouteOptions,
   arrival: Arrival,

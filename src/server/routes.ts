@@ -1,6 +1,15 @@
 import { FlotillaError, shown } from "../lib/errors.ts";
 import { Hono, type HonoApp } from "../runtime/packages/hono.ts";
-import { callable, checkOptions, listOf, oneOf, type OptionRules, text, whole } from "../lib/option_rules.ts";
+import {
+  callable,
+  checkOptions,
+  having,
+  listOf,
+  oneOf,
+  type OptionRules,
+  text,
+  whole,
+} from "../lib/option_rules.ts";
 import { isOrigin } from "../gateway/admission.ts";
 import { apiRoutes } from "./api/routes.ts";
 import { clientRoute } from "./client_route.ts";
@@ -11,7 +20,8 @@ import { hosting, hostingProblem } from "./hosting.ts";
 import { CLIENT_RULES } from "../sockets/listen.ts";
 import { LogRoute } from "./logs/route.ts";
 import { nodeRoute } from "./nodes.ts";
-import type { RouteOptions, ServedCluster } from "../gateway/serving.ts";
+import { type ClientRouteOptions, pathsOfProtocols, withProtocols } from "./protocols.ts";
+import type { ServedCluster } from "../gateway/serving.ts";
 import { consolePage, metricsRoute } from "./operators.ts";
 import { type HttpContext, wantsWebSocket } from "./upgrade.ts";
 
@@ -42,9 +52,9 @@ const HTTP_PATHS = ["/healthz", "/readyz", "/api/*"] as const;
  * The options of `flotillaRoutes()` and `attach()`. If `listen()` serves the app, the options inherited from
  * `ClientOptions` have no effect here. Pass those to `listen()`.
  */
-export interface HostedOptions extends RouteOptions, ClientOptions {}
+export interface HostedOptions extends ClientRouteOptions, ClientOptions {}
 
-export const ROUTE_RULES: OptionRules<RouteOptions> = {
+export const ROUTE_RULES: OptionRules<ClientRouteOptions> = {
   path: [
     (value) => text(value) && PLAIN_PATH.test(value as string),
     'a path like "/ws", without a slash at the end',
@@ -78,6 +88,11 @@ export const ROUTE_RULES: OptionRules<RouteOptions> = {
     'an object whose keys are tokens (ASCII text without spaces) and whose values are "monitor", "read", "send" or "all"',
   ],
   shutdown: [callable, "a function"],
+  protocols: [
+    (value) => Array.isArray(value) && value.every(having("routes", "signedIn")),
+    "a list like [centrifuge()]",
+  ],
+  httpClients: [oneOf(true, false), "true or false"],
 };
 
 export const HOSTED_RULES: OptionRules<HostedOptions> = { ...ROUTE_RULES, ...CLIENT_RULES };
@@ -118,12 +133,15 @@ export function publicRoutes(cluster: ServedCluster, options: HostedOptions): Ho
   return httpRoutes(cluster, options).route("/", clientRoutes(cluster, options));
 }
 
-/** Returns an app with a single route: the WebSocket endpoint for clients. */
-export function clientRoutes(cluster: ServedCluster, options: RouteOptions): HonoApp<ServerBindings> {
+/** Returns an app with the endpoints for clients. */
+export function clientRoutes(cluster: ServedCluster, options: ClientRouteOptions): HonoApp<ServerBindings> {
   const { path = CLIENT_PATH } = options;
   const app = new Hono<ServerBindings>();
-  if (cluster.serving.dev) app.use(path, refuseOtherMachines(cluster.serving));
-  app.get(path, clientRoute(cluster, options));
+  for (const each of cluster.serving.dev ? [path, ...pathsOfProtocols(options)] : []) {
+    app.use(each, refuseOtherMachines(cluster.serving));
+  }
+  app.get(path, clientRoute(cluster, withProtocols(options)));
+  for (const protocol of options.protocols ?? []) app.route("/", protocol.routes(cluster, options));
   return app;
 }
 
@@ -138,7 +156,9 @@ export function httpRoutes(cluster: ServedCluster, options: HostedOptions): Hono
   // runs.
   app.notFound((c) => errorResponse(404, "not-found", `there is no ${c.req.method} ${c.req.path}`));
   const host = hosting(cluster, options);
-  for (const each of new Set([path, acceptor?.channelName ?? path, ...HTTP_PATHS])) app.use(each, host);
+  for (
+    const each of new Set([path, acceptor?.channelName ?? path, ...HTTP_PATHS, ...pathsOfProtocols(options)])
+  ) app.use(each, host);
   for (const each of HTTP_PATHS) app.use(each, lengthForHead);
   app.get("/healthz", () => Response.json({ status: "ok", ...warningsOf(cluster) }));
   app.get("/readyz", (c) => readiness(c, cluster));
@@ -156,7 +176,8 @@ export function httpRoutes(cluster: ServedCluster, options: HostedOptions): Hono
     app.get(each, answer);
   }
   if (typeof options.logsPath === "string") {
-    const logs = new LogRoute(cluster, options), pattern = `${options.logsPath}/:flotillaLog{.+}`;
+    const logs = new LogRoute(cluster, withProtocols(options)),
+      pattern = `${options.logsPath}/:flotillaLog{.+}`;
     app.use(pattern, host);
     if (dev) app.use(pattern, refuseOtherMachines(cluster.serving));
     // Clients or nodes may connect at a path below this one.

@@ -7,10 +7,11 @@ import { HOSTNAME_DEFAULT, listen, SERVER_RULES, type ServerOptions } from "../s
 import { resolveLimits } from "../sockets/limits.ts";
 import { refuseStrangers } from "./nodes.ts";
 import { flotillaRoutes, nodeRoutes, publicRoutes, ROUTE_RULES, withAllRoutes } from "./routes.ts";
-import type { RouteOptions, ServedCluster } from "../gateway/serving.ts";
+import type { ClientRouteOptions } from "./protocols.ts";
+import type { ServedCluster } from "../gateway/serving.ts";
 
 /** The options of `serve()`: where to listen, and the options of `flotillaRoutes()`. */
-export interface ServeOptions extends RouteOptions, ServerOptions, DeprecatedServerOptions {
+export interface ServeOptions extends ClientRouteOptions, ServerOptions, DeprecatedServerOptions {
   /**
    * The port for connections from other nodes. If you set it, nodes can no longer connect at `port`, and you
    * can use a firewall to restrict `clusterPort` to the nodes. Uses mutual TLS if the cluster has the option

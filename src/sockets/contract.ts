@@ -48,6 +48,12 @@ export interface UpgradeOptions {
   readonly heartbeat?: Bytes | undefined;
   /** Recognizes a message that only announces a long one. The two count as one towards `limits.messagesPerSecond`. */
   readonly isAnnouncement?: ((data: string | Bytes) => boolean) | undefined;
+  /** Cuts a message into the commands that it carries. Each is handled and counted like a message of its own. */
+  readonly split?: ((data: string | Bytes) => readonly (string | Bytes)[]) | undefined;
+  /** Returns what a close is called in the client's protocol, or undefined to drop the connection without a word. */
+  readonly translateClose?:
+    | ((code: number, reason: string) => readonly [number, string] | undefined)
+    | undefined;
   /** Whether the remote end is a cluster node. Nodes are exempt from `ListenOptions.limits`. */
   readonly isNode?: boolean | undefined;
 }

@@ -197,6 +197,8 @@ export async function handlersOn(settings: ExchangeSettings, room: Room = findRo
         if (answer.kind === "response") return answerWith(answer.response, incoming, tcp);
         const { messageBytesMax, protocol } = answer.upgrade;
         if (protocol !== undefined) protocols.set(incoming, protocol);
+        // Python's clients offer an empty list, which the ws package would refuse.
+        else delete incoming.headers["sec-websocket-protocol"];
         let hasOpened = false;
         const compresses = settings.compress && runtime.canCompress && answer.upgrade.isNode !== true &&
           allowsSharedFrames(incoming.headers["sec-websocket-extensions"]);

@@ -115,6 +115,8 @@ export class ServerSocket implements Socket {
   #checksSinceSend = 0;
   readonly #heartbeat: Bytes | undefined;
   readonly #isAnnouncement: WantedUpgrade["isAnnouncement"];
+  readonly #split: WantedUpgrade["split"];
+  readonly #translateClose: WantedUpgrade["translateClose"];
   /**
    * How much the client may send now. To save memory, this object is created only when the client first sends
    * something.
@@ -164,6 +166,8 @@ export class ServerSocket implements Socket {
     this.#messageBytesMax = upgrade.messageBytesMax;
     this.#heartbeat = upgrade.heartbeat;
     this.#isAnnouncement = upgrade.isAnnouncement;
+    this.#split = upgrade.split;
+    this.#translateClose = upgrade.translateClose;
     this.#open = upgrade.open;
     this.#settings = settings;
     this.#onEnd = onEnd;
@@ -268,9 +272,13 @@ export class ServerSocket implements Socket {
     // reported as sent.
     this.uncork();
     if (this.#state !== "open") return;
+    const told = this.#translateClose === undefined
+      ? [code, reason] as const
+      : this.#translateClose(code, reason);
+    if (told === undefined) return this.terminate();
     this.closing();
     try {
-      this.#raw.close(sendableCode(code), cutReason(reason));
+      this.#raw.close(sendableCode(told[0]), cutReason(told[1]));
     } catch {
       this.terminate();
     }
@@ -349,6 +357,13 @@ export class ServerSocket implements Socket {
 
   /** Handles one message. The adapter must not reuse `data` afterwards. */
   received(data: string | Uint8Array<ArrayBuffer>): void {
+    if (this.#split === undefined || isLonger(data, this.#messageBytesMax)) return this.#receivedOne(data);
+    const commands = this.#split(data);
+    if (commands.length > 1) this.arrived(commands.length - 1, 0);
+    for (const command of commands) this.#receivedOne(command);
+  }
+
+  #receivedOne(data: string | Bytes): void {
     if (this.#state !== "open") return;
     this.#silentChecks = 0;
     if (this.#isAnnouncement !== undefined) this.#allowance?.received(this.#isAnnouncement(data));

@@ -278,6 +278,11 @@ const ROOMS: readonly Room[] = [
     because: "connects Socket.IO servers through the public methods of a cluster",
   },
   {
+    room: "centrifuge",
+    may: ["lib", "load", "protocol", "connection", "channel", "log", "sockets", "gateway", "server"],
+    because: "serves the clients of another protocol through the gateway",
+  },
+  {
     room: "events",
     may: ["lib", "client"],
     types: ["protocol", "cluster contract", "gateway"],
@@ -322,6 +327,7 @@ const DOORS: readonly { readonly file: string; readonly packages: readonly strin
   { file: "src/runtime/packages/ai.ts", packages: ["ai"] },
   { file: "src/runtime/packages/prometheus.ts", packages: ["@prometheus-io/client"] },
   { file: "src/runtime/packages/jose.ts", packages: ["jose"] },
+  { file: "src/runtime/packages/protobuf.ts", packages: ["@bufbuild/protobuf"] },
   { file: "src/runtime/packages/amqp.ts", packages: ["@cloudamqp/amqp-client"] },
   { file: "src/lib/codec/cbor.ts", packages: ["cbor-x"] },
   { file: "src/runtime/packages/hono.ts", packages: ["hono"] },

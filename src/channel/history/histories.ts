@@ -147,8 +147,7 @@ export class Histories {
 
   /** Resolves with up to `count` publications after an offset. Rejects like `page()`. */
   async after(audience: string, offset: string, count: number): Promise<Step> {
-    const { logs, clock } = this.#context, { ttlMs } = this.demand(audience);
-    const positions = new Positions(logs.store, clock, logNameOf(audience), ttlMs);
+    const positions = this.positionsOf(audience);
     for (let isGap = !this.rules.isComplete, limit = count;; limit = Math.max(count, SLICE_ENTRIES)) {
       const step = await positions.after(offset, limit), messages = step.entries.filter(isMessage);
       isGap ||= step.isGap;
@@ -157,6 +156,12 @@ export class Histories {
       const tail = offset === step.tail ? messages.at(-1)?.offset ?? offset : step.tail;
       return { ...step, entries: messages.slice(0, count), tail, isGap };
     }
+  }
+
+  /** Throws like `demand()`. */
+  positionsOf(audience: string): Positions {
+    const { logs, clock } = this.#context;
+    return new Positions(logs.store, clock, logNameOf(audience), this.demand(audience).ttlMs);
   }
 
   /** Resolves with null if the audience has no history, or if nothing was published yet. */

@@ -41,8 +41,8 @@ export class Page {
   /** The messages and the notices, if there is an entry that is no message. */
   readonly #withNotices: readonly Publication[] | undefined;
   readonly #audience: string;
-  readonly #from: string;
-  readonly #to: string;
+  readonly from: string;
+  readonly to: string;
   readonly #hasExceptions: boolean;
   readonly #frames = new Encodings<Frame>();
   #framesWithNotices: Encodings<Frame> | undefined;
@@ -55,8 +55,8 @@ export class Page {
       .map((entry) => ({ ...publicationOf(entry), isNotice: !isMessage(entry) }));
     this.publications = this.#withNotices?.filter(({ isNotice }) => !isNotice) ?? entries.map(publicationOf);
     this.#audience = audience;
-    this.#from = from;
-    this.#to = (entries.at(-1) as StoredEntry).offset;
+    this.from = from;
+    this.to = (entries.at(-1) as StoredEntry).offset;
     this.#hasExceptions = this.publications.some(({ except }) => except !== "");
   }
 
@@ -68,10 +68,10 @@ export class Page {
     const all = tellsDeletions ? this.#withNotices ?? this.publications : this.publications;
     const isFor = ({ except }: Publication): boolean => except !== connectionId;
     if (this.#hasExceptions && !all.every(isFor)) {
-      return encode(this.#audience, this.#from, this.#to, all.filter(isFor));
+      return encode(this.#audience, this.from, this.to, all.filter(isFor));
     }
     const frames = all === this.publications ? this.#frames : this.#framesWithNotices ??= new Encodings();
-    return frames.get(encode) ?? frames.set(encode, encode(this.#audience, this.#from, this.#to, all));
+    return frames.get(encode) ?? frames.set(encode, encode(this.#audience, this.from, this.to, all));
   }
 
   /** A frame for each publication, for the connections that know no offsets. */

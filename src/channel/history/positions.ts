@@ -60,6 +60,11 @@ export class Positions {
     return this.#stepOf({ ...recent, start, entries: [] });
   }
 
+  /** Finds the end, after every publication that any node has acknowledged. */
+  async newest(): Promise<Step> {
+    return this.#stepOf(await this.#store.read(this.#name, { ...END, isFresh: true }));
+  }
+
   /** Finds the position before the last `count` entries. */
   async last(count: number): Promise<Step> {
     const slice = await this.#store.read(this.#name, END), { info } = slice;
@@ -75,6 +80,35 @@ export class Positions {
     }
     const page = await this.#store.read(this.#name, { ...END, limit: count, bytesMax: PAGE_BYTES_MAX });
     return this.#stepOf({ ...page, entries: [] });
+  }
+
+  /**
+   * Finds the position after entry number `count`, for a reader that knows only that and an `earlier` position: an empty
+   * one, one in the era that it has seen last, or `ZERO_OFFSET` for any. Resolves with undefined if there is none.
+   */
+  async atCount(count: number, earlier: string): Promise<string | undefined> {
+    const isEmpty = earlier.startsWith("0");
+    if (isEmpty && count === 0) return earlier;
+    const isBehind = ({ info }: Slice): boolean =>
+      info === undefined || countOf(info.lastOffset) < count || eraOf(info.lastOffset) < eraOf(earlier);
+    let slice = await this.#store.read(this.#name, END);
+    if (isBehind(slice)) slice = await this.#store.read(this.#name, { ...END, isFresh: true });
+    const { info, generation } = slice;
+    if (info === undefined || isBehind(slice)) return undefined;
+    const mayBeAnother = eraOf(earlier) !== generation || info.createdAt - countOf(earlier) >= this.#ttlMs;
+    if (isEmpty && earlier !== ZERO_OFFSET && mayBeAnother) return undefined;
+    let era = eraOf(info.lastOffset);
+    while (era !== eraOf(info.firstOffset)) {
+      const { start } = await this.#store.read(this.#name, { ...END, offset: offsetOf(era, 0) });
+      if (countOf(start) < count || eraOf(start) >= era) break;
+      era = eraOf(start);
+    }
+    return offsetOf(isEmpty ? era : Math.min(era, eraOf(earlier)), count);
+  }
+
+  /** Whether `atCount()` can find the entries of a history that begins now by this empty position. */
+  isRecent(empty: string): boolean {
+    return this.#clock.wallTime() - countOf(empty) < this.#ttlMs;
   }
 
   /** Reads the last `count` messages before `offset`, without tombstones and notices. */

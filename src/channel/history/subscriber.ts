@@ -50,6 +50,7 @@ export class Subscriber implements Follower {
     this.feed = feed;
     this.#connectionId = connectionId;
     this.#outbox = outbox;
+    if (outbox.protocol.gate !== undefined) return;
     const since = context.clock.now();
     this.started = new Promise<void>((resolve) =>
       void this.#seek(() => feed.positions.end(since), 0, true, resolve)
@@ -67,6 +68,17 @@ export class Subscriber implements Follower {
     );
   }
 
+  /**
+   * For a connection with a `SubscriptionGate`. `found` is the step that has found `offset`, if it is recent. `outcome` is
+   * that of a recovery, if the client has asked for one.
+   */
+  goOnAfter(offset: string, found?: Step, outcome?: "recovered" | "gap"): void {
+    if (outcome !== undefined) this.#context.recoveries[outcome]++;
+    if (found !== undefined) this.#undoubted = outcome === "recovered" ? undefined : found.generation;
+    this.#behindAt = undefined;
+    this.feed.place(this, offset, found);
+  }
+
   end(): void {
     this.#search++;
     this.#behindAt = undefined;
@@ -74,7 +86,11 @@ export class Subscriber implements Follower {
   }
 
   take(page: Page): number {
-    const { publications } = page, { histories, publication } = this.#outbox.protocol;
+    const { publications } = page, { histories, publication, gate } = this.#outbox.protocol;
+    if (gate?.admits(this.feed.audience, page.from, page.to) === false) {
+      this.end();
+      return -1;
+    }
     if (histories !== undefined) {
       return this.#hasRoom && this.#offer(page.frameFor(this.#connectionId, histories))
         ? publications.length
@@ -97,8 +113,12 @@ export class Subscriber implements Follower {
     const { start, tail, generation } = step;
     const isGap = step.isGap && !(step.isMereDoubt === true && generation === this.#undoubted);
     if (isGap) this.#undoubted = generation;
-    const { histories, publication } = this.#outbox.protocol;
-    if (histories !== undefined) this.#tell({ from, to: start, tail, token: 0, isGap });
+    const { histories, publication, gate } = this.#outbox.protocol;
+    if (gate !== undefined) {
+      if (!isGap) return;
+      this.end();
+      gate.missed(this.feed.audience, step.isMereDoubt === true ? start : tail);
+    } else if (histories !== undefined) this.#tell({ from, to: start, tail, token: 0, isGap });
     else if (publication !== undefined && isGap && step.isMereDoubt !== true) this.#outbox.overrun();
   }
 
@@ -126,15 +146,15 @@ export class Subscriber implements Follower {
   }
 
   #tell(position: Omit<Position, "feed">): void {
-    const { histories } = this.#outbox.protocol;
-    if (histories !== undefined) this.#send(histories.position({ ...position, feed: this.feed.audience }));
+    const encode = this.#outbox.protocol.histories?.position;
+    if (encode !== undefined) this.#send(encode({ ...position, feed: this.feed.audience }));
   }
 
   #tellOutage(thrown: unknown): void {
-    const { histories } = this.#outbox.protocol;
-    if (!(thrown instanceof FlotillaError) || histories === undefined || !this.#hasRoom) return;
+    const over = this.#outbox.protocol.histories?.over;
+    if (!(thrown instanceof FlotillaError) || over === undefined || !this.#hasRoom) return;
     const { code, message } = withoutDetails(thrown);
-    this.#send(histories.over({ feed: this.feed.audience, code, message, offset: "" }));
+    this.#send(over({ feed: this.feed.audience, code, message, offset: "" }));
   }
 
   get #hasRoom(): boolean {

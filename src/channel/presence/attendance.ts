@@ -1,6 +1,9 @@
 import type { StoredMember } from "../../protocol/members.ts";
 import { outranks, personOf, type PresenceEvent } from "../../protocol/values.ts";
 
+/** Is called for each person, and with `isOfConnection` for each connection. */
+type Emit = (event: PresenceEvent, member: StoredMember, isOfConnection: boolean) => void;
+
 /** A connected person. */
 interface Person {
   readonly connections: StoredMember[];
@@ -14,7 +17,7 @@ interface Person {
  */
 export class Attendance {
   readonly #awaited: (member: StoredMember) => StoredMember | undefined;
-  readonly #emit: (event: PresenceEvent, member: StoredMember) => void;
+  readonly #emit: Emit;
   /** The connections in the channel, by connectionId. */
   readonly #members = new Map<string, StoredMember>();
   readonly #people = new Map<string, Person>();
@@ -26,7 +29,7 @@ export class Attendance {
   constructor(
     connected: Iterable<StoredMember>,
     awaited: (member: StoredMember) => StoredMember | undefined,
-    emit: (event: PresenceEvent, member: StoredMember) => void,
+    emit: Emit,
   ) {
     this.#awaited = awaited;
     this.#emit = emit;
@@ -39,9 +42,11 @@ export class Attendance {
     // An earlier member with this connectionId may be a different user, who then leaves.
     if (earlier !== undefined && personOf(earlier) !== personOf(member)) this.absent(member.connectionId);
     else if (earlier !== undefined) this.#remove(earlier);
+    const isNew = earlier === undefined || personOf(earlier) !== personOf(member);
     this.#add(member);
     if (!isNews) return;
-    if (before === undefined) this.#emit("join", member);
+    if (isNew) this.#emit("join", member, true);
+    if (before === undefined) this.#emit("join", member, false);
     else this.#tellChange(before);
   }
 
@@ -51,13 +56,14 @@ export class Attendance {
     if (member === undefined) return;
     const before = this.#shownFor(member) as StoredMember;
     this.#remove(member);
+    this.#emit("leave", member, true);
     this.#tellChange(before);
     this.leaveIfGone(member);
   }
 
   /** Emits `leave` unless the person is still in the channel. Must be called when a grace period expires. */
   leaveIfGone(member: StoredMember): void {
-    if (this.#shownFor(member) === undefined) this.#emit("leave", member);
+    if (this.#shownFor(member) === undefined) this.#emit("leave", member, false);
   }
 
   /** Returns a connection's details, or undefined once `absent()` has been called for it. */
@@ -73,7 +79,7 @@ export class Attendance {
   #tellChange(before: StoredMember): void {
     const shown = this.#shownFor(before);
     if (shown !== undefined && (shown.info !== before.info || shown.state !== before.state)) {
-      this.#emit("update", shown);
+      this.#emit("update", shown, false);
     }
   }
 

@@ -5,7 +5,7 @@ import type { Unsubscribe } from "../../lib/events.ts";
 import { NameMap } from "../../lib/collections/name_map.ts";
 import { entered } from "../../load/ledger.ts";
 import type { Job, Scheduler } from "../../load/scheduler.ts";
-import type { ChannelPresence } from "../audiences.ts";
+import { channelAudience, type ChannelPresence } from "../audiences.ts";
 import { type ChannelFrames, type Frame, sizeOf } from "../../protocol/contract.ts";
 import { Encodings } from "../../protocol/encodings.ts";
 import type { StoredMember } from "../../protocol/members.ts";
@@ -90,7 +90,7 @@ type Memory = Pick<ClientMemory, "used" | "bytesMax">;
 export class Feeds {
   readonly #scheduler: Scheduler;
   readonly #memory: Memory;
-  /** By channel. */
+  /** By `keyOf()`. */
   readonly #feeds = new NameMap<Feed>();
   readonly #clients = new WeakMap<Outbox, Client>();
   /** The clients with paused watchers whose outbox may have room again. */
@@ -118,17 +118,18 @@ export class Feeds {
   add(name: string, presence: Pick<ChannelPresence, "watch">, outbox: Outbox): void {
     const frames = outbox.protocol.channels;
     if (frames === undefined) return;
-    const feed: Feed = this.#feeds.get(name) ?? {
+    const key = keyOf(name, outbox.sink);
+    const feed: Feed = this.#feeds.get(key) ?? {
       channel: name,
       watchers: new Map(),
       upToDate: new Set(),
       behind: new Set(),
       hasJob: false,
-      stop: presence.watch((kind, member) => this.#append(feed, kind, member)),
+      stop: presence.watch((kind, member) => this.#append(feed, kind, member), frames.isPerConnection),
       end: { offset: 0 },
     };
     if (feed.watchers.has(outbox.sink)) return;
-    this.#feeds.set(name, feed);
+    this.#feeds.set(key, feed);
     const client = this.#clients.get(outbox) ?? { outbox, frames, queuedBytes: 0, hasMissed: false };
     this.#clients.set(outbox, client);
     const watcher = { feed, client, position: feed.end };
@@ -138,7 +139,7 @@ export class Feeds {
 
   /** Stops sending a channel's events to a client, including those that are still unsent. */
   remove(name: string, sink: ConnectionSink): void {
-    const watcher = this.#feeds.get(name)?.watchers.get(sink);
+    const watcher = this.#feeds.get(keyOf(name, sink))?.watchers.get(sink);
     if (watcher === undefined) return;
     const { feed } = watcher;
     feed.watchers.delete(sink);
@@ -149,7 +150,7 @@ export class Feeds {
     watcher.position = { offset: 0 };
     if (feed.watchers.size > 0) return;
     feed.stop();
-    this.#feeds.delete(name);
+    this.#feeds.delete(keyOf(name, sink));
   }
 
   /**
@@ -157,13 +158,13 @@ export class Feeds {
    * and returns their number. If they do not fit into the outbox, sends a `skipped` frame instead.
    */
   flush(name: string, sink: ConnectionSink): number {
-    const watcher = this.#feeds.get(name)?.watchers.get(sink);
+    const watcher = this.#feeds.get(keyOf(name, sink))?.watchers.get(sink);
     if (watcher === undefined) return 0;
     const { feed, client } = watcher;
     const bytesMax = Math.max(this.#hasMemory ? client.outbox.options.outboxBytesMax : 0, OWN_BYTES);
     if (lagOf(watcher) > Math.max(bytesMax - client.queuedBytes, 0)) {
       watcher.position = feed.end;
-      this.#sendTo(client, client.frames.skipped(name));
+      if (client.frames.skipped !== undefined) this.#sendTo(client, client.frames.skipped(name));
     }
     return this.#catchUp(watcher, () => true);
   }
@@ -241,7 +242,10 @@ export class Feeds {
     const { client } = watcher;
     if (client.hasMissed) {
       client.hasMissed = false;
-      this.#sendTo(client, client.frames.missed);
+      if (client.frames.missed !== undefined) this.#sendTo(client, client.frames.missed);
+    }
+    if (client.outbox.protocol.gate?.isOpen(channelAudience(watcher.feed.channel)) === false) {
+      watcher.position = watcher.feed.end;
     }
     let frames = 0;
     for (; watcher.position.event !== undefined && maySend(); frames++) {
@@ -298,6 +302,11 @@ export class Feeds {
       }
     }
   }
+}
+
+/** A channel has one feed for the events of people, and one for those of connections. */
+function keyOf(channel: string, sink: ConnectionSink): string {
+  return (sink.protocol?.channels?.isPerConnection === true ? "c" : "p") + channel;
 }
 
 /** Estimates the size of an event, which is only encoded when a watcher takes it. */

@@ -33,7 +33,8 @@ type PresenceListener = (event: PresenceEvent, member: StoredMember) => void;
 
 interface Watch {
   readonly attendance: Attendance;
-  readonly listeners: Set<PresenceListener>;
+  /** For each listener, whether it hears of connections instead of people. */
+  readonly listeners: Map<PresenceListener, boolean>;
   /** The watch's latest entry in `Presence.#unwatched`. */
   end?: Deadline<string>;
 }
@@ -113,7 +114,7 @@ export class Presence {
    * the caller would never learn of it.
    */
   members(channel: string): StoredMember[] {
-    const connected = this.#connected(channel);
+    const connected = this.connected(channel);
     return this.#gracePeriods.awaited(channel, connected).concat(connected);
   }
 
@@ -128,7 +129,7 @@ export class Presence {
     return this.#watches.has(channel) ? 0 : this.countOf(channel);
   }
 
-  #connected(channel: string): StoredMember[] {
+  connected(channel: string): StoredMember[] {
     const attendance = this.#watches.get(channel)?.attendance;
     const members: StoredMember[] = [];
     for (const id of this.#members.get(channel) ?? []) {
@@ -141,23 +142,25 @@ export class Presence {
 
   /**
    * Calls `listener` when a member joins or leaves the channel. `listener` runs in the middle of the update,
-   * so it must not call application code synchronously.
+   * so it must not call application code synchronously. With `isPerConnection`, each connection counts, and has no grace period.
    */
-  watch(channel: string, listener: PresenceListener): Unsubscribe {
+  watch(channel: string, listener: PresenceListener, isPerConnection = false): Unsubscribe {
     let watch = this.#watches.get(channel);
     if (watch === undefined) {
-      const listeners = new Set<PresenceListener>();
+      const listeners = new Map<PresenceListener, boolean>();
       const awaited = (member: StoredMember): StoredMember | undefined =>
         this.#gracePeriods.lostBy(channel, member);
-      const attendance = new Attendance(this.#connected(channel), awaited, (event, member) => {
-        if (event === "leave") this.#earlyLeaves?.add(personIn(channel, member));
-        for (const each of listeners) this.#claims.guard(event, () => each(event, member));
+      const attendance = new Attendance(this.connected(channel), awaited, (event, member, isOfConnection) => {
+        if (event === "leave" && !isOfConnection) this.#earlyLeaves?.add(personIn(channel, member));
+        for (const [each, wantsConnections] of listeners) {
+          if (wantsConnections === isOfConnection) this.#claims.guard(event, () => each(event, member));
+        }
       });
       this.#watches.set(channel, watch = { attendance, listeners });
     }
     if (watch.end !== undefined) this.#unwatched.cancel(watch.end);
     const { listeners } = watch;
-    listeners.add(listener);
+    listeners.set(listener, isPerConnection);
     return () => {
       if (!listeners.delete(listener) || listeners.size > 0 || !this.#watches.has(channel)) return;
       const keepMs = Math.min(this.countOf(channel) * UNWATCHED_MS_PER_MEMBER, UNWATCHED_MS_MAX);

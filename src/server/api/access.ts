@@ -37,12 +37,13 @@ export function accessCheck(
   serving: Pick<Serving, "countRejection" | "dev" | "logger">,
   { apiToken, apiTokens = {} }: Pick<RouteOptions, "apiToken" | "apiTokens">,
   covers: typeof coversApi = coversApi,
+  tokenOf: typeof bearerOf = bearerOf,
 ): AccessCheck {
   const rights = new Map(Object.entries(apiTokens));
   if (apiToken !== undefined) rights.set(apiToken, "all");
   // That is what `{ [process.env.TOKEN]: "all" }` becomes if the variable is not set. Anybody could guess it.
   if (rights.delete("undefined")) serving.logger.warn('ignored the API token "undefined": set its variable');
-  if (rights.size > 0) return withTokens(serving, rights, covers);
+  if (rights.size > 0) return withTokens(serving, rights, covers, tokenOf);
   return serving.dev ? notFromPages(serving) : closed(serving);
 }
 
@@ -50,6 +51,7 @@ function withTokens(
   serving: Pick<Serving, "countRejection">,
   rights: ReadonlyMap<string, ApiRight>,
   covers: typeof coversApi,
+  tokenOf: typeof bearerOf,
 ): AccessCheck {
   // Looks up digests instead of tokens, because the time of a lookup then reveals nothing about the tokens.
   const byDigest = Promise.all(
@@ -57,7 +59,7 @@ function withTokens(
   )
     .then((pairs) => new Map(pairs));
   return async (c) => {
-    const given = /^bearer +(\S+) *$/i.exec(c.req.header("authorization") ?? "")?.[1];
+    const given = tokenOf(c);
     const right = given === undefined ? undefined : (await byDigest).get(await digest(given));
     if (right !== undefined && covers(right, c.req)) return grant(c, right);
     serving.countRejection("unauthorized");
@@ -68,6 +70,10 @@ function withTokens(
       "www-authenticate": "Bearer",
     });
   };
+}
+
+function bearerOf(c: HttpContext): string | undefined {
+  return /^bearer +(\S+) *$/i.exec(c.req.header("authorization") ?? "")?.[1];
 }
 
 function coversApi(right: ApiRight, { method, path }: HttpContext["req"]): boolean {

@@ -1,0 +1,138 @@
+/** Knows what one client was told of its subscriptions, and lets nothing pass that it could not place. */
+import { isChannel } from "../channel/audiences.ts";
+import type { Subscriber } from "../channel/history/subscriber.ts";
+import type { Timer } from "../lib/clock.ts";
+import { OrderedNameMap } from "../lib/collections/name_map.ts";
+import type { SubscriptionGate } from "../protocol/contract.ts";
+import { UNSUBSCRIBE } from "./codes.ts";
+import { epochOf, isEmpty, positionOf } from "./history.ts";
+import type { Link } from "./link.ts";
+import { channelOf } from "./pushes.ts";
+
+/** One subscription, from the request for it until the connection has left its audience. */
+export interface Place {
+  readonly audience: string;
+  /** Whether the server has made it. The client then cannot be asked to subscribe again. */
+  readonly isServers: boolean;
+  isOpen: boolean;
+  /** The epoch that the client has, or that follows from the one it has. Undefined without a position. */
+  epoch: string | undefined;
+  /** Set while the client is subscribing again for a new epoch. The history then goes on after `offset`. */
+  renewal?: { readonly offset: string; readonly tail: string; readonly isGap: boolean } | undefined;
+  /** Ends the subscription with its token. */
+  expiry?: Timer | undefined;
+}
+
+export class Gate implements SubscriptionGate {
+  /** Set as soon as the connection is registered. Until then, it can only enter the audience of its user. */
+  link!: Link;
+  readonly #places = new OrderedNameMap<Place>();
+  /** How many places are not open. */
+  #closed = 0;
+
+  placeOf(audience: string): Place | undefined {
+    return this.#places.get(audience);
+  }
+
+  /** Whether the connection has not left `place`. */
+  has(place: Place): boolean {
+    return this.#places.get(place.audience) === place;
+  }
+
+  subscriberOf({ audience }: Place): Subscriber | undefined {
+    return this.link.serving.channels.histories.subscriberOf(audience, this.link.outbox);
+  }
+
+  /** Adds a place that is not open yet. */
+  add(audience: string, isServers: boolean): Place {
+    const place: Place = { audience, isServers, isOpen: false, epoch: undefined };
+    this.#places.set(audience, place);
+    this.#closed++;
+    return place;
+  }
+
+  /** Must be called in the turn in which the client is told. `tail` is the end of the history, if there is one. */
+  open(place: Place, tail: string | undefined): void {
+    if (!place.isOpen) this.#closed--;
+    place.isOpen = true;
+    place.epoch = tail && epochOf(tail);
+    place.renewal = undefined;
+  }
+
+  close(place: Place): void {
+    if (place.isOpen) this.#closed++;
+    place.isOpen = false;
+    place.epoch = undefined;
+    this.subscriberOf(place)?.end();
+  }
+
+  entered(audience: string): Promise<void> | undefined {
+    if (!isChannel(audience) || this.#places.has(audience)) return undefined;
+    const place = this.add(audience, true), feed = this.subscriberOf(place)?.feed;
+    if (feed === undefined) {
+      this.link.push({ channel: channelOf(audience), subscribe: {} });
+      return void this.open(place, undefined);
+    }
+    const since = this.link.serving.clock.now();
+    return feed.insist(() => feed.positions.end(since), () => this.has(place)).then((step) => {
+      if (step === undefined || !this.has(place)) return;
+      this.#announce(place, step.start, step.tail);
+      this.subscriberOf(place)?.goOnAfter(step.start, step);
+    });
+  }
+
+  left(audience: string): void {
+    const place = this.#places.get(audience);
+    if (place === undefined) return;
+    this.#places.delete(audience);
+    if (!place.isOpen) this.#closed--;
+    place.expiry?.cancel();
+    if (!place.isServers) this.link.client.rights.vouch(channelOf(audience), undefined);
+  }
+
+  /** Must be called when the socket has closed. */
+  end(): void {
+    for (const [, place] of this.#places) place.expiry?.cancel();
+  }
+
+  isOpen(audience: string): boolean {
+    return this.#closed === 0 || this.#places.get(audience)?.isOpen !== false;
+  }
+
+  admits(audience: string, from: string, to: string): boolean {
+    const place = this.#places.get(audience), epoch = place?.epoch;
+    if (place === undefined || epoch === undefined) return false;
+    if (!isEmpty(epoch) && (to.startsWith(epoch) || to < epoch)) return true;
+    if (isEmpty(epoch) && this.subscriberOf(place)?.feed.positions.isRecent(epoch)) place.epoch = epochOf(to);
+    else if (place.isServers) this.#announce(place, from, to);
+    else this.#renew(place, { offset: from, tail: to, isGap: false });
+    return place.isOpen;
+  }
+
+  missed(audience: string, offset: string): void {
+    const place = this.#places.get(audience);
+    if (place === undefined) return;
+    if (!place.isServers) return this.#renew(place, { offset, tail: offset, isGap: true });
+    this.close(place);
+    // The feed is still passing on the page in which it has found the gap.
+    queueMicrotask(() => {
+      if (!this.has(place)) return;
+      this.#announce(place, offset, offset);
+      this.subscriberOf(place)?.goOnAfter(offset);
+    });
+  }
+
+  #announce(place: Place, offset: string, tail: string): void {
+    const subscribe = { recoverable: true, positioned: true, ...positionOf(offset, tail) };
+    this.link.push({ channel: channelOf(place.audience), subscribe });
+    this.open(place, tail);
+  }
+
+  /** The connection stays a member meanwhile. */
+  #renew(place: Place, renewal: Place["renewal"]): void {
+    this.close(place);
+    place.renewal = renewal;
+    const unsubscribe = { code: UNSUBSCRIBE.insufficientState, reason: "insufficient state" };
+    this.link.push({ channel: channelOf(place.audience), unsubscribe });
+  }
+}

@@ -1,0 +1,130 @@
+/** Signs a client in by its first command, whatever carries it. */
+import { identify } from "../gateway/admission.ts";
+import { ClientEvents } from "../gateway/client.ts";
+import type { Arrival } from "../gateway/opener.ts";
+import type { ServedCluster } from "../gateway/serving.ts";
+import { SignIn, withToken } from "../gateway/sign_in.ts";
+import { FlotillaError } from "../lib/errors.ts";
+import { CLOSE, EXPIRED } from "../net/close_codes.ts";
+import { NO_EVENTS, type Socket, type SocketEvents } from "../net/socket.ts";
+import { CREDENTIALS_BYTES_MAX, type SignInFrames } from "../protocol/contract.ts";
+import { admitter } from "../server/client_route.ts";
+import { type ClientRouteOptions, withProtocols } from "../server/protocols.ts";
+import type { RequestContext, UpgradeOptions } from "../sockets/contract.ts";
+import { type Codec, FRAME_COMMANDS_MAX } from "./codec.ts";
+import { ERROR, translateClose } from "./codes.ts";
+import { Gate } from "./gate.ts";
+import { HeldSocket } from "./held_socket.ts";
+import { JSON_CODEC } from "./json.ts";
+import { type IdentifyToken, Link } from "./link.ts";
+import { PROTOBUF_CODEC } from "./protobuf.ts";
+import { protocolOf, type SharedProtocol } from "./pushes.ts";
+import type { Command, SessionAddress } from "./schema.ts";
+import { Session } from "./session.ts";
+
+/** How long a client has to read that its token has expired, in ms. Some SDKs would notice the close first. */
+const EXPIRED_MS = 1_000;
+
+const PROTOCOLS = new Map([JSON_CODEC, PROTOBUF_CODEC].map((codec) => [codec, protocolOf(codec)]));
+
+export interface Accepted {
+  readonly options: UpgradeOptions;
+  open(socket: Socket, address?: SessionAddress): SocketEvents;
+}
+
+export class Handshakes {
+  readonly #cluster: ServedCluster;
+  readonly #given: ClientRouteOptions;
+  readonly #options: ClientRouteOptions;
+  readonly #pushesJoinLeave: (channel: string) => boolean;
+
+  constructor(
+    cluster: ServedCluster,
+    options: ClientRouteOptions,
+    pushesJoinLeave: (channel: string) => boolean,
+  ) {
+    this.#cluster = cluster;
+    this.#given = options;
+    this.#options = withProtocols(options);
+    this.#pushesJoinLeave = pushesJoinLeave;
+  }
+
+  accept(url: string, given: Headers, { remote, messageBytes }: RequestContext, codec: Codec): Accepted {
+    const cluster = this.#cluster, { serving } = cluster;
+    // Deno cannot read the headers of a request after its upgrade.
+    const headers = new Headers(given), messageBytesMax = Math.min(messageBytes, serving.messageBytesMax);
+    const closeCount = serving.channels.recentCloses.count;
+    const settings = { identify: this.#identifier(url, remote), pushesJoinLeave: this.#pushesJoinLeave };
+    const open: Accepted["open"] = (raw, address) => {
+      let first: Command = {};
+      const signIn: SignInFrames = {
+        heldMax: FRAME_COMMANDS_MAX,
+        tokenIn(frame) {
+          first = codec.command(frame);
+          if (first.connect !== undefined && (first.id ?? 0) > 0) return first.connect.token ?? "";
+          throw new FlotillaError("malformed", "the first command must be connect");
+        },
+      };
+      return new SignIn(serving, raw, signIn, async (token) => {
+        const gate = new Gate(),
+          protocol = { ...PROTOCOLS.get(codec) as SharedProtocol, signIn: SIGNED_IN, gate };
+        const arrival: Arrival = {
+          url,
+          headers,
+          protocol,
+          token: "frame",
+          isMoving: false,
+          remote,
+          messageBytesMax,
+          closeCount,
+        };
+        const admit = await admitter(cluster, this.#options, arrival, remote)(
+          withToken(arrival, token || undefined),
+        );
+        return () => {
+          const socket = new HeldSocket(raw, () => {
+            raw.send(
+              codec.frame([{
+                id: first.id ?? 0,
+                error: { code: ERROR.tokenExpired, message: "token expired" },
+              }]),
+            );
+            serving.clock.timer(EXPIRED_MS, () => raw.close(CLOSE.unauthorized, EXPIRED)).unref?.();
+          });
+          const events = admit(socket);
+          if (!(events instanceof ClientEvents)) return NO_EVENTS;
+          const { client } = events, outbox = serving.channels.outboxOf(client.connectionId, client);
+          if (outbox === undefined) return events;
+          gate.link = new Link(serving, client, outbox, codec);
+          const session = new Session(gate, socket, settings);
+          void session.connect(first, address);
+          return session;
+        };
+      });
+    };
+    return {
+      open,
+      options: {
+        messageBytesMax: messageBytesMax + CREDENTIALS_BYTES_MAX,
+        split: codec.split,
+        translateClose,
+      },
+    };
+  }
+
+  /** A subscription's token must speak for itself, so `authenticate` gets neither the client's cookies nor its query. */
+  #identifier(url: string, remote: RequestContext["remote"]): IdentifyToken | undefined {
+    const { authenticate } = this.#given, { serving } = this.#cluster, [bare = url] = url.split("?", 1);
+    return authenticate &&
+      ((token) =>
+        identify(
+          withToken({ url: bare, headers: new Headers() }, token.trim()),
+          remote,
+          serving,
+          authenticate,
+        ));
+  }
+}
+
+/** A connection keeps its protocol, which must not keep the handshake in memory. */
+const SIGNED_IN: SignInFrames = { tokenIn: () => "" };

@@ -1,0 +1,55 @@
+import type { Outbox } from "../connection/outbox.ts";
+import type { Admission } from "../gateway/admission.ts";
+import type { Client } from "../gateway/client.ts";
+import type { Serving } from "../gateway/serving.ts";
+import type { Bytes } from "../lib/bytes.ts";
+import { CLOSE } from "../net/close_codes.ts";
+import type { Call, Result } from "../protocol/commands.ts";
+import type { Frame } from "../protocol/contract.ts";
+import type { Codec } from "./codec.ts";
+import type { Push, Reply } from "./schema.ts";
+
+/** Authenticates a subscription's token. */
+export type IdentifyToken = (token: string) => Promise<Admission>;
+
+/** The way from one session to its client, and to the gateway. */
+export class Link {
+  readonly serving: Serving;
+  readonly client: Client;
+  readonly codec: Codec;
+  readonly outbox: Outbox;
+  /** With a number, it gives each publication its id for `onPublish`. The SDKs repeat no command. */
+  #sender: Bytes | undefined;
+  #calls = 0;
+
+  constructor(serving: Serving, client: Client, outbox: Outbox, codec: Codec) {
+    this.serving = serving;
+    this.client = client;
+    this.outbox = outbox;
+    this.codec = codec;
+  }
+
+  /** Has the gateway answer a call, within the client's rights and limits. Rejects with its error. */
+  async call(call: Call, payload: Frame = ""): Promise<Result> {
+    const sender = this.#sender ??= this.serving.random.bytes(16) as Bytes;
+    const result = await this.client.answer({ call, payload, sender, number: ++this.#calls });
+    if (result.kind === "failed") throw result.error;
+    return result;
+  }
+
+  reply(reply: Reply): void {
+    this.send(this.codec.frame([reply]));
+  }
+
+  /** A reply must not be dropped, so a client that has no room for it is closed. */
+  send(frame: Frame): void {
+    if (!this.outbox.sendReply(frame, "delayed")) {
+      this.outbox.close(CLOSE.slowConsumer, "the client reads too slowly");
+    }
+  }
+
+  /** For the few pushes that change a subscription. A full queue takes them, too. */
+  push(push: Push): void {
+    this.outbox.sendFrame(this.codec.frame([{ push }]));
+  }
+}

@@ -1,0 +1,88 @@
+/** The encoders that all clients of one encoding share, so that a node encodes each publication once for them. */
+import { isChannel } from "../channel/audiences.ts";
+import type { Bytes } from "../lib/bytes.ts";
+import { countOf } from "../lib/offset.ts";
+import type { ClientProtocol, Frame } from "../protocol/contract.ts";
+import type { StoredMember } from "../protocol/members.ts";
+import { decodePublication } from "../protocol/relayed.ts";
+import type { WireEntry } from "../protocol/values.ts";
+import type { Codec } from "./codec.ts";
+import { UNSUBSCRIBE } from "./codes.ts";
+import { textIn } from "./json.ts";
+import type { ClientInfo, Publication, Push, Reply } from "./schema.ts";
+
+/** The subscription in which a client gets its user's inbox, because only a subscription can recover. */
+export const INBOX = "flotilla:inbox";
+
+export type SharedProtocol = Omit<ClientProtocol, "signIn" | "gate">;
+
+export function protocolOf({ frame }: Codec): SharedProtocol {
+  const push = (push: Push): Frame => frame([{ push }]);
+  return {
+    // A session decodes the commands, and passes on only the data of `send`.
+    decode: (data) => ({ kind: "message", data }),
+    message: (data) => push({ message: { data } }),
+    publication(publication) {
+      const { data, head = publication.relayed() } = publication, { channel, info } = decodePublication(head);
+      if (channel === "") return push({ message: { data } });
+      return push({ channel, pub: { data, info: senderOf(info.connectionId ?? "", info.userId ?? "") } });
+    },
+    channels: {
+      tellsUpdates: false,
+      isPerConnection: true,
+      presence: (channel, event, member) => push({ channel, [event]: { info: infoOf(member) } }),
+      members: (members) => frame([presenceOf(members)]),
+      removed: (channel) =>
+        push({ channel, unsubscribe: { code: UNSUBSCRIBE.byServer, reason: "server unsubscribe" } }),
+    },
+    histories: {
+      tellsDeletions: false,
+      entries(audience, _from, _to, entries) {
+        const channel = channelOf(audience);
+        return frame(entries.map((entry) => ({ push: { channel, pub: publicationOf(entry) } })));
+      },
+    },
+    hasStreams: false,
+  };
+}
+
+export function channelOf(audience: string): string {
+  return isChannel(audience) ? audience.slice(1) : INBOX;
+}
+
+export function publicationOf({ payload, isText, connectionId, userId, offset }: WireEntry): Publication {
+  const data = (isText ? textIn(payload) : undefined) ?? payload as Bytes;
+  return { data, info: senderOf(connectionId, userId), offset: countOf(offset) };
+}
+
+function senderOf(client: string, user: string): ClientInfo | undefined {
+  return client === "" ? undefined : { user, client };
+}
+
+/** A member has one `info`, and applications look for it in either field. */
+export function infoOf(
+  { connectionId, userId, info }: Pick<StoredMember, "connectionId" | "userId" | "info">,
+): ClientInfo {
+  const given = info === "null" ? undefined : info;
+  return { user: userId ?? "", client: connectionId, conn_info: given, chan_info: given };
+}
+
+/** Stops early once the list is sure to be longer than `bytesMax`. */
+export function presenceOf(members: readonly StoredMember[], bytesMax: number = Infinity): Reply {
+  const presence: [string, ClientInfo][] = [];
+  for (const member of members) {
+    presence.push([member.connectionId, infoOf(member)]);
+    if ((bytesMax -= member.info === "null" ? 0 : 2 * member.info.length) < 0) break;
+  }
+  return { presence: { presence } };
+}
+
+/** All anonymous clients count as one user, as in Centrifugo. */
+export function statsOf(members: readonly StoredMember[]): Reply {
+  return {
+    presence_stats: {
+      num_clients: members.length,
+      num_users: new Set(members.map(({ userId }) => userId)).size,
+    },
+  };
+}

@@ -1,0 +1,48 @@
+/** How further protocols of clients get their routes. */
+import type { Identity, RouteOptions, ServedCluster } from "../gateway/serving.ts";
+import type { HonoApp } from "../runtime/packages/hono.ts";
+import type { ServerBindings } from "../sockets/contract.ts";
+
+/** What `centrifuge()` returns. Applications only pass it on. */
+export interface ServedProtocol {
+  /** The paths of its routes. One that ends with `/*` stands for all below it. */
+  readonly paths: readonly string[];
+  /** `options` are as the application has given them. */
+  routes(cluster: ServedCluster, options: ClientRouteOptions): HonoApp<ServerBindings>;
+  /** Returns the identity as all routes take it, or null if its credentials are not meant for signing in. */
+  signedIn(identity: Identity): Identity | null;
+}
+
+/** `RouteOptions`, and the ways in which clients may connect besides the WebSocket at `path`. */
+export interface ClientRouteOptions extends RouteOptions {
+  /** Further protocols that clients may speak, such as `[centrifuge()]`. Default: none. */
+  readonly protocols?: readonly ServedProtocol[] | undefined;
+  /** Whether clients may also connect without WebSockets, and read channels at `/events`. Default false. */
+  readonly httpClients?: boolean | undefined;
+}
+
+/** Returns `options` with an `authenticate` that lets each protocol look at the identity. */
+export function withProtocols<Options extends ClientRouteOptions>(options: Options): Options {
+  const { authenticate, protocols = [] } = options;
+  if (authenticate === undefined || protocols.length === 0) return options;
+  return {
+    ...options,
+    authenticate: async (request, remote) =>
+      protocols.reduce(
+        // What is no identity is left for the check that logs it.
+        (identity, protocol) =>
+          typeof identity === "object" ? identity && protocol.signedIn(identity) : identity,
+        await authenticate(request, remote),
+      ),
+  };
+}
+
+/** The paths that only the `protocols` have. */
+export function pathsOfProtocols({ protocols = [] }: ClientRouteOptions): string[] {
+  return protocols.flatMap(({ paths }) => paths);
+}
+
+/** Whether one of `paths` stands for `path`: see `ServedProtocol.paths`. */
+export function isAmong(path: string, paths: readonly string[]): boolean {
+  return paths.some((each) => each.endsWith("/*") ? path.startsWith(each.slice(0, -1)) : each === path);
+}
