@@ -2,6 +2,7 @@
 import type { ClusterOptions } from "../src/cluster/options.ts";
 import { createCluster } from "../src/create.ts";
 import { checkEngine } from "../src/engine/options.ts";
+import { centrifuge } from "../src/centrifuge/mod.ts";
 import { jwt } from "../src/jwt/mod.ts";
 import { FlotillaError } from "../src/lib/errors.ts";
 import { silentLogger } from "../src/lib/logger.ts";
@@ -58,6 +59,7 @@ function problemOf(options: NodeOptions): string | undefined {
     nodeRoutes(cluster, path);
     for (const files of [tls, nodeTls]) if (files !== undefined) readCertificate(files);
     if (options.jwt !== undefined) jwt({ ...options.jwt, logger: silentLogger });
+    if (options.centrifuge !== undefined) centrifuge(options.centrifuge);
     callsOf(options);
     startWebhook(cluster, options);
     return undefined;

@@ -36,6 +36,9 @@ export interface NodeSettings {
   readonly inbox?: number;
   readonly logs?: string;
   readonly clientLogs?: boolean;
+  readonly httpClients?: boolean;
+  readonly centrifuge?: boolean;
+  readonly pushJoinLeave?: readonly string[];
   readonly jwtSecret?: string;
   readonly jwtPublicKey?: string;
   readonly jwksUrl?: string;
@@ -220,6 +223,17 @@ const FLAGS: readonly { readonly [Name in keyof Required<NodeSettings>]: Flag<Na
     },
     { name: "inbox", kind: count, help: "messages that are kept for each user (default: none)" },
     { name: "clientLogs", kind: onOff, help: "let clients use the logs that their token lists" },
+    { name: "httpClients", kind: onOff, help: "serve clients without WebSockets, and /events" },
+    {
+      name: "centrifuge",
+      kind: onOff,
+      help: "serve the SDKs and the server API of Centrifugo; implies --http-clients",
+    },
+    {
+      name: "pushJoinLeave",
+      kind: list,
+      help: "channels in which these SDKs get join and leave events without asking",
+    },
     { name: "jwtSecret", kind: text, help: "clients need a JSON Web Token that is signed with this secret" },
     { name: "jwtPublicKey", kind: text, help: "the same, with a public key as PEM or JWK" },
     { name: "jwksUrl", kind: url, help: "the same, with the keys of this key server" },

@@ -1,6 +1,7 @@
 /** Turns the flags of a node and its file into the options of the library. */
 import type { ClusterOptions, ServeOptions } from "../mod.ts";
 import type { BackendOptions, WebhookOptions } from "../src/backend/mod.ts";
+import type { CentrifugeOptions } from "../src/centrifuge/mod.ts";
 import type { ConsumeOptions } from "../src/consumer/contract.ts";
 import type { JwtOptions } from "../src/jwt/mod.ts";
 import { matcherOf } from "../src/lib/pattern.ts";
@@ -16,6 +17,8 @@ export interface NodeOptions {
   readonly jwt?: JwtOptions | undefined;
   readonly webhook?: NodeWebhookOptions | undefined;
   readonly backend?: BackendOptions | undefined;
+  /** Undefined if the protocol is off. */
+  readonly centrifuge?: CentrifugeOptions | undefined;
 }
 
 type NodeWebhookOptions = WebhookOptions & Partial<Omit<ConsumeOptions, "timeoutMs">>;
@@ -29,7 +32,8 @@ export const OPTION_PATHS: {
     | `serve.${keyof ServeOptions}`
     | `jwt.${keyof JwtOptions}`
     | `webhook.${keyof NodeWebhookOptions}`
-    | `backend.${keyof BackendOptions}`;
+    | `backend.${keyof BackendOptions}`
+    | `centrifuge.${keyof CentrifugeOptions}`;
 } = {
   engine: "cluster.engine",
   raft: "cluster.raft",
@@ -60,6 +64,8 @@ export const OPTION_PATHS: {
   origins: "serve.origins",
   trustProxy: "serve.trustProxy",
   compress: "serve.compress",
+  httpClients: "serve.httpClients",
+  pushJoinLeave: "centrifuge.pushJoinLeave",
   apiToken: "serve.apiToken",
   jwtSecret: "jwt.secret",
   jwtPublicKey: "jwt.publicKey",
@@ -90,9 +96,12 @@ export function optionsOf(settings: NodeSettings, file: FileOptions = {}): NodeO
   for (const section of ["webhook", "backend"] as const) {
     for (const [name, value] of Object.entries(file[section] ?? {})) set([section, name], value);
   }
+  set(["centrifuge"], file.centrifuge ?? (settings.centrifuge ? {} : undefined));
   for (const [name, path] of Object.entries(OPTION_PATHS)) {
     set(path.split("."), settings[name as keyof NodeSettings]);
   }
+  if (settings.centrifuge === false) options = { ...options, centrifuge: undefined };
+  if (options.centrifuge !== undefined) set(["serve", "httpClients"], options.serve.httpClients ?? true);
   for (const right of ["monitor", "read", "send"] as const) {
     const token = settings[`${right}Token`];
     if (token !== undefined) set(["serve", "apiTokens", token], right);

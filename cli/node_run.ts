@@ -66,6 +66,8 @@ async function run(options: NodeOptions, noticeMs: number | undefined, env: Envi
   const { createCluster, serve } = await import("../mod.ts");
   const access = options.jwt && (await import("../src/jwt/mod.ts")).jwt({ ...options.jwt, logger: log });
   const { callsOf, startWebhook } = await import("./node_backend.ts"), calls = callsOf(options);
+  const protocols = options.centrifuge &&
+    [(await import("../src/centrifuge/mod.ts")).centrifuge(options.centrifuge)];
   const apiToken = options.serve.apiToken ?? (options.cluster.dev ? undefined : crypto.randomUUID());
   const cluster = createCluster({
     ...options.cluster,
@@ -100,6 +102,7 @@ async function run(options: NodeOptions, noticeMs: number | undefined, env: Envi
     ...options.serve,
     ...access,
     ...calls,
+    protocols,
     ...apiToken === undefined ? {} : { apiToken },
     shutdown: leave,
   });

@@ -107,6 +107,7 @@ const RUNS_ON_ALL = [
   /^test\/lib\/(cbor|checksum|clock|codec|dial|dns|runtime|standard_socket)\./,
   /^test\/client\/(connect|realms|sockets|tokens)\./,
   /^test\/protocol\/(plain|sdk)\./,
+  /^test\/centrifuge\/clients\./,
   /^test\/connection\/(foreign_socket|slow_consumer)\./,
   /^test\/server\/(acceptor|adapter_ends|adapters|api_backup|api_streams|attach|bodies|compress|limits|tls)\./,
   /^test\/server\/(idle_connections|message_limits|private_parts|server_close|unread_replies)\./,

@@ -8,6 +8,8 @@
 import { Buffer } from "node:buffer";
 import process from "node:process";
 import { setTimeout as sleep } from "node:timers/promises";
+import { BinaryWriter } from "@bufbuild/protobuf/wire";
+import { VERSION } from "../../src/lib/version.ts";
 import {
   encodePublish,
   encodeRequest,
@@ -48,11 +50,12 @@ interface Dialect {
   readonly path: string;
   readonly subprotocol?: string;
   /** The first message of a client, and a text with which the server confirms it. */
-  readonly greeting?: { text(room: string): string; readonly answer: string };
+  readonly greeting?: { text(room: string): string | Uint8Array; readonly answer: string };
   publication(room: string, message: string): string | Uint8Array;
 }
 
 const SENDER = crypto.getRandomValues(new Uint8Array(SENDER_BYTES));
+const writer = new BinaryWriter();
 let requests = 0;
 
 const DIALECTS: Readonly<Record<Protocol, Dialect>> = {
@@ -64,6 +67,23 @@ const DIALECTS: Readonly<Record<Protocol, Dialect>> = {
       const data = encodePublish(room, message);
       return encodeRequest({ number: ++requests, ageMs: 0, sender: SENDER, topic: TOPIC.publish, data });
     },
+  },
+  "centrifuge-json": {
+    path: "/connection/websocket",
+    greeting: { text: () => '{"id":1,"connect":{}}', answer: VERSION },
+    publication: (room, message) =>
+      `{"id":${++requests},"publish":{"channel":"${room}","data":"${message}"}}`,
+  },
+  "centrifuge-protobuf": {
+    path: "/connection/websocket",
+    subprotocol: "centrifuge-protobuf",
+    // The fields are `id` and `connect`; then `id` and `publish`, with `channel` and `data`.
+    greeting: { text: () => Uint8Array.of(4, 8, 1, 34, 0), answer: VERSION },
+    publication: (room, message) =>
+      writer.fork().tag(1, 0).uint32(++requests).tag(7, 2).fork().tag(1, 2).string(room).tag(2, 2).string(
+        `"${message}"`,
+      )
+        .join().join().finish(),
   },
   "socket.io": {
     path: "/socket.io/?EIO=4&transport=websocket",

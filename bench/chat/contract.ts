@@ -47,7 +47,7 @@ export function roomOf(message: string): string {
 }
 
 /** What clients speak inside their WebSockets. */
-export type Protocol = "plain" | "sdk" | "socket.io" | "nats";
+export type Protocol = "plain" | "sdk" | "centrifuge-json" | "centrifuge-protobuf" | "socket.io" | "nats";
 
 export interface ServerOrder {
   readonly kind: "flotilla" | "socket.io" | "socket.io+streams" | "bun+redis";

@@ -27,6 +27,7 @@ async function residentBytes(): Promise<number> {
 /** Starts a node as in production, with a secret and sealed links. Resolves with its port. */
 async function startFlotilla(): Promise<number> {
   const { createCluster, serve } = await import("../../mod.ts");
+  const { centrifuge } = await import("../../src/centrifuge/mod.ts");
   const cluster = createCluster({
     nodeId: `node-${port}`,
     nodeAddress: HOST,
@@ -39,6 +40,7 @@ async function startFlotilla(): Promise<number> {
     port,
     hostname: HOST,
     compress,
+    protocols: [centrifuge()],
     apiToken: API_TOKEN,
     concurrency: 100,
     // The clients answer no pings.

@@ -164,6 +164,12 @@ export const LIMITS = {
     ["`Stream-Seq`", `${count(constant("STREAM_SEQ_CHARS_MAX"))} characters`, "status 400"],
     ["bodies that clients are appending on a node", bytes(constant("CLIENT_BODIES_BYTES_MAX")), "status 503"],
   ],
+  "Centrifugo's protocol": [
+    ["commands in one frame", count(constant("FRAME_COMMANDS_MAX")), "closed with 3501"],
+    ["levels of JSON in data", count(constant("JSON_DEPTH_MAX")), "its sender is closed with 3501; from others, it arrives as a string"],
+    ["recovered publications in a reply", count(constant("RECOVERED_IN_REPLY_MAX")), "the others follow as pushes"],
+    ["a request to the server API", `${bytes(constant("API_BODY_BYTES_MAX"))}; ${count(constant("API_ITEMS_MAX"))} channels or commands`, "status 413; the error 107"],
+  ],
   "Consumers": [
     ["consumers of a node; patterns of each", `${count(constant("CONSUMERS_MAX"))}; ${count(constant("PATTERNS_MAX"))}`, "`invalid-option`"],
     ["`backlogBytesMax`", bytes(constant("BACKLOG_BYTES_DEFAULT")), "the oldest events are dropped, in Redis within seconds; `gap`"],

@@ -58,6 +58,7 @@ const SECTIONS = [
   ["`client.subscribe`", ["SubscriptionOptions"], {}],
   ["`client.listen`", ["ClientListenOptions"], {}],
   ["`jwt`", ["JwtOptions"], {}],
+  ["`centrifuge`", ["CentrifugeOptions"], {}],
   ["`webhook`", ["WebhookOptions"], { timeoutMs: constant("WEBHOOK_TIMEOUT_MS_DEFAULT") }],
   ["`backend`", ["BackendOptions"], {
     timeoutMs: constant("CALL_TIMEOUT_MS_DEFAULT"),
@@ -77,6 +78,7 @@ export function withPublicTypes(use) {
     const exported = [
       "mod.ts",
       "src/jwt/mod.ts",
+      "src/centrifuge/mod.ts",
       "src/backend/mod.ts",
       "src/ai/mod.ts",
       "src/ai/react/mod.ts",

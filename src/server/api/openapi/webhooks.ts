@@ -88,5 +88,5 @@ export const WEBHOOKS: Fields = {
     { allow: flag, ...DATA, "reason?": about(text, "The client sees it if it is refused.") },
   ),
   ...call("message", "A client has sent a message", { ...CALLER, ...DATA }),
-  ...call("request", "A client waits for a reply", { ...CALLER, ...DATA }, DATA),
+  ...call("request", "A client waits for a reply", { ...CALLER, "method?": about(text, "That of an `rpc()` of Centrifugo's SDKs."), ...DATA }, DATA),
 };
