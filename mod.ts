@@ -7,7 +7,7 @@
  * (`flotilla/transports`) has the transports between nodes; `src/parts.ts` (`flotilla/parts`) has the parts
  * of a node, to wire them by hand; `src/socket_io/mod.ts` (`flotilla/socket.io`) connects Socket.IO servers;
  * `src/testing.ts` (`flotilla/testing`) runs clusters in memory. `flotilla/events`, `flotilla/jwt`,
- * `flotilla/backend`, `flotilla/react`, `flotilla/ai` and `flotilla/ai/react` are the `mod.ts` of the folders in
+ * `flotilla/backend`, `flotilla/centrifuge`, `flotilla/react`, `flotilla/ai` and `flotilla/ai/react` are the `mod.ts` of the folders in
  * `src` with these names.
  *
  * @example Start a node and send a message

@@ -9,7 +9,7 @@ import { accessCheck, rightOf } from "../server/api/access.ts";
 import { readText } from "../server/api/input.ts";
 import type { HttpContext } from "../server/upgrade.ts";
 import { errorResponse } from "../sockets/errors.ts";
-import { ERROR, failureOf, Refusal } from "./codes.ts";
+import { failureOf, refusal } from "./codes.ts";
 import { messagesIn, positionOf, readHistory, unrecoverable } from "./history.ts";
 import { decodeJson, encodeJson } from "./json.ts";
 import { presenceOf, publicationOf, statsOf } from "./pushes.ts";
@@ -135,8 +135,8 @@ export function apiRoute(
 ): (c: HttpContext, name: string) => Promise<Response> {
   const refusalOf = accessCheck(cluster.serving, options, () => true, keyOf);
   return async (c, name) => {
-    const refusal = await refusalOf(c);
-    if (refusal !== undefined) return refusal;
+    const denied = await refusalOf(c);
+    if (denied !== undefined) return denied;
     const method = methodOf(name);
     if (method === undefined && name !== "batch") {
       return errorResponse(404, "not-found", unknown(name).message);
@@ -171,9 +171,9 @@ function methodOf(name: string): Method | undefined {
   return Object.hasOwn(METHODS, name) ? METHODS[name] : undefined;
 }
 
-function unknown(name: string): Refusal {
-  return new Refusal(
-    ERROR.methodNotFound,
+function unknown(name: string): FlotillaError {
+  return refusal(
+    "methodNotFound",
     `there is no method ${shown(name)}; there are ${Object.keys(METHODS).join(", ")} and batch`,
   );
 }

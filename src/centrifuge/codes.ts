@@ -21,14 +21,18 @@ export const ERROR = {
 /** From 2500 on, the client subscribes again. */
 export const UNSUBSCRIBE = { byServer: 2000, insufficientState: 2500, expired: 2501 } as const;
 
-/** An error that only this protocol has. */
-export class Refusal extends Error {
-  readonly code: number;
+/** An error for which the protocol has a code of its own. */
+class Refusal extends FlotillaError {
+  readonly number: number;
 
-  constructor(code: number, message: string) {
-    super(message);
-    this.code = code;
+  constructor(number: number, message: string) {
+    super("conflict", message);
+    this.number = number;
   }
+}
+
+export function refusal(code: keyof typeof ERROR, message: string): FlotillaError {
+  return new Refusal(ERROR[code], message);
 }
 
 /** The other errors pass by themselves. */
@@ -43,7 +47,7 @@ const LASTING: Partial<Record<ErrorCode, number>> = {
 
 /** Throws any error again that is not the library's. */
 export function failureOf(thrown: unknown): Failure {
-  if (thrown instanceof Refusal) return { code: thrown.code, message: thrown.message };
+  if (thrown instanceof Refusal) return { code: thrown.number, message: thrown.message };
   if (!(thrown instanceof FlotillaError)) throw thrown;
   const { code, message } = thrown, lasting = LASTING[code];
   if (lasting !== undefined) return { code: lasting, message };

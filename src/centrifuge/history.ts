@@ -5,13 +5,13 @@
  */
 import { type Publication, publicationOf } from "../channel/history/page.ts";
 import type { Positions, Step } from "../channel/history/positions.ts";
-import { shown } from "../lib/errors.ts";
+import { type FlotillaError, shown } from "../lib/errors.ts";
 import { countOf, DIGITS, isOffset, offsetOf, ZERO_OFFSET } from "../lib/offset.ts";
 import { isMessage } from "../log/deletions.ts";
 import { PAGE_ENTRIES_MAX } from "../log/options.ts";
 import { endOf } from "../log/reading.ts";
 import type { StoredEntry } from "../log/store.ts";
-import { ERROR, Refusal } from "./codes.ts";
+import { refusal } from "./codes.ts";
 import type { HistoryRequest, StreamPosition } from "./schema.ts";
 
 export function isEmpty(offset: string): boolean {
@@ -43,9 +43,9 @@ export async function stepAt(
   return found === ZERO_OFFSET && positionOf(step.start).offset > 0 ? { ...step, isGap: true } : step;
 }
 
-export function unrecoverable(channel: string): Refusal {
-  return new Refusal(
-    ERROR.unrecoverablePosition,
+export function unrecoverable(channel: string): FlotillaError {
+  return refusal(
+    "unrecoverablePosition",
     `the history of ${shown(channel)} no longer has all that follows this position`,
   );
 }

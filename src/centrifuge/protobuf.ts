@@ -1,6 +1,6 @@
 /** The encoding Protobuf: each message follows its length. */
 import { type Bytes, fromUtf8 } from "../lib/bytes.ts";
-import { reasonOf } from "../lib/errors.ts";
+import { FlotillaError, reasonOf } from "../lib/errors.ts";
 import type { Frame } from "../protocol/contract.ts";
 import { type BinaryReader, type BinaryWriter, wire } from "../runtime/packages/protobuf.ts";
 import { type Codec, FRAME_COMMANDS_MAX, malformed } from "./codec.ts";
@@ -39,7 +39,7 @@ export const PROTOBUF_CODEC: Codec = {
   command: (one) =>
     decoding(one, (reader) => {
       const body = reader.bytes();
-      if (reader.pos < reader.len) throw new RangeError(`a frame may have ${FRAME_COMMANDS_MAX} commands`);
+      if (reader.pos < reader.len) throw malformed(`a frame may have ${FRAME_COMMANDS_MAX} commands`);
       return decodeMessage(new wire.BinaryReader(body), COMMAND, payloadIn);
     }),
   emulation: (body) => decoding(body, (reader) => decodeMessage(reader, EMULATION, (bytes) => bytes)),
@@ -55,7 +55,7 @@ function decoding(frame: Frame, decode: (reader: BinaryReader) => object): objec
   try {
     return decode(new wire.BinaryReader(frame));
   } catch (thrown) {
-    throw malformed(reasonOf(thrown));
+    throw thrown instanceof FlotillaError ? thrown : malformed(reasonOf(thrown));
   }
 }
 
@@ -70,9 +70,9 @@ function decodeMessage(reader: BinaryReader, { byNumber }: Schema, payload: type
   const fields: Record<string, unknown> = {};
   while (reader.pos < reader.len) {
     const [number, type] = reader.tag(), field = byNumber.get(number);
-    if (type === START_GROUP) throw new RangeError("it has a group");
+    if (type === START_GROUP) throw malformed("it has a group");
     if (field === undefined) reader.skip(type);
-    else if (type !== typeOf(field.kind)) throw new RangeError(`${field.name} has the wire type ${type}`);
+    else if (type !== typeOf(field.kind)) throw malformed(`${field.name} has the wire type ${type}`);
     else if (typeof field.kind === "object" && "map" in field.kind) {
       const entry = {
         byName: new Map(),
@@ -85,7 +85,7 @@ function decodeMessage(reader: BinaryReader, { byNumber }: Schema, payload: type
       ((fields[field.name] ??= []) as unknown[]).push([key, value]);
     } else fields[field.name] = decodeValue(reader, field.kind, payload);
   }
-  if (reader.pos > reader.len) throw new RangeError("it ends within a field");
+  if (reader.pos > reader.len) throw malformed("it ends within a field");
   return fields;
 }
 

@@ -8,7 +8,7 @@ import { VERSION } from "../lib/version.ts";
 import { CLOSE } from "../net/close_codes.ts";
 import type { SocketEvents } from "../net/socket.ts";
 import type { MembersEncoder, Result } from "../protocol/commands.ts";
-import { ERROR, failureOf, Refusal } from "./codes.ts";
+import { failureOf, refusal } from "./codes.ts";
 import type { Gate } from "./gate.ts";
 import type { HeldSocket } from "./held_socket.ts";
 import { messagesIn, positionOf, readHistory, unrecoverable } from "./history.ts";
@@ -155,7 +155,7 @@ export class Session implements SocketEvents {
       };
     }
     if (ping !== undefined) return { ping: {} };
-    throw new Refusal(ERROR.methodNotFound, "this server does not know the command");
+    throw refusal("methodNotFound", "this server does not know the command");
   }
 
   async #history(request: HistoryRequest): Promise<HistoryResult> {

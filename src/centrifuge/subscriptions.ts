@@ -4,7 +4,7 @@ import { checkChannelName } from "../channel/contract.ts";
 import { OrderedNameMap } from "../lib/collections/name_map.ts";
 import { FlotillaError, hasCode, shown } from "../lib/errors.ts";
 import { Scheduler } from "../load/scheduler.ts";
-import { ERROR, Refusal, UNSUBSCRIBE } from "./codes.ts";
+import { refusal, UNSUBSCRIBE } from "./codes.ts";
 import type { Gate, Place } from "./gate.ts";
 import type { IdentifyToken, Link } from "./link.ts";
 import { channelOf, INBOX, infoOf } from "./pushes.ts";
@@ -71,10 +71,7 @@ export class Subscriptions {
       const since = this.#link.serving.clock.now(), known = gate.placeOf(audience);
       checkSupported(request);
       if (known?.isServers === true || channel === INBOX) {
-        throw new Refusal(
-          ERROR.alreadySubscribed,
-          `the server has subscribed this client to ${shown(channel)}`,
-        );
+        throw refusal("alreadySubscribed", `the server has subscribed this client to ${shown(channel)}`);
       }
       const place = known ?? gate.add(audience, false);
       gate.close(place);

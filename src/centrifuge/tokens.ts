@@ -5,7 +5,7 @@ import { infoOf } from "../channel/member_info.ts";
 import { FlotillaError, shown } from "../lib/errors.ts";
 import { isPlainObject } from "../lib/plain_object.ts";
 import { EXPIRED } from "../net/close_codes.ts";
-import { ERROR, Refusal } from "./codes.ts";
+import { refusal } from "./codes.ts";
 import type { Lifetime } from "./schema.ts";
 
 /** The SDKs ask for a new token when the `ttl` is over. So it ends this many ms early, or halfway for a short token. */
@@ -37,7 +37,7 @@ export function permitOf(admission: Admission, channel: string, own: Identity): 
   const cannot = `cannot subscribe to channel ${shown(channel)}`;
   if (!admission.admitted) {
     if (admission.reason === EXPIRED) {
-      throw new Refusal(ERROR.tokenExpired, `${cannot}: its token has expired`);
+      throw refusal("tokenExpired", `${cannot}: its token has expired`);
     }
     if (admission.kind !== "handler-failed") {
       throw new FlotillaError("unauthorized", `${cannot}: its token is invalid`);

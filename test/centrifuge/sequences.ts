@@ -103,6 +103,7 @@ export function sequences(storeOf) {
       const both = [await (await ann.connect()).join("brief"), (await bob.connect()).seen],
         room = site.clusters[0].channel("brief");
       await publishAll(room, [1, 2, 3]);
+      for (const seen of both) await seen.has(3);
       await expire(site.clusters[0], "brief");
       await publishAll(room, [4]);
       for (const seen of both) await seen.has(4);
@@ -111,7 +112,7 @@ export function sequences(storeOf) {
       await Promise.all([ann.connect(), bob.connect()]);
       for (const seen of both) {
         await seen.has(8);
-        expect([seen.data, recoveries(seen).includes(false)]).toEqual([range(1, 9), false]);
+        expect([seen.data, recoveries(seen).at(-1)]).toEqual([range(1, 9), true]);
       }
     },
     TEST_MS,

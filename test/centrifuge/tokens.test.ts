@@ -33,12 +33,13 @@ test("a subscription's token grants that subscription to its user, and nothing e
     bob.follow("room:2", { token: "junk" }),
   ];
   refused.push(ann.follow("room:3", { token: await sign({ sub: "ann", channels: RIGHTS }) }));
-  for (const each of refused) await each.has(1, "unsubscribed");
-  expect(refused.map(({ unsubscribed }) => unsubscribed[0].code)).toEqual([103, 103, 103, 103, 103]);
+  await until("all answers", () => refused.every(({ sub }) => sub.state !== "subscribing"));
+  expect(refused.map(({ unsubscribed }) => unsubscribed[0]?.code)).toEqual([103, 103, 103, 103, 103]);
 
   using raw = await rawClient(node);
   raw.send({ id: 1, connect: { token } });
-  expect((await raw.closed).code).toBe(3500);
+  expect(await Promise.race([raw.closed, new Promise((resolve) => raw.socket.onmessage = resolve)]))
+    .toMatchObject({ code: 3500 });
   expect((await failureOf(site.client(node, { token }))).cause.code).toBe(4001);
   expect(
     (await fetch(`${node.listener.url}/logs/a`, { headers: { authorization: `Bearer ${token}` } }).then((

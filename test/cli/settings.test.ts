@@ -166,6 +166,22 @@ describe("--config", () => {
   });
 });
 
+test("--centrifuge implies --http-clients, and a flag wins over the file", () => {
+  const of = (...args) => {
+    const { centrifuge, serve } = optionsOf(...args);
+    return [centrifuge, serve.httpClients];
+  };
+  const file = { centrifuge: { pushJoinLeave: ["a"] } };
+  expect([of({}), of({ centrifuge: true }), of({ centrifuge: true, httpClients: false })]).toEqual([
+    [undefined, undefined],
+    [{}, true],
+    [{}, false],
+  ]);
+  expect([of({ pushJoinLeave: ["b"] }, file), of({ centrifuge: false }, file)]).toEqual([[{
+    pushJoinLeave: ["b"],
+  }, true], [undefined, undefined]]);
+});
+
 test("--check shows no secret", () => {
   const printed = withoutSecrets(optionsOf({
     secret: [SECRET],

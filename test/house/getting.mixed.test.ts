@@ -98,6 +98,7 @@ describe("the npm package", () => {
   test("the npm package does not install broker clients or native addons", () => {
     const installed = readdirSync(join(project.path, "node_modules")).filter((name) => !name.startsWith("."));
     expect(installed.sort()).toEqual([
+      "@bufbuild",
       "@hono",
       "@opentelemetry",
       "@prometheus-io",

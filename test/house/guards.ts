@@ -35,6 +35,22 @@ export const GUARDS: readonly Guard[] = [
   },
   // --- Authentication and rights ---
   {
+    harm: "a subscription's token signs in",
+    file: "src/centrifuge/tokens.ts",
+    guard: 'if ((channel ?? "") !== "") return null;',
+    instead: "",
+    testFile: "test/centrifuge/tokens.test.ts",
+    testName: "a subscription's token grants that subscription to its user, and nothing else",
+  },
+  {
+    harm: "a subscription's token works for another user",
+    file: "src/centrifuge/tokens.ts",
+    guard: " || userId !== own.userId",
+    instead: "",
+    testFile: "test/centrifuge/tokens.test.ts",
+    testName: "a subscription's token grants that subscription to its user, and nothing else",
+  },
+  {
     harm: "another user takes a moving client's connection over with a stolen ticket",
     file: "src/cluster/departures.ts",
     guard: "if (!isSameUser(redemption, { userId, givenId })) throw invalidTicket();",

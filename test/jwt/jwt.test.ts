@@ -69,7 +69,7 @@ test.each([
   ["not valid yet", () => sign({ sub: "ann", aud: "chat", iss: "us", nbf: inSeconds(600) }), "nbf"],
   [
     "with rights as a list",
-    () => sign({ sub: "ann", aud: "chat", iss: "us", channels: ["room:1"] }),
+    () => sign({ sub: "ann", aud: "chat", iss: "us", channels: ["room:*"] }),
     "must map patterns",
   ],
   [

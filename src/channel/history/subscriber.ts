@@ -3,6 +3,7 @@ import { MESSAGE_MEMORY_BYTES, type Outbox } from "../../connection/outbox.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { FlotillaError } from "../../lib/errors.ts";
 import { OUTAGE_MS } from "../../lib/limits.ts";
+import { countOf } from "../../lib/offset.ts";
 import { withoutDetails } from "../../log/refusals.ts";
 import { type Frame, sizeOf } from "../../protocol/contract.ts";
 import type { Position } from "../../protocol/values.ts";
@@ -117,7 +118,8 @@ export class Subscriber implements Follower {
     if (gate !== undefined) {
       if (!isGap) return;
       this.end();
-      gate.missed(this.feed.audience, step.isMereDoubt === true ? start : tail);
+      // A client that has fallen behind would not catch up with what is left. That of a new history is all news.
+      gate.missed(this.feed.audience, step.isMereDoubt === true || countOf(start) === 0 ? start : tail);
     } else if (histories !== undefined) this.#tell({ from, to: start, tail, token: 0, isGap });
     else if (publication !== undefined && isGap && step.isMereDoubt !== true) this.#outbox.overrun();
   }
