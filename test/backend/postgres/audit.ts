@@ -81,7 +81,7 @@ export class Audit {
       numbers.add(number);
     }
     const lost = [...said.values()]
-      .filter(({ number, offset }) => offset !== undefined && !deleted.has(number) && !numbers.has(number));
+      .filter(({ number, isAcknowledged }) => isAcknowledged && !deleted.has(number) && !numbers.has(number));
     expect({ lost }).toEqual({ lost: [] });
   }
 

@@ -22,11 +22,24 @@ export function nodeFaults(fleet, dice) {
   };
 }
 
-export function postgresFaults(postgres, dice) {
+export function postgresFaults(postgres, tables, dice) {
   const restart = (mode) => postgres.stop(mode).then(() => dice.pause(0, 3_000)).then(() => postgres.start());
   return {
     postgresRestarts: () => restart("fast"),
-    postgresCrashes: () => restart("immediate"),
+    /** Commits are written, and then wait for a standby that does not exist. So the crash loses their answers. */
+    async postgresCrashes() {
+      await tables.insist("ALTER SYSTEM SET synchronous_standby_names = 'absent'");
+      await tables.insist("SELECT pg_reload_conf()");
+      await dice.pause(1_000, 2_000);
+      await tables.insist("ALTER SYSTEM RESET synchronous_standby_names");
+      await restart("immediate");
+    },
+    /** The relay publishes a row, and then rolls back. */
+    async relayFailures() {
+      await tables.insist("INSERT INTO refusing DEFAULT VALUES");
+      await dice.pause(1_000, 3_000);
+      await tables.insist("DELETE FROM refusing");
+    },
     /** Some last longer than the example's `query_timeout`. */
     async postgresFreezes() {
       postgres.freeze();

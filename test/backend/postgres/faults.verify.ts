@@ -71,7 +71,10 @@ test.each(STORES)(
     };
     const { deploys, ...kills } = nodeFaults(fleet, dice.fork());
     const crash = dealt(kills), deploy = dealt({ deploys });
-    const ofBackends = [dealt(postgresFaults(postgres, dice.fork())), dealt(hookFaults(hook, dice.fork()))];
+    const ofBackends = [
+      dealt(postgresFaults(postgres, tables, dice.fork())),
+      dealt(hookFaults(hook, dice.fork())),
+    ];
     const activities = [
       paced(5, 45, (own) => users.say(own)),
       paced(100, 900, (own) => users.deleteOne(own)),
@@ -105,6 +108,7 @@ test.each(STORES)(
         deleted: users.deleted.size,
         lateCommits: announcer.late,
         rollbacks: announcer.rolledBack.size,
+        postgresRepeats: (await tables.rows("TABLE repeats")).length,
         webhookRepeats: hook.repeats,
         ...counts,
       });

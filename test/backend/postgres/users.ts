@@ -12,7 +12,7 @@ const VISITORS = ["eve", "fay", "gus", "hal", "Änn O'Neil", "joe"];
 const TABS_MAX = 3;
 
 export class Users {
-  /** The messages that a client has tried to publish, by their number: `room`, `userId`, `data`, and later `offset`. */
+  /** The messages that a client has tried to publish, by their number. */
   said = new Map();
   /** The numbers of the deleted messages. */
   deleted = new Set();
@@ -54,7 +54,8 @@ export class Users {
     const message = { number, room, userId, data };
     this.said.set(number, message);
     const call = client.channel(room).publish(data).then(({ offset }) => {
-      message.offset = offset;
+      // The offset may be missing if the SDK had to repeat the publication.
+      Object.assign(message, { isAcknowledged: true }, offset && { offset });
       this.counts.acknowledged++;
     }, () => this.counts.unacknowledged++).finally(() => this.#pending.delete(call));
     this.#pending.add(call);
