@@ -69,8 +69,9 @@ test.each(STORES)(
         return faults[name]();
       });
     };
-    const { deploys, ...kills } = nodeFaults(fleet, dice.fork());
-    const crash = dealt(kills), deploy = dealt({ deploys });
+    const { deploys, killsOfAll, ...kills } = nodeFaults(fleet, dice.fork());
+    // Nobody stays connected when all nodes are killed, so that has rounds of its own.
+    const deploy = dealt({ deploys }), ofNodes = [dealt(kills), deploy, dealt({ killsOfAll }), deploy];
     const ofBackends = [
       dealt(postgresFaults(postgres, tables, dice.fork())),
       dealt(hookFaults(hook, dice.fork())),
@@ -88,9 +89,9 @@ test.each(STORES)(
       await users.arrive(dice);
       let chatMs = 0;
       for (let round = 0; round < ROUNDS; round++) {
-        const hasCrashes = round % 2 === 0, startedAt = performance.now();
-        users.newRound(hasCrashes);
-        await runRound(SECONDS * 1_000 / ROUNDS, [hasCrashes ? crash : deploy, ...ofBackends], activities);
+        const fault = ofNodes[round % ofNodes.length], startedAt = performance.now();
+        users.newRound(fault !== deploy);
+        await runRound(SECONDS * 1_000 / ROUNDS, [fault, ...ofBackends], activities);
         chatMs += performance.now() - startedAt;
         await audit.checkpoint();
       }
