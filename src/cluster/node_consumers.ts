@@ -7,7 +7,7 @@ import type { ResolvedOptions } from "./options.ts";
 export function nodeConsumers(
   logs: NodeLogs,
   { forConsumers: audiences }: Channels,
-  { nodeId, guest, peerTimeoutMs, clock, random, logger }: ResolvedOptions,
+  { nodeId, guest, dataDir, engine, logs: given, peerTimeoutMs, clock, random, logger }: ResolvedOptions,
   node: { hasJoined(): boolean; joined(): Promise<unknown> },
 ): Consumers {
   return new Consumers({
@@ -17,6 +17,7 @@ export function nodeConsumers(
     random,
     logger,
     isGuest: guest,
+    isVolatile: !guest && (dataDir ?? engine) === undefined && (given.store ?? "embedded") === "embedded",
     timeoutMs: peerTimeoutMs,
     store: logs.store,
     views: logs.archive.backlogs,

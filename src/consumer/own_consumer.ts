@@ -3,7 +3,7 @@ import { FlotillaError, hasCode, reasonOf, shown } from "../lib/errors.ts";
 import { BOARD, QUIETLY } from "../log/backlogs.ts";
 import { Bell } from "./bell.ts";
 import { type Context, randomId, tellGap } from "./context.ts";
-import { CONSUMER, Notes } from "./notes.ts";
+import { type Card, CONSUMER, Notes } from "./notes.ts";
 import type { Roster } from "./roster.ts";
 import { Runner, type Task } from "./runner.ts";
 
@@ -51,6 +51,14 @@ export class OwnConsumer {
   /** Whether the store has this node's terms. During a deploy, it may have those of another release. */
   get isCurrent(): boolean {
     return this.#roster.notes.consumers.get(this.name)?.terms === this.terms;
+  }
+
+  /** The cause of a failure may be on this node alone. So it steps back for a node that has none. */
+  get wantsLease(): boolean {
+    const isFit = ({ runs }: Card): boolean =>
+      runs.some(([name, failure]) => name === this.name && failure === null);
+    const { notes, card } = this.#roster;
+    return !this.runner.isStuck || ![...notes.cards.values()].some((each) => each !== card && isFit(each));
   }
 
   /** Must be called after each look at the board. */

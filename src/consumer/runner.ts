@@ -19,6 +19,8 @@ const ROUND_MS_MAX = 1_000;
 const PACE_MS = { min: 20, shard: 2 };
 /** The pause after a failure of the handler, in ms. It doubles with each further one. */
 export const FAILURE_PAUSE_MS = { first: 250, max: 30_000 } as const;
+/** From this pause on, another node should try, and this one again once its failure is so old. In ms. */
+const STUCK_MS = { pause: 2_000, forgotten: 60_000 };
 const BATCH_GROWTH = 1.25;
 const STORE_PAUSE_MS = 500;
 /** After so many ms, the runner reads all shards, in case a notice was lost. */
@@ -76,6 +78,7 @@ export class Runner {
   /** Must be called when `mayRun()` or the number of shards may have changed. */
   review(shards: number): void {
     const mayRun = this.#task.mayRun();
+    if (!mayRun && this.#context.clock.now() > this.#dueAt + STUCK_MS.forgotten) this.failure = null;
     if (!mayRun || this.#tenure?.shards !== shards) this.interrupt();
     if (!mayRun || this.#tenure !== undefined || this.#isFinishing) return;
     const due = new Set<number>(),
@@ -88,6 +91,11 @@ export class Runner {
     );
     this.#tenure = { shards, end: new AbortController(), unwatch, due, cursors: new Map(), rereadAt: 0 };
     this.#bell.ring();
+  }
+
+  /** Whether the handler has failed several times in a row. */
+  get isStuck(): boolean {
+    return this.failure !== null && this.#pauseMs >= STUCK_MS.pause;
   }
 
   /** Stops waiting for the current call of the handler. */

@@ -26,6 +26,7 @@ test.skipIf(withoutPython)(
       ...commandFor("node", `${ROOT}/cli/main.ts`, [
         "serve",
         `--config=${EXAMPLE}/flotilla.jsonc`,
+        `--data-dir=${folder.path}/data`,
         "--port=0",
         "--api-token=token",
         `--backend-url=${backend}/calls`,

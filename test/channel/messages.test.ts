@@ -120,3 +120,13 @@ test("a reader that falls out of the history gets what it has read ahead, and th
   })());
   expect([error.code, got]).toEqual(["compacted", numbers(0, got.length)]);
 });
+
+test("messages() of a history may begin long before the node starts", async () => {
+  const cluster = createCluster({ ...OPTIONS, logger: silentLogger });
+  const room = cluster.channel("room:1"), first = room.messages({ after: OFFSET.replace(/1/g, "0") }).next();
+  await new Promise((resolve) => setTimeout(resolve, 20));
+  await cluster.start();
+  await room.publish("hello");
+  expect((await first).value.data).toBe("hello");
+  await cluster.shutdown();
+});

@@ -332,6 +332,39 @@ describe("consumers in the embedded store alone", () => {
     expect(backend.lines).toEqual(["online ann", "offline ann"]);
   }, TEST_MS);
 
+  test("a node whose handler keeps failing leaves the consumer to one whose handler works", async () => {
+    await using site = await EmbeddedSite.open(2);
+    const backends = site.running.map(() => new Backend(site));
+    await site.settle(
+      Promise.all(
+        site.running.map(({ cluster }, at) =>
+          cluster.consume("archive", MESSAGES, backends[at].handler).ready
+        ),
+      ),
+    );
+    await site.pass(3_000);
+    const first = site.running.findIndex(({ cluster }) =>
+      cluster.nodeId === site.any.serving.consumers.known[0].nodeId
+    );
+    for (const [text, broken] of [["one", first], ["two", 1 - first]]) {
+      backends.forEach((backend, at) => backend.isDown = at === broken);
+      await site.settle(site.any.channel("room:1").publish(text));
+      await site.pass(90_000);
+      expect(backends[1 - broken].lines).toEqual([`message room:1 ${text}`]);
+    }
+  }, TEST_MS);
+
+  test("an erasure that is refused leaves the backlog alone", async () => {
+    await using site = await EmbeddedSite.open(1);
+    const backend = await site.consume(MESSAGES, "archive", true), live = site.any.channel("live");
+    await site.settle(live.publish("kept"));
+    await site.pass(1_000);
+    expect((await failureOf(site.settle(live.clearHistory()))).code).toBe("unsupported");
+    backend.isDown = false;
+    await backend.heard(1);
+    expect(backend.lines).toEqual(["message live kept"]);
+  }, TEST_MS);
+
   test("a backend that refuses long batches still catches up after an outage", async () => {
     await using site = await EmbeddedSite.open(1);
     const backend = Object.assign(new Backend(site), { isDown: true }), texts = numbers(0, 3_000);

@@ -104,6 +104,9 @@ export class Eraser {
     const { logs, joined, demand } = this.#context;
     await joined();
     logs.demandUpkeep(action);
+    const query = { direction: "backward", limit: 0, bytesMax: 0, isFresh: true } as const;
+    // A history whose option was removed can still be erased.
+    if ((await logs.store.read(logNameOf(audience), query)).info === undefined) demand(audience);
     // This comes first, because only the edit makes the store remove the traces of what a consumer has just handled.
     if (isChannel(audience)) {
       await this.#context.redact?.({
@@ -111,9 +114,7 @@ export class Eraser {
         offset: edit.kind === "erase" ? edit.offsets[0] : undefined,
       });
     }
-    const { outcome, deleted = 0 } = await logs.store.write(logNameOf(audience), edit);
-    // A history whose option was removed can still be erased.
-    if (outcome === "not-found") demand(audience);
+    const { deleted = 0 } = await logs.store.write(logNameOf(audience), edit);
     return await this.#finish(deleted, (former) => former.#edit(audience, edit, action));
   }
 

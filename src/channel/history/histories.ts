@@ -208,9 +208,7 @@ export class Histories {
         });
       },
     };
-    const end = (): Promise<Step> =>
-      this.#isStarted ? feed.positions.end(since) : this.#started.promise.then(end);
-    void feed.insist(end, () => isWanted)
+    void feed.insist(() => this.whenStarted(() => feed.positions.end(since)), () => isWanted)
       .then((step) => step !== undefined && isWanted && feed.place(follower, step.start, step));
     return () => {
       if (!isWanted) return;
@@ -218,6 +216,11 @@ export class Histories {
       feed.remove(follower);
       this.#release(feed);
     };
+  }
+
+  /** Calls `read` now, or as soon as the store has started. */
+  whenStarted(read: () => Promise<Step>): Promise<Step> {
+    return this.#isStarted ? read() : this.#started.promise.then(read);
   }
 
   /** Returns the feed of a history, until `release` is called once. Returns undefined if the audience has none. */

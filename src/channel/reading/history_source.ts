@@ -3,6 +3,7 @@ import { hasCode } from "../../lib/errors.ts";
 import type { Unsubscribe } from "../../lib/events.ts";
 import { dataOf } from "../../log/entry.ts";
 import type { Feed, Follower, Group } from "../history/feed.ts";
+import type { Histories } from "../history/histories.ts";
 import { infoOf, type Page } from "../history/page.ts";
 import type { Step } from "../history/positions.ts";
 import { logNameOf } from "../history/rules.ts";
@@ -27,11 +28,11 @@ export class HistorySource implements Source, Follower {
   }
 
   /** Begins after an offset, or else at the end that the history has at the time `now`, by `Clock.now()`. */
-  async begin(after: string | undefined, now: number): Promise<void> {
+  async begin(after: string | undefined, now: number, store: Pick<Histories, "whenStarted">): Promise<void> {
     const { positions } = this.#feed;
     let fault: unknown;
     const step = await this.#feed.insist(
-      () => after === undefined ? positions.end(now) : positions.after(after, 0),
+      () => store.whenStarted(() => after === undefined ? positions.end(now) : positions.after(after, 0)),
       () => this.#isWanted,
       (thrown) => fault = thrown,
     );

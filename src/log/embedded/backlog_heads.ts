@@ -53,7 +53,7 @@ export function claimName({ kind, channel, text }: EventFields): string {
   return `${CLAIM_PREFIX}${kind.toLowerCase()}${text}\0${channel}`;
 }
 
-export function arrivalOf({ name }: Head): EventFields {
+export function arrivalOf({ name }: Pick<Head, "name">): EventFields {
   const at = CLAIM_PREFIX.length, end = name.indexOf("\0");
   return { kind: name.charAt(at), text: name.slice(at + 1, end), channel: name.slice(end + 1) };
 }

@@ -12,7 +12,7 @@ import {
   type StoredEvent,
 } from "../backlogs.ts";
 import { isMessage } from "../deletions.ts";
-import { claimsIn, consumerOf, holdersOf, notesOf, positionOf, sizeOf } from "./backlog_heads.ts";
+import { consumerOf, notesOf, positionOf, sizeOf } from "./backlog_heads.ts";
 import type { Topic } from "./calls.ts";
 import { NUMBER, TEXT } from "./codecs.ts";
 import type { LogCopy } from "./copy.ts";
@@ -73,11 +73,10 @@ export function viewsOf(copy: LogCopy): BacklogViews {
     census: ({ withHolders }) =>
       copy.current((table) => {
         demandLogs(table, action);
-        const holders = new Set(withHolders ? claimsIn(table).flatMap(holdersOf) : []);
         return {
           generation: copy.generation,
           backlogs: table.backlogs.map(summaryOf),
-          holders: [...holders],
+          holders: withHolders ? table.claimIndex.holders : [],
         };
       }),
   };

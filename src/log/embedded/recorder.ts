@@ -17,7 +17,7 @@ import { appendDeletion, eraseMessages } from "./erase.ts";
 import { BACKLOG_PREFIX, type Head } from "./head.ts";
 import type { LogTable } from "./table.ts";
 
-const SWEPT_CLAIMS_MAX = 5_000;
+const SWEPT_CLAIMS_MAX = 1_000;
 const SETTINGS = { contentType: "" };
 const DONE: Written = { outcome: "done", offset: "", isClosed: false };
 const UNFINISHED: Written = { ...DONE, outcome: "gap" };
@@ -104,8 +104,8 @@ export class Recorder {
   }
 
   #sweep(holder: string): Written {
-    const held = sorted(claimsIn(this.#table).filter(({ order }) => ` ${order} `.includes(` ${holder} `)));
-    for (const arrival of held.slice(0, SWEPT_CLAIMS_MAX).map(arrivalOf)) {
+    const held = this.#table.claimIndex.heldBy(holder, SWEPT_CLAIMS_MAX + 1);
+    for (const arrival of held.slice(0, SWEPT_CLAIMS_MAX).map((name) => arrivalOf({ name }))) {
       this.#claim({ ...arrival, kind: arrival.kind.toUpperCase() }, holder);
     }
     return held.length > SWEPT_CLAIMS_MAX ? UNFINISHED : DONE;

@@ -10,10 +10,12 @@ import { BOARD } from "../backlogs.ts";
 import { NOTICE, TOMBSTONE } from "../deletions.ts";
 import { isHistory, LINGER_BYTES_MAX, LINGER_MS, type ListQuery, type LogSettings } from "../store.ts";
 import { Blocks, sealed, unsealed } from "./blocks.ts";
+import { ClaimIndex } from "./claim_index.ts";
 import { extended, NUMBER } from "./codecs.ts";
 import { EarlyStops } from "./early_stops.ts";
 import {
   BACKLOG_PREFIX,
+  CLAIM_PREFIX,
   dueAt,
   entryBytesOf,
   type Era,
@@ -99,6 +101,7 @@ export class LogTable {
   /** The backlogs of the consumers, sorted by name. */
   backlogs: readonly Head[] = [];
   readonly onceIndex: OnceIndex;
+  readonly claimIndex: ClaimIndex = new ClaimIndex();
   /** While this is set, it collects the names of the logs that change. */
   changedNames: Set<string> | undefined;
   readonly earlyStops: EarlyStops = new EarlyStops();
@@ -210,6 +213,7 @@ export class LogTable {
   /** The board counts as a log, so that a store that has only consumers is not empty. */
   #count(head: Head, sign: 1 | -1): void {
     if (head.role !== "consumers") this.bytes += sign * entryBytesOf(head);
+    else if (head.name.startsWith(CLAIM_PREFIX)) this.claimIndex[sign > 0 ? "add" : "delete"](head);
     if (head.role === "log" || head.name === BOARD) this.headBytes += sign * headBytesOf(head);
   }
 
@@ -289,6 +293,7 @@ export class LogTable {
     this.hold = this.move = undefined;
     this.backlogs = [];
     this.onceIndex.clear();
+    this.claimIndex.clear();
     this.bytes = this.headBytes = this.#lingeringBytes = 0;
     this.counters = counters;
     for (const head of heads) {
