@@ -85,6 +85,8 @@ export class Claims {
     for (const place of filters.length === 0 ? [] : this.#places.all()) {
       for (const subject of this.#subjectsOf(place)) subject.connections++;
     }
+    // The steward may have reported the departure of those that this node still awaits.
+    for (const [, subject] of wasRemoved ? this.#subjects : []) this.#cancelDeadline(subject);
     this.#stale = new Set(Array.from(this.#subjects, ([, subject]) => subject));
     this.#renewing = this.#stale.values();
     this.#roster.bell.ring();

@@ -144,6 +144,8 @@ export class ServerSocket implements Socket {
   #paused = false;
   /** Whether the socket was paused at any time since the last check. */
   #wasPaused = false;
+  /** A heartbeat must not precede the hello, which waits for `authenticate`. */
+  #hasSent = false;
   /**
    * How many bytes were buffered when closing began. Saved because Bun reports 0 for a closing socket, even
    * if bytes are still unsent.
@@ -202,6 +204,7 @@ export class ServerSocket implements Socket {
   send(data: string | Uint8Array<ArrayBuffer>): boolean {
     if (this.#state !== "open") return false;
     this.#checksSinceSend = 0;
+    this.#hasSent = true;
     this.#downloadBytes += data.length;
     this.#countCompressed(data);
     try {
@@ -464,7 +467,9 @@ export class ServerSocket implements Socket {
     // heartbeat, so that the client knows the server is alive.
     const isOnlyReceiving = this.#checksSinceSend >= CHECKS_UNTIL_PING &&
       this.#silentChecks < this.#checksSinceSend;
-    if ((this.#wasPaused || isOnlyReceiving) && this.#heartbeat !== undefined) this.send(this.#heartbeat);
+    if (this.#hasSent && (this.#wasPaused || isOnlyReceiving) && this.#heartbeat !== undefined) {
+      this.send(this.#heartbeat);
+    }
     this.#wasPaused = this.#paused;
     if (this.#silentChecks < CHECKS_UNTIL_PING) return;
     const cannotPing = this.#silentChecks === CHECKS_UNTIL_PING && !this.#raw.ping();

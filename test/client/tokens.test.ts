@@ -200,3 +200,9 @@ test("a client for one user ends if its first connection is another's", async ()
   await using same = await connect(it.url, { token: "bob/", userId: "bob" });
   expect(same.connected).toBe(true);
 });
+
+test("a node that checks a token for longer than its heartbeat still says hello first", async () => {
+  const authenticate = () => new Promise((resolve) => setTimeout(resolve, 1_200, { userId: "ann" }));
+  await using nodes = await LogNodes.start(1, {}, { authenticate, heartbeatTimeoutMs: 1_000 });
+  expect((await nodes.client(nodes.nodes[0], { token: "t" })).userId).toBe("ann");
+});

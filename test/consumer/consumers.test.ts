@@ -354,6 +354,21 @@ describe("consumers in the embedded store alone", () => {
     }
   }, TEST_MS);
 
+  test(
+    "a user who has left a node that is then cut off does not come online when the node returns",
+    async () => {
+      await using site = await EmbeddedSite.open(3);
+      const backend = await site.consume({ events: ["online", "offline"] }), machine = site.running[2];
+      const bob = site.connect(machine, "bob");
+      await backend.heard(1);
+      bob.close();
+      await site.cutOff(machine, 2 * site.quietMs);
+      await site.pass(2 * site.quietMs);
+      expect(backend.lines).toEqual(["online bob", "offline bob"]);
+    },
+    TEST_MS,
+  );
+
   test("an erasure that is refused leaves the backlog alone", async () => {
     await using site = await EmbeddedSite.open(1);
     const backend = await site.consume(MESSAGES, "archive", true), live = site.any.channel("live");

@@ -25,6 +25,8 @@ const STEPS = {
   "connect without a user": (model) => model.connect(null, [model.pick(ROOMS)]),
   close: (model) => model.close(model.pick(model.clients)),
   async unsubscribe(model) {
+    // It counts at once, and would overtake an arrival that another node has seen in the same moment.
+    await model.site.pass(model.site.leaveDelayMs / 5);
     const client = model.pick(model.clients), name = client?.channels.pop();
     if (name !== undefined) await model.site.settle(client.cluster.channel(name).remove(client.id));
     model.noteAbsences();
