@@ -32,7 +32,7 @@ const EXPORTED = {
   testing: "src/testing",
 };
 /** The entry points that load no prelude, because they also run in browsers or on hosts that are not nodes. */
-const WITHOUT_PRELUDE = ["client", "events", "jwt", "backend", "react", "ai", "ai/react"];
+const WITHOUT_PRELUDE = ["client", "client/http", "events", "jwt", "backend", "react", "ai", "ai/react"];
 
 const options = {
   compilerOptions: {

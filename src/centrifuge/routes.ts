@@ -10,6 +10,7 @@ import type { ServerBindings } from "../sockets/contract.ts";
 import { errorResponse, thrownResponse } from "../sockets/errors.ts";
 import { apiRoute } from "./api.ts";
 import { Handshakes } from "./handshake.ts";
+import { HTTP_PATHS, httpRoutesOf } from "./http_routes.ts";
 import { JSON_CODEC } from "./json.ts";
 import { PROTOBUF_CODEC } from "./protobuf.ts";
 
@@ -18,7 +19,7 @@ const WEBSOCKET = "/connection/websocket";
 const API = "/centrifuge/api";
 const PROTOBUF = "centrifuge-protobuf", SUBPROTOCOLS = [PROTOBUF, "centrifuge-json"];
 
-export const PATHS: readonly string[] = [WEBSOCKET, `${API}/*`];
+export const PATHS: readonly string[] = [WEBSOCKET, `${API}/*`, ...HTTP_PATHS];
 
 export function routesOf(
   cluster: ServedCluster,
@@ -30,6 +31,7 @@ export function routesOf(
   app.onError((thrown) => thrownResponse(thrown, cluster.serving.logger));
   app.get(WEBSOCKET, (c) => refusalOfPage(c, cluster, options) ?? webSocket(c, cluster, handshakes));
   app.post(`${API}/:flotillaMethod`, (c) => api(c, c.req.param("flotillaMethod")));
+  if (options.httpClients === true) app.route("/", httpRoutesOf(cluster, options, handshakes));
   return app;
 }
 

@@ -85,6 +85,7 @@ function settingsOf(options: ConnectOptions): ClientSettings {
     clock: systemClock,
     random: systemJitter,
     WebSocket: (globalThis as { WebSocket?: WebSocketConstructor }).WebSocket,
+    fallback: undefined,
     onConnect: undefined,
     query: undefined,
     signal: undefined,
@@ -109,6 +110,7 @@ function settingsOf(options: ConnectOptions): ClientSettings {
       `cannot connect: tokenIn must be "frame" or "url", not ${shown(tokenIn)}`,
     );
   }
+  if (options.fallback) return { ...settings, WebSocket: options.fallback(settings) };
   if (settings.WebSocket === undefined) {
     throw new FlotillaError(
       "unsupported",

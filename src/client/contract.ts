@@ -51,6 +51,13 @@ export type WebSocketConstructor = new (
   protocols: string[],
 ) => StandardWebSocket & { readonly protocol: string };
 
+/** What `overHttp` is. It returns the class with which one client makes its connections. */
+export type Fallback = (settings: {
+  readonly WebSocket: WebSocketConstructor | undefined;
+  readonly clock: Clock;
+  readonly connectTimeoutMs: number;
+}) => WebSocketConstructor;
+
 /** The part of the Web Storage API that the client uses. The methods may also return promises. */
 export interface OffsetStorage {
   getItem(key: string): unknown;
@@ -128,6 +135,11 @@ export interface ConnectOptions {
    * WebSocket of the npm package `ws` does not do this.
    */
   readonly WebSocket?: WebSocketConstructor | undefined;
+  /**
+   * How to connect if the WebSocket is refused or hangs: `overHttp` of `flotilla/client/http`. The nodes need the option
+   * `httpClients`. Default: only WebSockets are used.
+   */
+  readonly fallback?: Fallback | undefined;
   /**
    * Where the client keeps its position in its user's inbox, for example `localStorage`. Default: nowhere, so each new client
    * gets all that the inbox keeps.

@@ -23,6 +23,7 @@ export type {
   ClientPublishOptions,
   ClientReadOptions,
   ConnectOptions,
+  Fallback,
   FlotillaClient,
   IncomingProgress,
   IncomingStream,

@@ -138,8 +138,11 @@ export interface SubscriptionGate {
   isOpen(audience: string): boolean;
   /** Whether the entries between these offsets are sent. Otherwise the subscriber loses its position. */
   admits(audience: string, from: string, to: string): boolean;
-  /** The subscriber has lost its position, because entries may be missing. The history goes on after `offset`. */
-  missed(audience: string, offset: string): void;
+  /**
+   * The subscriber has lost its position, because entries may be missing. The history goes on after `offset`, or
+   * after `earliest` for a client that also wants what is left of the entries before.
+   */
+  missed(audience: string, offset: string, earliest: string): void;
 }
 
 export interface FeedFrames {

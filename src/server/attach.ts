@@ -132,10 +132,14 @@ export function attach(cluster: ServedCluster, server: HttpServer, options: Atta
   earlyClose.addCluster(cluster);
   const forUpgrades = [path, acceptor?.channelName ?? path, ...pathsOfProtocols(options)];
   const forRequests = [...apiPath === undefined ? [] : [`${apiPath}/*`], ...pathsOfProtocols(options)];
+  const isOfSdk = ({ url = "", method }: IncomingMessage): boolean =>
+    options.httpClients === true && (method === "POST" || method === "OPTIONS") && pathOf(url) === path;
+  const forSockets = options.httpClients === true ? [path, ...pathsOfProtocols(options)] : [];
   let isClosed = false;
   intercept(server, {
     wantsUpgrade: (url) => !isClosed && isAmong(pathOf(url ?? ""), forUpgrades),
-    wantsRequest: (url) => !isClosed && isAmong(pathOf(url ?? ""), forRequests),
+    wantsRequest: (incoming) =>
+      !isClosed && (isAmong(pathOf(incoming.url ?? ""), forRequests) || isOfSdk(incoming)),
     upgrade(incoming, stream, head) {
       // The stream may fail before the handlers are ready. Without a listener, its error would end the
       // process.
@@ -143,7 +147,11 @@ export function attach(cluster: ServedCluster, server: HttpServer, options: Atta
       earlyClose.addStream(stream);
       handle(stream, (handlers) => handlers.upgrade(incoming, stream, head));
     },
-    request: (incoming, outgoing) => handle(incoming, (handlers) => handlers.request(incoming, outgoing)),
+    request(incoming, outgoing) {
+      // Such a response may last as long as a WebSocket. An API below a protocol's path must be waited for.
+      if (forSockets.includes(pathOf(incoming.url ?? ""))) earlyClose.addStream(outgoing);
+      handle(incoming, (handlers) => handlers.request(incoming, outgoing));
+    },
     missed: () =>
       logger.warn(
         "cannot accept a WebSocket that another server has passed on; call attach() before listen()",
@@ -162,7 +170,7 @@ export function attach(cluster: ServedCluster, server: HttpServer, options: Atta
 /** Handles the requests and upgrades that it wants. The application does not see them. */
 interface Interceptor extends Pick<NodeHandlers, "upgrade" | "request"> {
   wantsUpgrade(url: string | undefined): boolean;
-  wantsRequest(url: string | undefined): boolean;
+  wantsRequest(incoming: IncomingMessage): boolean;
   /**
    * Called if an upgrade for Flotilla has bypassed the interceptor. If localhost has two addresses, Fastify's
    * `listen()` starts a second server. If `attach()` runs later, that server still calls the original `emit`.
@@ -186,7 +194,7 @@ function intercept(server: HttpServer, interceptor: Interceptor): void {
   const takerOfUpgrade = (incoming: IncomingMessage): Interceptor | undefined =>
     wantsWebSocket(incoming) ? all.find((each) => each.wantsUpgrade(incoming.url)) : undefined;
   const takerOfRequest = (incoming: IncomingMessage): Interceptor | undefined =>
-    all.find((each) => each.wantsRequest(incoming.url));
+    all.find((each) => each.wantsRequest(incoming));
   server.emit = (event, ...args) => {
     const takerOf = event === "upgrade" ? takerOfUpgrade : event === "request" ? takerOfRequest : undefined;
     const taker = takerOf?.(args[0] as IncomingMessage);

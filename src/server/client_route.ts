@@ -14,7 +14,7 @@ import { shown } from "../lib/errors.ts";
 import { Scheduler } from "../load/scheduler.ts";
 import { NO_EVENTS } from "../net/socket.ts";
 import { RETRY_AFTER } from "../sockets/connection_limiter.ts";
-import type { OpenSocket, RemoteAddress, RequestContext } from "../sockets/contract.ts";
+import type { OpenSocket, RemoteAddress, RequestContext, UpgradeOptions } from "../sockets/contract.ts";
 import { errorResponse } from "../sockets/errors.ts";
 import { negotiate } from "./negotiation.ts";
 import { type HttpContext, requestContext, upgrade, wantsWebSocket } from "./upgrade.ts";
@@ -38,7 +38,6 @@ export function clientRoute(
   const { serving } = cluster;
   return async (c) => {
     const context = requestContext(c);
-    const { headers } = c.req.raw;
     const forPage = refusalOfPage(c, cluster, options);
     if (forPage !== undefined) return forPage;
     // Skips `authenticate` if the request is not a handshake or this server cannot accept WebSockets.
@@ -48,27 +47,43 @@ export function clientRoute(
     }
     const refusal = refusalOfCrowd(serving, context);
     if (refusal !== undefined) return refusal;
-    const { protocol, isMoving, offersToken, subprotocol } = negotiate(
+    const client = await acceptClient(
+      cluster,
+      options,
+      c.req.raw,
+      context,
       c.req.header("sec-websocket-protocol"),
     );
-    const { url } = c.req, { remote } = context;
-    const arrival: Arrival = {
-      url,
-      // Deno cannot read the headers of a request after its upgrade.
-      headers: offersToken ? new Headers(headers) : headers,
-      protocol,
-      token: offersToken ? "frame" : options.authenticate && /[?&]token=/.test(url) ? "url" : undefined,
-      isMoving,
-      remote,
-      messageBytesMax: Math.min(context.messageBytes, serving.messageBytesMax),
-      closeCount: serving.channels.recentCloses.count,
-    };
-    const admit = admitter(cluster, options, arrival, remote);
-    const open: OpenSocket = offersToken && refusalOfUrl(url) === undefined
-      ? (socket) => new SignIn(serving, socket, protocol.signIn, (token) => admit(withToken(arrival, token)))
-      : await admit(c.req.raw);
-    return upgrade(c, open, { ...socketOptions(arrival), protocol: subprotocol });
+    return upgrade(c, client.open, client.options);
   };
+}
+
+/** Resolves with what admits or refuses the client of a handshake that `offers` these subprotocols, whatever carries it. */
+export async function acceptClient(
+  cluster: ServedCluster,
+  options: RouteOptions,
+  request: Request,
+  { remote, messageBytes }: RequestContext,
+  offers: string | undefined,
+): Promise<{ readonly open: OpenSocket; readonly options: UpgradeOptions }> {
+  const { serving } = cluster, { url, headers } = request;
+  const { protocol, isMoving, offersToken, subprotocol } = negotiate(offers);
+  const arrival: Arrival = {
+    url,
+    // Deno cannot read the headers of a request after its upgrade.
+    headers: offersToken ? new Headers(headers) : headers,
+    protocol,
+    token: offersToken ? "frame" : options.authenticate && /[?&]token=/.test(url) ? "url" : undefined,
+    isMoving,
+    remote,
+    messageBytesMax: Math.min(messageBytes, serving.messageBytesMax),
+    closeCount: serving.channels.recentCloses.count,
+  };
+  const admit = admitter(cluster, options, arrival, remote);
+  const open: OpenSocket = offersToken && refusalOfUrl(url) === undefined
+    ? (socket) => new SignIn(serving, socket, protocol.signIn, (token) => admit(withToken(arrival, token)))
+    : await admit(request);
+  return { open, options: { ...socketOptions(arrival), protocol: subprotocol } };
 }
 
 /** Returns the response for a web page that may not be a client. */
@@ -98,16 +113,27 @@ export function admitter(
   arrival: Arrival,
   remote: RemoteAddress,
 ): (request: Request) => Promise<OpenSocket> {
-  const { serving } = cluster, scheduler = Scheduler.of(serving.clock);
+  const { serving } = cluster;
   const identifyAgain = renewer(serving, options, remote, arrival.token === "frame");
-  return async (request) => {
-    const admission = await identify(request, remote, serving, options.authenticate);
-    // A stalled `authenticate` may answer thousands of clients together, and they enter their identity's channels at once.
-    const subscriptions = admission.admitted ? Object.keys(admission.identity.channels ?? {}).length : 0;
-    // All handshakes have one owner, so that a crowd of them cannot delay a renewal until the credentials expire.
-    if (subscriptions > 0) await scheduler.admit("request", serving, subscriptions * JOIN_STEPS);
-    return opener(cluster, options, admission, arrival, identifyAgain);
-  };
+  return async (request) =>
+    opener(cluster, options, await pacedAdmission(serving, options, request, remote), arrival, identifyAgain);
+}
+
+/** Authenticates a handshake, and waits until the node has time for the channels of its identity. */
+export async function pacedAdmission(
+  serving: Serving,
+  { authenticate }: RouteOptions,
+  request: Request,
+  remote: RemoteAddress,
+): Promise<Admission> {
+  const admission = await identify(request, remote, serving, authenticate);
+  // A stalled `authenticate` may answer thousands of clients together, and they enter their identity's channels at once.
+  const subscriptions = admission.admitted ? Object.keys(admission.identity.channels ?? {}).length : 0;
+  // All handshakes have one owner, so that a crowd of them cannot delay a renewal until the credentials expire.
+  if (subscriptions > 0) {
+    await Scheduler.of(serving.clock).admit("request", serving, subscriptions * JOIN_STEPS);
+  }
+  return admission;
 }
 
 /** Returns the function that authenticates renewals. It lives as long as the client, so it must not know the handshake. */
@@ -123,7 +149,12 @@ function renewer(
 }
 
 /** Whether the request comes from no web page, or from one that may be a client. */
-export function isPageAllowed(c: HttpContext, cluster: ServedCluster, options: RouteOptions): boolean {
+export function isPageAllowed(
+  c: HttpContext,
+  cluster: ServedCluster,
+  options: RouteOptions,
+  headers: Headers = c.req.raw.headers,
+): boolean {
   const loopbackOnly = requestContext(c)?.loopbackOnly ?? false;
   const own = {
     // Computed lazily: collecting the URLs of all nodes takes time, and few requests need them.
@@ -133,7 +164,7 @@ export function isPageAllowed(c: HttpContext, cluster: ServedCluster, options: R
     loopbackAllowed: cluster.serving.dev,
     anyHostAllowed: options.authenticate !== undefined || !loopbackOnly,
   };
-  return originAllowed(c.req.raw.headers, options.origins ?? [], own);
+  return originAllowed(headers, options.origins ?? [], own);
 }
 
 function outOfMemory(): Response {

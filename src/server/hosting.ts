@@ -54,6 +54,8 @@ interface Host {
   /** Whether the server is known to use TLS. */
   readonly usesTls: boolean;
   readonly loopbackOnly: boolean;
+  /** See `Carrier`. `Deno.serve` cannot do that. */
+  readonly cut?: () => void;
   /** Upgrades a request. Returns undefined if that is impossible, for example because the client has gone. */
   upgrade(
     wanted: WantedUpgrade,
@@ -113,6 +115,7 @@ export function hosting(
       request,
       host.from,
       pathOf(request.url),
+      { sockets, ...host.cut && { cut: host.cut } },
     );
     // Clears `c.res` first. Otherwise Hono would copy the new response, and only the original object can
     // complete the upgrade.
@@ -160,6 +163,7 @@ function hostOf(c: HttpContext, clock: Clock): Host | undefined {
       port: bun.port,
       usesTls: request.url.startsWith("https:"),
       loopbackOnly: isLoopback(bun.hostname),
+      cut: () => bun.timeout(request, 1),
       upgrade: (wanted, sockets) => upgradeOnBun(bun, request, wanted, sockets),
     };
   }

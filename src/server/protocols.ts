@@ -3,6 +3,8 @@ import type { Identity, RouteOptions, ServedCluster } from "../gateway/serving.t
 import type { HonoApp } from "../runtime/packages/hono.ts";
 import type { ServerBindings } from "../sockets/contract.ts";
 
+export const EVENTS_PATH = "/events";
+
 /** What `centrifuge()` returns. Applications only pass it on. */
 export interface ServedProtocol {
   /** The paths of its routes. One that ends with `/*` stands for all below it. */
@@ -37,9 +39,9 @@ export function withProtocols<Options extends ClientRouteOptions>(options: Optio
   };
 }
 
-/** The paths that only the `protocols` have. */
-export function pathsOfProtocols({ protocols = [] }: ClientRouteOptions): string[] {
-  return protocols.flatMap(({ paths }) => paths);
+/** The paths that only the `protocols` and `httpClients` have. */
+export function pathsOfProtocols({ protocols = [], httpClients }: ClientRouteOptions): string[] {
+  return [...protocols.flatMap(({ paths }) => paths), ...httpClients === true ? [EVENTS_PATH] : []];
 }
 
 /** Whether one of `paths` stands for `path`: see `ServedProtocol.paths`. */

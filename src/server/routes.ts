@@ -17,6 +17,7 @@ import type { ClientOptions, ServerBindings } from "../sockets/contract.ts";
 import { refuseOtherMachines } from "./dev.ts";
 import { errorResponse, thrownResponse } from "../sockets/errors.ts";
 import { hosting, hostingProblem } from "./hosting.ts";
+import { httpClientRoutes } from "./http_clients/routes.ts";
 import { CLIENT_RULES } from "../sockets/listen.ts";
 import { LogRoute } from "./logs/route.ts";
 import { nodeRoute } from "./nodes.ts";
@@ -103,6 +104,7 @@ export const HOSTED_RULES: OptionRules<HostedOptions> = { ...ROUTE_RULES, ...CLI
  * also call `attach()`. Middleware in front of the routes may refuse any request, including upgrades.
  *
  * - `GET /ws`: clients
+ * - `POST /ws` and `GET /events`: clients without WebSockets, with `httpClients`
  * - `GET <channelName>`: other nodes, unless they communicate through a broker
  * - `GET /healthz`: 200 while the process runs
  * - `GET /readyz`: 200 while `cluster.ready`, otherwise 503 with the reasons
@@ -141,6 +143,7 @@ export function clientRoutes(cluster: ServedCluster, options: ClientRouteOptions
     app.use(each, refuseOtherMachines(cluster.serving));
   }
   app.get(path, clientRoute(cluster, withProtocols(options)));
+  if (options.httpClients === true) app.route("/", httpClientRoutes(cluster, withProtocols(options), path));
   for (const protocol of options.protocols ?? []) app.route("/", protocol.routes(cluster, options));
   return app;
 }

@@ -98,7 +98,8 @@ export function listenOnBun(settings: ListenSettings): AdapterServer {
       fetch: withoutTimeout(settings.clock, async (given, server) => {
         const pause = admitRequest();
         if (pause !== undefined) await pause;
-        if (isClosing) return closingResponse();
+        // An `EventSource` would give up for good after a 503. Its route tells it to come back.
+        if (isClosing && given.headers.get("accept") !== "text/event-stream") return closingResponse();
         if (hasLongHost(given.headers.get("host"))) return invalidUrl();
         const request = given.url.startsWith("/") ? withHost(given) : given;
         if (!URL.canParse(request.url)) return invalidUrl();
@@ -120,6 +121,7 @@ export function listenOnBun(settings: ListenSettings): AdapterServer {
           upload?.request ?? request,
           server.requestIP(given),
           path,
+          { sockets, cut: () => cutRequest(server, given) },
         );
         if (answer.kind === "response") {
           return upload === undefined ? answer.response : await upload.last(answer.response);
@@ -170,6 +172,14 @@ export function listenOnBun(settings: ListenSettings): AdapterServer {
   };
 }
 
+const cutRequests = new WeakSet<Request>();
+
+/** Bun cannot close the connection of a request, but its idle timeout does so within four seconds. */
+function cutRequest(server: BunServer, request: Request): void {
+  cutRequests.add(request);
+  server.timeout(request, 1);
+}
+
 /**
  * Suspends a connection's idle timeout until the response has been sent. If the timeout stayed off, a client could
  * keep a file descriptor forever by never finishing its next request.
@@ -178,7 +188,7 @@ function withoutTimeout(clock: Clock, fetch: BunServeOptions["fetch"]): BunServe
   return (request, server) => {
     // Bun has no event for the end of a response. Once the response has ended, `requestIP()` returns null.
     const restart = (nextMs: number): void => {
-      if (server.requestIP(request) === null) return;
+      if (server.requestIP(request) === null || cutRequests.has(request)) return;
       server.timeout(request, KEEP_ALIVE_MS / 1_000);
       clock.timer(nextMs, () => restart(RESTART_MS));
     };

@@ -22,6 +22,9 @@ import type { Clock } from "../lib/clock.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { Socket, SocketEvents } from "../net/socket.ts";
 import type { TlsFiles } from "../net/tls_files.ts";
+import type { HttpFraming } from "../protocol/http.ts";
+import type { Inlet } from "./inlet.ts";
+import type { PostedBodies } from "./posted_bodies.ts";
 import type { Proxies, RemoteAddress } from "./client_address.ts";
 import type { ResolvedLimits, ServerLimits } from "./limits.ts";
 
@@ -32,6 +35,9 @@ export type { RemoteAddress };
  * closes with 1011.
  */
 export type OpenSocket = (socket: Socket) => SocketEvents;
+
+/** Like `OpenSocket`, for a socket over HTTP. `inlet` takes the client's POSTs, if it can make any. */
+export type OpenHttpSocket = (socket: Socket, inlet: Inlet | undefined) => SocketEvents;
 
 export interface UpgradeOptions {
   /**
@@ -78,6 +84,13 @@ export interface RequestContext {
    * handler returns that response or a copy of it. Headers that middleware adds are not sent.
    */
   upgrade(open: OpenSocket, options: UpgradeOptions): Response;
+  /**
+   * Like `upgrade()`, without a WebSocket: returns a response that carries the socket's messages. The socket opens only if
+   * the request handler returns that response or a copy of it.
+   */
+  stream(open: OpenHttpSocket, options: UpgradeOptions, framing: HttpFraming): Response;
+  /** Reads the POSTs of clients within `limits.unfinishedBytes`. */
+  readonly bodies: PostedBodies;
 }
 
 /** Hono's `env` for apps that `listen()` serves. */

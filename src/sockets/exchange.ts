@@ -11,6 +11,7 @@ import type {
 } from "./contract.ts";
 import { errorResponse } from "./errors.ts";
 import type { ConnectionLimiter, Visit } from "./connection_limiter.ts";
+import { type Carrier, HttpSocket, STREAM_HEADERS } from "./http_socket.ts";
 import { isPlainPath } from "./plain_path.ts";
 
 /**
@@ -44,6 +45,8 @@ export interface TcpEnd {
  * the response.
  */
 const MARK = "x-flotilla-upgrade";
+/** This header marks a response that carries a socket. */
+const STREAM_MARK = "flotilla-stream";
 const VERSION = "13";
 /** The key of a handshake: 16 bytes in base64. */
 const KEY = /^[A-Za-z0-9+/]{22}==$/;
@@ -65,12 +68,14 @@ export async function exchange(
   request: Request,
   from: TcpEnd | null,
   path: string | undefined,
+  carrier: Carrier,
 ): Promise<Answer> {
   if (path === undefined || !isPlainPath(path)) {
     return { kind: "response", response: ambiguousPath() };
   }
   let wanted: WantedUpgrade | undefined;
   let visit: Visit | undefined;
+  let startStream: (() => void) | undefined;
   const context: RequestContext = {
     remote: settings.proxies.clientOf(remoteAddress(from), request.headers),
     usesTls: settings.usesTls,
@@ -90,10 +95,27 @@ export async function exchange(
       wanted = { ...options, open, messageBytesMax, visit };
       return new Response(null, { status: 200, headers: { [MARK]: "1" } });
     },
+    stream(open, options, framing) {
+      const refusal = context.refusal();
+      if (refusal !== undefined) return refusal;
+      const socket = new HttpSocket(framing, carrier);
+      startStream = () => socket.start(open, { ...options, visit }, context.bodies, settings);
+      const headers = { ...STREAM_HEADERS, "content-type": framing.contentType, [STREAM_MARK]: "1" };
+      return new Response(socket.body, { headers });
+    },
+    get bodies() {
+      return carrier.sockets.bodies;
+    },
   };
   const answer = await answerOf(settings, request, context, () => wanted);
-  if (answer.kind === "response" && visit !== undefined) limiter.leave(visit);
+  if (answer.kind === "upgrade") return answer;
+  if (startStream !== undefined && carriesSocket(request, answer.response)) startStream();
+  else if (visit !== undefined) limiter.leave(visit);
   return answer;
+}
+
+function carriesSocket({ method }: Request, { status, headers }: Response): boolean {
+  return method !== "HEAD" && status === 200 && headers.has(STREAM_MARK);
 }
 
 async function answerOf(

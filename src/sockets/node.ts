@@ -12,6 +12,7 @@ import type { HttpBindings } from "@hono/node-server";
 import type { WebSocket, WebSocketServer } from "ws";
 import { loadNodeServer } from "../runtime/packages/node_server.ts";
 import { readCertificate } from "../net/tls_node.ts";
+import type { Clock } from "../lib/clock.ts";
 import { utf8Length } from "../lib/codec/utf8_length.ts";
 import { allowsSharedFrames } from "./compression.ts";
 import type { AdapterServer, ExchangeSettings, ListenSettings } from "./contract.ts";
@@ -29,10 +30,12 @@ import {
 import { ConnectionLimiter, connectionsInMemory } from "./connection_limiter.ts";
 import { ensureTlsBackpressure, guardTlsConnection } from "./deno_tls.ts";
 import { findRoom, type Room } from "./descriptors.ts";
+import type { Carrier } from "./http_socket.ts";
 import { acceptOn, closeIdleAbove } from "./node_accept.ts";
 import { LISTENER_CLOSE_MS, OpenSockets } from "./open_sockets.ts";
 import { admitRequest } from "./pace.ts";
 import { hasLongHost, pathOf } from "./plain_path.ts";
+import { CLOSE_TIMEOUT_MS } from "./server_socket.ts";
 import { Upload } from "./upload.ts";
 import { BunWsSocket } from "./ws_bun_socket.ts";
 import type { WsSocket } from "./ws_socket.ts";
@@ -144,7 +147,14 @@ export async function handlersOn(settings: ExchangeSettings, room: Room = findRo
     const path = pathOf(incoming.url ?? "");
     const end = endOf(incoming.socket);
     await runtime.admitRequest?.();
-    const answer = await exchange(settings, limiter, upload?.request ?? request, end, path);
+    const answer = await exchange(
+      settings,
+      limiter,
+      upload?.request ?? request,
+      end,
+      path,
+      carrierOf(outgoing, sockets, settings.clock),
+    );
     const response = answer.kind === "response" ? answer.response : notAHandshake();
     // Node treats a handshake without the header `Connection: upgrade` as an ordinary request, which cannot be
     // upgraded. `exchange()` has already counted the client as connected, so this call removes it from the
@@ -192,7 +202,7 @@ export async function handlersOn(settings: ExchangeSettings, room: Room = findRo
       const handshake = requestOf(incoming);
       if (handshake === undefined) return void answerWith(notAHandshake(), incoming, tcp);
       undecided.add(stream);
-      void exchange(settings, limiter, handshake, endOf(tcp), path).then((answer) => {
+      void exchange(settings, limiter, handshake, endOf(tcp), path, { sockets }).then((answer) => {
         undecided.delete(stream);
         if (answer.kind === "response") return answerWith(answer.response, incoming, tcp);
         const { messageBytesMax, protocol } = answer.upgrade;
@@ -264,6 +274,21 @@ export async function listenOnNode(settings: ListenSettings): Promise<AdapterSer
       });
       await stopped;
       force.cancel();
+    },
+  };
+}
+
+function carrierOf(outgoing: ServerResponse, sockets: OpenSockets, clock: Clock): Carrier {
+  const cut = (): void => void (outgoing.writableFinished || outgoing.destroy());
+  return {
+    sockets,
+    cut,
+    onClose: (listener) => outgoing.destroyed ? listener() : void outgoing.once("close", listener),
+    finished() {
+      // No timeout of the server applies while the end of a response waits for a client that does not read.
+      const timer = clock.timer(CLOSE_TIMEOUT_MS, cut);
+      timer.unref?.();
+      outgoing.once("close", () => timer.cancel());
     },
   };
 }

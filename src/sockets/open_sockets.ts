@@ -4,6 +4,7 @@ import type { ClientSettings } from "./contract.ts";
 import { LingeringBuffers } from "./bun_lingering.ts";
 import type { WantedUpgrade } from "./exchange.ts";
 import type { ConnectionLimiter } from "./connection_limiter.ts";
+import { PostedBodies } from "./posted_bodies.ts";
 import { HEARTBEAT_CHECKS, type RawSocket, ServerSocket } from "./server_socket.ts";
 
 /** How long clients may take to answer the close frame when the listener closes. */
@@ -35,12 +36,18 @@ export class OpenSockets {
   #heartbeat: Timer | undefined;
   #onEmpty: (() => void) | undefined;
   #stopped = false;
+  #bodies: PostedBodies | undefined;
 
   constructor(settings: ClientSettings, limiter: ConnectionLimiter) {
     this.lingeringBuffers = new LingeringBuffers(settings.clock);
     this.compress = settings.compress;
     this.#settings = settings;
     this.#limiter = limiter;
+  }
+
+  /** Created on first use, because it opens an account in the ledger. */
+  get bodies(): PostedBodies {
+    return this.#bodies ??= new PostedBodies(this.#settings);
   }
 
   /** Adds a socket that has just opened. The adapter must then call `start()` of the returned socket. */

@@ -284,6 +284,12 @@ export class ServerSocket implements Socket {
     }
   }
 
+  /** Answers the close of a client, where no runtime does that. Its waiting messages are still handled. */
+  closedByClient(code: number, reason: string): void {
+    this.closing();
+    this.#raw.close(sendableCode(code), reason);
+  }
+
   terminate(): void {
     if (this.#state === "ended") return;
     this.#leave("closing");

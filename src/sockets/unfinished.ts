@@ -81,7 +81,10 @@ export class UnfinishedMessages<Client> {
   }
 
   /** Called whenever bytes have arrived from `client`, after `meter` has read them. */
-  update(client: Client, { unfinishedBytes, hasFinished }: FrameMeter): void {
+  update(
+    client: Client,
+    { unfinishedBytes, hasFinished }: Pick<FrameMeter, "unfinishedBytes" | "hasFinished">,
+  ): void {
     if (hasFinished) this.delete(client);
     if (unfinishedBytes === 0) return;
     this.#account.add(unfinishedBytes - (this.#bytes.get(client) ?? 0));

@@ -67,6 +67,7 @@ const ROOMS: readonly Room[] = [
   { room: "protocol", may: ["lib"], because: "the contract between a node and the protocols of its clients" },
   { room: "protocol plain", may: ["lib", "protocol"], because: "only encodes and decodes" },
   { room: "protocol sdk", may: ["lib", "protocol"], because: "only encodes and decodes, also in browsers" },
+  { room: "protocol events", may: ["lib", "protocol"], because: "only encodes, and reads the ids of events" },
   {
     room: "transports",
     may: ["lib", "transport"],
@@ -222,6 +223,7 @@ const ROOMS: readonly Room[] = [
       "protocol",
       "protocol plain",
       "protocol sdk",
+      "protocol events",
       "old options",
     ],
     types: ["cluster contract", "router", "stream", "raft contract", "transports"],

@@ -117,7 +117,7 @@ export class Subscriber implements Follower {
     if (gate !== undefined) {
       if (!isGap) return;
       this.end();
-      gate.missed(this.feed.audience, step.isMereDoubt === true ? start : tail);
+      gate.missed(this.feed.audience, step.isMereDoubt === true ? start : tail, start);
     } else if (histories !== undefined) this.#tell({ from, to: start, tail, token: 0, isGap });
     else if (publication !== undefined && isGap && step.isMereDoubt !== true) this.#outbox.overrun();
   }

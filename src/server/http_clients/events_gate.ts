@@ -1,0 +1,109 @@
+/** Places one `EventSource` in each of its histories, where its id says, and tells it of subscriptions and gaps. */
+import { isChannel } from "../../channel/audiences.ts";
+import type { Subscriber } from "../../channel/history/subscriber.ts";
+import type { Outbox } from "../../connection/outbox.ts";
+import type { Client } from "../../gateway/client.ts";
+import type { Serving } from "../../gateway/serving.ts";
+import { CLOSE } from "../../net/close_codes.ts";
+import type { SubscriptionGate } from "../../protocol/contract.ts";
+import { type Cursor, EVENT_HISTORIES_MAX, keyOf } from "../../protocol/events/cursor.ts";
+import { notice, sourceOf, withPositions } from "../../protocol/events/protocol.ts";
+
+export class EventsGate implements SubscriptionGate {
+  /** Must be set in the turn in which the connection is registered. */
+  client: Client | undefined;
+  readonly #serving: Serving;
+  readonly #cursor: Cursor;
+  /** The histories in which the client is between a gap and its new position. */
+  #interrupted: Set<string> | undefined;
+
+  constructor(serving: Serving, cursor: Cursor) {
+    this.#serving = serving;
+    this.#cursor = cursor;
+  }
+
+  async entered(audience: string): Promise<void> {
+    const since = this.#serving.clock.now();
+    // A connection enters the audience of its user before `client` is set.
+    await undefined;
+    const subscriber = this.#subscriberOf(audience);
+    const recovered = subscriber === undefined ? false : await this.#place(audience, subscriber, since);
+    if (recovered === undefined || (subscriber === undefined && !isChannel(audience))) return;
+    if (isChannel(audience) && !await this.#isConfirmed(audience.slice(1))) return;
+    this.#outbox?.sendFrame(`${notice("subscribed", { ...sourceOf(audience), recovered })}\n`);
+  }
+
+  left(audience: string): void {
+    // A closing connection leaves everything, but its last id must keep the positions.
+    if (this.#outbox?.open === true) this.#cursor.leave(keyOf(audience));
+  }
+
+  isOpen(): boolean {
+    return true;
+  }
+
+  admits(audience: string): boolean {
+    return this.#interrupted?.has(audience) !== true;
+  }
+
+  missed(audience: string, _offset: string, earliest: string): void {
+    const subscriber = this.#subscriberOf(audience),
+      interrupted = (this.#interrupted ??= new Set()).add(audience);
+    this.#tell(audience, earliest, true);
+    // The feed is still passing on the page in which it has found the gap.
+    queueMicrotask(() => {
+      interrupted.delete(audience);
+      if (this.#subscriberOf(audience) === subscriber) subscriber?.goOnAfter(earliest);
+    });
+  }
+
+  get #outbox(): Outbox | undefined {
+    const { client } = this;
+    return client && this.#serving.channels.outboxOf(client.connectionId, client);
+  }
+
+  #subscriberOf(audience: string): Subscriber | undefined {
+    const outbox = this.#outbox;
+    return outbox && this.#serving.channels.histories.subscriberOf(audience, outbox);
+  }
+
+  /** Resolves with whether the client goes on where it was, or with undefined if it has left meanwhile. */
+  async #place(audience: string, subscriber: Subscriber, since: number): Promise<boolean | undefined> {
+    const key = keyOf(audience), known = this.#cursor.offsetOf(key), { feed } = subscriber;
+    if (!this.#cursor.enter(key)) {
+      const reason = `an EventSource may follow at most ${EVENT_HISTORIES_MAX} histories`;
+      return void this.#outbox?.close(CLOSE.unauthorized, reason);
+    }
+    const isWanted = (): boolean => this.#subscriberOf(audience) === subscriber;
+    const step = await feed.insist(
+      () => known === undefined ? feed.positions.end(since) : feed.positions.after(known, 0),
+      isWanted,
+    );
+    if (step === undefined || !isWanted()) return undefined;
+    const isNew = known === undefined && !this.#cursor.isBroken;
+    const isGap = !isNew &&
+      (known === undefined || step.isGap || !this.#serving.channels.histories.rules.isComplete);
+    this.#tell(audience, step.start, isGap);
+    subscriber.goOnAfter(step.start, step, isNew ? undefined : isGap ? "gap" : "recovered");
+    return !isNew && !isGap;
+  }
+
+  #tell(audience: string, offset: string, isGap: boolean): void {
+    this.#outbox?.sendFrame(
+      withPositions(audience, [[isGap ? notice("gap", sourceOf(audience)) : "", offset]]),
+    );
+  }
+
+  /** Resolves with true when the client will get the publications of all nodes. */
+  async #isConfirmed(channel: string): Promise<boolean> {
+    const { client } = this, { channels } = this.#serving;
+    if (client === undefined || !channels.isSubscribed(client.connectionId, channel)) return false;
+    try {
+      // Changes nothing for a subscriber, and only waits for the peers.
+      await channels.subscribe(client.connectionId, client, channel, {});
+      return channels.isSubscribed(client.connectionId, channel);
+    } catch {
+      return false;
+    }
+  }
+}
