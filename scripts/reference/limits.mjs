@@ -49,6 +49,15 @@ export const LIMITS = {
     ["renewed credentials", `${bytes(constant("CREDENTIALS_BYTES_MAX"))}, ${count(constant("RENEWAL_PARAMETERS_MAX"))} parameters`, "no renewal; the SDK reconnects"],
     ["renewals that the node has not asked for", `${count(constant("UNASKED_RENEWALS_MAX"))} at once, then one in ${time(constant("UNASKED_RENEWAL_MS"))}`, "no renewal"],
   ],
+  "Clients without WebSockets": [
+    ["a POST of the SDK", bytes(constant("POST_BYTES_MAX", "records.ts")), "status 413; the SDK cuts a longer message into several"],
+    ["the answer to a POST of a client that is held back", time(constant("POST_WAIT_MS")), "status 202, and the SDK asks again"],
+    ["waiting POSTs of a client", `one message + ${bytes(constant("WAITING_POSTS_BYTES_MAX"))}`, "closed with 1008"],
+    ["all POSTs that are not handled yet", "`limits.unfinishedBytes`, apart from WebSockets", "the oldest gets status 503, or its client is closed with 1008"],
+    ["the pace of a POST", `${bytes(constant("PROGRESS_BYTES", "posted_bodies.ts"))} within \`heartbeatTimeoutMs\``, "status 400"],
+    ["a WebSocket that hangs, with `fallback`", `${time(constant("FALLBACK_AFTER_MS"))}, or a third of \`connectTimeoutMs\``, `the SDK uses HTTP, and tries that first for ${time(constant("HTTP_FIRST_MS"))}`],
+    ["histories of an `EventSource`, with the inbox", count(constant("EVENT_HISTORIES_MAX")), "closed for good with 4001"],
+  ],
   "Messages and requests": [
     ["`messageBytesMax`", bytes(cluster.messageBytesMax), "`too-large`"],
     ["`deliveryTimeoutMs`", time(cluster.deliveryTimeoutMs), "`timeout`; a publication is dropped"],

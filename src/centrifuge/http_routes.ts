@@ -41,7 +41,7 @@ function streamOf(c: HttpContext): Transport {
 }
 
 function posterOf(c: HttpContext): Poster {
-  return { protocol: "centrifuge", origin: c.req.header("origin") ?? null };
+  return { protocol: "centrifuge", origin: c.req.header("origin") || null };
 }
 
 function connectRoute(

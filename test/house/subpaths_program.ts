@@ -8,6 +8,7 @@ import { chatServer, createResumableStreamContext } from "flotilla/ai";
 import { useAssistant } from "flotilla/ai/react";
 import { backend, BackendError } from "flotilla/backend";
 import { createClient } from "flotilla/client";
+import { overHttp } from "flotilla/client/http";
 import { defineEvents, typed } from "flotilla/events";
 import { jwt } from "flotilla/jwt";
 import { FlotillaProvider, useChannel } from "flotilla/react";
@@ -31,6 +32,7 @@ const execute = ({ writer }) => {
 attach(cluster, server, {
   apiPath: "/ops",
   apiToken: "token",
+  httpClients: true,
   ...jwt({ secret }),
   ...typed(cluster, chat).handlers(),
   ...chatServer({ respond: () => createUIMessageStream({ execute }) }),
@@ -51,6 +53,15 @@ await assert.rejects(
 );
 await room.emit("message", "hi");
 assert.equal(await heard.promise, "ann: hi");
+
+const blocked = createClient(`ws://${host}/ws`, {
+  token,
+  fallback: overHttp,
+  WebSocket: function () {
+    throw new Error("blocked");
+  },
+});
+await blocked.channel("room").subscribe();
 
 const calls = backend({
   url: `http://${host}/ops/api/none`,

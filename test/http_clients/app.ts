@@ -15,6 +15,9 @@ export const CLUSTER: ClusterOptions = {
   users: { history: { entries: 1_000 } },
 };
 
+/** For nodes in the test's own process. They elect their first leader sooner. */
+export const QUICK_CLUSTER: ClusterOptions = { ...CLUSTER, electionTimeoutMs: 100, heartbeatMs: 20 };
+
 export const ROUTES: Omit<ServeOptions, "port"> = {
   httpClients: true,
   protocols: [centrifuge()],

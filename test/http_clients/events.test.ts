@@ -2,10 +2,10 @@ import { describe, expect, test } from "bun:test";
 import { get, type IncomingMessage } from "node:http";
 import { type ServedNode, serveNode } from "../support/served_node.ts";
 import { until as untilWithin } from "../support/until.ts";
-import { CLUSTER, ROUTES } from "./app.ts";
+import { QUICK_CLUSTER, ROUTES } from "./app.ts";
 import { PageSource } from "./page_source.ts";
 
-const node = (): Promise<ServedNode> => serveNode({ ...CLUSTER, nodeId: "a" }, ROUTES);
+const node = (): Promise<ServedNode> => serveNode({ ...QUICK_CLUSTER, nodeId: "a" }, ROUTES);
 const until = (what: string, condition: () => boolean): Promise<void> => untilWithin(what, condition, 20_000);
 
 async function pageOf({ listener }: ServedNode, query: string): Promise<PageSource> {

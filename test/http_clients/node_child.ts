@@ -1,11 +1,10 @@
-/** One node of `sequences.mixed.test.ts`. Its arguments are its id and the URLs of other nodes. */
+/** One node of `sequences.mixed.test.ts`. Its arguments are its id, its public URL and the URLs of other nodes. */
 import process from "node:process";
 import { createCluster, serve } from "../../mod.ts";
 import { CLUSTER, ROUTES } from "./app.ts";
 
-const [nodeId, ...nodes] = process.argv.slice(2);
-// Clients only know the balancer, so no node has a public URL.
-const cluster = createCluster({ ...CLUSTER, nodeId, nodes, publicUrl: null, peerTimeoutMs: 1_500 });
+const [nodeId, publicUrl, ...nodes] = process.argv.slice(2);
+const cluster = createCluster({ ...CLUSTER, nodeId, nodes, publicUrl });
 const listener = await serve(cluster, { port: 0, ...ROUTES });
 process.on("SIGTERM", async () => {
   await cluster.shutdown();
@@ -14,10 +13,10 @@ process.on("SIGTERM", async () => {
 });
 await cluster.start();
 console.log(`listening at ${listener.port}.`);
-const look = setInterval(() => {
-  const { nodes } = cluster.view();
-  if (cluster.ready) {
-    console.log(`voters: ${nodes.filter(({ voter }) => voter).map(({ nodeId }) => nodeId).sort()}.`);
-  }
-}, 100);
-process.on("SIGTERM", () => clearInterval(look));
+let told = "";
+setInterval(() => {
+  if (!cluster.running || !cluster.ready) return;
+  const voters = cluster.view().raft.members.filter(({ votes }) => votes);
+  const line = `voters: ${voters.map(({ nodeId }) => nodeId).sort()}.`;
+  if (line !== told) console.log(told = line);
+}, 50);

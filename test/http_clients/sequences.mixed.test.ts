@@ -19,7 +19,11 @@ let balancer: Balancer;
 async function startNode(runtime: Runtime, nodeId: string = runtime): Promise<void> {
   const others = [...nodes.values()].map(({ port }) => `ws://127.0.0.1:${port}`);
   const child = startChild(
-    ...commandFor(runtime, `${ROOT}/test/http_clients/node_child.ts`, [nodeId, ...others]),
+    ...commandFor(runtime, `${ROOT}/test/http_clients/node_child.ts`, [
+      nodeId,
+      `ws://${balancer.host}`,
+      ...others,
+    ]),
   );
   children.push(child);
   nodes.set(nodeId, { child, port: Number((await child.waitFor(/listening at (\d+)\./))[1]) });
@@ -76,10 +80,11 @@ const upTo = (count: number): number[] => Array.from({ length: count }, (_, at) 
 
 describe("clients without WebSockets in a cluster", () => {
   beforeAll(async () => {
+    balancer = await startBalancer([]);
     await startNode("bun");
     await Promise.all([startNode("deno"), startNode("node")]);
     await Promise.all([...nodes.values()].map(({ child }) => child.waitFor(/voters: bun,deno,node\./)));
-    balancer = await startBalancer(RUNTIMES.map(portOf));
+    balancer.ports = RUNTIMES.map(portOf);
   }, 60_000);
 
   afterAll(async () => {

@@ -19,13 +19,13 @@ import type { ServerBindings } from "../../src/sockets/contract.ts";
 import { serveApp } from "../server/own_server.ts";
 import { type ServedNode, serveNode } from "../support/served_node.ts";
 import { until } from "../support/until.ts";
-import { CLUSTER, PAGE, ROUTES } from "./app.ts";
+import { QUICK_CLUSTER, PAGE, ROUTES } from "./app.ts";
 import { PageSource } from "./page_source.ts";
 
 const WAIT_MS = 20_000;
 
 function node(options: Partial<ServeOptions> = {}, peer?: ServedNode): Promise<ServedNode> {
-  return serveNode({ ...CLUSTER, nodeId: peer ? "b" : "a", nodes: peer ? [peer.url] : [] }, {
+  return serveNode({ ...QUICK_CLUSTER, nodeId: peer ? "b" : "a", nodes: peer ? [peer.url] : [] }, {
     ...ROUTES,
     ...options,
   });
@@ -158,7 +158,7 @@ describe("the SDK over HTTP", () => {
   });
 
   test.each(["attach", "own server"])("works with %s, as /events does", async (host) => {
-    const cluster = createCluster({ ...CLUSTER, nodeId: "a" });
+    const cluster = createCluster({ ...QUICK_CLUSTER, nodeId: "a" });
     const start = async (): Promise<{ port: number; close(): unknown }> => {
       if (host !== "attach") {
         const app = new Hono<ServerBindings>().route("/", flotillaRoutes(cluster, ROUTES));
@@ -245,6 +245,19 @@ describe("an HTTP session", () => {
       expect(await session.post(1, new Uint8Array(262_145))).toBe(413);
       await session.post(1, body);
       expect(await session.closed).toBe(code);
+    }
+  });
+
+  test("of Centrifugo's protocol ends with that protocol's own error", async () => {
+    await using a = await node({ limits: { messageBytes: 1_000 } });
+    const url = `${a.listener.url}/connection/http_stream`, connect = '{"id":1,"connect":{"token":"ann"}}';
+    for (const body of ["nonsense", '{"id":1,"subscribe":{}}', `${connect}\n{"id":"two"}`]) {
+      const lines = (await (await fetch(url, { method: "POST", body })).text()).trimEnd().split("\n");
+      expect(JSON.parse(lines.at(-1) ?? "").push.disconnect.code).toBe(3501);
+    }
+    for (const each of [url, `${a.listener.url}/emulation`]) {
+      expect(await statusOf(each, { method: "POST", body: " ".repeat(150_000) })).toBe(413);
+      expect(await statusOf(each, { method: "POST" })).toBe(400);
     }
   });
 

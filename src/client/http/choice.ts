@@ -32,10 +32,15 @@ export class Choice {
     return isHttpFirst ? [this.#http, this.#webSocket] : [this.#webSocket, this.#http];
   }
 
-  /** Must be called when a connection has not opened in time, or has brought no message. */
-  hung(way: WebSocketConstructor): void {
-    this.#abandonedAt = this.clock.now();
-    this.#hungAt = way === this.#webSocket ? this.#abandonedAt : -Infinity;
+  /** Must be called when a connection has not opened in time, and is abandoned, or has brought no message yet. */
+  hung(way: WebSocketConstructor, isAbandoned: boolean): void {
+    if (isAbandoned) this.#abandonedAt = this.clock.now();
+    this.#hungAt = way === this.#webSocket ? this.clock.now() : -Infinity;
+  }
+
+  /** Must be called when a connection has brought a message. */
+  worked(way: WebSocketConstructor): void {
+    if (way === this.#webSocket) this.#hungAt = -Infinity;
   }
 
   /** Returns true once after a recent hang. That attempt may have arrived late, and replaced the live connection. */

@@ -85,7 +85,7 @@ export class EitherSocket extends Listeners {
 
   #watch(way: WebSocketConstructor): void {
     this.#hang = this.#choice.clock.timer(this.#choice.hangMs, () => {
-      this.#choice.hung(way);
+      this.#choice.hung(way, this.#ways.length > 0);
       if (this.#ways.length > 0) this.#tryNext();
     });
   }
@@ -96,6 +96,7 @@ export class EitherSocket extends Listeners {
     this.#settle();
     // Some proxies complete the upgrade and then pass nothing on. The next attempt then begins with the other way.
     if (type === "open") this.#watch(way);
+    if (type === "message") this.#choice.worked(way);
     const isOwnFault = type === "close" && event.code === CLOSE.replaced && this.#choice.blameAbandoned();
     this.emit(isOwnFault ? { type, code: ABNORMAL, reason: "" } : event);
   }

@@ -28,7 +28,7 @@ const PING = recordHead(RECORD.ping, 0);
 export function sdkRoute(cluster: ServedCluster, options: RouteOptions): PageRoute {
   const sessions = HttpSessions.of(cluster);
   return async (c, context) => {
-    const poster: Poster = { protocol: "flotilla", origin: c.req.header("origin") ?? null };
+    const poster: Poster = { protocol: "flotilla", origin: c.req.header("origin") || null };
     const offers = c.req.header(PROTOCOL_HEADER);
     if (offers === undefined) return await post(c, context, sessions, poster);
     const refusal = refusalOfCrowd(cluster.serving, context);
