@@ -119,7 +119,11 @@ export class Subscriber implements Follower {
       if (!isGap) return;
       this.end();
       // A client that has fallen behind would not catch up with what is left. That of a new history is all news.
-      gate.missed(this.feed.audience, step.isMereDoubt === true || countOf(start) === 0 ? start : tail);
+      gate.missed(
+        this.feed.audience,
+        step.isMereDoubt === true || countOf(start) === 0 ? start : tail,
+        start,
+      );
     } else if (histories !== undefined) this.#tell({ from, to: start, tail, token: 0, isGap });
     else if (publication !== undefined && isGap && step.isMereDoubt !== true) this.#outbox.overrun();
   }
