@@ -4,14 +4,13 @@ import { ClientEvents } from "../gateway/client.ts";
 import type { Arrival } from "../gateway/opener.ts";
 import type { ServedCluster } from "../gateway/serving.ts";
 import { SignIn, withToken } from "../gateway/sign_in.ts";
-import { FlotillaError } from "../lib/errors.ts";
 import { CLOSE, EXPIRED } from "../net/close_codes.ts";
 import { NO_EVENTS, type Socket, type SocketEvents } from "../net/socket.ts";
-import { CREDENTIALS_BYTES_MAX, type SignInFrames } from "../protocol/contract.ts";
+import { CREDENTIALS_BYTES_MAX } from "../protocol/contract.ts";
 import { admitter } from "../server/client_route.ts";
 import { type ClientRouteOptions, withProtocols } from "../server/protocols.ts";
 import type { RequestContext, UpgradeOptions } from "../sockets/contract.ts";
-import { type Codec, FRAME_COMMANDS_MAX } from "./codec.ts";
+import type { Codec } from "./codec.ts";
 import { ERROR, translateClose } from "./codes.ts";
 import { Gate } from "./gate.ts";
 import { HeldSocket } from "./held_socket.ts";
@@ -50,66 +49,52 @@ export class Handshakes {
   }
 
   accept(url: string, given: Headers, { remote, messageBytes }: RequestContext, codec: Codec): Accepted {
-    const cluster = this.#cluster, { serving } = cluster;
-    // Deno cannot read the headers of a request after its upgrade.
-    const headers = new Headers(given), messageBytesMax = Math.min(messageBytes, serving.messageBytesMax);
-    const closeCount = serving.channels.recentCloses.count;
-    const settings = { identify: this.#identifier(url, remote), pushesJoinLeave: this.#pushesJoinLeave };
-    const open: Accepted["open"] = (raw, address) => {
-      let first: Command = {};
-      const signIn: SignInFrames = {
-        heldMax: FRAME_COMMANDS_MAX,
-        tokenIn(frame) {
-          first = codec.command(frame);
-          if (first.connect !== undefined && (first.id ?? 0) > 0) return first.connect.token ?? "";
-          throw new FlotillaError("malformed", "the first command must be connect");
-        },
-      };
-      return new SignIn(serving, raw, signIn, async (token) => {
-        const gate = new Gate(),
-          protocol = { ...PROTOCOLS.get(codec) as SharedProtocol, signIn: SIGNED_IN, gate };
-        const arrival: Arrival = {
-          url,
-          headers,
-          protocol,
-          token: "frame",
-          isMoving: false,
-          remote,
-          messageBytesMax,
-          closeCount,
-        };
-        const admit = await admitter(cluster, this.#options, arrival, remote)(
-          withToken(arrival, token || undefined),
-        );
-        return () => {
-          const socket = new HeldSocket(raw, () => {
-            raw.send(
-              codec.frame([{
-                id: first.id ?? 0,
-                error: { code: ERROR.tokenExpired, message: "token expired" },
-              }]),
-            );
-            serving.clock.timer(EXPIRED_MS, () => raw.close(CLOSE.unauthorized, EXPIRED)).unref?.();
-          });
-          const events = admit(socket);
-          if (!(events instanceof ClientEvents)) return NO_EVENTS;
-          const { client } = events, outbox = serving.channels.outboxOf(client.connectionId, client);
-          if (outbox === undefined) return events;
-          gate.link = new Link(serving, client, outbox, codec);
-          const session = new Session(gate, socket, settings);
-          void session.connect(first, address);
-          return session;
-        };
-      });
-    };
+    const { serving } = this.#cluster, shared = PROTOCOLS.get(codec) as SharedProtocol;
+    const handshake = {
+      url,
+      // Deno cannot read the headers of a request after its upgrade.
+      headers: new Headers(given),
+      token: "frame",
+      isMoving: false,
+      remote,
+      messageBytesMax: Math.min(messageBytes, serving.messageBytesMax),
+      closeCount: serving.channels.recentCloses.count,
+    } as const;
     return {
-      open,
       options: {
-        messageBytesMax: messageBytesMax + CREDENTIALS_BYTES_MAX,
+        messageBytesMax: handshake.messageBytesMax + CREDENTIALS_BYTES_MAX,
         split: codec.split,
         translateClose,
       },
+      open: (raw, address) =>
+        new SignIn(serving, raw, shared.signIn, async (token, frame) => {
+          const gate = new Gate(), arrival: Arrival = { ...handshake, protocol: { ...shared, gate } };
+          const admit = await admitter(this.#cluster, this.#options, arrival, remote)(
+            withToken(arrival, token || undefined),
+          );
+          return () => {
+            // It is decoded again, because it takes much less memory as a frame while `authenticate` runs.
+            const first = codec.command(frame),
+              socket = new HeldSocket(raw, () => this.#tellExpired(raw, codec, first));
+            const events = admit(socket);
+            if (!(events instanceof ClientEvents)) return NO_EVENTS;
+            const { client } = events, outbox = serving.channels.outboxOf(client.connectionId, client);
+            if (outbox === undefined) return events;
+            gate.link = new Link(serving, client, outbox, codec);
+            const session = new Session(gate, socket, {
+              identify: this.#identifier(url, remote),
+              pushesJoinLeave: this.#pushesJoinLeave,
+            });
+            void session.connect(first, address);
+            return session;
+          };
+        }),
     };
+  }
+
+  #tellExpired(socket: Socket, codec: Codec, { id = 0 }: Command): void {
+    socket.send(codec.frame([{ id, error: { code: ERROR.tokenExpired, message: "token expired" } }]));
+    this.#cluster.serving.clock.timer(EXPIRED_MS, () => socket.close(CLOSE.unauthorized, EXPIRED)).unref?.();
   }
 
   /** A subscription's token must speak for itself, so `authenticate` gets neither the client's cookies nor its query. */
@@ -125,6 +110,3 @@ export class Handshakes {
         ));
   }
 }
-
-/** A connection keeps its protocol, which must not keep the handshake in memory. */
-const SIGNED_IN: SignInFrames = { tokenIn: () => "" };

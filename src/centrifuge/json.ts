@@ -1,5 +1,5 @@
 /** The encoding JSON: one message in each line, with payloads inline. */
-import { type Bytes, fromUtf8 } from "../lib/bytes.ts";
+import { type Bytes, fromUtf8, utf8 } from "../lib/bytes.ts";
 import { toBase64 } from "../lib/codec/base64.ts";
 import { shown } from "../lib/errors.ts";
 import type { Frame } from "../protocol/contract.ts";
@@ -25,13 +25,16 @@ import {
   type Schema,
 } from "./schema.ts";
 
+/** How much more than its own size a value may keep in memory. */
+const SHARED_CHARACTERS = 512;
+
 export const JSON_CODEC: Codec = {
   split(frame) {
     const text = typeof frame === "string" ? frame : textIn(frame), lines: string[] = [];
     if (text === undefined) return [frame];
     for (let at = afterSpace(text, 0); at < text.length;) {
       const end = lines.length < FRAME_COMMANDS_MAX ? text.indexOf("\n", at) : -1;
-      lines.push(end < 0 ? text.slice(at) : text.slice(at, end));
+      lines.push(partOf(text, at, end < 0 ? text.length : end));
       at = end < 0 ? text.length : afterSpace(text, end);
     }
     return lines;
@@ -72,7 +75,7 @@ class Reader {
     if (typeof kind === "object" && first === ("list" in kind ? OPEN_LIST : OPEN_OBJECT)) {
       return "of" in kind ? this.#message(at, kind.of) : this.#items(at, kind, name);
     }
-    const json = text.slice(at, this.#skip(at));
+    const json = partOf(text, at, this.#skip(at));
     if (kind === "payload") return json;
     if (json === "null") return undefined;
     if (kind === "text" && json.startsWith('"')) return stringIn(json);
@@ -126,6 +129,12 @@ const EXPECTED = {
 
 function notJson(): Error {
   return malformed(`it must be one JSON object, with data of at most ${JSON_DEPTH_MAX} levels`);
+}
+
+/** Copies a small part, because a slice keeps the whole text in memory. */
+function partOf(text: string, start: number, end: number): string {
+  const part = text.slice(start, end);
+  return text.length > 2 * part.length + SHARED_CHARACTERS ? fromUtf8(utf8(part)) : part;
 }
 
 function stringIn(json: string): string {

@@ -1,5 +1,5 @@
 /** The encoding Protobuf: each message follows its length. */
-import { type Bytes, fromUtf8 } from "../lib/bytes.ts";
+import { type Bytes, compactBytes, fromUtf8 } from "../lib/bytes.ts";
 import { FlotillaError, reasonOf } from "../lib/errors.ts";
 import type { Frame } from "../protocol/contract.ts";
 import { type BinaryReader, type BinaryWriter, wire } from "../runtime/packages/protobuf.ts";
@@ -29,7 +29,7 @@ export const PROTOBUF_CODEC: Codec = {
     try {
       for (; at < frame.length && commands.length < FRAME_COMMANDS_MAX; at = reader.pos) {
         reader.bytes();
-        commands.push(frame.subarray(at, reader.pos));
+        commands.push(compactBytes(frame.subarray(at, reader.pos)));
       }
     } catch {
       // The rest becomes the last command.
@@ -62,7 +62,7 @@ function decoding(frame: Frame, decode: (reader: BinaryReader) => object): objec
 /** Data that are JSON become text, so that they arrive alike from clients of both encodings. */
 function payloadIn(bytes: Bytes): Payload {
   const text = JSON_OPENERS.includes(bytes[0]) ? textIn(bytes) : undefined;
-  return text !== undefined && isJson(text) ? text : bytes;
+  return text !== undefined && isJson(text) ? text : compactBytes(bytes);
 }
 
 /** The schemas do not recurse, so they bound the depth. */

@@ -6,7 +6,7 @@ import type { ClientProtocol, Frame } from "../protocol/contract.ts";
 import type { StoredMember } from "../protocol/members.ts";
 import { decodePublication } from "../protocol/relayed.ts";
 import type { WireEntry } from "../protocol/values.ts";
-import type { Codec } from "./codec.ts";
+import { type Codec, FRAME_COMMANDS_MAX, malformed } from "./codec.ts";
 import { UNSUBSCRIBE } from "./codes.ts";
 import { textIn } from "./json.ts";
 import type { ClientInfo, Publication, Push, Reply } from "./schema.ts";
@@ -14,13 +14,21 @@ import type { ClientInfo, Publication, Push, Reply } from "./schema.ts";
 /** The subscription in which a client gets its user's inbox, because only a subscription can recover. */
 export const INBOX = "flotilla:inbox";
 
-export type SharedProtocol = Omit<ClientProtocol, "signIn" | "gate">;
+export type SharedProtocol = Omit<ClientProtocol, "gate">;
 
-export function protocolOf({ frame }: Codec): SharedProtocol {
+export function protocolOf({ frame, command }: Codec): SharedProtocol {
   const push = (push: Push): Frame => frame([{ push }]);
   return {
     // A session decodes the commands, and passes on only the data of `send`.
     decode: (data) => ({ kind: "message", data }),
+    signIn: {
+      heldMax: FRAME_COMMANDS_MAX,
+      tokenIn(first) {
+        const { id = 0, connect } = command(first);
+        if (connect !== undefined && id > 0) return connect.token ?? "";
+        throw malformed("the first must be connect");
+      },
+    },
     message: (data) => push({ message: { data } }),
     publication(publication) {
       const { data, head = publication.relayed() } = publication, { channel, info } = decodePublication(head);

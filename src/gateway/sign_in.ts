@@ -13,6 +13,9 @@ const TOKEN_WAIT_MS = 5_000;
 /** How many messages a client may send behind its token, before the node has accepted it. */
 const HELD_MAX = 16;
 
+/** `frame` has brought the token. */
+type Admit = (token: string, frame: Frame) => Promise<OpenSocket>;
+
 /**
  * The socket of a client whose token follows the handshake. Waits for the token and has it checked. From then on, only
  * passes events to the client.
@@ -23,7 +26,7 @@ export class SignIn implements SocketEvents {
   readonly #frames: SignInFrames;
   readonly #timer: Timer;
   /** Undefined once the token has arrived. It would keep the handshake in memory. */
-  #admit: ((token: string) => Promise<OpenSocket>) | undefined;
+  #admit: Admit | undefined;
   /** Resolves when the socket has its `#events`, or has closed. */
   #admitted: Promise<void> | undefined;
   #held = 0;
@@ -35,7 +38,7 @@ export class SignIn implements SocketEvents {
     serving: Pick<Serving, "clock" | "countRejection">,
     socket: Socket,
     frames: SignInFrames,
-    admit: (token: string) => Promise<OpenSocket>,
+    admit: Admit,
   ) {
     this.#serving = serving;
     this.#socket = socket;
@@ -62,14 +65,14 @@ export class SignIn implements SocketEvents {
     this.#events?.close(code, reason);
   }
 
-  #signIn(frame: Frame, admit: (token: string) => Promise<OpenSocket>): unknown {
+  #signIn(frame: Frame, admit: Admit): unknown {
     this.#admit = undefined;
     this.#timer.cancel();
     if (isLonger(frame, CREDENTIALS_BYTES_MAX)) {
       return this.#refuse(CLOSE.tooLarge, `the token is longer than ${CREDENTIALS_BYTES_MAX} bytes`);
     }
     try {
-      return this.#admitted = admit(this.#frames.tokenIn(frame).trim()).then((open) => {
+      return this.#admitted = admit(this.#frames.tokenIn(frame).trim(), frame).then((open) => {
         if (!this.#isOver) this.#events = open(this.#socket);
       });
     } catch (thrown) {
