@@ -23,8 +23,6 @@ import type { Logger } from "../lib/logger.ts";
 import type { Socket, SocketEvents } from "../net/socket.ts";
 import type { TlsFiles } from "../net/tls_files.ts";
 import type { HttpFraming } from "../protocol/http.ts";
-import type { Inlet } from "./inlet.ts";
-import type { PostedBodies } from "./posted_bodies.ts";
 import type { Proxies, RemoteAddress } from "./client_address.ts";
 import type { ResolvedLimits, ServerLimits } from "./limits.ts";
 
@@ -36,8 +34,29 @@ export type { RemoteAddress };
  */
 export type OpenSocket = (socket: Socket) => SocketEvents;
 
+/** `waiting`: the body has arrived, but the client must not send more yet. `gone`: the socket has closed. */
+export type PostOutcome = "taken" | "waiting" | "gone";
+
+/** Passes the POSTs of one client to its socket. */
+export interface PostTaker {
+  /** Takes a body, unless its `sequence` has arrived before. A missing number closes the socket. 0 is for unnumbered POSTs. */
+  post(body: Bytes, sequence: number): PostOutcome | Promise<PostOutcome>;
+}
+
+/** Reads the bodies of POSTs in bounded memory. */
+export interface BodyReader {
+  /**
+   * Counts a request until `handle` has finished. `handle` gets a function that reads the body, and a signal that fires
+   * if the request must make room for newer ones. Reading rejects with `too-large`, `backpressure` or `malformed`.
+   */
+  during<Result>(
+    request: Request,
+    handle: (read: (bytesMax: number) => Promise<Bytes>, signal: AbortSignal) => Promise<Result>,
+  ): Promise<Result>;
+}
+
 /** Like `OpenSocket`, for a socket over HTTP. `inlet` takes the client's POSTs, if it can make any. */
-export type OpenHttpSocket = (socket: Socket, inlet: Inlet | undefined) => SocketEvents;
+export type OpenHttpSocket = (socket: Socket, inlet: PostTaker | undefined) => SocketEvents;
 
 export interface UpgradeOptions {
   /**
@@ -90,7 +109,7 @@ export interface RequestContext {
    */
   stream(open: OpenHttpSocket, options: UpgradeOptions, framing: HttpFraming): Response;
   /** Reads the POSTs of clients within `limits.unfinishedBytes`. */
-  readonly bodies: PostedBodies;
+  readonly bodies: BodyReader;
 }
 
 /** Hono's `env` for apps that `listen()` serves. */

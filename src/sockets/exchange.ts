@@ -1,18 +1,12 @@
 import { describeThrown, FlotillaError, shown } from "../lib/errors.ts";
 import { isLoopback } from "../net/loopback.ts";
 import { withoutPrefix } from "./client_address.ts";
-import type {
-  ClientSettings,
-  ExchangeSettings,
-  OpenSocket,
-  RemoteAddress,
-  RequestContext,
-  UpgradeOptions,
-} from "./contract.ts";
+import type { ClientSettings, ExchangeSettings, RemoteAddress, RequestContext } from "./contract.ts";
 import { errorResponse } from "./errors.ts";
 import type { ConnectionLimiter, Visit } from "./connection_limiter.ts";
 import { type Carrier, HttpSocket, STREAM_HEADERS } from "./http_socket.ts";
 import { isPlainPath } from "./plain_path.ts";
+import type { WantedUpgrade } from "./wanted_upgrade.ts";
 
 /**
  * How long an idle connection stays open. Load balancers reuse connections for up to 60 s, and answer 502
@@ -20,15 +14,7 @@ import { isPlainPath } from "./plain_path.ts";
  */
 export const KEEP_ALIVE_MS = 75_000;
 
-/** A WebSocket upgrade that a request handler has asked for. */
-export interface WantedUpgrade extends UpgradeOptions {
-  readonly open: OpenSocket;
-  /**
-   * The client's entry in the `ConnectionLimiter`. Undefined if the request comes from another node, because
-   * the limiter counts only clients.
-   */
-  readonly visit: Visit | undefined;
-}
+export type { WantedUpgrade };
 
 export type Answer =
   | { readonly kind: "response"; readonly response: Response }
@@ -99,7 +85,7 @@ export async function exchange(
       const refusal = context.refusal();
       if (refusal !== undefined) return refusal;
       const socket = new HttpSocket(framing, carrier);
-      startStream = () => socket.start(open, { ...options, visit }, context.bodies, settings);
+      startStream = () => socket.start(open, { ...options, visit }, settings);
       const headers = { ...STREAM_HEADERS, "content-type": framing.contentType, [STREAM_MARK]: "1" };
       return new Response(socket.body, { headers });
     },

@@ -6,11 +6,10 @@ import type { ClientSettings, OpenHttpSocket, UpgradeOptions } from "./contract.
 import type { Visit } from "./connection_limiter.ts";
 import { Inlet } from "./inlet.ts";
 import type { OpenSockets } from "./open_sockets.ts";
-import type { PostedBodies } from "./posted_bodies.ts";
 import type { RawSocket, ServerSocket } from "./server_socket.ts";
 
 /** The runtime gets at most this many bytes at a time, so that a slow download shows its progress. */
-const CHUNK_BYTES_MAX = 65_536;
+const WRITE_BYTES_MAX = 65_536;
 
 /** The headers of a response that proxies and caches must pass on at once, and unchanged. */
 export const STREAM_HEADERS: Readonly<Record<string, string>> = {
@@ -62,7 +61,6 @@ export class HttpSocket implements RawSocket {
   start(
     open: OpenHttpSocket,
     options: UpgradeOptions & { readonly visit: Visit | undefined },
-    bodies: PostedBodies,
     { clock }: ClientSettings,
   ): void {
     const { sockets } = this.#carrier, { decoder } = this.#framing;
@@ -74,7 +72,7 @@ export class HttpSocket implements RawSocket {
     if (this.#isOver) return sockets.abandon(upgrade);
     const server = this.#server = sockets.adopt(this, upgrade);
     if (decoder !== undefined && this.#close === undefined) {
-      this.#inlet = new Inlet(server, decoder, bodies, clock, options.messageBytesMax);
+      this.#inlet = new Inlet(server, decoder, sockets.bodies, clock, options.messageBytesMax);
     }
     server.start();
   }
@@ -95,7 +93,7 @@ export class HttpSocket implements RawSocket {
   terminate(): void {
     if (this.#isOver) return;
     // A client that keeps up still learns why it is expelled.
-    const isShort = this.#isAsked && this.#close !== undefined && this.bufferedBytes <= CHUNK_BYTES_MAX;
+    const isShort = this.#isAsked && this.#close !== undefined && this.bufferedBytes <= WRITE_BYTES_MAX;
     if (isShort) this.#flush();
     this.#end();
     if (!isShort && this.#carrier.cut !== undefined) this.#carrier.cut();
@@ -120,7 +118,7 @@ export class HttpSocket implements RawSocket {
   /** The messages of one turn leave together. */
   #write(part: Bytes): void {
     if (this.#isOver || part.length === 0) return;
-    this.#parts.pushBack(this.#isAsked && this.bufferedBytes < CHUNK_BYTES_MAX ? part : compactBytes(part));
+    this.#parts.pushBack(this.#isAsked && this.bufferedBytes < WRITE_BYTES_MAX ? part : compactBytes(part));
     this.bufferedBytes += part.length;
     if (!this.#isAsked || this.#isFlushDue) return;
     this.#isFlushDue = true;
@@ -133,7 +131,7 @@ export class HttpSocket implements RawSocket {
   #flush(): void {
     if (!this.#isAsked || this.#parts.size === 0) return;
     const parts: Bytes[] = [];
-    for (let room = CHUNK_BYTES_MAX; room > 0 && this.#parts.size > 0;) {
+    for (let room = WRITE_BYTES_MAX; room > 0 && this.#parts.size > 0;) {
       const part = this.#parts.popFront() as Bytes;
       if (part.length > room) this.#parts.pushFront(part.subarray(room));
       parts.push(part.length > room ? part.subarray(0, room) : part);

@@ -4,6 +4,7 @@ import type { Clock } from "../lib/clock.ts";
 import { hasCode, reasonOf } from "../lib/errors.ts";
 import { CLOSE } from "../net/close_codes.ts";
 import type { PostDecoder } from "../protocol/http.ts";
+import type { PostOutcome, PostTaker } from "./contract.ts";
 import type { PostedBodies } from "./posted_bodies.ts";
 import type { ServerSocket } from "./server_socket.ts";
 
@@ -15,10 +16,7 @@ const WAITING_POSTS_BYTES_MAX = 2 * 1_048_576;
 const POST_OVERHEAD_BYTES = 2_048;
 const TOO_MANY_POSTS = "too many messages are waiting for the server";
 
-/** `waiting`: the body has arrived, but the client must not send more yet. `gone`: the socket has closed. */
-export type PostOutcome = "taken" | "waiting" | "gone";
-
-export class Inlet {
+export class Inlet implements PostTaker {
   readonly #socket: ServerSocket;
   readonly #bodies: PostedBodies;
   readonly #clock: Clock;
@@ -43,7 +41,6 @@ export class Inlet {
     this.#heldBytesMax = messageBytesMax + WAITING_POSTS_BYTES_MAX;
   }
 
-  /** Takes a body, unless its `sequence` has arrived before. A missing number closes the socket. 0 is for unnumbered POSTs. */
   post(body: Bytes, sequence: number): PostOutcome | Promise<PostOutcome> {
     if (sequence > this.#sequence + 1) {
       this.#socket.close(CLOSE.protocolError, `POST ${sequence} cannot follow POST ${this.#sequence}`);

@@ -2,7 +2,7 @@ import { every, type Timer } from "../lib/clock.ts";
 import { CLOSE, NOWHERE } from "../net/close_codes.ts";
 import type { ClientSettings } from "./contract.ts";
 import { LingeringBuffers } from "./bun_lingering.ts";
-import type { WantedUpgrade } from "./exchange.ts";
+import type { WantedUpgrade } from "./wanted_upgrade.ts";
 import type { ConnectionLimiter } from "./connection_limiter.ts";
 import { PostedBodies } from "./posted_bodies.ts";
 import { HEARTBEAT_CHECKS, type RawSocket, ServerSocket } from "./server_socket.ts";

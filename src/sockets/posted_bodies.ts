@@ -2,7 +2,7 @@
 import { type Bytes, joinBytes } from "../lib/bytes.ts";
 import type { Timer } from "../lib/clock.ts";
 import { FlotillaError } from "../lib/errors.ts";
-import type { ClientSettings } from "./contract.ts";
+import type { BodyReader, ClientSettings } from "./contract.ts";
 import { UnfinishedMessages } from "./unfinished.ts";
 
 /** What a request and each chunk of its body count in addition to their length, in bytes. */
@@ -11,7 +11,7 @@ const CHUNK_OVERHEAD_BYTES = 256;
 /** So many bytes of a body, or its end, must arrive within `heartbeatTimeoutMs`. */
 const PROGRESS_BYTES = 16_384;
 
-export class PostedBodies {
+export class PostedBodies implements BodyReader {
   readonly #settings: ClientSettings;
   readonly #held: UnfinishedMessages<() => void>;
 
@@ -25,10 +25,6 @@ export class PostedBodies {
     this.#held.update(drop, { unfinishedBytes: bytes, hasFinished: bytes === 0 });
   }
 
-  /**
-   * Counts a request until `handle` has finished. `handle` gets a function that reads the body, and a signal that fires
-   * if the request must make room for newer ones. Reading rejects with `too-large`, `backpressure` or `malformed`.
-   */
   async during<Result>(
     request: Request,
     handle: (read: (bytesMax: number) => Promise<Bytes>, signal: AbortSignal) => Promise<Result>,

@@ -11,7 +11,7 @@ import { isLonger, utf8Length } from "../lib/codec/utf8_length.ts";
 import { isWorthCompressing } from "./compression.ts";
 import type { ClientSettings } from "./contract.ts";
 import type { Visit } from "./connection_limiter.ts";
-import type { WantedUpgrade } from "./exchange.ts";
+import type { WantedUpgrade } from "./wanted_upgrade.ts";
 import { Allowance, type Pace } from "./pace.ts";
 
 /** How long the client may take to answer a close frame. After that, the socket is terminated. */

@@ -19,7 +19,7 @@ import type { ServerBindings } from "../../src/sockets/contract.ts";
 import { serveApp } from "../server/own_server.ts";
 import { type ServedNode, serveNode } from "../support/served_node.ts";
 import { until } from "../support/until.ts";
-import { QUICK_CLUSTER, PAGE, ROUTES } from "./app.ts";
+import { PAGE, QUICK_CLUSTER, ROUTES } from "./app.ts";
 import { PageSource } from "./page_source.ts";
 
 const WAIT_MS = 20_000;

@@ -4,8 +4,8 @@ import { type Bytes, hex } from "../../lib/bytes.ts";
 import { decode, encode, FLAG, nullable, record, REST, text, whole } from "../../lib/codec/codec.ts";
 import { FlotillaError, hasCode, shown } from "../../lib/errors.ts";
 import type { Socket, SocketEvents } from "../../net/socket.ts";
-import type { OpenHttpSocket } from "../../sockets/contract.ts";
-import { type Inlet, POST_WAIT_MS, type PostOutcome } from "../../sockets/inlet.ts";
+import type { OpenHttpSocket, PostOutcome, PostTaker } from "../../sockets/contract.ts";
+import { POST_WAIT_MS } from "../../sockets/inlet.ts";
 
 const REQUEST = "flotilla.post";
 const SECRET_BYTES = 16;
@@ -51,7 +51,7 @@ const ofClusters = new WeakMap<ServedCluster, HttpSessions>();
 
 export class HttpSessions {
   readonly #cluster: ServedCluster;
-  readonly #sessions = new Map<string, Poster & { readonly inlet: Inlet }>();
+  readonly #sessions = new Map<string, Poster & { readonly inlet: PostTaker }>();
 
   private constructor(cluster: ServedCluster) {
     this.#cluster = cluster;
@@ -86,7 +86,7 @@ export class HttpSessions {
 
   /**
    * Passes a body of `length` bytes to its session, on any node. Calls `read` for a long one only if the session exists.
-   * For `sequence`, see `Inlet.post()`.
+   * For `sequence`, see `PostTaker`.
    *
    * @throws FlotillaError `node-lost` if the owner does not answer. The body may have arrived.
    */
