@@ -11,7 +11,7 @@ import {
   type FlotillaClient,
   type WebSocketConstructor,
 } from "../../src/client/mod.ts";
-import { type Bytes, concatBytes, utf8 } from "../../src/lib/bytes.ts";
+import { type Bytes, concatBytes, fromUtf8, utf8 } from "../../src/lib/bytes.ts";
 import { silentLogger } from "../../src/lib/logger.ts";
 import type { Signal } from "../../src/protocol/http.ts";
 import { RECORD, recordHead, RecordReader } from "../../src/protocol/sdk/records.ts";
@@ -261,21 +261,31 @@ describe("an HTTP session", () => {
     }
   });
 
-  test("delays the answer to a fast client, and ends with 1008 if the client does not wait", async () => {
+  test("delays the answer to a fast client until its messages are handled", async () => {
     let handled = 0;
     await using a = await node({ limits: { messagesPerSecond: 400 }, onMessage: () => handled++ });
     using session = await rawSession(a);
     const many = (count: number): Bytes =>
       Uint8Array.from({ length: 5 * count }, (_, at) => at % 5 === 0 ? 1 : 0);
     expect([await session.post(1, many(200)), handled]).toEqual([204, 200]);
-    const posts: Promise<number>[] = [];
-    for (let sequence = 2; sequence < 20; sequence++) {
-      const before = handled;
-      posts.push(session.post(sequence, many(50_000)));
-      await until("progress", () => handled > before + 8 || connectionsOf(a) === 0, WAIT_MS);
+  });
+
+  test("ends when its client floods it without waiting for answers", async () => {
+    await using a = await node({ limits: { bytesPerSecond: 1_000 } });
+    const { body } = await fetch(`${a.listener.url}/connection/http_stream`, {
+      method: "POST",
+      body: '{"id":1,"connect":{"token":"ann"}}',
+    });
+    let text = "", posts: Promise<number>[] | undefined;
+    for await (const chunk of body as unknown as AsyncIterable<Bytes>) {
+      text += fromUtf8(chunk);
+      if (posts !== undefined || !text.includes("\n")) continue;
+      const { node, session } = JSON.parse(text.slice(0, text.indexOf("\n"))).connect;
+      const post = { method: "POST", body: JSON.stringify({ node, session, data: "{}".padEnd(900_000) }) };
+      posts = Array.from({ length: 6 }, () => statusOf(`${a.listener.url}/emulation`, post));
     }
-    expect(await session.closed).toBe(1008);
-    expect((await Promise.all(posts)).every((status) => status !== 204)).toBe(true);
+    await Promise.all(posts ?? []);
+    expect(text).toContain('"disconnect":{"code":3013');
   });
 
   test("makes room for newer messages within limits.unfinishedBytes", async () => {
