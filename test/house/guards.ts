@@ -35,6 +35,14 @@ export const GUARDS: readonly Guard[] = [
   },
   // --- Authentication and rights ---
   {
+    harm: "a page of another origin speaks in an HTTP session",
+    file: "src/server/http_clients/sessions.ts",
+    guard: " || (known.origin !== null && known.origin !== origin)",
+    instead: "",
+    testFile: "test/http_clients/transport.test.ts",
+    testName: "takes POSTs at any node, but only with its secret, its protocol and its origin",
+  },
+  {
     harm: "a subscription's token signs in",
     file: "src/centrifuge/tokens.ts",
     guard: 'if ((channel ?? "") !== "") return null;',
