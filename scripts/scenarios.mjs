@@ -53,6 +53,13 @@ export const scenarios = {
       "Whenever the tabs have settled, each shows exactly what its user should see.",
     files: ["test/react/together/together.verify.ts"],
   },
+  clients: {
+    claim:
+      "With each store, the SDK and centrifuge over all their transports, and EventSource, share a room on three nodes behind nginx. " +
+      "Through rolling restarts and kills, all get each acknowledged message once and in one order. " +
+      "Chromium falls back to HTTP by itself.",
+    files: ["test/clients/clients.verify.ts"],
+  },
   operators: {
     claim:
       "A real Prometheus counts what a run has done, Chromium drives the console, and the packed command is a complete server.",
