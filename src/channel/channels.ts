@@ -144,7 +144,7 @@ export class Channels {
     const account = (name: AccountName): ByteBudget => openAccount(name, bytesOf(name));
     this.requestBudget = openAccount("requests", Math.max(bytesOf("requests"), REQUEST_BYTES_MIN));
     this.rightsBudget = account("rights");
-    this.#missedFrames = new MissedFrames(clock, () => this.#subscribedClients());
+    this.#missedFrames = new MissedFrames(clock, () => this.#exposedClients());
     this.#audiences = new Audiences(context, () => this.#missedFrames.sendToAll(), account("departed"));
     this.forConsumers = this.#audiences;
     const histories = this.histories = new Histories({ ...context, recoveries: tally.recoveries });
@@ -532,10 +532,15 @@ export class Channels {
     return this.#audiences.leave(audience, outbox, isFinal);
   }
 
-  /** Yields the outboxes of the clients that are in at least one channel. */
-  *#subscribedClients(): Iterable<Outbox> {
+  /** Yields the outboxes of the clients that are in a channel of which a partition may have hidden something. */
+  *#exposedClients(): Iterable<Outbox> {
+    const { histories } = this, { isComplete } = histories.rules;
     for (const { outbox } of this.#context.directory.localConnections()) {
-      if ([...this.#audiences.audiencesOf(outbox)].some(isChannel)) yield outbox;
+      // A gate tells of the gaps in a history. The SDK must load the members again in any case.
+      const trustsHistories = isComplete && outbox.protocol.gate !== undefined;
+      const isExposed = (audience: string): boolean =>
+        isChannel(audience) && !(trustsHistories && histories.subscriberOf(audience, outbox) !== undefined);
+      if ([...this.#audiences.audiencesOf(outbox)].some(isExposed)) yield outbox;
     }
   }
 
