@@ -20,24 +20,24 @@ const ROUNDS = 2;
 
 /** Each round kills a node, and then restarts all in turn. Resolves with how often it has done what. */
 async function disturb(fleet, crowd, store, talk) {
-  const counts = { kills: 0, killsOfLeader: 0, rollingRestarts: 0, restarts: 0 };
+  const counts = { kills: 0, killsOfLeader: 0, clientsOfKilled: 0, rollingRestarts: 0, clientsOfStopped: 0 };
   for (let round = 0; round < ROUNDS; round++) {
     const { leader, others } = await fleet.roles(), killsLeader = store === "embedded" && round === 1;
     const victim = killsLeader ? leader : others[0];
-    await fleet.stop(victim, "SIGKILL");
+    counts.clientsOfKilled += await fleet.stop(victim, "SIGKILL");
     counts.kills++;
     if (killsLeader) counts.killsOfLeader++;
     // The clients of the first victim have only seen an empty room, and miss its first messages.
     if (round === 0) await talk();
-    await crowd.chat(5);
+    await crowd.chat(3);
     await fleet.start(victim);
-    await crowd.chat(2);
-    for (const node of fleet.nodes) {
-      await fleet.stop(node, "SIGTERM");
+    // The victim comes last, because it has no clients yet.
+    for (const node of [...fleet.nodes.filter((node) => node !== victim), victim]) {
+      await crowd.chat(1);
+      counts.clientsOfStopped += await fleet.stop(node, "SIGTERM");
       await fleet.start(node);
-      counts.restarts++;
-      await crowd.chat(2);
     }
+    await crowd.chat(1);
     counts.rollingRestarts++;
   }
   return counts;

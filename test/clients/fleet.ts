@@ -35,25 +35,29 @@ export class Fleet {
     await until(`the node on ${node.runtime} to be ready`, isReady, WAIT_MS);
   }
 
-  /** Also fails if the node has ended by itself. */
-  async stop({ runtime, children }, signal) {
+  /** Resolves with the number of clients that the node had. Also fails if it has ended by itself. */
+  async stop(node, signal) {
+    const { runtime, children } = node, { connections } = await this.#stateOf(node);
     children.at(-1).signal(signal);
     const ended = await children.at(-1).ended(WAIT_MS);
-    if (signal === "SIGTERM" ? ended.code === 0 : ended.signal === signal) return;
+    if (signal === "SIGTERM" ? ended.code === 0 : ended.signal === signal) return connections;
     throw new Error(`after ${signal}, the node on ${runtime} has ended with ${ended.code ?? ended.signal}`);
   }
 
   /** Resolves with the leader, if there is one, and with the other nodes, the one with the most clients first. */
   async roles() {
-    const seen = await Promise.all(this.nodes.map(async (node) => {
-      const { nodeId, leaderId, nodes } = await this.ask(node, "/api/cluster");
-      return { node, leads: nodeId === leaderId, ...nodes.find((each) => each.nodeId === nodeId) };
-    }));
+    const seen = await Promise.all(this.nodes.map((node) => this.#stateOf(node)));
     return {
       leader: seen.find(({ leads }) => leads)?.node,
       others: seen.filter(({ leads }) => !leads).sort((a, b) => b.connections - a.connections)
         .map(({ node }) => node),
     };
+  }
+
+  async #stateOf(node) {
+    const { nodeId, leaderId, nodes } = await this.ask(node, "/api/cluster");
+    const { connections } = nodes.find((each) => each.nodeId === nodeId);
+    return { node, leads: nodeId === leaderId, connections };
   }
 
   async ask({ port }, path) {
