@@ -11,7 +11,8 @@ import type { HttpContext } from "../server/upgrade.ts";
 import { errorResponse } from "../sockets/errors.ts";
 import { failureOf, refusal } from "./codes.ts";
 import { messagesIn, positionOf, readHistory, unrecoverable } from "./history.ts";
-import { decodeJson, encodeJson } from "./json.ts";
+import { decodeJson, encodeJson, JSON_CODEC } from "./json.ts";
+import { isJson } from "./json_scanner.ts";
 import { presenceOf, publicationOf, statsOf } from "./pushes.ts";
 import {
   FAILURE,
@@ -125,6 +126,7 @@ const METHODS: Readonly<Record<string, Method>> = {
 const eachMethod = (kindOf: (method: Method) => Kind): Record<string, Kind> =>
   Object.fromEntries(Object.entries(METHODS).map(([name, method]) => [name, kindOf(method)]));
 const BATCH = named({ commands: { list: { map: PARAMS } }, parallel: "bool" }).of;
+const NAMED_COMMAND = named({ method: "text", params: PARAMS }).of;
 const REPLIES =
   named({ replies: { list: named({ ...eachMethod(({ result }) => result), error: FAILURE }) } }).of;
 
@@ -137,8 +139,7 @@ export function apiRoute(
   return async (c, name) => {
     const denied = await refusalOf(c);
     if (denied !== undefined) return denied;
-    const method = methodOf(name);
-    if (method === undefined && name !== "batch") {
+    if (methodOf(name) === undefined && name !== "batch" && name !== "") {
       return errorResponse(404, "not-found", unknown(name).message);
     }
     const body = await readText(c.req.raw, API_BODY_BYTES_MAX, cluster.serving.clock);
@@ -152,14 +153,29 @@ export function apiRoute(
         `this key may only ${right}: use one with more rights for ${name}`,
       );
     };
-    const json = method === undefined
+    const answer = async (name: string, params: Params): Promise<string> => {
+      const reply = named({ result: methodOf(name)?.result ?? NOTHING, error: FAILURE }).of;
+      return encodeJson(await settled("result", call(name, params)), reply);
+    };
+    const json = name === "batch"
       ? encodeJson({ replies: await batch(decodeJson(body, BATCH), call) }, REPLIES)
-      : encodeJson(
-        await settled("result", call(name, decodeJson(body, PARAMS.of))),
-        named({ result: method.result, error: FAILURE }).of,
-      );
+      : await (name === "" ? answerLines(body, answer) : answer(name, decodeJson(body, PARAMS.of)));
     return new Response(json, { headers: { "content-type": "application/json" } });
   };
+}
+
+/** Without a method in the path, the body is one command that names its own, or has one in each line. */
+async function answerLines(
+  body: string,
+  answer: (name: string, params: Params) => Promise<string>,
+): Promise<string> {
+  const commands = (isJson(body) ? [body] : JSON_CODEC.split(body))
+    .map((line): { method?: string; params?: Params } => decodeJson(line, NAMED_COMMAND));
+  const replies: string[] = [];
+  for (const { method = "", params = {} } of few("the body", commands)) {
+    replies.push(await answer(method, params));
+  }
+  return replies.join("\n");
 }
 
 function keyOf({ req }: HttpContext): string | undefined {

@@ -26,17 +26,19 @@ export function positionOf(offset: string, tail: string = offset): Required<Stre
   return { epoch: epochOf(tail), offset: isEmpty(offset) ? 0 : countOf(offset) };
 }
 
-/** Finds what follows a position, without reading it. Resolves with undefined if the history never had it. */
+/** Finds what follows a position, without reading it. Resolves with undefined if the history never had it. Some SDKs ignore
+ * a new epoch for a subscription of the server, so there the entry `mayBeLater` than its epoch. */
 export async function stepAt(
   positions: Positions,
   { epoch = "", offset = 0 }: StreamPosition,
+  mayBeLater = false,
 ): Promise<Step | undefined> {
   const earlier = epoch === ""
     ? ZERO_OFFSET
     : /^[1-8]\d{15}$/.test(epoch)
     ? offsetOf(Number(epoch), 0)
     : epoch;
-  const found = isOffset(earlier) ? await positions.atCount(offset, earlier) : undefined;
+  const found = isOffset(earlier) ? await positions.atCount(offset, earlier, mayBeLater) : undefined;
   if (found === undefined) return undefined;
   const step = await positions.after(found, 0);
   // `ZERO_OFFSET` stands for the oldest entry that is left, but the client has asked for the first.

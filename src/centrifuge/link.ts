@@ -7,6 +7,7 @@ import { CLOSE } from "../net/close_codes.ts";
 import type { Call, Result } from "../protocol/commands.ts";
 import type { Frame } from "../protocol/contract.ts";
 import type { Codec } from "./codec.ts";
+import { INBOX } from "./pushes.ts";
 import type { Push, Reply } from "./schema.ts";
 
 /** Authenticates a subscription's token. */
@@ -27,6 +28,12 @@ export class Link {
     this.client = client;
     this.outbox = outbox;
     this.codec = codec;
+  }
+
+  /** The name of the client's inbox, if it has a user. */
+  get inbox(): string | undefined {
+    const { userId } = this.client.identity;
+    return userId && INBOX + userId;
   }
 
   /** Has the gateway answer a call, within the client's rights and limits. Rejects with its error. */

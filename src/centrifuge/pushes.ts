@@ -11,8 +11,8 @@ import { UNSUBSCRIBE } from "./codes.ts";
 import { textIn } from "./json.ts";
 import type { ClientInfo, Publication, Push, Reply } from "./schema.ts";
 
-/** The subscription in which a client gets its user's inbox, because only a subscription can recover. */
-export const INBOX = "flotilla:inbox";
+/** A client gets its inbox as a subscription, because only that can recover. Its name is this and the userId. */
+export const INBOX = "flotilla:inbox:";
 
 export type SharedProtocol = Omit<ClientProtocol, "gate">;
 
@@ -55,7 +55,7 @@ export function protocolOf({ frame, command }: Codec): SharedProtocol {
 }
 
 export function channelOf(audience: string): string {
-  return isChannel(audience) ? audience.slice(1) : INBOX;
+  return (isChannel(audience) ? "" : INBOX) + audience.slice(1);
 }
 
 export function publicationOf({ payload, isText, connectionId, userId, offset }: WireEntry): Publication {

@@ -41,7 +41,9 @@ export class Recovery {
       };
     }
     const { positions } = subscriber.feed, { histories } = gate.link.serving.channels;
-    const known = recover && renewal === undefined ? await stepAt(positions, request).catch(hide) : undefined;
+    const known = recover && renewal === undefined
+      ? await stepAt(positions, request, place.isServers).catch(hide)
+      : undefined;
     const recovered = recover && !(renewal ?? known ?? { isGap: true }).isGap && histories.rules.isComplete;
     if (recover && !recovered && (flag & REJECT_UNRECOVERED) !== 0) {
       throw unrecoverable(channelOf(place.audience));

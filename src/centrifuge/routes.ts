@@ -19,7 +19,7 @@ const WEBSOCKET = "/connection/websocket";
 const API = "/centrifuge/api";
 const PROTOBUF = "centrifuge-protobuf", SUBPROTOCOLS = [PROTOBUF, "centrifuge-json"];
 
-export const PATHS: readonly string[] = [WEBSOCKET, `${API}/*`, ...HTTP_PATHS];
+export const PATHS: readonly string[] = [WEBSOCKET, API, `${API}/*`, ...HTTP_PATHS];
 
 export function routesOf(
   cluster: ServedCluster,
@@ -30,6 +30,7 @@ export function routesOf(
   const handshakes = new Handshakes(cluster, options, pushesJoinLeave);
   app.onError((thrown) => thrownResponse(thrown, cluster.serving.logger));
   app.get(WEBSOCKET, (c) => refusalOfPage(c, cluster, options) ?? webSocket(c, cluster, handshakes));
+  app.post(API, (c) => api(c, ""));
   app.post(`${API}/:flotillaMethod`, (c) => api(c, c.req.param("flotillaMethod")));
   if (options.httpClients === true) app.route("/", httpRoutesOf(cluster, options, handshakes));
   return app;

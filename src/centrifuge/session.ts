@@ -1,5 +1,5 @@
 /** Answers the commands of one client that has signed in. */
-import { channelAudience } from "../channel/audiences.ts";
+import { channelAudience, userAudience } from "../channel/audiences.ts";
 import { CLIENT_PAGE_BYTES_MAX } from "../gateway/client_logs.ts";
 import type { Bytes } from "../lib/bytes.ts";
 import { every, type Timer } from "../lib/clock.ts";
@@ -16,7 +16,7 @@ import type { Link } from "./link.ts";
 import { presenceOf, publicationOf, statsOf } from "./pushes.ts";
 import type { Command, HistoryRequest, HistoryResult, Lifetime, Reply, SessionAddress } from "./schema.ts";
 import { Subscriptions, type SubscriptionSettings } from "./subscriptions.ts";
-import { lifetimeOf } from "./tokens.ts";
+import { claimsOf, lifetimeOf } from "./tokens.ts";
 
 /** How often a client is pinged, in seconds. The SDKs reconnect when a ping is 10 s late. */
 const PING_S = 25;
@@ -46,7 +46,6 @@ export class Session implements SocketEvents {
     const { client, codec } = this.#link;
     try {
       await this.#subscriptions.connect(asked, (subs) => {
-        // A client without a token would give up if it were asked for a new one.
         const lifetime = token === "" ? {} : this.#lifetime(), pong = address !== undefined;
         const connect = {
           client: client.connectionId,
@@ -160,16 +159,18 @@ export class Session implements SocketEvents {
 
   async #history(request: HistoryRequest): Promise<HistoryResult> {
     const { serving, client } = this.#link, { channel: name = "" } = request;
+    const isInbox = name === this.#link.inbox;
+    const audience = isInbox ? userAudience(client.identity.userId ?? "") : channelAudience(name);
     let page: Awaited<ReturnType<typeof readHistory>>;
     const read = async (): Promise<ReturnType<typeof messagesIn>> => {
-      const positions = serving.channels.histories.positionsOf(channelAudience(name));
+      const positions = serving.channels.histories.positionsOf(audience);
       page = await readHistory(positions, request, CLIENT_PAGE_BYTES_MAX);
       return messagesIn(page?.entries ?? [], client.connectionId);
     };
     const { entries } = await this.#link.call({
       kind: "select",
       name,
-      asSubscriber: false,
+      asSubscriber: isInbox,
       read,
     }) as ResultOf<"page">;
     if (page === undefined) throw unrecoverable(name);
@@ -188,7 +189,11 @@ export class Session implements SocketEvents {
     return { refresh: { client: client.connectionId, version: VERSION, ...this.#lifetime() } };
   }
 
+  /** A client that cannot get a new token gives up if it is asked for one. So it is asked only if the token itself expires. */
   #lifetime(): Lifetime {
-    return lifetimeOf(this.#link.client.expiry?.expiresAt ?? Infinity, this.#link.serving.clock.wallTime());
+    const { client: { expiry, identity }, serving } = this.#link;
+    return claimsOf(identity.original).exp === undefined
+      ? {}
+      : lifetimeOf(expiry?.expiresAt ?? Infinity, serving.clock.wallTime());
   }
 }

@@ -7,7 +7,7 @@ import { Scheduler } from "../load/scheduler.ts";
 import { refusal, UNSUBSCRIBE } from "./codes.ts";
 import type { Gate, Place } from "./gate.ts";
 import type { IdentifyToken, Link } from "./link.ts";
-import { channelOf, INBOX, infoOf } from "./pushes.ts";
+import { channelOf, infoOf } from "./pushes.ts";
 import { type Beginning, Recovery } from "./recovery.ts";
 import type { Lifetime, Pairs, SubscribeRequest, SubscribeResult } from "./schema.ts";
 import { lifetimeOf, type Permit, permitOf } from "./tokens.ts";
@@ -70,7 +70,7 @@ export class Subscriptions {
     return this.#inTurn(channel, async () => {
       const since = this.#link.serving.clock.now(), known = gate.placeOf(audience);
       checkSupported(request);
-      if (known?.isServers === true || channel === INBOX) {
+      if (known?.isServers === true || channel === this.#link.inbox) {
         throw refusal("alreadySubscribed", `the server has subscribed this client to ${shown(channel)}`);
       }
       const place = known ?? gate.add(audience, false);

@@ -18,7 +18,7 @@ export interface Permit {
   readonly expiresAt: number;
 }
 
-function claimsOf(identity: Identity): Readonly<Record<string, unknown>> {
+export function claimsOf(identity: Identity): Readonly<Record<string, unknown>> {
   const { claims } = identity as { claims?: unknown };
   return isPlainObject(claims) ? claims as Record<string, unknown> : {};
 }

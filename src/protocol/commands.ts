@@ -106,7 +106,7 @@ export type LogCall =
   /** `asSubscriber` asks for the newest page, which every subscriber may have. */
   | PageCall & { readonly kind: "history"; readonly asSubscriber: boolean }
   | PageCall & { readonly kind: "last" }
-  /** A page of a history that the protocol selects itself. `asSubscriber` is for what a subscriber has missed. */
+  /** A page of a history that the protocol selects itself. `asSubscriber` is for what a subscriber has missed, and for its inbox. */
   | {
     readonly kind: "select";
     readonly name: string;

@@ -1,7 +1,7 @@
 /** Centrifugo's server API. */
 import { expect, test } from "bun:test";
 import { until } from "../support/until.ts";
-import { startSite } from "./site.ts";
+import { KEY, startSite } from "./site.ts";
 
 test("a backend publishes, broadcasts and reads the history, and its JSON stays as it is", async () => {
   await using site = await startSite(2);
@@ -94,4 +94,24 @@ test("a key needs the right of its method, and bad requests say what is wrong", 
   expect(await outcome("publish", `\ufeff${JSON.stringify(good, null, 2).replaceAll("\n", "\r\n")}`)).toBe(
     "done",
   );
+});
+
+test("commands may also come in lines that name their method, as Go's library sends them", async () => {
+  await using site = await startSite(1);
+  const commands = [
+    ["publish", { channel: "room:1", data: 1 }],
+    ["history", { channel: "room:1", limit: 1 }],
+    ["fly", {}],
+  ];
+  const body = commands.map(([method, params]) => `${JSON.stringify({ method, params })}\n`).join("");
+  const response = await fetch(`${site.nodes[0].listener.url}/centrifuge/api`, {
+    method: "POST",
+    headers: { authorization: `apikey ${KEY}` },
+    body,
+  });
+  expect((await response.text()).split("\n").map((line) => JSON.parse(line))).toMatchObject([
+    { result: { offset: 1 } },
+    { result: { publications: [{ data: 1 }] } },
+    { error: { code: 104 } },
+  ]);
 });

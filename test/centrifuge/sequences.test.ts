@@ -2,7 +2,7 @@ import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { systemClock } from "../../src/lib/clock.ts";
 import { someRedis, withoutBrokers } from "../support/redis.ts";
 import { sequences } from "./sequences.ts";
-import { startSite } from "./site.ts";
+import { connectCommand, rawClient, startSite } from "./site.ts";
 
 describe("in the embedded store", () => sequences(() => "embedded"));
 
@@ -36,3 +36,34 @@ test("a client that has waited in an empty room for months still recovers, and o
   ]]);
   expect([away.data, away.subscribed[1].recovered]).toEqual([[], false]);
 });
+
+test("a client that starts afresh reads its inbox, and nobody else's", async () => {
+  await using site = await startSite(1, { users: { history: { entries: 100 } } });
+  for (const user of ["ann", "bob"]) await site.clusters[0].user(user).publish(`"for ${user}"`);
+  const { client } = await site.visitor("json", site.nodes[0], { channels: {} }).connect();
+  expect((await client.history("flotilla:inbox:ann", { limit: -1 })).publications).toMatchObject([{
+    data: "for ann",
+  }]);
+  expect(await client.history("flotilla:inbox:bob", { limit: -1 }).catch(({ code }) => code)).toBe(103);
+});
+
+test(
+  "a client that ignores a new epoch, as Python's does, recovers the server's subscriptions after a new leader",
+  async () => {
+    await using site = await startSite(3);
+    const leader = site.clusters.find(({ isLeader }) => isLeader),
+      node = site.nodes.find(({ cluster }) => cluster !== leader);
+    const room = node.cluster.channel("room:1"), { connect } = await connectCommand({ channels: ["room:1"] });
+    const [epoch] = (await room.publish("1")).offset.split("_");
+    await leader.shutdown();
+    expect((await room.publish("2")).offset).not.toContain(epoch);
+    await room.publish("3");
+    using client = await rawClient(node);
+    client.send({ id: 1, connect: { ...connect, subs: { "room:1": { recover: true, epoch, offset: 2 } } } });
+    expect((await client.replyTo(1)).connect.subs["room:1"]).toMatchObject({
+      recovered: true,
+      publications: [{ data: 3 }],
+    });
+  },
+  20_000,
+);

@@ -152,7 +152,7 @@ export function sequences(storeOf) {
       await ann.connect(site.nodes[1]);
       await seen.has(3);
       expect(seen.publication.map(({ channel, data }) => `${channel} ${ann.decode(data)}`).sort())
-        .toEqual(["flotilla:inbox 1", "flotilla:inbox 2", "room:ann 3"]);
+        .toEqual(["flotilla:inbox:ann 1", "flotilla:inbox:ann 2", "room:ann 3"]);
       ann.client.disconnect();
       await Promise.all([cluster.user("ann").publish("4"), cluster.channel("room:ann").publish("5")]);
       claims = { sub: "carl", channels: [] };
@@ -160,7 +160,8 @@ export function sequences(storeOf) {
       await ann.connect();
       await cluster.user("carl").publish("6");
       await seen.has(4);
-      expect([seen.data.slice(3), seen.unsubscribed.map(({ channel }) => channel)]).toEqual([[6], [
+      expect([seen.data.slice(3), seen.unsubscribed.map(({ channel }) => channel).sort()]).toEqual([[6], [
+        "flotilla:inbox:ann",
         "room:ann",
       ]]);
     },

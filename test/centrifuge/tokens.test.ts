@@ -136,3 +136,12 @@ test("a client that has signed in by a cookie is not asked for a token, and remo
   client.send({ id: 3, subscribe: { channel: "live" } });
   expect((await client.replyTo(3)).error.code).toBe(103);
 });
+
+test("a client with a fixed token of a session is authenticated again when its identity expires", async () => {
+  await using site = await startSite(1, {}, {
+    authenticate: () => ({ userId: "ann", expiresAt: Date.now() + 1_200 }),
+  });
+  const ann = await site.visitor("json", site.nodes[0], {}, { token: "session", getToken: null }).connect();
+  await until("a second connection", () => ann.seen.connected.length + ann.seen.disconnected.length > 1);
+  expect(ann.seen.disconnected).toEqual([]);
+});

@@ -4,7 +4,7 @@
  * stands for the beginning, unless the store may have lost a whole history since.
  */
 import type { Clock } from "../../lib/clock.ts";
-import { countOf, eraOf, offsetOf, ZERO_OFFSET } from "../../lib/offset.ts";
+import { countOf, eraOf, ERAS_PER_MS, offsetOf, ZERO_OFFSET } from "../../lib/offset.ts";
 import { hasDeletions, isClearing, isMessage } from "../../log/deletions.ts";
 import { PAGE_BYTES_MAX } from "../../log/options.ts";
 import { SLICE_BYTES, SLICE_ENTRIES } from "../../log/reading.ts";
@@ -85,8 +85,9 @@ export class Positions {
   /**
    * Finds the position after entry number `count`, for a reader that knows only that and an `earlier` position: an empty
    * one, one in the era that it has seen last, or `ZERO_OFFSET` for any. Resolves with undefined if there is none.
+   * If the entry `mayBeLater` than that era, it is found unless the store is known to have lost writes since.
    */
-  async atCount(count: number, earlier: string): Promise<string | undefined> {
+  async atCount(count: number, earlier: string, mayBeLater = false): Promise<string | undefined> {
     const isEmpty = earlier.startsWith("0");
     if (isEmpty && count === 0) return earlier;
     const isBehind = ({ info }: Slice): boolean =>
@@ -103,7 +104,8 @@ export class Positions {
       if (countOf(start) < count || eraOf(start) >= era) break;
       era = eraOf(start);
     }
-    return offsetOf(isEmpty ? era : Math.min(era, eraOf(earlier)), count);
+    const isUnbroken = eraOf(earlier) >= Math.max(slice.eraFloor ?? Infinity, info.createdAt * ERAS_PER_MS);
+    return offsetOf(isEmpty || (mayBeLater && isUnbroken) ? era : Math.min(era, eraOf(earlier)), count);
   }
 
   /** Whether `atCount()` can find the entries of a history that begins now by this empty position. */
