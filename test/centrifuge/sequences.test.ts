@@ -1,5 +1,6 @@
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { systemClock } from "../../src/lib/clock.ts";
+import { emptyFolder } from "../support/getting.ts";
 import { someRedis, withoutBrokers } from "../support/redis.ts";
 import { sequences } from "./sequences.ts";
 import { connectCommand, rawClient, startSite } from "./site.ts";
@@ -48,17 +49,17 @@ test("a client that starts afresh reads its inbox, and nobody else's", async () 
 });
 
 test(
-  "a client that ignores a new epoch, as Python's does, recovers the server's subscriptions after a new leader",
+  "a client that ignores a new epoch, as Python's does, recovers the server's subscriptions after a restart",
   async () => {
-    await using site = await startSite(3);
-    const leader = site.clusters.find(({ isLeader }) => isLeader),
-      node = site.nodes.find(({ cluster }) => cluster !== leader);
-    const room = node.cluster.channel("room:1"), { connect } = await connectCommand({ channels: ["room:1"] });
-    const [epoch] = (await room.publish("1")).offset.split("_");
-    await leader.shutdown();
-    expect((await room.publish("2")).offset).not.toContain(epoch);
-    await room.publish("3");
-    using client = await rawClient(node);
+    await using folder = emptyFolder();
+  await using site = await startSite(1, { dataDir: folder.path });
+  const [epoch] = (await site.clusters[0].channel("room:1").publish("1")).offset.split("_");
+  await site.clusters[0].shutdown();
+  const node = await site.add("a"), room = node.cluster.channel("room:1");
+  expect((await room.publish("2")).offset).not.toContain(epoch);
+  await room.publish("3");
+  const { connect } = await connectCommand({ channels: ["room:1"] });
+  using client = await rawClient(node);
     client.send({ id: 1, connect: { ...connect, subs: { "room:1": { recover: true, epoch, offset: 2 } } } });
     expect((await client.replyTo(1)).connect.subs["room:1"]).toMatchObject({
       recovered: true,
