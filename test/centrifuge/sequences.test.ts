@@ -52,14 +52,14 @@ test(
   "a client that ignores a new epoch, as Python's does, recovers the server's subscriptions after a restart",
   async () => {
     await using folder = emptyFolder();
-  await using site = await startSite(1, { dataDir: folder.path });
-  const [epoch] = (await site.clusters[0].channel("room:1").publish("1")).offset.split("_");
-  await site.clusters[0].shutdown();
-  const node = await site.add("a"), room = node.cluster.channel("room:1");
-  expect((await room.publish("2")).offset).not.toContain(epoch);
-  await room.publish("3");
-  const { connect } = await connectCommand({ channels: ["room:1"] });
-  using client = await rawClient(node);
+    await using site = await startSite(1, { dataDir: folder.path });
+    const [epoch] = (await site.clusters[0].channel("room:1").publish("1")).offset.split("_");
+    await site.clusters[0].shutdown();
+    const node = await site.add("a"), room = node.cluster.channel("room:1");
+    expect((await room.publish("2")).offset).not.toContain(epoch);
+    await room.publish("3");
+    const { connect } = await connectCommand({ channels: ["room:1"] });
+    using client = await rawClient(node);
     client.send({ id: 1, connect: { ...connect, subs: { "room:1": { recover: true, epoch, offset: 2 } } } });
     expect((await client.replyTo(1)).connect.subs["room:1"]).toMatchObject({
       recovered: true,
