@@ -232,6 +232,7 @@ function sdkSocket(limits: ServerLimits = { bytesPerSecond: 100 }) {
   };
   const socket = new ServerSocket(raw, upgrade, settings, pace, nothing);
   socket.start();
+  socket.send("hello");
   const checked = (times: number): unknown[] => {
     sent.length = 0;
     for (let check = 0; check < times; check++) socket.check();
