@@ -227,12 +227,12 @@ const FLAGS: readonly { readonly [Name in keyof Required<NodeSettings>]: Flag<Na
     {
       name: "centrifuge",
       kind: onOff,
-      help: "serve the SDKs and the server API of Centrifugo; implies --http-clients",
+      help: "serve Centrifugo's SDKs and API; implies --http-clients",
     },
     {
       name: "pushJoinLeave",
       kind: list,
-      help: "channels in which these SDKs get join and leave events without asking",
+      help: "where these SDKs get join and leave events unasked",
     },
     { name: "jwtSecret", kind: text, help: "clients need a JSON Web Token that is signed with this secret" },
     { name: "jwtPublicKey", kind: text, help: "the same, with a public key as PEM or JWK" },

@@ -102,11 +102,11 @@ test("messages() refuses a wrong offset, and any offset without history", async 
   expect(await cluster.channel("live").messages({ after: null }).return()).toEqual(DONE);
 });
 
-test("a history cannot be read before the node has started", async () => {
+test("a reader ends if its node stops without having started", async () => {
   const cluster = createCluster({ ...OPTIONS, dev: true, logger: silentLogger });
-  const error = await failureOf(cluster.channel("room:1").messages().next());
+  const next = cluster.channel("room:1").messages().next();
   await cluster.shutdown();
-  expect(error.message).toContain("first call start()");
+  expect(await next).toEqual(DONE);
 });
 
 test("a reader that falls out of the history gets what it has read ahead, and then a CompactedError", async () => {
