@@ -1,6 +1,8 @@
 /** Creates the parts of a node and connects them. `examples/by_hand.ts` does the same step by step. */
 import { createTransport } from "../transports/create.ts";
 import { parseNodeList } from "../transports/node_list.ts";
+import { Circles } from "./circle/circles.ts";
+import type { NameIndex } from "./circle/contract.ts";
 import { BackDoor } from "./cluster/back_door.ts";
 import { Guest } from "./cluster/guest.ts";
 import { ClusterManager } from "./cluster/manager.ts";
@@ -23,7 +25,9 @@ import {
 import { Outboxes } from "./connection/outboxes.ts";
 import { Directory } from "./directory/directory.ts";
 import { EngineNode } from "./engine/engine_node.ts";
+import { RedisIndex } from "./engine/index/redis_index.ts";
 import { resolveLogsOptions } from "./log/options.ts";
+import type { RedisLogStore } from "./log/redis/store.ts";
 import { checkBrokerTlsFiles } from "./net/broker_tls.ts";
 import { loadRedis } from "./net/redis/redis.ts";
 import { Observer } from "./observe/observer.ts";
@@ -55,14 +59,18 @@ export function createCluster(options: ClusterOptions): ServableCluster {
   return createNode(options, false);
 }
 
-/** Like `createCluster()`. `isUnnamedWitness`: see raft/witness/unnamed.ts. */
-export function createNode(options: ClusterOptions, isUnnamedWitness: boolean): ServableCluster {
+/** Like `createCluster()`. `isUnnamedWitness`: see raft/witness/unnamed.ts. `index` replaces that of `engine`. */
+export function createNode(
+  options: ClusterOptions,
+  isUnnamedWitness: boolean,
+  index?: NameIndex,
+): ServableCluster {
   const resolved = resolveOptions(options), { dataDir, raft, guest } = resolved;
   const isRemembered = options.nodeId === undefined && dataDir !== undefined && raft && !guest;
   const claim = isRemembered ? claimFile(dataDir) : undefined;
   try {
     const nodeId = claim?.nodeId ?? resolved.nodeId;
-    return assemble(options, Object.freeze({ ...resolved, nodeId }), isUnnamedWitness, claim);
+    return assemble(options, Object.freeze({ ...resolved, nodeId }), isUnnamedWitness, claim, index);
   } catch (thrown) {
     claim?.take()?.close();
     throw thrown;
@@ -74,6 +82,7 @@ function assemble(
   resolved: ResolvedOptions,
   isUnnamedWitness: boolean,
   claim: FileClaim | undefined,
+  givenIndex: NameIndex | undefined,
 ): ServableCluster {
   const { nodeId, clock, random, logger } = resolved;
   const context = { nodeId, clock, random, logger };
@@ -90,7 +99,12 @@ function assemble(
   const links = new ClusterLinks(transport, linkOptionsOf(paced), context);
   if (isSlow) links.greeting.capabilities.add(SLOW_HEARTBEATS);
   if (isUnnamedWitness) links.greeting.capabilities.add(UNNAMED_WITNESS);
-  const directory = new Directory({ links, ...context, options: paced });
+  const redis = resolved.engine === undefined
+    ? undefined
+    : logStoreOf(resolveLogsOptions(resolved.logs, undefined), resolved);
+  const index = givenIndex ?? (redis && new RedisIndex(redis, resolved));
+  const circles = index && new Circles({ links, index, clock, logger });
+  const directory = new Directory({ links, ...context, options: paced, circles });
   const outboxes = new Outboxes(clock, resolved);
   const router = new ClusterRouter({
     links,
@@ -104,11 +118,11 @@ function assemble(
     usesBroker || resolved.bootstrapExpect !== undefined ||
     (isListed && isLister(transport) && transport.listed().length === 0);
   const raft = !resolved.raft || resolved.guest
-    ? engineNode(links, directory, resolved)
+    ? engineNode(links, directory, redis, resolved)
     : resolved.witness === nodeId
     ? witnessNode(links, resolved)
     : raftNode(links, transport, resolved, () => directory.joining && mayOverlookNodes(), claim);
-  const parts = { links, directory, router, outboxes, raft, options: paced };
+  const parts = { links, directory, router, outboxes, raft, redis, options: paced };
   const cluster = resolved.guest ? new Guest(parts) : new ClusterManager(parts);
   return servable(cluster, transport, resolved, address);
 }
@@ -117,11 +131,11 @@ function assemble(
 function engineNode(
   links: ClusterLinks,
   directory: Directory,
+  store: RedisLogStore | undefined,
   options: ResolvedOptions,
 ): EngineNode | undefined {
-  if (options.engine === undefined || options.raft) return undefined;
-  const store = logStoreOf(resolveLogsOptions(options.logs, undefined), options);
-  return store && new EngineNode({ ...options, links, store, isJoining: () => directory.joining });
+  if (store === undefined || options.raft) return undefined;
+  return new EngineNode({ ...options, links, store, isJoining: () => directory.joining });
 }
 
 function mayHaveEmbeddedHistory(

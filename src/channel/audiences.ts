@@ -1,3 +1,5 @@
+import type { Circles } from "../circle/circles.ts";
+import { MEMBERS_TABLE, SUBSCRIPTIONS_TABLE } from "../circle/contract.ts";
 import type { LocalConnection } from "../connection/local_connection.ts";
 import type { Outbox } from "../connection/outbox.ts";
 import type { Place } from "../consumer/claims.ts";
@@ -17,11 +19,11 @@ import { Tally } from "../load/tally.ts";
 import type { PresenceEvent } from "../protocol/values.ts";
 import { Claims } from "../replica/claims.ts";
 import { Replication } from "../replica/replication.ts";
-import type { Address } from "../router/publisher.ts";
+import type { Address, Reach } from "../router/publisher.ts";
 import { type ChannelOptions, type ChannelsOptions, LEAVE_DELAY_MS_DEFAULT } from "./contract.ts";
 import { Partitions } from "./partitions.ts";
 import { matcherOf } from "../lib/pattern.ts";
-import { Presence } from "./presence/presence.ts";
+import { channelIn, memberId, Presence } from "./presence/presence.ts";
 import type { StoredMember } from "../protocol/members.ts";
 import { type MemberChange, type Subscription, Subscriptions, subscriptionWeight } from "./subscriptions.ts";
 
@@ -35,6 +37,7 @@ export const isChannel = (audience: string): boolean => audience.startsWith("c")
 export interface AudiencesContext {
   readonly links: Pick<Links, "nodeId" | "register" | "sessions">;
   readonly directory: Pick<Directory, "localConnection">;
+  readonly circles?: Circles | undefined;
   readonly clock: Clock;
   readonly random: Random;
   readonly logger: Logger;
@@ -52,6 +55,8 @@ export interface AudienceWatcher {
 
 /** The members of one channel that has `presence` enabled. */
 export interface ChannelPresence {
+  /** Calls `read` once this node has the members, and keeps them current until it has finished. */
+  load<Result>(read: () => Promise<Result>): Promise<Result>;
   members(): StoredMember[];
   /** Like `members()`, without those in a grace period. */
   connected(): StoredMember[];
@@ -70,14 +75,15 @@ export interface ChannelPresence {
  * Tracks which connections belong to each channel and to each user. Both kinds of group are called audiences.
  * An audience's key is `c` + the channel's name, or `u` + the userId.
  *
- * Two tables are replicated to all nodes. The subscription table says which nodes have connections or
- * listeners in an audience. The member table lists the members of channels that have `presence` enabled.
+ * Two tables are replicated, to all nodes or to each audience's circle. The subscription table says which nodes have
+ * connections or listeners in an audience. The member table lists the members of channels that have `presence` enabled.
  */
 export class Audiences {
   watcher: AudienceWatcher | undefined;
   readonly consumers: Listeners = { entered: undefined, left: undefined, published: undefined };
   readonly #directory: Pick<Directory, "localConnection">;
   readonly #links: Pick<Links, "sessions">;
+  readonly #circles: Circles | undefined;
   readonly #clock: Clock;
   readonly #options: AudiencesContext["options"];
   readonly #patterns: readonly (readonly [(name: string) => boolean, ChannelOptions])[];
@@ -97,12 +103,13 @@ export class Audiences {
    * connects to a peer whose publications it may have missed.
    */
   constructor(
-    { links, directory, clock, random, logger, options }: AudiencesContext,
+    { links, directory, circles, clock, random, logger, options }: AudiencesContext,
     onMissed: () => void,
     departed?: ByteBudget,
   ) {
     this.#directory = directory;
     this.#links = links;
+    this.#circles = circles;
     this.#clock = clock;
     this.#options = options;
     this.#patterns = Object.entries(options.channels).map(([pattern, each]) => [matcherOf(pattern), each]);
@@ -118,13 +125,15 @@ export class Audiences {
     this.#presence = new Presence(
       this.#memberClaims,
       clock,
-      (nodeId) => this.#isLearning(nodeId),
+      ({ nodeId, joinedAt }, channel) =>
+        this.#isLearning(nodeId) || circles?.isOld(channelAudience(channel), nodeId, joinedAt) === true,
       (channel) => this.leaveDelayMs(channel),
       departed,
     );
     this.#memberReplication = new Replication(MEMBERS_PORT, this.#memberClaims, clock, logger);
     // A peer's `join` listener may publish at once, so the subscriptions are sent before the members.
     this.#memberReplication.follows = this.#replication;
+    if (circles !== undefined) this.#share(circles);
     const partitions = new Partitions(onMissed);
     links.register(SUBSCRIPTIONS_PORT, serviceOf(this.#replication));
     links.register(MEMBERS_PORT, {
@@ -146,6 +155,33 @@ export class Audiences {
         }
         if (reason !== "left" || session.cutLanes.includes(MESSAGES)) partitions.lost(session);
         this.#memberReplication.down(session);
+      },
+    });
+  }
+
+  #share(circles: Circles): void {
+    const presence = this.#presence;
+    circles.share(SUBSCRIPTIONS_TABLE, {
+      claims: this.#subscriptionClaims,
+      replication: this.#replication,
+      isExclusive: false,
+      nameOf: (audience) => audience,
+      idsOf: (audience) => [audience],
+    });
+    circles.share(MEMBERS_TABLE, {
+      claims: this.#memberClaims,
+      replication: this.#memberReplication,
+      isExclusive: true,
+      nameOf: (id) => channelAudience(channelIn(id)),
+      idsOf: (audience) =>
+        this.#hasPresence(audience)
+          ? Array.from(this.of(audience), ({ connectionId }) => memberId(audience.slice(1), connectionId))
+          : [],
+      many: {
+        lingerMs: (audience) => this.#hasPresence(audience) ? this.leaveDelayMs(audience.slice(1)) : 0,
+        notesOn: (audience) => isChannel(audience) ? presence.gracePeriodsOf(audience.slice(1)) : [],
+        noted: (audience, note) => presence.adopt(audience.slice(1), note),
+        left: (audience) => void (isChannel(audience) && presence.forget(audience.slice(1))),
       },
     });
   }
@@ -244,19 +280,43 @@ export class Audiences {
     return this.#subscriptions.audiencesOf(outbox);
   }
 
-  /** Returns the nodes that are known to have connections or listeners in an audience. */
+  /** Returns the nodes that are known to have connections or listeners in an audience, or are being asked in its circle. */
   knownNodesOf(audience: string): string[] {
-    return this.#subscriptionClaims.table.ownersOf(audience);
+    const nodeIds = this.#subscriptionClaims.table.ownersOf(audience);
+    for (const nodeId of this.#circles?.pendingOf(audience) ?? []) {
+      if (!nodeIds.includes(nodeId)) nodeIds.push(nodeId);
+    }
+    return nodeIds;
   }
 
   /**
    * Like `knownNodesOf`, but also returns the nodes whose subscriptions this node is still receiving, because they
-   * may have subscribers too.
+   * may have subscribers too. With circles, `find()` must come first.
    */
-  nodesOf(audience: string): string[] {
+  nodesOf(audience: string, further?: readonly string[]): string[] {
     const nodeIds = this.knownNodesOf(audience);
+    if (further !== undefined) nodeIds.push(...further);
     for (const { synced, owner } of this.#replication.receivers()) if (!synced) nodeIds.push(owner.nodeId);
     return nodeIds.length === 1 ? nodeIds : [...new Set(nodeIds)];
+  }
+
+  /** See `Reach.find`. */
+  find(audience: string): Promise<Reach> | undefined {
+    return this.#circles?.find(audience)?.then((further) => ({
+      nodesOf: () => this.nodesOf(audience, further()),
+      countBehind: (except) => this.countBehind(except),
+      sending: (...publication) => this.sending(...publication),
+    }));
+  }
+
+  /** Like `nodesOf()`, but asks the index if necessary. */
+  async allNodesOf(audience: string): Promise<readonly string[]> {
+    return (await this.find(audience) ?? this).nodesOf(audience);
+  }
+
+  /** The peers of which this node only knows the audiences that they share. */
+  get partlyKnownNodes(): string[] {
+    return Array.from(this.#circles?.sessions() ?? [], ({ nodeId }) => nodeId);
   }
 
   /** Counts the peers whose latest subscriptions wait for a congested link, other than those in `except`. */
@@ -279,12 +339,27 @@ export class Audiences {
   /** Returns an object for listing and watching a channel's members, or undefined if `presence` is off. */
   presenceOf(channel: string): ChannelPresence | undefined {
     if (this.optionsOf(channel).presence !== true) return undefined;
+    const circles = this.#circles, audience = channelAudience(channel);
     return {
+      load: (read) => {
+        if (circles === undefined) return read();
+        const release = circles.hold(audience);
+        circles.touch(audience);
+        return Promise.resolve(circles.loaded(audience)).then(read).finally(release);
+      },
       members: () => this.#presence.members(channel),
       connected: () => this.#presence.connected(channel),
       count: () => this.#presence.countOf(channel),
       watchCost: () => this.#presence.watchCostOf(channel),
-      watch: (listener, isPerConnection) => this.#presence.watch(channel, listener, isPerConnection),
+      watch: (listener, isPerConnection) => {
+        let release = circles?.hold(audience);
+        const unwatch = this.#presence.watch(channel, listener, isPerConnection);
+        return release === undefined ? unwatch : () => {
+          unwatch();
+          release?.();
+          release = undefined;
+        };
+      },
     };
   }
 
@@ -418,7 +493,7 @@ export class Audiences {
   }
 
   /**
-   * Resolves when all connected nodes know that they must send the audience's publications to this node.
+   * Resolves when all connected nodes will send the audience's publications to this node.
    * Waits even for nodes that are suspected to be down, because they may still be publishing. For a channel
    * with `presence`, also waits until every node that is not suspected has received this node's channel
    * members.
@@ -427,13 +502,17 @@ export class Audiences {
    * about 500 bytes to each of them, so this method and its callers return promises instead of awaiting them.
    */
   confirmed(audience: string): Promise<void> {
-    const members = this.membersConfirmed(audience);
+    const rest = both(this.#membersConfirmed(audience), this.#circles?.confirmed(audience));
     const isKnown = this.#replication.isConfirmed(this.#subscriptions.changeOf(audience));
-    return isKnown ? Promise.resolve(members) : this.#replication.confirmed().then(() => members);
+    return isKnown ? Promise.resolve(rest) : this.#replication.confirmed().then(() => rest);
   }
 
   /** Like `confirmed()`, for a channel whose publications do not depend on what the peers know. */
   membersConfirmed(audience: string): Promise<void> | undefined {
+    return both(this.#membersConfirmed(audience), this.#circles?.mostlyConfirmed(audience));
+  }
+
+  #membersConfirmed(audience: string): Promise<void> | undefined {
     return this.#hasPresence(audience) ? this.#memberReplication.confirmed() : undefined;
   }
 
@@ -452,6 +531,13 @@ export class Audiences {
   optionsOf(channel: string): ChannelOptions {
     return this.#patterns.find(([matches]) => matches(channel))?.[1] ?? {};
   }
+}
+
+function both(
+  one: Promise<void> | undefined,
+  other: Promise<unknown> | undefined,
+): Promise<void> | undefined {
+  return other === undefined ? one : other.then(() => one);
 }
 
 function placeOf(audience: string, userId: string | null): Place {

@@ -4,14 +4,9 @@ import { Scheduler } from "../load/scheduler.ts";
 import type { Joined, RouterOptions } from "../router/contract.ts";
 import { type Audiences, channelAudience } from "./audiences.ts";
 import { skipUnreachable } from "./channel_requests.ts";
-import type { ListRequests } from "./member_queries.ts";
+import type { ChannelQuery, ListRequests } from "./member_queries.ts";
 
-/** Selects the first `limit` channels whose names begin with `prefix` and sort after `after`. */
-export interface ChannelQuery {
-  readonly prefix?: string;
-  readonly after?: string;
-  readonly limit: number;
-}
+export type { ChannelQuery };
 
 export interface ListedChannel {
   readonly name: string;
@@ -19,7 +14,7 @@ export interface ListedChannel {
   readonly members: number;
 }
 
-type KnownAudiences = Pick<Audiences, "names" | "nodesOf">;
+type KnownAudiences = Pick<Audiences, "names" | "nodesOf"> & Partial<Pick<Audiences, "partlyKnownNodes">>;
 
 interface ChannelListContext {
   readonly clock: Clock;
@@ -50,7 +45,14 @@ export class ChannelList {
    */
   async page(query: ChannelQuery): Promise<ListedChannel[]> {
     await this.#context.joined();
-    const names = await this.#namesInTurn(query);
+    const { partlyKnownNodes = [] } = this.#audiences, holders: string[] = [];
+    const ask = async (nodeId: string): Promise<string[]> => {
+      const there = await this.#requests.call(nodeId, "names", query).catch(skipUnreachable) ?? [];
+      if (there.length > 0) holders.push(nodeId);
+      return there;
+    };
+    const lists = await Promise.all([this.known(query), ...partlyKnownNodes.map(ask)]);
+    const names = lists.flat().sort().filter((name, at, all) => name !== all[at - 1]).slice(0, query.limit);
     // Rejects if this node has stopped in the meantime, because it then no longer knows the channels of its peers.
     await this.#context.joined();
     const counts = new Map(names.map((name) => [name, 0]));
@@ -58,16 +60,16 @@ export class ChannelList {
       const here = await this.#requests.call(nodeId, "counts", names);
       names.forEach((name, index) => counts.set(name, (counts.get(name) ?? 0) + (here[index] ?? 0)));
     };
-    const nodeIds = new Set(names.flatMap((name) => this.#audiences.nodesOf(name)));
+    const nodeIds = new Set([...names.flatMap((name) => this.#audiences.nodesOf(name)), ...holders]);
     await Promise.all([...nodeIds].map((nodeId) => count(nodeId).catch(skipUnreachable)));
     return names.map((name) => ({ name: name.slice(1), members: counts.get(name) ?? 0 }));
   }
 
   /**
-   * Scans all channels when the scheduler has time. Rejects if the call has waited longer than
+   * Scans the channels that this node knows when the scheduler has time. Rejects if the call has waited longer than
    * `deliveryTimeoutMs`.
    */
-  #namesInTurn({ prefix = "", after = "", limit }: ChannelQuery): Promise<string[]> {
+  known({ prefix = "", after = "", limit }: ChannelQuery): Promise<string[]> {
     const { clock, options } = this.#context;
     const deadline = clock.now() + options.deliveryTimeoutMs;
     return Scheduler.of(clock).call("housekeeping", this, () => {

@@ -1,11 +1,13 @@
 /**
- * See README.md. This folder may import lib, link, replica, directory, connection, router and protocol.
+ * See README.md. This folder may import lib, link, replica, circle, directory, connection, router and protocol.
  */
+import type { Circles } from "../circle/circles.ts";
 import type { ClientMemory } from "../connection/client_memory.ts";
 import type { LocalConnection } from "../connection/local_connection.ts";
 import { MESSAGE_MEMORY_BYTES, type Outbox } from "../connection/outbox.ts";
 import type { ConnectionSink, RemovedBy } from "../connection/sink.ts";
 import type { Directory } from "../directory/directory.ts";
+import { routeName } from "../directory/ids.ts";
 import type { ByteBudget } from "../lib/byte_budget.ts";
 import { type Clock, sleep } from "../lib/clock.ts";
 import { FlotillaError, shown } from "../lib/errors.ts";
@@ -70,6 +72,7 @@ export interface ChannelsContext
     Directory,
     "joining" | "localConnection" | "localConnections" | "lookup" | "search"
   >;
+  readonly circles?: Circles | undefined;
   /** The memory budget for messages queued for this node's clients. */
   readonly memory: Pick<ClientMemory, "makeRoom" | "bytesMax" | "used">;
   readonly clock: Clock;
@@ -173,6 +176,7 @@ export class Channels {
     this.#listRequests = new ChannelRequests<ListCalls>({ ...context, port: CHANNEL_LISTS_PORT }, {
       members: (query) => queries.answer(query),
       counts: (audiences) => audiences.map((audience) => this.#audiences.countOf(audience)),
+      names: (query) => this.#channelList.known(query),
     });
     this.barrier = new PublicationBarrier(context, this.#publisher, this.#listRequests);
     const queries = new MemberQueries(context, this.#audiences, this.#listRequests);
@@ -259,6 +263,11 @@ export class Channels {
     );
   }
 
+  /** See `Publisher.isFinding`. */
+  get isFinding(): boolean {
+    return this.#publisher.isFinding;
+  }
+
   /** Returns the channels to which a connection of this node is subscribed. */
   channelsOf(connectionId: string): string[] {
     const outbox = this.#context.directory.localConnection(connectionId)?.outbox;
@@ -318,6 +327,22 @@ export class Channels {
   }
 
   // --- This node's own connections ---
+
+  /**
+   * Should be awaited before a client learns that it is connected. With circles, other nodes could otherwise miss it
+   * until the index has its names.
+   */
+  expect(
+    connectionId: string,
+    userId: string | undefined,
+    channels: readonly string[],
+  ): Promise<unknown> | undefined {
+    return this.#context.circles?.expect([
+      routeName(connectionId),
+      ...userId === undefined ? [] : [userAudience(userId)],
+      ...channels.map(channelAudience),
+    ]);
+  }
 
   /** Must be called after a local connection is registered. */
   opened(connection: LocalConnection): void {

@@ -156,6 +156,10 @@ export class Handles {
     return (data, isWanted) =>
       publisher.publish(address, data, {
         nodesOf: (audience) => audiences.knownNodesOf(audience).filter(isWanted),
+        find: (audience) =>
+          audiences.find(audience)?.then((found) => ({
+            nodesOf: () => found.nodesOf(audience).filter(isWanted),
+          })),
       });
   }
 

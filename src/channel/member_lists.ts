@@ -9,7 +9,7 @@ import type { TimeShare } from "../load/time_share.ts";
 import type { MembersEncoder } from "../protocol/commands.ts";
 import type { Frame } from "../protocol/contract.ts";
 import type { Joined } from "../router/contract.ts";
-import { type Audiences, channelAudience, userAudience } from "./audiences.ts";
+import { type Audiences, channelAudience, type ChannelPresence, userAudience } from "./audiences.ts";
 import { checkChannelName, type Member } from "./contract.ts";
 import { type Feeds, FRAME_STEPS } from "./presence/feeds.ts";
 import { listStream } from "./list_stream.ts";
@@ -35,7 +35,7 @@ const LIST_BYTES_MAX = 64_000_000;
 
 /**
  * Lists the members of a channel and the connections of a user. For a channel with presence, this node
- * already knows all members. For any other channel, and for a user, this node queries the nodes that own the
+ * has all members in a table. For any other channel, and for a user, this node queries the nodes that own the
  * connections.
  */
 export class MemberLists {
@@ -90,8 +90,25 @@ export class MemberLists {
   async #copyInTurn<List>(name: string, copy: (members: readonly StoredMember[]) => List): Promise<List> {
     checkChannelName(name);
     await this.#joined();
+    return await this.#withMembers(name, (presence, listed) => this.#copy(name, presence, listed, copy));
+  }
+
+  /** Calls `read` with a channel's presence, or with its members if it has none. */
+  async #withMembers<List>(
+    name: string,
+    read: (presence: ChannelPresence | undefined, listed: readonly StoredMember[]) => Promise<List>,
+  ): Promise<List> {
     const presence = this.#audiences.presenceOf(name);
-    const listed = presence === undefined ? await this.#sharedListing(name) : [];
+    return await (presence?.load(() => read(presence, [])) ??
+      read(undefined, await this.#sharedListing(name)));
+  }
+
+  async #copy<List>(
+    name: string,
+    presence: ChannelPresence | undefined,
+    listed: readonly StoredMember[],
+    copy: (members: readonly StoredMember[]) => List,
+  ): Promise<List> {
     const countNow = (): number => presence?.count() ?? listed.length;
     const count = countNow();
     if (this.#waitingMembers >= WAITING_MEMBERS_MAX) {
@@ -129,21 +146,21 @@ export class MemberLists {
     await this.#scheduler.admit("request", share, REQUEST_STEPS);
     checkWanted();
     await this.#joined();
-    const presence = this.#audiences.presenceOf(name);
-    const listed = presence === undefined ? await this.#sharedListing(name) : [];
-    // The client pays in advance, and then waits in the channel's line. So a crowd in one room delays nobody else.
-    const paid = (presence?.count() ?? listed.length) * MEMBER_STEPS;
-    await this.#scheduler.call("request", share, () => ({ result: share.charge(paid), steps: 1 }));
-    const list = await this.#scheduler.call("request", name, () => {
-      checkWanted();
-      // Sends the pending `join` and `leave` events first, because the list already includes these changes.
-      const events = this.#feeds.flush(name, sink);
-      const frames = sink.protocol?.channels, encode = encoder ?? frames?.members ?? listJson;
-      const members = frames?.isPerConnection === true ? presence?.connected() : presence?.members();
-      const text = encode(members ?? listed, LIST_BYTES_MAX);
-      const steps = text.length / STEP_CHARACTERS + events * FRAME_STEPS;
-      share.charge(Math.max(steps - paid, 0));
-      return { result: text, steps };
+    const list = await this.#withMembers(name, async (presence, listed) => {
+      // The client pays in advance, and then waits in the channel's line. So a crowd in one room delays nobody else.
+      const paid = (presence?.count() ?? listed.length) * MEMBER_STEPS;
+      await this.#scheduler.call("request", share, () => ({ result: share.charge(paid), steps: 1 }));
+      return await this.#scheduler.call("request", name, () => {
+        checkWanted();
+        // Sends the pending `join` and `leave` events first, because the list already includes these changes.
+        const events = this.#feeds.flush(name, sink);
+        const frames = sink.protocol?.channels, encode = encoder ?? frames?.members ?? listJson;
+        const members = frames?.isPerConnection === true ? presence?.connected() : presence?.members();
+        const text = encode(members ?? listed, LIST_BYTES_MAX);
+        const steps = text.length / STEP_CHARACTERS + events * FRAME_STEPS;
+        share.charge(Math.max(steps - paid, 0));
+        return { result: text, steps };
+      });
     });
     if (!isLonger(list, LIST_BYTES_MAX)) return list;
     const why = `the list exceeds ${LIST_BYTES_MAX} bytes; use a shorter info, or smaller channels`;
@@ -156,10 +173,12 @@ export class MemberLists {
     await this.#joined();
     const presence = this.#audiences.presenceOf(name);
     if (presence === undefined) return await this.#sharedListing(name);
-    return await this.#scheduler.call("request", name, () => ({
-      result: presence.connected(),
-      steps: presence.count() * MEMBER_STEPS,
-    }));
+    return await presence.load(() =>
+      this.#scheduler.call("request", name, () => ({
+        result: presence.connected(),
+        steps: presence.count() * MEMBER_STEPS,
+      }))
+    );
   }
 
   /**

@@ -56,10 +56,19 @@ interface Page {
   readonly next: Cursor | null;
 }
 
+/** Selects the first `limit` channels whose names begin with `prefix` and sort after `after`. */
+export interface ChannelQuery {
+  readonly prefix?: string;
+  readonly after?: string;
+  readonly limit: number;
+}
+
 export type ListCalls = {
   readonly members: (query: PageQuery) => Promise<Page>;
   /** Returns how many connections a node has in each audience. */
   readonly counts: (audiences: readonly string[]) => number[];
+  /** See `ChannelList.known`. Only for nodes with circles. */
+  readonly names: (query: ChannelQuery) => Promise<string[]>;
 };
 
 export type ListRequests = ChannelRequests<ListCalls>;
@@ -134,7 +143,7 @@ export class MemberQueries {
     // After a refusal, waits for the pages in flight. Otherwise, each retry would add a query on the other nodes.
     const ask = (nodeId: string): Promise<void> =>
       readPages(nodeId).catch(skipUnreachable).catch((thrown) => void refusals.push(thrown));
-    await Promise.all(this.#audiences.nodesOf(audience).map(ask));
+    await Promise.all((await this.#audiences.allNodesOf(audience)).map(ask));
     this.#heldMembers -= held;
     if (refusals.length > 0) throw refusals[0];
     // Rejects if this node has stopped while its own page was waiting.

@@ -80,7 +80,11 @@ export class UserCloser {
     checkClose(request.code, request.reason);
     await this.#joined();
     const audience = userAudience(request.userId);
-    const call = { request, owners: this.#audiences.knownNodesOf(audience), closed: 0 };
+    const found = this.#audiences.find(audience);
+    const owners = found === undefined
+      ? this.#audiences.knownNodesOf(audience)
+      : (await found).nodesOf(audience);
+    const call = { request, owners, closed: 0 };
     const awaited = this.#audiences.nodesOf(audience).filter((nodeId) => !call.owners.includes(nodeId));
     await Promise.all([
       ...call.owners.map((nodeId) => tell(this.#requests, nodeId, [call])),

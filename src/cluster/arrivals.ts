@@ -4,6 +4,7 @@ import type { CarriedConnection } from "../channel/transfers.ts";
 import type { LocalConnection } from "../connection/local_connection.ts";
 import type { Outboxes } from "../connection/outboxes.ts";
 import type { ConnectionDetails, ConnectionSink } from "../connection/sink.ts";
+import type { Directory } from "../directory/directory.ts";
 import { FlotillaError, shown } from "../lib/errors.ts";
 import { MOVE_CAPABILITY } from "../link/capabilities.ts";
 import type { Links } from "../link/contract.ts";
@@ -18,6 +19,7 @@ export type MoveRequests = ChannelRequests<{
 
 interface Parts {
   readonly links: Pick<Links, "nodeId" | "session">;
+  readonly directory: Pick<Directory, "follow">;
   readonly outboxes: Pick<Outboxes, "open">;
   readonly channels: Pick<Channels, "transfers" | "closed">;
   readonly connections: Pick<OwnConnections, "adopt">;
@@ -63,6 +65,7 @@ export class Arrivals {
     this.#giveUp(this.#standbys.get(connectionId));
     const standby = { connectionId, handle: 0, details, outbox: outboxes.open(sink), provided: false };
     this.#standbys.set(connectionId, standby);
+    const unfollow = this.#parts.directory.follow(connectionId);
     try {
       await channels.transfers.standBy(standby, subscriptions);
       await requests.call(issuerOf(ticket), "release", ticket, { timeoutMs: HANDOVER_MS_MAX });
@@ -76,6 +79,8 @@ export class Arrivals {
     } catch (thrown) {
       this.#giveUp(standby);
       throw thrown;
+    } finally {
+      unfollow?.();
     }
     this.#standbys.delete(connectionId);
     channels.transfers.endStandby(standby);

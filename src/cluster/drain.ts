@@ -3,7 +3,7 @@ import type { LocalConnection } from "../connection/local_connection.ts";
 import type { Directory } from "../directory/directory.ts";
 import type { Clock } from "../lib/clock.ts";
 import { sleep } from "../lib/clock.ts";
-import type { Emitter } from "../lib/events.ts";
+import type { Emitter, Unsubscribe } from "../lib/events.ts";
 import { CONTROL, type Links, MESSAGES } from "../link/contract.ts";
 import type { RaftPart } from "../raft/contract.ts";
 import type { ClusterStreams } from "../stream/streams.ts";
@@ -57,7 +57,10 @@ export interface DrainParts {
   readonly flushes: (() => Promise<unknown>)[];
   readonly clock: Clock;
   readonly links: Pick<Links, "nodeId" | "sessions">;
-  readonly directory: Pick<Directory, "localConnections" | "lookup" | "countOf" | "onRouteChange">;
+  readonly directory: Pick<
+    Directory,
+    "localConnections" | "lookup" | "countOf" | "onRouteChange" | "follow" | "circles"
+  >;
   readonly channels: Pick<Channels, "reloadCostOf" | "disconnectedWeight">;
   readonly streams: Pick<ClusterStreams, "isBusy" | "inFlight" | "stop">;
   readonly statuses: Pick<NodeStatuses, "own">;
@@ -82,6 +85,8 @@ export class Drain {
    * node.
    */
   readonly #missing = new Map<string, string>();
+  /** Ends the following of the connections that were sent away. */
+  #unfollows: (Unsubscribe | undefined)[] | undefined;
   /** The number of redirected clients without a stable id that have not reconnected yet. */
   #anonymous = 0;
   /**
@@ -181,7 +186,11 @@ export class Drain {
     const unsubscribe = directory.onRouteChange((connectionId) => this.#routeChanged(connectionId));
     this.#isGivingNotice = noticeMs > 0 && !statuses.own.draining;
     statuses.own = { ...statuses.own, draining: true };
-    await this.#until(startedAt + ANNOUNCE_MS_MAX, this.#acknowledged());
+    const counts = directory.circles?.counts.watch(), isAcknowledged = this.#acknowledged();
+    const unfollows = this.#unfollows = [counts?.end];
+    let hasCounts = counts === undefined;
+    void counts?.ready.then(() => hasCounts = true);
+    await this.#until(startedAt + ANNOUNCE_MS_MAX, () => isAcknowledged() && hasCounts);
     if (!this.#isOver) await this.#handOver(Math.min(HAND_OVER_MS_MAX, this.#deadline - clock.now()));
     // A later call may bring the deadline forward. The notice must then leave some time to move the clients.
     const reservedMs = Math.min(deadlineMs, LAST_CALL_MS);
@@ -201,6 +210,8 @@ export class Drain {
     await this.#awaitOthers();
     if (this.#isShutdown && this.#parts.flushes.length > 0) await this.#flush();
     unsubscribe();
+    this.#unfollows = undefined;
+    for (const unfollow of unfollows) unfollow?.();
     if (this.#isShutdown) streams.stop();
     if (!this.#cancelled) this.#closeAll();
     if (this.#isShutdown) redirects.stop();
@@ -332,7 +343,7 @@ export class Drain {
       return false;
     }
     if (ownId === null) this.#anonymous++;
-    else this.#missing.set(ownId, target);
+    else this.#expect(ownId, target);
     this.#targetOf(target).sent++;
     return true;
   }
@@ -360,13 +371,18 @@ export class Drain {
     if (target === undefined || !this.#mayMove || !this.#parts.departures.canMove(connection, target)) {
       return false;
     }
-    this.#missing.set(connection.connectionId, target);
+    this.#expect(connection.connectionId, target);
     this.#sent++;
     this.#targetOf(target).sent++;
     return true;
   }
 
   // --- Arrivals ---
+
+  #expect(connectionId: string, target: string): void {
+    this.#missing.set(connectionId, target);
+    this.#unfollows?.push(this.#parts.directory.follow(connectionId));
+  }
 
   /**
    * Ranks the nodes to which clients can be sent. If a client is still on its way to a node, it already

@@ -23,6 +23,7 @@ import type { ClusterLinks } from "../link/links.ts";
 import { GREETING_PORT, MOVES_PORT, NODE_REQUESTS_PORT, RAFT_PORT, STATUS_PORT } from "../link/ports.ts";
 import { Callbacks } from "../load/callbacks.ts";
 import { balances, openAccount } from "../load/ledger.ts";
+import type { RedisLogStore } from "../log/redis/store.ts";
 import type { RaftPart, Recovered, ReplicatedMap, WaitOptions } from "../raft/contract.ts";
 import { type DeliverOptions, type Published, ROUTER_DEFAULTS } from "../router/contract.ts";
 import { NodeRequests } from "../router/node_requests.ts";
@@ -66,6 +67,8 @@ export interface ClusterParts {
   readonly outboxes: Outboxes;
   /** This node's Raft component, or the engine in its place. Undefined if the node has neither. */
   readonly raft?: RaftPart | undefined;
+  /** The store of the logs, if it is in a Redis that other parts use too. Default: the one that the options name. */
+  readonly redis?: RedisLogStore | undefined;
   readonly options: ResolvedOptions;
 }
 
@@ -115,10 +118,18 @@ export class ClusterManager implements Cluster, AsyncDisposable {
     const routerOptions = { ...ROUTER_DEFAULTS, ...routerOptionsOf(options) };
     const engine = raft instanceof EngineNode ? raft : undefined;
     const node = { hasJoined: () => this.#joining.isDone, isRunning: () => this.running };
-    this.#logs = new NodeLogs(links, engine === undefined ? raft : undefined, options, node, engine);
+    this.#logs = new NodeLogs(
+      links,
+      engine === undefined ? raft : undefined,
+      options,
+      node,
+      engine,
+      parts.redis,
+    );
     this.#channels = new Channels({
       links,
       directory,
+      circles: directory.circles,
       logs: this.#logs,
       memory: outboxes.memory,
       clock,
@@ -324,6 +335,7 @@ export class ClusterManager implements Cluster, AsyncDisposable {
     try {
       await Promise.all([this.#logs.start(), raft?.start()]);
       if (options.witness !== this.nodeId) this.#consumers.start();
+      directory.circles?.start();
       await links.start();
       this.#joining.start();
       if (this.#channels.histories.rules.hasAny || options.logs.store !== undefined) {
@@ -694,6 +706,7 @@ export class ClusterManager implements Cluster, AsyncDisposable {
     if (this.#state === "running") this.#state = "leaving";
     if (!settings.force) raft?.beginToStop?.();
     const report = await this.#drain.run(settings, true);
+    if (this.#channels.isFinding) await this.#drain.awaitCondition(() => !this.#channels.isFinding);
     if (!this.#consumers.leave()) await this.#drain.awaitCondition(() => this.#consumers.leave());
     this.#consumers.stop();
     if (!this.#logs.leave()) await this.#drain.awaitCondition(() => this.#logs.leave());
@@ -708,7 +721,7 @@ export class ClusterManager implements Cluster, AsyncDisposable {
     this.#channels.stop();
     this.#nodeRequests.stop();
     this.#moveRequests.stop();
-    const logsStopped = this.#logs.stop();
+    const logsStopped = directory.circles?.stop().then(() => this.#logs.stop()) ?? this.#logs.stop();
     await this.#drain.awaitSentMessages();
     await links.stop();
     raft?.stop();

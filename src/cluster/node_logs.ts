@@ -58,11 +58,12 @@ export class NodeLogs extends Logs {
     options: ResolvedOptions,
     node: { hasJoined(): boolean; isRunning(): boolean },
     engine?: { readonly store: RedisLogStore; readonly archive: StateArchive },
+    shared?: RedisLogStore,
   ) {
     const { clock, random, proposalTimeoutMs: timeoutMs } = options;
     const logs = resolveLogsOptions(options.logs, options.dataDir);
     const capacity = { bytesMax: logs.bytesMax, headBytesMax: logs.countMax * HEAD_BYTES };
-    const redis = engine?.store ?? logStoreOf(logs, options);
+    const redis = engine?.store ?? shared ?? logStoreOf(logs, options);
     const front = redis && ((): MovingStore => moving as MovingStore);
     const embedded = new EmbeddedLogStore({ links, raft, clock, random, capacity, timeoutMs, front });
     const note = options.dataDir === undefined

@@ -1,4 +1,5 @@
 /** The connection directory's types and constants, for use by other modules. */
+import type { Circles } from "../circle/circles.ts";
 import type { LocalConnection } from "../connection/local_connection.ts";
 import type { ConnectionDetails } from "../connection/sink.ts";
 import type { Clock } from "../lib/clock.ts";
@@ -63,6 +64,8 @@ export interface DirectoryContext {
   readonly random: Random;
   readonly logger: Logger;
   readonly options?: Partial<DirectoryOptions>;
+  /** With circles, this node only knows the routes of its own connections, and of those to which it sends. */
+  readonly circles?: Circles | undefined;
   /**
    * Called when another node has registered a newer connection with the id of a local connection. The
    * directory has already removed the local connection. The listener must close that connection's socket with

@@ -1,10 +1,12 @@
 /**
- * The directory: connectionId → node, known on every node. It is a replicated table (see
- * `src/replica/README.md`), in which each node claims its own connections.
+ * The directory: connectionId → node. It is a replicated table (see `src/replica/README.md`), in which each node
+ * claims its own connections. Every node has all of it, unless there are circles (`src/circle/README.md`).
  *
- * This folder may import `src/lib`, `src/replica`, `src/link/contract.ts`, `src/link/requests.ts`, and types
+ * This folder may import `src/lib`, `src/circle`, `src/replica`, `src/link/contract.ts`, `src/link/requests.ts`, and types
  * of `src/connection`.
  */
+import type { Circles } from "../circle/circles.ts";
+import { ROUTES_TABLE } from "../circle/contract.ts";
 import type { LocalConnection } from "../connection/local_connection.ts";
 import type { Outbox } from "../connection/outbox.ts";
 import type { ConnectionDetails } from "../connection/sink.ts";
@@ -18,6 +20,7 @@ import { Claims } from "../replica/claims.ts";
 import type { Digest } from "../replica/digest.ts";
 import { Replication } from "../replica/replication.ts";
 import { emptyReplicationStats } from "../replica/stats.ts";
+import type { Owner } from "../replica/table.ts";
 import { isReplicaFrame, type OwnerState } from "../replica/wire.ts";
 import { ConnectionList } from "./connection_list.ts";
 import type {
@@ -28,6 +31,7 @@ import type {
   ListOptions,
   Route,
 } from "./contract.ts";
+import { routeName, routesIn } from "./ids.ts";
 import { DIRECTORY_DEFAULTS, type DirectoryOptions } from "./options.ts";
 import { OwnConnections } from "./own_connections.ts";
 import { Resolver } from "./resolver.ts";
@@ -35,6 +39,7 @@ import { decodeFrame } from "./wire.ts";
 
 /** Maps each connection to the node that owns it. */
 export class Directory implements LinkService {
+  readonly circles: Circles | undefined;
   readonly #logger: Logger;
   readonly #options: DirectoryOptions;
   readonly #claims: Claims;
@@ -52,7 +57,8 @@ export class Directory implements LinkService {
   #onLost: (connection: LocalConnection) => void;
 
   /** Registers the directory as a service on `links`. Must be called before `links.start()`. */
-  constructor({ links, clock, random, logger, options, onLost }: DirectoryContext) {
+  constructor({ links, clock, random, logger, options, circles, onLost }: DirectoryContext) {
+    this.circles = circles;
     this.#logger = logger;
     this.#options = { ...DIRECTORY_DEFAULTS, ...options };
     this.#onLost = onLost ?? (() => {});
@@ -65,6 +71,13 @@ export class Directory implements LinkService {
       this.#claims.guard("onLost", () => this.#onLost(connection));
     });
     this.#replication = new Replication(DIRECTORY_PORT, this.#claims, clock, logger, this.#stats);
+    circles?.share(ROUTES_TABLE, {
+      claims: this.#claims,
+      replication: this.#replication,
+      isExclusive: true,
+      nameOf: routeName,
+      idsOf: routesIn,
+    });
     this.#resolver = new Resolver(
       clock,
       this.#options,
@@ -72,6 +85,7 @@ export class Directory implements LinkService {
       this.#own,
       this.#replication,
       this.#stats,
+      circles,
     );
     this.#list = new ConnectionList(
       nodeId,
@@ -149,7 +163,8 @@ export class Directory implements LinkService {
 
   /** Resolves when all connected peers know which connections this node has now. */
   confirmed(): Promise<void> {
-    return this.#replication.confirmed();
+    const inCircles = this.circles?.routesConfirmed(), confirmed = this.#replication.confirmed();
+    return inCircles === undefined ? confirmed : inCircles.then(() => confirmed);
   }
 
   /** Returns the outbox of this node's own connection with the given handle. */
@@ -180,6 +195,11 @@ export class Directory implements LinkService {
   /** Returns the route to a connection, or undefined if this node does not know its owner. */
   lookup(connectionId: string): Route | undefined {
     return this.#resolver.lookup(connectionId);
+  }
+
+  /** Makes `lookup()` and `onRouteChange()` cover a connection until the returned function is called, once. */
+  follow(connectionId: string): Unsubscribe | undefined {
+    return this.circles?.hold(routeName(connectionId));
   }
 
   /**
@@ -229,7 +249,9 @@ export class Directory implements LinkService {
   /** Returns how many connections a node has, as far as this node knows. Returns 0 for unknown nodes. */
   countOf(nodeId: string): number {
     const owner = this.#replication.ownerOf(nodeId);
-    return owner === undefined ? 0 : this.#claims.table.countOf(owner);
+    if (owner === undefined) return 0;
+    const session = this.circles && this.#replication.sessionOf(owner);
+    return (session && this.circles?.countOf(session)) ?? this.#claims.table.countOf(owner);
   }
 
   /**
@@ -239,7 +261,10 @@ export class Directory implements LinkService {
   get total(): number {
     const { table, self } = this.#claims;
     let count = table.countOf(self);
-    for (const { owner } of this.#replication.receivers()) count += table.countOf(owner);
+    for (const session of this.#replication.sessions()) {
+      const owner = this.#replication.receiverOf(session)?.owner as Owner;
+      count += this.circles?.countOf(session) ?? table.countOf(owner);
+    }
     return count;
   }
 

@@ -9,3 +9,15 @@ export function checkConnectionId(id: string): void {
     `cannot register connection ${shown(id)}: a connectionId is ${CONNECTION_ID_RULE}`,
   );
 }
+
+const ROUTE_PREFIX = "r";
+
+/** Returns the name of a connection's circle. It differs from that of any audience. */
+export function routeName(connectionId: string): string {
+  return ROUTE_PREFIX + connectionId;
+}
+
+/** Returns the connectionId in a name from `routeName()`, and nothing for any other name. */
+export function routesIn(name: string): string[] {
+  return name.startsWith(ROUTE_PREFIX) ? [name.slice(ROUTE_PREFIX.length)] : [];
+}

@@ -1,14 +1,17 @@
+import type { Circles } from "../circle/circles.ts";
 import type { ConnectionDetails } from "../connection/sink.ts";
 import type { Clock } from "../lib/clock.ts";
 import { FlotillaError, shown } from "../lib/errors.ts";
 import { NONE } from "../lib/collections/id_index.ts";
 import { isConnectionId } from "../lib/ids.ts";
+import { onAbort } from "../lib/on_abort.ts";
 import { CONTROL, type Session } from "../link/contract.ts";
 import { DIRECTORY_PORT } from "../link/ports.ts";
 import { Requests } from "../link/requests.ts";
 import type { Claims } from "../replica/claims.ts";
 import type { Replication } from "../replica/replication.ts";
 import type { Description, DirectoryStats, Route } from "./contract.ts";
+import { routeName } from "./ids.ts";
 import { type DirectoryOptions, QUESTIONS_MAX } from "./options.ts";
 import type { OwnConnections } from "./own_connections.ts";
 import { Questions } from "./questions.ts";
@@ -24,6 +27,7 @@ export class Resolver {
   readonly #own: OwnConnections;
   readonly #replication: Replication;
   readonly #questions: Questions;
+  readonly #circles: Circles | undefined;
   /**
    * Pending requests to other nodes for a connection's details. The answer is undefined if the owner no
    * longer has the connection.
@@ -37,7 +41,9 @@ export class Resolver {
     own: OwnConnections,
     replication: Replication,
     stats: DirectoryStats,
+    circles?: Circles,
   ) {
+    this.#circles = circles;
     this.#options = options;
     this.#claims = claims;
     this.#own = own;
@@ -66,6 +72,7 @@ export class Resolver {
     const slot = table.winner(connectionId);
     if (slot === NONE) return undefined;
     const owner = table.ownerAt(slot);
+    if (owner !== self) this.#circles?.touch(routeName(connectionId));
     return {
       nodeId: owner.nodeId,
       handle: table.handleAt(slot),
@@ -76,6 +83,8 @@ export class Resolver {
 
   /** See `Directory.resolve`. */
   async resolve(connectionId: string, signal?: AbortSignal): Promise<Route | undefined> {
+    const sought = this.#seek(connectionId);
+    if (sought !== undefined) await untilAborted(sought, signal);
     const route = this.lookup(connectionId);
     const mayAsk = this.#options.unknownConnection === "ask" || this.joining;
     if (route !== undefined || !mayAsk) return route;
@@ -87,6 +96,8 @@ export class Resolver {
   /** See `Directory.search`. */
   async search(connectionId: string): Promise<string[]> {
     if (!isConnectionId(connectionId)) return [];
+    const sought = this.#seek(connectionId);
+    if (sought !== undefined && await sought.then(() => this.lookup(connectionId)) !== undefined) return [];
     // A peer may have answered a pending question before the connection opened. So asks again unless that
     // question finds the connection.
     if (this.#questions.isPending(connectionId)) {
@@ -97,6 +108,12 @@ export class Resolver {
     if (silent !== undefined) return silent.map(({ nodeId }) => nodeId);
     const why = `${QUESTIONS_MAX} searches are in progress; try again later`;
     throw new FlotillaError("backpressure", `cannot search for connection ${shown(connectionId)}: ${why}`);
+  }
+
+  /** Looks for an unknown connection in the index. One that was registered just now may not be there yet. */
+  #seek(connectionId: string): Promise<unknown> | undefined {
+    if (this.#circles === undefined || !isConnectionId(connectionId)) return undefined;
+    return this.lookup(connectionId) === undefined ? this.#circles.seek(routeName(connectionId)) : undefined;
   }
 
   /** See `Directory.describe`. */
@@ -143,6 +160,11 @@ export class Resolver {
       const id = this.#questions.expects(session, frame.question);
       if (id === undefined) return;
       if (frame.claim === undefined) return this.#questions.denied(session, frame.question);
+      if (this.#circles?.countOf(session) !== undefined) {
+        // Only a claim that comes through the circle is withdrawn later. Its arrival ends the question.
+        const met = Promise.resolve(this.#circles.meet(routeName(id), session));
+        return void met.then(() => this.#questions.denied(session, frame.question));
+      }
       this.#replication.receiverOf(session)?.put({ id, value: "", ...frame.claim });
       this.#questions.known(id);
     } else if (frame.kind === "describe") {
@@ -173,6 +195,12 @@ export class Resolver {
     const winner = table.winner(connectionId);
     return winner === NONE ? undefined : this.#replication.sessionOf(table.ownerAt(winner));
   }
+}
+
+function untilAborted(wait: Promise<unknown>, signal: AbortSignal | undefined): Promise<unknown> | undefined {
+  if (signal === undefined || signal.aborted) return signal === undefined ? wait : undefined;
+  const { promise, resolve } = Promise.withResolvers<void>();
+  return Promise.race([wait, promise]).finally(onAbort(signal, () => resolve()));
 }
 
 function ask(peers: Iterable<Session>, question: number, id: string): void {

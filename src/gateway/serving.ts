@@ -122,6 +122,7 @@ export interface Serving {
     | "outboxOf"
     | "makeRoom"
     | "channelsOf"
+    | "expect"
     | "hasPresence"
     | "memberOf"
     | "connectedMembers"

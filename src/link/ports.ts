@@ -24,3 +24,5 @@ export const LOGS_PORT = 17;
 export const HISTORY_PORT = 18;
 /** Only to peers with one of the capabilities in engine/placement.ts. */
 export const PLACEMENT_PORT = 20;
+/** Only to peers with the capability in circle/peers.ts. */
+export const CIRCLES_PORT = 22;

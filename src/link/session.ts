@@ -208,6 +208,10 @@ export class LinkSession implements Session {
     return "sent";
   }
 
+  fail(): void {
+    if (this.#live) this.#link.end("fault");
+  }
+
   datagram(port: number, payload: Bytes): boolean {
     if (this.#space === undefined || !this.#packer.addDatagram(port, payload, this.#space)) return false;
     this.#scheduleFlush();

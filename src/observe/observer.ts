@@ -79,7 +79,8 @@ export class Observer {
 
   /** Rejects with `not-found` if no node has the connection. */
   async channelsOf(connectionId: string): Promise<string[]> {
-    const nodeId = this.#cluster.getConnectionNodeId(connectionId);
+    const nodeId = this.#cluster.getConnectionNodeId(connectionId) ??
+      (await this.#cluster.getConnection(connectionId))?.nodeId;
     if (nodeId === undefined) {
       throw new FlotillaError("not-found", `no node has the connection ${shown(connectionId)}`);
     }

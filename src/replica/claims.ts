@@ -8,7 +8,7 @@ import { ChangeLog } from "./log.ts";
 import { SWEEP_SLOTS, VERIFY_SLOTS_PER_CALL } from "./options.ts";
 import { HybridClock, STAMP_MAX } from "./stamp.ts";
 import { ClaimTable, type Owner, type WinnerChange } from "./table.ts";
-import type { OwnerState } from "./wire.ts";
+import type { Claim, OwnerState } from "./wire.ts";
 
 export interface ClaimsOptions {
   readonly nodeId: string;
@@ -33,6 +33,8 @@ export class Claims {
   readonly stamps: HybridClock;
   /** Records the changes to this node's own claims. */
   readonly log: ChangeLog = new ChangeLog();
+  /** Called before the listeners. `step` is 1 for a new claim of this node, -1 for a withdrawn one, and otherwise 0. */
+  onOwnChange: ((id: string, claim: Claim | undefined, step: number) => void) | undefined;
   readonly #clock: Clock;
   readonly #logger: Logger;
   readonly #listeners = new Set<(change: WinnerChange) => void>();
@@ -54,14 +56,13 @@ export class Claims {
 
   /** Claims `id` for this node, overriding all claims on it that this node has seen. */
   put(id: string, handle: number, value = ""): void {
-    const { table, self } = this;
+    const { table } = this;
     let stamp = this.stamps.next();
     const winner = table.winner(id);
     // The new claim needs a higher stamp than the current winner. `stamps.next()` does not guarantee that,
     // because `stamps.observe()` ignores stamps that are too far in the future.
     if (winner !== NONE) stamp = Math.min(STAMP_MAX, Math.max(stamp, table.stampAt(winner) + 1));
-    const change = table.put(self, id, handle, stamp, value) ?? { id, previous: undefined };
-    this.log.put(id, handle, stamp, value);
+    const change = this.#store({ id, handle, stamp, value }) ?? { id, previous: undefined };
     // A new claim normally wins, because it gets a higher stamp than the current winner. At STAMP_MAX the
     // stamps may tie, so the new claim may lose at once. The listeners then run in a microtask, so that the
     // caller does not learn of the loss before `put()` has returned.
@@ -69,10 +70,28 @@ export class Claims {
     else this.changed(change);
   }
 
+  /** Makes this node's claim on `id`, if it has one, later than `stamp`. */
+  outrank(id: string, stamp: number): void {
+    const slot = this.table.claim(this.self, id);
+    if (slot === NONE || this.table.stampAt(slot) > stamp) return;
+    const change = this.#store({ ...this.table.claimAt(slot), stamp: Math.min(STAMP_MAX, stamp + 1) });
+    if (change !== undefined) this.changed(change);
+  }
+
+  #store(claim: Claim): WinnerChange | undefined {
+    const { table, self } = this, { id, handle, stamp, value } = claim, count = table.countOf(self);
+    const change = table.put(self, id, handle, stamp, value);
+    this.log.put(id, handle, stamp, value);
+    this.onOwnChange?.(id, claim, table.countOf(self) - count);
+    return change;
+  }
+
   /** Withdraws this node's claim on `id`. */
   remove(id: string): void {
-    const change = this.table.remove(this.self, id);
+    const { table, self } = this, count = table.countOf(self);
+    const change = table.remove(self, id);
     this.log.remove(id);
+    this.onOwnChange?.(id, undefined, table.countOf(self) - count);
     if (change !== undefined) this.changed(change);
   }
 

@@ -54,7 +54,7 @@ export class ClaimReceiver {
     if (change !== undefined) this.#claims.changed(change);
   }
 
-  #remove(id: string): void {
+  remove(id: string): void {
     const change = this.#claims.table.remove(this.owner, id);
     if (change !== undefined) this.#claims.changed(change);
   }
@@ -65,7 +65,7 @@ export class ClaimReceiver {
     }
     for (const change of changes) {
       if (change.kind === "put") this.put(change.claim);
-      else this.#remove(change.id);
+      else this.remove(change.id);
     }
     this.#number += changes.length;
     this.#confirmIfApplied();

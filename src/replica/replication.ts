@@ -13,7 +13,8 @@ import type { Owner } from "./table.ts";
 import { decodeFrame, type ReplicaFrame } from "./wire.ts";
 
 interface ReplicationPeer {
-  readonly sender: ClaimSender;
+  /** Undefined unless the peer gets the whole table. */
+  sender: ClaimSender | undefined;
   readonly receiver: ClaimReceiver;
   /** The peer has confirmed this node's changes up to this sequence number. */
   confirmed: number;
@@ -45,6 +46,11 @@ export class Replication {
   readonly stats: ReplicationStats;
   /** A table that is flushed before this one, so that a peer gets its changes or its `behind` frame first. */
   follows: Replication | undefined;
+  /**
+   * If set, a peer gets nothing before `decide()`. Called if a peer sends a frame before that, which only a release
+   * without a greeting does.
+   */
+  onUngreeted: ((session: Session) => void) | undefined;
   readonly #port: number;
   readonly #claims: Claims;
   readonly #clock: Clock;
@@ -149,12 +155,21 @@ export class Replication {
 
   up(session: Session): void {
     this.#peers.set(session, {
-      sender: new ClaimSender(session, this.#port, this.#claims, this.stats),
+      sender: undefined,
       receiver: new ClaimReceiver(session, this.#port, this.#claims, this.#logger, this.stats),
       confirmed: 0,
       isSuspect: false,
       owed: new Deque(),
     });
+    if (this.onUngreeted === undefined) this.decide(session, true);
+  }
+
+  /** Sets whether the two nodes exchange their whole tables. Otherwise, the caller feeds the peer's receiver. */
+  decide(session: Session, isWhole: boolean): void {
+    const peer = this.#peers.get(session);
+    if (peer === undefined || peer.sender !== undefined) return;
+    if (!isWhole) return this.#waitNoLonger(peer, peer.confirmed = Infinity);
+    peer.sender = new ClaimSender(session, this.#port, this.#claims, this.stats);
     this.flush();
   }
 
@@ -181,6 +196,7 @@ export class Replication {
     const frame: ReplicaFrame = decodeFrame(bytes);
     const peer = this.#peers.get(session);
     if (peer === undefined) return;
+    if (peer.sender === undefined) this.onUngreeted?.(session);
     switch (frame.kind) {
       case "changes":
         return peer.receiver.changes(frame.first, frame.changes);
@@ -196,7 +212,7 @@ export class Replication {
         peer.receiver.isBehind = true;
         return;
       case "snapshot-request":
-        peer.sender.request();
+        peer.sender?.request();
         return this.flush();
       case "confirm":
         return peer.receiver.confirm(frame.number);
@@ -220,6 +236,7 @@ export class Replication {
     let behind = false;
     let sentToAll = Infinity;
     for (const { sender } of this.#peers.values()) {
+      if (sender === undefined) continue;
       const isDone = sender.pump();
       sender.report(!isDone);
       behind ||= !isDone;
@@ -262,6 +279,6 @@ export class Replication {
     this.flush();
     const isDue = ++this.#beats >= this.#peers.size / HEARTBEAT_PEERS;
     if (isDue) this.#beats = 0;
-    for (const { sender } of this.#peers.values()) if (sender.pump() && isDue) sender.heartbeat();
+    for (const { sender } of this.#peers.values()) if (sender?.pump() && isDue) sender.heartbeat();
   }
 }

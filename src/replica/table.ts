@@ -211,6 +211,11 @@ export class ClaimTable {
     return this.#values[slot] ?? "";
   }
 
+  claimAt(slot: number): Claim {
+    const id = this.#ids[slot] as string;
+    return { id, handle: this.handleAt(slot), stamp: this.stampAt(slot), value: this.valueAt(slot) };
+  }
+
   /** Returns the nodeIds of all owners that claim `id`. */
   ownersOf(id: string): string[] {
     const nodeIds: string[] = [];
@@ -251,7 +256,7 @@ export class ClaimTable {
     for (let slot = 0; slot < this.#ids.length; slot++) {
       const id = this.#ids[slot] as string;
       if (id === "" || this.#generationAt(slot)?.owner !== owner) continue;
-      yield { id, handle: this.handleAt(slot), stamp: this.stampAt(slot), value: this.valueAt(slot) };
+      yield this.claimAt(slot);
     }
   }
 

@@ -5,10 +5,14 @@ import type { Clock } from "../lib/clock.ts";
 import { Deadlines } from "../load/deadlines.ts";
 import { arrived, type Outcome, OUTCOMES } from "../lib/outcome.ts";
 import { Tally } from "../load/tally.ts";
-import { FRAME_TARGETS_MAX, type RouterOptions } from "./contract.ts";
+import type { RouterOptions } from "./contract.ts";
 import { type Answer, type Call, CALL_OVERHEAD_BYTES, type Carrier, type Delivery } from "./delivery.ts";
+import { handAll, Handover } from "./handover.ts";
 import type { LocalDelivery } from "./local_delivery.ts";
 import type { PeerCalls } from "./peer_calls.ts";
+
+/** With circles, the first message to each connection waits for its route, so more of them must fit. */
+export const UNPLACED_FACTOR = 8;
 
 /** Why the calls to a connection have to wait. */
 type Blocked =
@@ -134,6 +138,12 @@ export class Flows {
   /** Limits the bytes queued for connections whose owner is unknown. */
   readonly #unplaced: ByteBudget;
   readonly #flows = new Map<string, Flow>();
+  /** The connections whose routes have changed in this microtask. */
+  readonly #rerouted: string[] = [];
+  /** Set while their waiting calls are sent. */
+  #handover: Handover | undefined;
+  /** The latest delivery whose payload was charged to `#unplaced`. Its further calls share that payload. */
+  #charged: Delivery | undefined;
   #order = 0;
   #stopped = false;
 
@@ -154,7 +164,9 @@ export class Flows {
     this.#deadlines = new Deadlines(clock, (delivery) => {
       for (const call of delivery.calls) this.#expire(call);
     });
-    this.#unplaced = new ByteBudget(options.waitingBytesMax);
+    this.#unplaced = new ByteBudget(
+      options.waitingBytesMax * (directory.circles === undefined ? 1 : UNPLACED_FACTOR),
+    );
     directory.onRouteChange((connectionId) => this.#routeChanged(connectionId));
   }
 
@@ -176,9 +188,12 @@ export class Flows {
    * those for which the message has to be queued.
    */
   send(delivery: Delivery): void {
+    // A listener may send in the middle of a handover.
+    this.#handover?.flush();
     const only = delivery.calls.length === 1 ? delivery.calls[0] : undefined;
     if (only !== undefined) this.#place(only)?.hand(delivery.calls);
     else this.#sendToMany(delivery.calls);
+    this.#charged = undefined;
     if (delivery.open > 0) delivery.deadline = this.#deadlines.add(delivery, delivery.expiresAt);
   }
 
@@ -204,11 +219,7 @@ export class Flows {
       if (group === undefined) groups.set(peer, [call]);
       else group.push(call);
     }
-    for (const [peer, group] of groups) {
-      for (let start = 0; start < group.length; start += FRAME_TARGETS_MAX) {
-        peer.hand(group.slice(start, start + FRAME_TARGETS_MAX));
-      }
-    }
+    for (const [peer, group] of groups) handAll(peer, group);
   }
 
   /**
@@ -228,11 +239,13 @@ export class Flows {
       return this.#carry(call, flow, target);
     }
     const budget = flow.carrier === undefined ? this.#unplaced : flow.carrier.budget;
-    if (!call.charge(budget, call.delivery.bytes + CALL_OVERHEAD_BYTES)) {
+    const isShared = budget === this.#unplaced && this.#charged === call.delivery;
+    if (!call.charge(budget, (isShared ? 0 : call.delivery.bytes) + CALL_OVERHEAD_BYTES)) {
       this.#settle(call, "backpressure");
       this.#closeIfIdle(flow);
       return undefined;
     }
+    if (budget === this.#unplaced && this.#directory.circles !== undefined) this.#charged = call.delivery;
     flow.open++;
     call.state = "waiting";
     flow.queue(call);
@@ -328,6 +341,7 @@ export class Flows {
   }
 
   #drain(flow: Flow): void {
+    let round = 0;
     for (const call of flow.queued) {
       if (flow.stalled) return;
       const route = this.#target(flow, this.#directory.lookup(flow.connectionId));
@@ -335,7 +349,10 @@ export class Flows {
       flow.remove(call);
       call.discharge();
       call.delivery.remainingMs = Math.max(call.delivery.expiresAt - this.#clock.now(), 0);
-      this.#carry(call, flow, route)?.hand([call]);
+      const peer = this.#carry(call, flow, route);
+      if (peer !== undefined && this.#handover !== undefined) {
+        this.#handover.add(peer, call, round++);
+      } else peer?.hand([call]);
     }
   }
 
@@ -467,11 +484,23 @@ export class Flows {
     if (flow?.blocked === undefined) return;
     // Waits until the connection's registration is complete, because its socket may unregister it during `send()`.
     flow.blocked = "rerouted";
-    queueMicrotask(() => this.resume(connectionId));
+    if (this.#rerouted.push(connectionId) === 1) queueMicrotask(() => this.#resumeAll());
+  }
+
+  #resumeAll(): void {
+    const handover = this.#handover = new Handover();
+    for (const connectionId of this.#rerouted.splice(0)) this.#resume(connectionId);
+    this.#handover = undefined;
+    handover.flush();
   }
 
   /** If the route to a connection has just changed, sends its waiting calls now instead of in a microtask. */
   resume(connectionId: string): void {
+    this.#resume(connectionId);
+    this.#handover?.flush();
+  }
+
+  #resume(connectionId: string): void {
     const flow = this.#flows.get(connectionId);
     if (flow?.blocked === "rerouted") this.#unblock(flow);
   }

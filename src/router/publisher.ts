@@ -81,6 +81,8 @@ export interface PublisherContext extends FanOutContext {
 
 /** Says which nodes get a publication. */
 export interface Reach {
+  /** Returns a promise if the nodes must be looked up first. It never rejects, and resolves with the reach to use. */
+  find?(audience: string): Promise<Reach> | undefined;
   nodesOf(audience: string): readonly string[];
   /** Counts the other nodes that may have subscribers. They get no copy, because their links are congested. */
   countBehind?(except: readonly string[]): number;
@@ -106,6 +108,9 @@ export class Publisher implements LinkService {
   #lastNumber = 0;
   /** How many times this node has lost a peer that may still be running. */
   #losses = 0;
+  /** How many publications wait for their nodes or behind one that does, and the turn of the last of them. */
+  #finding = 0;
+  #lastTurn: Promise<Reach> | undefined;
   #stopped = false;
 
   /** Registers the publisher with the links. Must run before the links start. */
@@ -137,6 +142,15 @@ export class Publisher implements LinkService {
       : new Uint8Array(message.payload);
     const earlierLosses = this.#losses;
     message.remainingMs = await this.#context.joined(options) ?? message.remainingMs;
+    const found = reach.find?.(address.audience);
+    // Clients drop a publication whose number is lower than an earlier one's, so none may overtake.
+    if (found !== undefined || this.#finding > 0) {
+      const since = this.#context.clock.now(), known = found ?? reach;
+      this.#finding++;
+      reach = await (this.#lastTurn = this.#lastTurn?.then(() => known) ?? Promise.resolve(known));
+      if (--this.#finding === 0) this.#lastTurn = undefined;
+      message.remainingMs = Math.max(message.remainingMs - (this.#context.clock.now() - since), 1);
+    }
     this.#checkWanted(options.signal);
     reach.sending?.(address, payload, message.text);
     const publication = new PendingPublication(++this.#lastNumber), nodeIds = reach.nodesOf(address.audience);
@@ -153,6 +167,11 @@ export class Publisher implements LinkService {
     const pause = this.#fanOut.pause();
     if (pause !== undefined) await pause;
     return { connections: publication.connections, unknown: publication.unknown };
+  }
+
+  /** Whether publications have not been sent yet, because their nodes are being looked up. */
+  get isFinding(): boolean {
+    return this.#finding > 0;
   }
 
   /**

@@ -127,12 +127,15 @@ export async function pacedAdmission(
   remote: RemoteAddress,
 ): Promise<Admission> {
   const admission = await identify(request, remote, serving, authenticate);
+  if (!admission.admitted) return admission;
   // A stalled `authenticate` may answer thousands of clients together, and they enter their identity's channels at once.
-  const subscriptions = admission.admitted ? Object.keys(admission.identity.channels ?? {}).length : 0;
+  const channels = Object.keys(admission.identity.channels ?? {});
   // All handshakes have one owner, so that a crowd of them cannot delay a renewal until the credentials expire.
-  if (subscriptions > 0) {
-    await Scheduler.of(serving.clock).admit("request", serving, subscriptions * JOIN_STEPS);
+  if (channels.length > 0) {
+    await Scheduler.of(serving.clock).admit("request", serving, channels.length * JOIN_STEPS);
   }
+  const entered = serving.channels.expect(admission.connectionId, admission.identity.userId, channels);
+  if (entered !== undefined) await entered;
   return admission;
 }
 

@@ -6,6 +6,14 @@ import {
   serve,
   type ServeOptions,
 } from "../../mod.ts";
+import { createNode } from "../../src/create.ts";
+import { MemoryIndex, withIndex } from "./memory_index.ts";
+
+const index = new MemoryIndex();
+const indexed = (options: ClusterOptions): ServableCluster =>
+  options.engine === undefined
+    ? createNode(options, false, index.of(options.nodeId))
+    : createCluster(options);
 
 /** A node in the process of the test, with a real listener. */
 export interface ServedNode extends AsyncDisposable {
@@ -19,7 +27,7 @@ export interface ServedNode extends AsyncDisposable {
 export async function serveNode(
   options: ClusterOptions,
   serveOptions: Partial<ServeOptions> = {},
-  release = { createCluster, serve },
+  release = { createCluster: withIndex ? indexed : createCluster, serve },
 ): Promise<ServedNode> {
   const cluster = release.createCluster(options);
   const listener = await release.serve(cluster, { port: 0, ...serveOptions });

@@ -1,5 +1,5 @@
 /** A cluster of complete nodes in one process, in virtual time, with fake client sockets. */
-import { createCluster, type ServableCluster } from "../../src/create.ts";
+import { createNode, type ServableCluster } from "../../src/create.ts";
 import type { ClusterOptions } from "../../src/cluster/options.ts";
 import type { ConnectionDetails } from "../../src/connection/sink.ts";
 import { seededRandom } from "../../src/lib/random.ts";
@@ -19,20 +19,24 @@ export class SimClusterNode {
 
   constructor(sim: SimCluster, nodeId: string, options: Partial<ClusterOptions>) {
     this.clock = sim.clock.view();
-    this.cluster = createCluster({
-      nodeId,
-      transportType: sim.hub.transport(nodeId, this.clock),
-      clock: this.clock,
-      random: seededRandom(sim.nextSeed()),
-      secret: "only the nodes know",
-      // Raft is off, except in tests of Raft, because simulating its ticks takes time.
-      raft: false,
-      // Encryption is off, because it is slow. The link tests cover it.
-      dev: true,
-      seal: "never",
-      logger: silentLogger,
-      ...options,
-    });
+    this.cluster = createNode(
+      {
+        nodeId,
+        transportType: sim.hub.transport(nodeId, this.clock),
+        clock: this.clock,
+        random: seededRandom(sim.nextSeed()),
+        secret: "only the nodes know",
+        // Raft is off, except in tests of Raft, because simulating its ticks takes time.
+        raft: false,
+        // Encryption is off, because it is slow. The link tests cover it.
+        dev: true,
+        seal: "never",
+        logger: silentLogger,
+        ...options,
+      },
+      false,
+      sim.index?.of(nodeId, this.clock),
+    );
     this.cluster.on("nodeup", (event) => void this.events.push(`up ${event.nodeId}`));
     this.cluster.on("nodedown", (event) => void this.events.push(`down ${event.nodeId} ${event.reason}`));
   }

@@ -2,7 +2,7 @@
 import { Buffer } from "node:buffer";
 import { readdirSync, readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
-import { createCluster } from "../../src/create.ts";
+import { createNode } from "../../src/create.ts";
 import { seededRandom } from "../../src/lib/random.ts";
 import { emptyFolder } from "../raft/storage/folders.ts";
 import { SimBase } from "./sim_base.ts";
@@ -31,18 +31,22 @@ export class SimStores extends SimBase {
 
   async run(nodeId, more = {}) {
     const clock = this.clock.view(), warn = (message) => void this.warnings.push(message);
-    const node = this.nodes[nodeId] = createCluster({
-      nodeId,
-      clock,
-      transportType: this.hub.transport(nodeId, clock),
-      random: seededRandom(this.nextSeed()),
-      dev: true,
-      seal: "never",
-      logger: { debug() {}, info() {}, warn, error: warn },
-      dataDir: this.folders[nodeId],
-      ...this.options,
-      ...more,
-    });
+    const node = this.nodes[nodeId] = createNode(
+      {
+        nodeId,
+        clock,
+        transportType: this.hub.transport(nodeId, clock),
+        random: seededRandom(this.nextSeed()),
+        dev: true,
+        seal: "never",
+        logger: { debug() {}, info() {}, warn, error: warn },
+        dataDir: this.folders[nodeId],
+        ...this.options,
+        ...more,
+      },
+      false,
+      this.index?.of(nodeId, clock),
+    );
     await node.start();
     return node;
   }

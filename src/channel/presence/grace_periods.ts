@@ -93,6 +93,13 @@ export class GracePeriods {
     return this.#running.get(channel)?.get(personOf(member))?.item?.member;
   }
 
+  /** Yields the lost connections of a channel, each with the end of its grace period. */
+  *of(channel: string): Iterable<readonly [StoredMember, until: number]> {
+    for (const { item, at } of this.#running.get(channel)?.values() ?? []) {
+      if (item !== undefined) yield [item.member, at];
+    }
+  }
+
   countOf(channel: string): number {
     return this.#running.get(channel)?.size ?? 0;
   }

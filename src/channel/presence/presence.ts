@@ -46,7 +46,7 @@ interface Watch {
 export class Presence {
   readonly #claims: Claims;
   readonly #clock: Clock;
-  readonly #isLearning: (nodeId: string) => boolean;
+  readonly #isOld: (member: StoredMember, channel: string) => boolean;
   readonly #leaveDelayMsOf: (channel: string) => number;
   readonly #gracePeriods: GracePeriods;
   /** The time at which each failed node went silent, in `Clock.now()` milliseconds. */
@@ -68,17 +68,17 @@ export class Presence {
    */
   #lastHandle = 0;
 
-  /** While `isLearning(nodeId)` returns true, the members on that node count as having joined earlier. */
+  /** A member for which `isOld` returns true counts as having joined before this node could know. */
   constructor(
     claims: Claims,
     clock: Clock,
-    isLearning: (nodeId: string) => boolean,
+    isOld: (member: StoredMember, channel: string) => boolean,
     leaveDelayMsOf: (channel: string) => number,
     departed: ByteBudget = openAccount("departed"),
   ) {
     this.#claims = claims;
     this.#clock = clock;
-    this.#isLearning = isLearning;
+    this.#isOld = isOld;
     this.#leaveDelayMsOf = leaveDelayMsOf;
     this.#gracePeriods = new GracePeriods(clock, departed, (channel, member) => {
       this.#watches.get(channel)?.attendance.leaveIfGone(member);
@@ -94,8 +94,11 @@ export class Presence {
 
   /** Announces one of this node's connections as a member, or updates the member's `info`. */
   put(channel: string, subscription: Subscription): void {
-    const id = channel + SEPARATOR + subscription.connectionId;
-    this.#claims.put(id, ++this.#lastHandle, encodeMember(subscription));
+    this.#claims.put(
+      memberId(channel, subscription.connectionId),
+      ++this.#lastHandle,
+      encodeMember(subscription),
+    );
   }
 
   /**
@@ -103,7 +106,7 @@ export class Presence {
    * period (`leaveDelayMs`) that normally delays the `leave` event.
    */
   remove(channel: string, { connectionId }: Subscription, isFinal: boolean): void {
-    const id = channel + SEPARATOR + connectionId;
+    const id = memberId(channel, connectionId);
     if (isFinal) this.#claims.put(id, ++this.#lastHandle, LEFT);
     this.#claims.remove(id);
   }
@@ -168,6 +171,32 @@ export class Presence {
     };
   }
 
+  /** Yields the grace periods of a channel, for `adopt()` on a node that has just begun to care about it. */
+  *gracePeriodsOf(channel: string): Iterable<string> {
+    for (const [member, until] of this.#gracePeriods.of(channel)) {
+      yield JSON.stringify([
+        member.connectionId,
+        member.nodeId,
+        encodeMember(member),
+        until - this.#clock.now(),
+      ]);
+    }
+  }
+
+  adopt(channel: string, gracePeriod: string): void {
+    const [connectionId, nodeId, value, leftMs] = JSON.parse(gracePeriod) as [string, string, string, number];
+    const member = decodeMember(connectionId, nodeId, value);
+    this.#gracePeriods.start({ channel, member, weight: 0 }, this.#clock.now() + leftMs);
+  }
+
+  /** Must be called when this node no longer hears of a channel, which has no listeners then. */
+  forget(channel: string): void {
+    const end = this.#watches.get(channel)?.end;
+    if (end !== undefined) this.#unwatched.cancel(end);
+    this.#watches.delete(channel);
+    for (const [member] of this.#gracePeriods.of(channel)) this.#gracePeriods.cancel(channel, member);
+  }
+
   /** Must be called once this node has joined the cluster. */
   joined(): void {
     this.#earlyLeaves = undefined;
@@ -193,7 +222,7 @@ export class Presence {
     // A `LEFT` entry does not count while another node also lists the member: the member has only moved to
     // that node. The `LEFT` entry will be deleted shortly.
     if (slot !== NONE && !isMember && table.ownersOf(id).length > 1) return;
-    const channel = id.slice(0, id.lastIndexOf(SEPARATOR));
+    const channel = channelIn(id);
     const members = this.#members.get(channel);
     const changed = isMember ? withId(members, id) : withoutId(members, id);
     if (changed === undefined) this.#members.delete(channel);
@@ -214,7 +243,7 @@ export class Presence {
     if (member === undefined) return attendance.absent(connectionIdIn(id));
     // A starting node may emit `leave` before it knows all connections of a user. A `join` must correct that.
     const hasLeft = this.#earlyLeaves?.has(personIn(channel, member)) === true;
-    attendance.present(member, hasLeft || !this.#isLearning(member.nodeId));
+    attendance.present(member, hasLeft || !this.#isOld(member, channel));
   }
 
   /**
@@ -270,6 +299,15 @@ function withoutId(ids: Ids = [], id: string): Ids | undefined {
   }
   ids.delete(id);
   return ids.size === 0 ? undefined : ids;
+}
+
+/** Returns a member's key in the `claims` table. */
+export function memberId(channel: string, connectionId: string): string {
+  return channel + SEPARATOR + connectionId;
+}
+
+export function channelIn(id: string): string {
+  return id.slice(0, id.lastIndexOf(SEPARATOR));
 }
 
 function connectionIdIn(id: string): string {
