@@ -55,8 +55,8 @@ export interface AudienceWatcher {
 
 /** The members of one channel that has `presence` enabled. */
 export interface ChannelPresence {
-  /** Calls `read` once this node has the members, and keeps them current until it has finished. */
-  load<Result>(read: () => Promise<Result>): Promise<Result>;
+  /** With circles: calls `read` once this node has the members, and keeps them current until it has finished. */
+  readonly load?: (<Result>(read: () => Promise<Result>) => Promise<Result>) | undefined;
   members(): StoredMember[];
   /** Like `members()`, without those in a grace period. */
   connected(): StoredMember[];
@@ -341,12 +341,11 @@ export class Audiences {
     if (this.optionsOf(channel).presence !== true) return undefined;
     const circles = this.#circles, audience = channelAudience(channel);
     return {
-      load: (read) => {
-        if (circles === undefined) return read();
+      load: circles && ((read) => {
         const release = circles.hold(audience);
         circles.touch(audience);
         return Promise.resolve(circles.loaded(audience)).then(read).finally(release);
-      },
+      }),
       members: () => this.#presence.members(channel),
       connected: () => this.#presence.connected(channel),
       count: () => this.#presence.countOf(channel),

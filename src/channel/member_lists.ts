@@ -99,8 +99,8 @@ export class MemberLists {
     read: (presence: ChannelPresence | undefined, listed: readonly StoredMember[]) => Promise<List>,
   ): Promise<List> {
     const presence = this.#audiences.presenceOf(name);
-    return await (presence?.load(() => read(presence, [])) ??
-      read(undefined, await this.#sharedListing(name)));
+    if (presence === undefined) return await read(undefined, await this.#sharedListing(name));
+    return await (presence.load?.(() => read(presence, [])) ?? read(presence, []));
   }
 
   async #copy<List>(
@@ -171,10 +171,8 @@ export class MemberLists {
   async connected(name: string): Promise<readonly StoredMember[]> {
     checkChannelName(name);
     await this.#joined();
-    const presence = this.#audiences.presenceOf(name);
-    if (presence === undefined) return await this.#sharedListing(name);
-    return await presence.load(() =>
-      this.#scheduler.call("request", name, () => ({
+    return await this.#withMembers(name, async (presence, listed) =>
+      presence === undefined ? listed : await this.#scheduler.call("request", name, () => ({
         result: presence.connected(),
         steps: presence.count() * MEMBER_STEPS,
       }))

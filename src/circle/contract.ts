@@ -79,7 +79,7 @@ export interface SharedTable {
 export interface ManyClaims {
   /** How long this node stays in a circle after it has stopped holding the name, in ms. */
   lingerMs(name: string): number;
-  /** Returns what a newcomer must know besides the claims. It gets each text through `noted()`. */
+  /** Returns what a newcomer must know besides the claims. It gets each text through `noted()`, after them. */
   notesOn(name: string): Iterable<string>;
   noted(name: string, note: string): void;
   /** Called when this node has left a circle, and has dropped the claims of its peers. */

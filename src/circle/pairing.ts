@@ -98,10 +98,10 @@ export class Pairing {
     const circle = this.#circleOf(name), { out } = peer;
     if (circle === undefined) return void out.write({ kind: "refuse" });
     out.write({ kind: "welcome", wallTime: this.#clock.wallTime() });
+    this.#sendClaims(circle.pairWith(peer) ?? add(circle, peer));
     for (const table of isFresh ? this.#tables : []) {
       for (const note of table?.many?.notesOn(name) ?? []) out.write({ kind: "note", name, note });
     }
-    this.#sendClaims(circle.pairWith(peer) ?? add(circle, peer));
   }
 
   /** Each greeting gets one answer, in order. `wallTime` is undefined for a refusal. */

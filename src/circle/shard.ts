@@ -108,7 +108,8 @@ export class Shard {
     if (this.#isAway || this.#hasLitter) return;
     for (const circle of this.#context.circles()) this.leave(circle);
     const breaks = this.#breaks;
-    while (this.#queue.size > 0 && this.#breaks === breaks) await this.#call(this.#take(INDEX_CALL_STEPS));
+    // Even without a name, because only an answer shows whether a failover has brought old entries back.
+    do await this.#call(this.#take(INDEX_CALL_STEPS)); while (this.#queue.size > 0 && this.#breaks === breaks);
     if (this.#breaks === breaks) await this.#remote.quit().catch(() => {});
   }
 

@@ -22,6 +22,7 @@ import { type DirectoryFrame, encodeFrame } from "./wire.ts";
  * connection's details from the owner, because details are not replicated.
  */
 export class Resolver {
+  readonly #clock: Clock;
   readonly #options: DirectoryOptions;
   readonly #claims: Claims;
   readonly #own: OwnConnections;
@@ -44,6 +45,7 @@ export class Resolver {
     circles?: Circles,
   ) {
     this.#circles = circles;
+    this.#clock = clock;
     this.#options = options;
     this.#claims = claims;
     this.#own = own;
@@ -97,7 +99,14 @@ export class Resolver {
   async search(connectionId: string): Promise<string[]> {
     if (!isConnectionId(connectionId)) return [];
     const sought = this.#seek(connectionId);
-    if (sought !== undefined && await sought.then(() => this.lookup(connectionId)) !== undefined) return [];
+    if (sought !== undefined) {
+      // A silent peer must be reported before it is declared down.
+      const { promise: late, resolve } = Promise.withResolvers<void>();
+      const timer = this.#clock.timer(this.#options.askTimeoutMs, resolve);
+      await Promise.race([sought, late]);
+      timer.cancel();
+      if (this.lookup(connectionId) !== undefined) return [];
+    }
     // A peer may have answered a pending question before the connection opened. So asks again unless that
     // question finds the connection.
     if (this.#questions.isPending(connectionId)) {

@@ -19,6 +19,7 @@ import { SDK } from "../../src/protocol/sdk/protocol.ts";
 import { codeOf } from "../support/code_of.ts";
 import { FakeSink } from "../support/fake_sink.ts";
 import { longTest } from "../support/long_test.ts";
+import { withIndex } from "../support/memory_index.ts";
 import { SimClock } from "../support/sim_clock.ts";
 import { SimCluster, type SimClusterNode } from "../support/sim_cluster.ts";
 
@@ -188,7 +189,7 @@ describe("channels", () => {
     await sim.clock.advance(1);
     changeInfo(a, "eve", 5_000);
     expect(await sim.settle(codeOf(added), 500)).toBe("resolved");
-    expect(await b.cluster.channel("room:2").members()).toMatchObject([{ connectionId: "ann" }]);
+    expect(await sim.settle(b.cluster.channel("room:2").members())).toMatchObject([{ connectionId: "ann" }]);
     await sim.stop();
   });
 
@@ -667,7 +668,7 @@ describe("channels", () => {
       await sim.settle(a.cluster.channel(name).add("bob", { info: 1 }));
       await sim.settle(c.cluster.channel(name).publish("x"));
       expect(bob.received).toEqual(["x"]);
-      expect((await c.cluster.channel(name).members()).map(({ connectionId }) => connectionId)).toEqual([
+      expect((await sim.settle(c.cluster.channel(name).members())).map(({ connectionId }) => connectionId)).toEqual([
         "bob",
       ]);
     },
@@ -726,6 +727,7 @@ describe("members", () => {
     const sinks = ids.map((id) => a.connect(id));
     const info = "x".repeat(1_000);
     await sim.settle(Promise.all(ids.map((id) => a.cluster.channel("room:large").add(id, { info }))));
+    await sim.settle(a.cluster.channel("room:small").members());
     const answered: string[] = [];
     const ask = (id: string, sink: FakeSink, name: string): Promise<unknown> =>
       a.cluster.serving.channels.membersForClient(id, sink, name, new TimeShare(sim.clock), () => {}).then(
@@ -900,7 +902,7 @@ describe("members", () => {
     const context = listContext(clock);
     const queries = new MemberQueries(
       context,
-      { nodesOf: () => ["fast", "slow"] } as never,
+      { allNodesOf: () => ["fast", "slow"] } as never,
       { call } as never,
     );
     const outcomes: Promise<string>[] = [];
@@ -1101,18 +1103,21 @@ describe("members", () => {
     const room = c.cluster.channel("room:1");
     a.connect("bob");
     await sim.settle(room.add("bob"));
+    await sim.clock.advance(5);
     room.on("join", ({ connectionId }) => events.push(`join ${connectionId}`));
     room.on("leave", ({ connectionId }) => events.push(`leave ${connectionId}`));
+    await sim.settle(room.members());
     await sim.settle(a.cluster.shutdown({ force: true }));
     await sim.clock.advance(3_000);
     b.connect("bob");
     await sim.settle(room.add("bob"));
     await sim.clock.advance(10_000);
     expect(events).toEqual([]);
-    expect(await room.members()).toMatchObject([{ connectionId: "bob", nodeId: "b" }]);
+    expect(await sim.settle(room.members())).toMatchObject([{ connectionId: "bob", nodeId: "b" }]);
   });
 
-  test.each(["their connections close", "their node shuts down", "the previous listener stops"])(
+  // With an index, a grace period ends with the last node that has cared about its channel.
+  test.each(["their connections close", ...withIndex ? [] : ["their node shuts down"], "the previous listener stops"])(
     "a new listener gets no `join` for returning users, and `leave` for the others, after %s",
     async (cause) => {
       await using it = await world(ROOMS);
@@ -1127,7 +1132,7 @@ describe("members", () => {
       else for (const id of ["ann", "bob"]) a.cluster.unregisterConnection(id);
       await sim.clock.advance(3_000);
       stop?.();
-      const listed = await room.members();
+      const listed = await sim.settle(room.members());
       const events: string[] = [];
       room.on("join", ({ userId }) => events.push(`join ${userId}`));
       room.on("leave", ({ userId }) => events.push(`leave ${userId}`));
@@ -1139,7 +1144,7 @@ describe("members", () => {
     },
   );
 
-  test("a first listener that starts during `nodedown` knows the members of the lost node", async () => {
+  test.skipIf(withIndex)("a first listener that starts during `nodedown` knows the members of the lost node", async () => {
     await using it = await world({ channels: { room: { presence: true, leaveDelayMs: 10_000 } } });
     const { sim, a, b } = it;
     const room = b.cluster.channel("room");
@@ -1192,10 +1197,10 @@ describe("members", () => {
     a.cluster.unregisterConnection("old");
     a.connect("new", Infinity, { userId: "ann" });
     await sim.settle(room.add("new"));
-    expect(await room.members()).toMatchObject([{ connectionId: "new" }]);
+    expect(await sim.settle(room.members())).toMatchObject([{ connectionId: "new" }]);
     await sim.settle(room.remove("new"));
     await sim.clock.advance(100);
-    expect(await room.members()).toEqual([]);
+    expect(await sim.settle(room.members())).toEqual([]);
   });
 
   test("a user stays in the channel if one connection is removed while another one reconnects", async () => {
@@ -1453,9 +1458,9 @@ describe("members", () => {
     const room = a.cluster.channel("room:1");
     await sim.settle(room.add("bob", { info: "first" }));
     await sim.settle(room.add("bob"));
-    expect(await room.members()).toMatchObject([{ info: "first" }]);
+    expect(await sim.settle(room.members())).toMatchObject([{ info: "first" }]);
     await sim.settle(room.add("bob", { info: null }));
-    expect(await room.members()).toMatchObject([{ info: null }]);
+    expect(await sim.settle(room.members())).toMatchObject([{ info: null }]);
   });
 
   test.each(["join", "members()"])(
@@ -1474,7 +1479,7 @@ describe("members", () => {
       a.connect("tab", Infinity, { userId: "ann" });
       await sim.settle(room.add("tab", { info: {} }));
       a.cluster.unregisterConnection("tab");
-      if (source === "members()") (await room.members()).forEach(change);
+      if (source === "members()") (await sim.settle(room.members())).forEach(change);
       await sim.clock.advance(6_000);
       expect(left.map(({ userId, info }) => ({ userId, info }))).toEqual([{ userId: "ann", info: {} }]);
     },
@@ -1504,8 +1509,8 @@ describe("members", () => {
     sim.hub.partition([["a"], ["b", "c"]]);
     await sim.clock.advance(6_500);
     expect(left).toEqual(["bob"]);
-    expect(await room.members()).toEqual([]);
-    expect(await it.b.cluster.channel("room:1").members()).toEqual([]);
+    expect(await sim.settle(room.members())).toEqual([]);
+    expect(await sim.settle(it.b.cluster.channel("room:1").members())).toEqual([]);
   });
 
   test("a node's crash and quick restart do not change when leaveDelayMs expires", async () => {
@@ -1642,7 +1647,7 @@ describe("members", () => {
       waiting--;
       return { members: [], next: after < 9 ? { after: after + 1, bytes: 10_000 } : null };
     };
-    const audiences = { nodesOf: () => ["overloaded", "healthy"] };
+    const audiences = { allNodesOf: () => ["overloaded", "healthy"] };
     const context = listContext(clock);
     const queries = new MemberQueries(context, audiences as never, { call } as never);
     const refusal = codeOf(queries.list("room")).then((code) => [code, waiting]);
@@ -1843,14 +1848,16 @@ test("registering a connection again with a new userId moves it from the old use
   const room = b.cluster.channel("room:1");
   const socket = a.connect("1", Infinity, { userId: "ann" });
   await sim.settle(room.add("1", { info: "first" }));
+  await sim.clock.advance(5);
   room.on("join", ({ userId }) => events.push(`join ${userId}`));
   room.on("leave", ({ userId }) => events.push(`leave ${userId}`));
+  await sim.settle(room.members());
   a.cluster.registerConnection("1", { userId: "bob" }, socket);
   await sim.clock.advance(2_000);
   await sim.settle(Promise.all([b.cluster.user("ann").publish("ann"), b.cluster.user("bob").publish("bob")]));
   expect(socket.received).toEqual(["bob"]);
   expect(events).toEqual(["leave ann", "join bob"]);
-  expect(await room.members()).toMatchObject([{ userId: "bob", info: "first" }]);
+  expect(await sim.settle(room.members())).toMatchObject([{ userId: "bob", info: "first" }]);
 });
 
 test.each(["userId", "socket"])(
@@ -2022,6 +2029,8 @@ describe("a node that does not answer", () => {
     await using it = await world({ deliveryTimeoutMs: 1_000 });
     const { sim, a, b } = it;
     b.connect("bob");
+    it.c.cluster.channel("news").on("message", () => {});
+    await sim.clock.advance(1);
     sim.hub.partition([["a", "b"], ["c"]]);
     const start = sim.clock.now();
     await sim.settle(a.cluster.channel("news").add("bob"));
@@ -2033,6 +2042,8 @@ describe("a node that does not answer", () => {
     await using it = await world({ deliveryTimeoutMs: 1_000 });
     const { sim, a, b } = it;
     b.connect("bob");
+    it.c.cluster.channel("news").on("message", () => {});
+    await sim.clock.advance(1);
     sim.hub.block("b", "c");
     await sim.settle(a.cluster.channel("news").add("bob"));
     expect(b.events).toContain("down c timeout");
@@ -2466,6 +2477,8 @@ describe("a client that moves to another node with the same connectionId", () =>
     const room = c.cluster.channel("room:1");
     await sim.settle(room.add("alice"));
     for (const event of ["join", "leave"] as const) room.on(event, () => void events.push(event));
+    await sim.settle(room.members());
+    events.length = 0;
     sim.hub.setFaults({ latencyMs: 200 }, "b", "a");
     sim.hub.setFaults({ latencyMs: 20 }, "a", "c");
     b.connect("alice");

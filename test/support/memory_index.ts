@@ -11,8 +11,8 @@ const emptyState = () => ({ names: new Map(), nodes: new Map(), sweeps: 0 });
 export class MemoryIndex {
   /** How many names were entered, read or left. */
   steps = 0;
-  /** Each way of a call takes so long, in ms. */
-  delayMs = () => 0.2;
+  /** Each way of a call takes so long, in ms. With 0 it takes no turn, so tests need not advance the time for it. */
+  delayMs = () => 0;
   leases = new Map();
   /** By nodeId: `fail` rejects the node's calls, `lose` runs them first, and `hang` holds them back. */
   trouble = new Map();
@@ -49,7 +49,7 @@ export class MemoryIndex {
 
   /** Returns the index as one node sees it. `clock` is the node's, which stands still while the node is paused. */
   of(nodeId, clock = this.#clock) {
-    const wait = (of, ms) => new Promise((resolve) => of.timer(ms, resolve));
+    const wait = (of, ms) => new Promise((resolve) => ms === 0 ? resolve() : of.timer(ms, resolve));
     const line = () => {
       let sent = Promise.resolve(), answered = sent;
       return (work) => {
