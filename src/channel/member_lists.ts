@@ -171,11 +171,13 @@ export class MemberLists {
   async connected(name: string): Promise<readonly StoredMember[]> {
     checkChannelName(name);
     await this.#joined();
-    return await this.#withMembers(name, async (presence, listed) =>
-      presence === undefined ? listed : await this.#scheduler.call("request", name, () => ({
-        result: presence.connected(),
-        steps: presence.count() * MEMBER_STEPS,
-      }))
+    return await this.#withMembers(
+      name,
+      async (presence, listed) =>
+        presence === undefined ? listed : await this.#scheduler.call("request", name, () => ({
+          result: presence.connected(),
+          steps: presence.count() * MEMBER_STEPS,
+        })),
     );
   }
 

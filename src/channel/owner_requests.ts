@@ -59,7 +59,9 @@ export class OwnerRequests {
       try {
         const answer = await this.#requests.call(route.nodeId, request, args, options);
         const latest = directory.lookup(connectionId);
-        if (latest === undefined || (latest.nodeId === route.nodeId && latest.handle === route.handle)) return answer;
+        if (latest === undefined || (latest.nodeId === route.nodeId && latest.handle === route.handle)) {
+          return answer;
+        }
       } catch (thrown) {
         if (!hasCode(thrown, "not-found")) throw thrown;
         denied = route.stamp;

@@ -27,14 +27,6 @@ export interface CirclesContext {
   readonly logger: Logger;
 }
 
-export interface CircleStats {
-  /** How many names this node has in the index, and how many of them it only follows. */
-  readonly names: number;
-  readonly followed: number;
-  /** Whether the index has them all. While it has not, the other nodes take this one to care about every name. */
-  readonly isFilled: boolean;
-}
-
 /** The names that this node cares about, and the peers with which it exchanges their claims. */
 export class Circles {
   readonly counts: Counts;
@@ -109,7 +101,8 @@ export class Circles {
     return this.#enrolment.quit();
   }
 
-  stats(): CircleStats {
+  /** See `IndexStats`. */
+  stats(): { readonly names: number; readonly followed: number; readonly isFilled: boolean } {
     const names = this.#circles.size;
     return { names, followed: names - this.#held, isFilled: this.#enrolment.isFilled };
   }

@@ -109,7 +109,9 @@ export class Shard {
     for (const circle of this.#context.circles()) this.leave(circle);
     const breaks = this.#breaks;
     // Even without a name, because only an answer shows whether a failover has brought old entries back.
-    do await this.#call(this.#take(INDEX_CALL_STEPS)); while (this.#queue.size > 0 && this.#breaks === breaks);
+    do await this.#call(this.#take(INDEX_CALL_STEPS)); while (
+      this.#queue.size > 0 && this.#breaks === breaks
+    );
     if (this.#breaks === breaks) await this.#remote.quit().catch(() => {});
   }
 

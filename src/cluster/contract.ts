@@ -211,10 +211,20 @@ export interface ClusterStats {
   /** The streams that are open right now. */
   readonly streams: StreamsInFlight;
   readonly links: Readonly<LinkStats>;
+  /** This node's part of the index in Redis. Null without the option `engine`. */
+  readonly index: IndexStats | null;
   /** The number of directory errors and stale connections that this node has found and corrected. */
   readonly repairs: number;
   /** How many requests and sockets this node has refused or closed, by reason. */
   readonly rejected: Readonly<Record<RejectionKind, number>>;
+}
+
+export interface IndexStats {
+  /** How many connections, users and channels this node has entered, and to how many of them it only sends. */
+  readonly names: number;
+  readonly followed: number;
+  /** Whether Redis has them all. While it has not, the other nodes take this one to care about every name. */
+  readonly isFilled: boolean;
 }
 
 /** Why this node refused a request or closed a client's socket. */

@@ -614,6 +614,7 @@ export class ClusterManager implements Cluster, AsyncDisposable {
       ...out,
       streams: this.#streams.inFlight,
       links: links.stats(),
+      index: directory.circles?.stats() ?? null,
       memory: balances(),
       repairs: this.#connections.repairs + directory.stats().repairs + this.#channels.repairs,
       rejected: {

@@ -80,6 +80,8 @@ export const METRICS: readonly Metric[] = [
   metric("consumer_backlog_events{consumer}", "Events that wait for a consumer; equal on all nodes, and a few seconds old", backlogs(({ events }) => events)),
   metric("consumer_backlog_fill_ratio{consumer}", "Used share of its backlogBytesMax", backlogs(({ bytes, bytesMax }) => bytes / bytesMax)),
   metric("consumer_backlog_age_seconds{consumer}", "How long its oldest event has waited", backlogs(({ ageMs }) => ageMs / 1_000)),
+  metric("index_names{use}", "With engine: connections, users and channels that this node holds, or only sends to", ({ stats: { index } }) => index === null ? undefined : { held: index.names - index.followed, followed: index.followed }),
+  metric("index_filled", "1 while Redis has all these names; otherwise nodes send to each other in case of doubt", ({ stats }) => stats.index?.isFilled),
   metric("peers{status}", "Other nodes, as this node sees them", (sources) => Object.fromEntries(["up", "suspect", "down"].map((status) => [status, peersOf(sources).filter((peer) => peer.status === status).length]))),
   metric("link_latency_seconds{peer}", "Round-trip time to another node", (sources) => Object.fromEntries(peersOf(sources).map(({ nodeId, latencyMs, status }) => [nodeId, status === "down" || latencyMs === null ? null : latencyMs / 1_000]))),
   metric("link_bytes_total{direction}", "Traffic with other nodes", ({ stats }) => ({ in: stats.links.bytesReceived, out: stats.links.bytesSent })),

@@ -23,6 +23,9 @@ import { Leg, type LegHost, type OwnerNode } from "./leg.ts";
 import { Progress } from "./progress.ts";
 import type { StallWatch, Watch } from "./stall_watch.ts";
 
+/** The share of `deliveryTimeoutMs` for which the connections that were found wait for the others. */
+const LOOKUP_SHARE = 1 / 3;
+
 /** The dependencies shared by all stream calls on a node. */
 export interface CallingNode {
   readonly clock: Clock;
@@ -254,20 +257,20 @@ export class StreamCall implements LegHost {
     const unplaced = this.#unplaced as Set<string>;
     const tried = new Map<string, Route>();
     while (unplaced.size > 0 && !this.#isOver) {
-      const routes = await this.#findRoutes([...unplaced]);
+      const looked = await this.#findRoutes([...unplaced]), routes = new Map<string, Route>();
       // During the lookup, the call may have ended, or opening the stream may have timed out.
       if (this.#isOver || unplaced.size === 0) break;
       for (const id of unplaced) {
-        const [route, before] = [routes.get(id), tried.get(id)];
+        if (!looked.has(id)) continue;
+        const [route, before] = [looked.get(id), tried.get(id)];
         const isNew = route !== undefined &&
           (route.nodeId !== before?.nodeId || route.handle !== before.handle);
-        if (isNew) tried.set(id, route);
-        else {
-          routes.delete(id);
-          this.#settle(id, "not-found", "");
-        }
+        if (isNew) {
+          tried.set(id, route);
+          routes.set(id, route);
+        } else this.#settle(id, "not-found", "");
+        unplaced.delete(id);
       }
-      unplaced.clear();
       const legs = this.#legsTo(routes);
       this.#legs.push(...legs);
       for (const leg of legs) this.#openLeg(leg);
@@ -276,16 +279,19 @@ export class StreamCall implements LegHost {
     this.#unplaced = undefined;
   }
 
-  /** Looks up which node has each connection. Omits connections that are not found. */
-  async #findRoutes(connectionIds: readonly string[]): Promise<Map<string, Route>> {
-    const { directory } = this.#node;
-    const routes = new Map<string, Route>();
-    await Promise.all(
-      connectionIds.filter(isConnectionId).map(async (id) => {
-        const route = directory.lookup(id) ?? await directory.resolve(id, this.#search.signal);
-        if (route !== undefined) routes.set(id, route);
-      }),
-    );
+  /** Looks up which node has each connection. Omits the lookups that are slow, because they must not use up the time of the others. */
+  async #findRoutes(connectionIds: readonly string[]): Promise<Map<string, Route | undefined>> {
+    const { directory, clock, options } = this.#node, routes = new Map<string, Route | undefined>();
+    const { promise: late, resolve } = Promise.withResolvers<void>();
+    const timer = clock.timer(Math.ceil(options.deliveryTimeoutMs * LOOKUP_SHARE), resolve);
+    const lookups = connectionIds.map(async (id) => {
+      const route = isConnectionId(id)
+        ? directory.lookup(id) ?? await directory.resolve(id, this.#search.signal)
+        : undefined;
+      routes.set(id, route);
+    });
+    await Promise.race([Promise.all(lookups), late]);
+    timer.cancel();
     return routes;
   }
 

@@ -668,9 +668,10 @@ describe("channels", () => {
       await sim.settle(a.cluster.channel(name).add("bob", { info: 1 }));
       await sim.settle(c.cluster.channel(name).publish("x"));
       expect(bob.received).toEqual(["x"]);
-      expect((await sim.settle(c.cluster.channel(name).members())).map(({ connectionId }) => connectionId)).toEqual([
-        "bob",
-      ]);
+      expect((await sim.settle(c.cluster.channel(name).members())).map(({ connectionId }) => connectionId))
+        .toEqual([
+          "bob",
+        ]);
     },
   );
 
@@ -1117,7 +1118,11 @@ describe("members", () => {
   });
 
   // With an index, a grace period ends with the last node that has cared about its channel.
-  test.each(["their connections close", ...withIndex ? [] : ["their node shuts down"], "the previous listener stops"])(
+  test.each([
+    "their connections close",
+    ...withIndex ? [] : ["their node shuts down"],
+    "the previous listener stops",
+  ])(
     "a new listener gets no `join` for returning users, and `leave` for the others, after %s",
     async (cause) => {
       await using it = await world(ROOMS);
@@ -1144,30 +1149,33 @@ describe("members", () => {
     },
   );
 
-  test.skipIf(withIndex)("a first listener that starts during `nodedown` knows the members of the lost node", async () => {
-    await using it = await world({ channels: { room: { presence: true, leaveDelayMs: 10_000 } } });
-    const { sim, a, b } = it;
-    const room = b.cluster.channel("room");
-    for (const userId of ["ann", "bob"]) {
-      a.connect(userId, Infinity, { userId });
-      await sim.settle(room.add(userId));
-    }
-    const events: string[] = [];
-    const { promise: listing, resolve } = Promise.withResolvers();
-    const stop = b.cluster.on("nodedown", () => {
-      stop();
-      room.on("join", ({ userId }) => events.push(`join ${userId}`));
-      room.on("leave", ({ userId }) => events.push(`leave ${userId}`));
-      resolve(room.members());
-    });
-    sim.hub.partition([["a"]]);
-    const listed = await sim.settle(listing);
-    b.connect("back", Infinity, { userId: "ann" });
-    await sim.settle(room.add("back"));
-    await sim.clock.advance(10_000);
-    expect(events).toEqual(["leave bob"]);
-    expect(listed).toMatchObject([{ userId: "ann" }, { userId: "bob" }]);
-  });
+  test.skipIf(withIndex)(
+    "a first listener that starts during `nodedown` knows the members of the lost node",
+    async () => {
+      await using it = await world({ channels: { room: { presence: true, leaveDelayMs: 10_000 } } });
+      const { sim, a, b } = it;
+      const room = b.cluster.channel("room");
+      for (const userId of ["ann", "bob"]) {
+        a.connect(userId, Infinity, { userId });
+        await sim.settle(room.add(userId));
+      }
+      const events: string[] = [];
+      const { promise: listing, resolve } = Promise.withResolvers();
+      const stop = b.cluster.on("nodedown", () => {
+        stop();
+        room.on("join", ({ userId }) => events.push(`join ${userId}`));
+        room.on("leave", ({ userId }) => events.push(`leave ${userId}`));
+        resolve(room.members());
+      });
+      sim.hub.partition([["a"]]);
+      const listed = await sim.settle(listing);
+      b.connect("back", Infinity, { userId: "ann" });
+      await sim.settle(room.add("back"));
+      await sim.clock.advance(10_000);
+      expect(events).toEqual(["leave bob"]);
+      expect(listed).toMatchObject([{ userId: "ann" }, { userId: "bob" }]);
+    },
+  );
 
   test("a member gets the full leaveDelayMs even if a crashed node still claims the same connectionId", async () => {
     await using it = await world(ROOMS);
@@ -1211,6 +1219,7 @@ describe("members", () => {
       a.connect(id, Infinity, { userId: "ann" });
       await sim.settle(room.add(id));
     }
+    await sim.clock.advance(5);
     const events: string[] = [];
     for (const event of ["join", "leave"] as const) room.on(event, () => void events.push(event));
     a.cluster.unregisterConnection("lost");

@@ -47,7 +47,9 @@ export class World {
     for (const nodeId of NODE_IDS) await this.#start(nodeId);
     await this.#sim.whole();
     await this.#advance(500);
-    const actions = Object.entries(this.#actions).flatMap(([name, [weight, act]]) => Array(weight).fill([name, act]));
+    const actions = Object.entries(this.#actions).flatMap(([name, [weight, act]]) =>
+      Array(weight).fill([name, act])
+    );
     for (let step = 0; step < steps; step++) {
       const [name, act] = this.#pick(actions);
       this.trace.push(`${this.#now} ${name} ${await act() ?? ""}`);
@@ -101,7 +103,9 @@ export class World {
 
   async #start(nodeId) {
     this.#sim.index = this.#isMixed && this.#below(3) === 0 ? undefined : this.#index;
-    const node = await this.#sim.node(nodeId, { channels: { "room:*": { presence: true, leaveDelayMs: 2_000 } } });
+    const node = await this.#sim.node(nodeId, {
+      channels: { "room:*": { presence: true, leaveDelayMs: 2_000 } },
+    });
     node.clock.skewMs = this.#pick([0, 0, -60_000, 60_000]);
     const life = { nodeId, node, cluster: node.cluster, losses: [], endedAt: Infinity };
     node.cluster.on("nodedown", (event) => life.losses.push([event.nodeId, this.#now]));
@@ -185,14 +189,23 @@ export class World {
       const stay = isKnown ? { isConfirmed: true, until: Infinity } : client.stays.get(name);
       if (stay?.isConfirmed && this.#sees(life, client.life)) owed.push([client, stay]);
     }
-    return this.#send("publications", life, name, owed, (text) =>
-      (isUser ? life.cluster.user(name) : life.cluster.channel(name)).publish(text));
+    return this.#send(
+      "publications",
+      life,
+      name,
+      owed,
+      (text) => (isUser ? life.cluster.user(name) : life.cluster.channel(name)).publish(text),
+    );
   }
 
   #route() {
-    const life = this.#anyNode, id = this.#below(5) > 0 && this.#pick(this.#open)?.id || this.#pick(IDS), open = this.#open.filter((client) => client.id === id);
+    const life = this.#anyNode,
+      id = this.#below(5) > 0 && this.#pick(this.#open)?.id || this.#pick(IDS),
+      open = this.#open.filter((client) => client.id === id);
     const isAlone = open.length === 1 &&
-      this.#clients.every((other) => other.id !== id || other === open[0] || other.closedAt < this.#now - KNOWN_MS);
+      this.#clients.every((other) =>
+        other.id !== id || other === open[0] || other.closedAt < this.#now - KNOWN_MS
+      );
     const owed = isAlone && this.#sees(life, open[0].life) ? [[open[0], { until: Infinity }]] : [];
     return this.#send("messages", life, id, owed, (text) => life.cluster.deliver([id], text));
   }
@@ -220,49 +233,73 @@ export class World {
   #checkSent() {
     this.#sent.forEach(({ kind, life, to, owed, at }, number) => {
       for (const [client, stay] of owed) {
-        const until = at + DOOM_MS, isLost = (one, { nodeId }) =>
-          one.losses.some(([lost, time]) => lost === nodeId && time >= at - DOOM_MS && time <= until);
+        const until = at + DOOM_MS,
+          isLost = (one, { nodeId }) =>
+            one.losses.some(([lost, time]) => lost === nodeId && time >= at - DOOM_MS && time <= until);
         const isCalm = this.#wasCalm(at - KNOWN_MS, at + 2 * KNOWN_MS);
-        if (Math.min(client.closedAt, stay.until, life.endedAt) <= (isCalm ? at + 2 * KNOWN_MS : until)) continue;
-        if (!isCalm && (kind === "messages" || isLost(life, client.life) || isLost(client.life, life))) continue;
+        if (Math.min(client.closedAt, stay.until, life.endedAt) <= (isCalm ? at + 2 * KNOWN_MS : until)) {
+          continue;
+        }
+        if (!isCalm && (kind === "messages" || isLost(life, client.life) || isLost(client.life, life))) {
+          continue;
+        }
         this.checked[kind]++;
         if (client.sink.received.includes(`${number}`)) continue;
-        this.problems.push(`${client.id} at ${client.life.nodeId} lacks ${number}, sent at ${at} by ${life.nodeId} to ${to}`);
+        this.problems.push(
+          `${client.id} at ${client.life.nodeId} lacks ${number}, sent at ${at} by ${life.nodeId} to ${to}`,
+        );
       }
     });
     for (const { id, sink } of this.#clients) {
-      const lines = Map.groupBy(sink.received.map(Number), (n) => this.#sent[n].life.nodeId + this.#sent[n].kind);
+      const lines = Map.groupBy(
+        sink.received.map(Number),
+        (n) => this.#sent[n].life.nodeId + this.#sent[n].kind,
+      );
       for (const line of lines.values()) {
         if (line.some((number, at) => number <= line[at - 1])) this.problems.push(`${id} got ${line}`);
       }
     }
     for (const client of this.#takeovers) {
-      const { id, openedAt, sink } = client, rivals = this.#clients.filter((other) => other.id === id && other !== client);
-      const isNewest = rivals.every((other) => other.openedAt < openedAt - KNOWN_MS || other.openedAt > client.closedAt);
+      const { id, openedAt, sink } = client,
+        rivals = this.#clients.filter((other) => other.id === id && other !== client);
+      const isNewest = rivals.every((other) =>
+        other.openedAt < openedAt - KNOWN_MS || other.openedAt > client.closedAt
+      );
       const wasCalm = [client, ...rivals.filter(({ closedAt }) => closedAt >= openedAt)]
         .every((each) => this.#wasCalm(each.openedAt, openedAt + KNOWN_MS));
       if (!isNewest || !wasCalm) continue;
       this.checked.takeovers++;
-      if (sink.closedWith?.code === 4409) this.problems.push(`${id} of ${openedAt} was replaced by an older one`);
+      if (sink.closedWith?.code === 4409) {
+        this.problems.push(`${id} of ${openedAt} was replaced by an older one`);
+      }
     }
   }
 
   async #checkState() {
-    const open = this.#open, same = (what, seen, truth) => {
-      const [one, other] = [seen, truth].map((list) => [...list].sort().join());
-      if (one !== other) this.problems.push(`${what}: ${one} instead of ${other}`);
-    };
+    const open = this.#open,
+      same = (what, seen, truth) => {
+        const [one, other] = [seen, truth].map((list) => [...list].sort().join());
+        if (one !== other) this.problems.push(`${what}: ${one} instead of ${other}`);
+      };
     same("open ids", open.map(({ id }) => id), new Set(open.map(({ id }) => id)));
     const membersOf = (name) => open.filter(({ stays }) => stays.has(name));
     for (const { life, name, users } of this.#watches.filter(({ life }) => life.cluster.running)) {
-      same(`the users of ${name} at ${life.nodeId}`, users, new Set(membersOf(name).map(({ userId }) => userId)));
+      same(
+        `the users of ${name} at ${life.nodeId}`,
+        users,
+        new Set(membersOf(name).map(({ userId }) => userId)),
+      );
     }
     await this.#sim.settle(Promise.all(Array.from(this.#nodes.values(), async ({ cluster, nodeId }) => {
       const place = ({ connectionId, nodeId }) => `${connectionId}@${nodeId}`;
       const truth = ({ id, life }) => `${id}@${life.nodeId}`;
       same(`the count at ${nodeId}`, [cluster.view().connections.total], [open.length]);
       for (const name of CHANNELS) {
-        same(`${name} at ${nodeId}`, (await cluster.channel(name).members()).map(place), membersOf(name).map(truth));
+        same(
+          `${name} at ${nodeId}`,
+          (await cluster.channel(name).members()).map(place),
+          membersOf(name).map(truth),
+        );
       }
       const found = await Promise.all(IDS.map((id) => cluster.getConnection(id)));
       same(`the routes at ${nodeId}`, found.filter(Boolean).map(place), open.map(truth));

@@ -117,7 +117,7 @@ function clientsThatMove(): void {
     // The client does not read this stream, so the shutdown of node b has to wait for the stream.
     const endless = new ReadableStream({ pull: (controller) => controller.enqueue(new Uint8Array(65_536)) });
     slow.on("stream", () => {});
-    await until("c knows it", () => c.cluster.getConnectionNodeId("stays") === "b");
+    await until("c knows it", async () => (await c.cluster.getConnection("stays"))?.nodeId === "b");
     const streaming = c.cluster.deliverStream("stays", endless);
     const leaving = b.cluster.shutdown({ deadlineMs: 3_000 });
     await until("it leaves", () => b.cluster.serving.turnAway("/ws", null) !== null);
@@ -191,7 +191,7 @@ function clientsThatMove(): void {
     }
     await until(
       "all nodes know them",
-      () => three.every(({ cluster }) => ids.every((id) => cluster.getConnectionNodeId(id) === "a")),
+      () => three.every(({ cluster }) => cluster.connectionCounts.a === ids.length),
     );
     const leaving = a.cluster.shutdown();
     await until("all were redirected", () => raw.every((client) => client.closeFrame() !== undefined));

@@ -38,6 +38,7 @@ const BELOW_CLUSTER = [
   "transport",
   "link",
   "replica",
+  "circle",
   "directory",
   "connection",
   "router",
@@ -89,8 +90,13 @@ const ROOMS: readonly Room[] = [
     because: "replicates tables without knowing what their entries mean",
   },
   {
-    room: "directory",
+    room: "circle",
     may: ["lib", "load", "link", "replica"],
+    because: "decides who gets the claims on a name, and knows the index only by its contract",
+  },
+  {
+    room: "directory",
+    may: ["lib", "load", "link", "replica", "circle"],
     types: ["connection"],
     because: "tracks which node owns which connection",
   },
@@ -129,7 +135,7 @@ const ROOMS: readonly Room[] = [
   },
   {
     room: "channel",
-    may: ["lib", "load", "link", "replica", "directory", "connection", "router", "protocol", "log"],
+    may: ["lib", "load", "link", "replica", "circle", "directory", "connection", "router", "protocol", "log"],
     types: ["consumer"],
     because: "belongs to the data plane, which must not depend on Raft or on a client's encoding",
   },
@@ -166,6 +172,7 @@ const ROOMS: readonly Room[] = [
       "lib",
       "load",
       "link",
+      "circle",
       "log",
       "log embedded",
       "log redis",
@@ -321,6 +328,7 @@ const ADAPTERS: readonly { readonly files: RegExp; readonly because: string }[] 
   },
   { files: /^transports\/brokers\/\w+_tcp\.ts$/, because: "connections to brokers over TCP" },
   { files: /^src\/log\/redis\/call_tcp\.ts$/, because: "node-redis takes bytes only as a Buffer" },
+  { files: /^src\/engine\/index\/fields\.ts$/, because: "hashes each name without a promise" },
   { files: /^src\/socket_io\//, because: "Socket.IO gives applications the Buffer of Node" },
 ];
 

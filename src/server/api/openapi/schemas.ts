@@ -91,7 +91,7 @@ export const SCHEMAS: Fields = {
   }),
   Stats: object({
     memory: map(number), connections: map(whole), routed: map(whole), publications: whole, messagesOut: whole, bytesOut: whole,
-    queuedBytes: whole, streams: anyObject, links: anyObject, repairs: whole, rejected: map(whole),
+    queuedBytes: whole, streams: anyObject, links: anyObject, index: orNull(anyObject), repairs: whole, rejected: map(whole),
   }),
   Trace: object({
     events: list(object({
