@@ -138,6 +138,8 @@ export class Enrolment {
         *circles() {
           for (const circle of circles) if (circle.hash % remotes.length === shard) yield circle;
         },
+        // Shards share servers. Each would otherwise keep the next publication waiting in its turn.
+        gaveUp: () => this.#shards.forEach((each) => each.look()),
         announced(epoch) {
           for (const { out } of peers()) out.write({ kind: "epoch", shard, epoch });
         },

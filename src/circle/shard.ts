@@ -33,6 +33,8 @@ export interface ShardContext {
   /** Yields this node's circles in the shard, also those that begin meanwhile. */
   circles(): Iterable<Circle>;
   announced(announcement: string): void;
+  /** Called when the shard has stopped answering. */
+  gaveUp(): void;
 }
 
 /** Keeps this node's names in one shard of the index, and knows in which epoch the shard has them all. */
@@ -87,9 +89,13 @@ export class Shard {
 
   /** Looks at the shard unless this node is in `epoch` too, which a peer has announced. */
   compare(epoch: string): void {
-    if (epoch === this.#epoch || this.#isAway || this.#isLooking) return;
+    if (epoch !== this.#epoch) this.look();
+  }
+
+  /** Makes a new call, because an answer that is on its way may be too old. */
+  look(): void {
+    if (this.#isAway || this.#isLooking) return;
     this.#isLooking = true;
-    // An answer that is on its way may be older than the peer's, so each announcement is followed by a call.
     queueMicrotask(() => {
       this.#isLooking = false;
       void this.#call([]);
@@ -174,6 +180,7 @@ export class Shard {
 
   /** Lets the waiting steps, and all further ones, go on without an answer. */
   #giveUp(): void {
+    if (!this.#isAway && !this.#hasStopped) this.#context.gaveUp();
     this.#isAway = true;
     this.#breaks++;
     this.#announce();

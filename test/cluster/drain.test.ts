@@ -640,7 +640,7 @@ describe("streams to clients of a leaving node", () => {
     const slow = crowd.connect(a, "slow");
     slow.bytesPerMs = 100;
     crowd.connect(a, "quick");
-    await sim.clock.runUntil(() => b.cluster.getConnectionNodeId("slow") === "a", 5_000);
+    expect((await sim.settle(b.cluster.getConnection("slow")))?.nodeId).toBe("a");
     const readable = new ReadableStream({
       start(controller) {
         controller.enqueue(new Uint8Array(1_000_000));
@@ -663,7 +663,7 @@ describe("streams to clients of a leaving node", () => {
     // `deaf` ignores redirects, and must not hold up the shutdown. Shutdown waits only until 90% of a batch
     // of redirected clients have moved, so the test adds 20 clients that move at once.
     for (let index = 0; index < 20; index++) crowd.connect(a, `quick-${index}`);
-    await sim.clock.runUntil(() => b.cluster.getConnectionNodeId("slow") === "a", 5_000);
+    expect((await sim.settle(b.cluster.getConnection("slow")))?.nodeId).toBe("a");
     const readable = new ReadableStream({
       start(controller) {
         controller.enqueue(new Uint8Array(1_000_000));
@@ -685,7 +685,7 @@ describe("streams to clients of a leaving node", () => {
     const { sim, crowd, nodes: [a, b] } = await three(75);
     const stuck = crowd.connect(a, "stuck");
     stuck.bytesPerMs = 0;
-    await sim.clock.runUntil(() => b.cluster.getConnectionNodeId("stuck") === "a", 5_000);
+    expect((await sim.settle(b.cluster.getConnection("stuck")))?.nodeId).toBe("a");
     let cancelled: unknown;
     const readable = new ReadableStream({
       pull: (controller) => controller.enqueue(new Uint8Array(65_536)),

@@ -16,6 +16,39 @@ export interface Guard {
 }
 
 export const GUARDS: readonly Guard[] = [
+  // --- The index ---
+  {
+    harm: "a node that has not announced the index's epoch is left out",
+    file: "src/circle/enrolment.ts",
+    guard: "announced?.epoch !== epoch || announced.heardAt > askedAt ||",
+    instead: "announced === undefined ||",
+    testFile: "test/circle/model.test.ts",
+    testName: "the index loses nothing through failovers, flushes, crashes and partitions",
+  },
+  {
+    harm: "a subscription counts before its circle knows it",
+    file: "src/circle/circles.ts",
+    guard: "out.confirmed(claimedAt, true),",
+    instead: "undefined,",
+    testFile: "test/circle/model.test.ts",
+    testName: "the index loses nothing through failovers, flushes, crashes and partitions",
+  },
+  {
+    harm: "a node announces an epoch without entering its names again",
+    file: "src/circle/shard.ts",
+    guard: "if (isStranger || generation !== this.#generation) this.#lose();",
+    instead: "",
+    testFile: "test/circle/model.test.ts",
+    testName: "the index loses nothing through failovers, flushes, crashes and partitions",
+  },
+  {
+    harm: "two nodes that were apart never meet in their circles",
+    file: "src/circle/peers.ts",
+    guard: "pairing.greet(circle, peer);",
+    instead: "",
+    testFile: "test/circle/model.test.ts",
+    testName: "the index loses nothing through failovers, flushes, crashes and partitions",
+  },
   // --- Consumers ---
   {
     harm: "a repeated publication is kept twice",
