@@ -179,6 +179,18 @@ export const scenarios = {
       "Graceful steps lose nothing, and clients are told of each other loss.",
     files: ["test/operations/processes.verify.ts"],
   },
+  index: {
+    claim:
+      "With an index that fails over, is flushed, fails and sweeps, while nodes crash and are cut off, nothing is missed in 500 runs. " +
+      "The suites of channels, moves, streams and consumers also pass with an index.",
+    files: [
+      "test/circle/model.test.ts",
+      "test/circle/circles.test.ts",
+      "test/circle/suites.mixed.test.ts",
+      "test/engine/index.test.ts",
+    ],
+    onOneRuntime: true,
+  },
   engine: {
     claim:
       "With one Redis and with a Redis Cluster, nameless nodes go from 1 to 5 to 0 to 2, and a master is killed. " +

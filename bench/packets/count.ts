@@ -5,9 +5,9 @@ import { SimCluster, type SimClusterNode } from "../../test/support/sim_cluster.
 export const EVENTS = ["connect", "subscribe", "join", "first publication", "publication"] as const;
 /** Each room has members on so many nodes. */
 export const ROOM_NODES = 3;
-const ROUNDS = 60;
+const ROUNDS = 30;
 /** The events are this many ms apart, so that they share no packets. */
-const GAP_MS = 150;
+const GAP_MS = 250;
 
 export interface Cost {
   readonly packets: number;
@@ -18,26 +18,42 @@ export interface Counted {
   readonly nodes: number;
   readonly hasIndex: boolean;
   readonly costs: Readonly<Record<(typeof EVENTS)[number], Cost>>;
-  /** For each node and second. The costs are less these. */
+  /** For each node and second. */
   readonly idlePackets: number;
 }
 
-export async function count(size: number, hasIndex: boolean): Promise<Counted> {
-  const sim = new SimCluster(size), { clock } = sim;
-  const index = sim.index = hasIndex ? new MemoryIndex(clock, 1) : undefined;
+/** Pings are counted apart, because other packets would take their place. */
+const SILENT = { pingIntervalMs: 600_000, peerTimeoutMs: 3_000_000, directoryHeartbeatMs: 600_000 };
+const IDLE_SECONDS = 20;
+
+async function started(size: number, hasIndex: boolean, options: object): Promise<SimCluster> {
+  const sim = new SimCluster(size);
+  sim.index = hasIndex ? new MemoryIndex(sim.clock, 1) : undefined;
   sim.hub.setFaults({ latencyMs: 1 });
   while (sim.nodes.length < size) {
-    await sim.node(`n${sim.nodes.length}`, { channels: { "room:*": { presence: true } } });
+    await sim.node(`n${sim.nodes.length}`, { channels: { "room:*": { presence: true } }, ...options });
   }
+  await sim.clock.advance(10_000);
   await sim.whole();
-  await clock.advance(6_000);
+  return sim;
+}
+
+function packetsOf({ nodes }: SimCluster): number {
+  return nodes.reduce((sum, { cluster }) => sum + cluster.stats().links.packetsSent, 0);
+}
+
+async function idlePackets(size: number, hasIndex: boolean): Promise<number> {
+  const sim = await started(size, hasIndex, {}), before = packetsOf(sim);
+  await sim.clock.advance(IDLE_SECONDS * 1_000);
+  return (packetsOf(sim) - before) / IDLE_SECONDS / size;
+}
+
+export async function count(size: number, hasIndex: boolean): Promise<Counted> {
+  const sim = await started(size, hasIndex, SILENT), { clock, index } = sim;
   const nodeOf = (round: number, place: number): SimClusterNode =>
     sim.nodes[(round + place) % size] as SimClusterNode;
-  const total = (): Cost => ({
-    packets: sim.nodes.reduce((sum, { cluster }) => sum + cluster.stats().links.packetsSent, 0),
-    steps: index?.steps ?? 0,
-  });
-  const measure = async (event: (round: number) => unknown, idle = 0): Promise<Cost> => {
+  const total = (): Cost => ({ packets: packetsOf(sim), steps: index?.steps ?? 0 });
+  const measure = async (event: (round: number) => unknown): Promise<Cost> => {
     const before = total(), events: unknown[] = [];
     for (let round = 0; round < ROUNDS; round++) {
       events.push(event(round));
@@ -45,7 +61,7 @@ export async function count(size: number, hasIndex: boolean): Promise<Counted> {
     }
     await sim.settle(Promise.all(events));
     const { packets, steps } = total();
-    return { packets: (packets - before.packets) / ROUNDS - idle, steps: (steps - before.steps) / ROUNDS };
+    return { packets: (packets - before.packets) / ROUNDS, steps: (steps - before.steps) / ROUNDS };
   };
   const connect = (id: string, round: number, place: number): unknown =>
     nodeOf(round, place).connect(`${id} ${round}`, Infinity, { userId: `${id} ${round}` });
@@ -59,16 +75,14 @@ export async function count(size: number, hasIndex: boolean): Promise<Counted> {
     }
   }
   await clock.advance(3_000);
-  const idle = (await measure(() => {})).packets;
   const publish = (place: number) => (round: number): Promise<unknown> =>
     nodeOf(round, place).cluster.channel(`plain:${round}`).publish("hi");
   const costs = {
-    connect: await measure((round) => connect("new", round, 0), idle),
-    subscribe: await measure((round) => add("new", round, 0, "plain"), idle),
-    join: await measure((round) => add("new", round, 0, "room"), idle),
-    "first publication": await measure(publish(ROOM_NODES), idle),
-    publication: await measure(publish(0), idle),
+    connect: await measure((round) => connect("new", round, 0)),
+    subscribe: await measure((round) => add("new", round, 0, "plain")),
+    join: await measure((round) => add("new", round, 0, "room")),
+    "first publication": await measure(publish(ROOM_NODES)),
+    publication: await measure(publish(0)),
   };
-  await sim.settle(Promise.all(sim.nodes.map(({ cluster }) => cluster.shutdown({ force: true }))));
-  return { nodes: size, hasIndex, costs, idlePackets: idle * 1_000 / GAP_MS / size };
+  return { nodes: size, hasIndex, costs, idlePackets: await idlePackets(size, hasIndex) };
 }

@@ -8,7 +8,7 @@ const source = provenance(), all: Counted[] = [];
 for (const hasIndex of [false, true]) for (const size of SIZES) all.push(await count(size, hasIndex));
 
 function row(event: string, hasIndex: boolean, costOf: (counted: Counted) => number): string {
-  const costs = all.filter((each) => each.hasIndex === hasIndex).map((each) => Math.max(costOf(each), 0));
+  const costs = all.filter((each) => each.hasIndex === hasIndex).map((each) => costOf(each));
   const ratio = (costs.at(-1) as number) / (costs[0] as number);
   return `| ${
     [event, hasIndex ? "engine" : "mesh", ...[...costs, ratio].map((cost) => cost.toFixed(1))].join(" | ")
@@ -24,7 +24,7 @@ const paper = `## Packets
 The packets between nodes, acknowledgements included, plus the names that are entered or read in the index. The nodes
 run in memory and in virtual time, without Raft. Events come one at a time, and each room has members on ${ROOM_NODES} nodes.
 A \`subscribe\` is a node's first to a channel. A \`join\` is a further member of a channel with presence. A
-\`first publication\` comes from a node without subscribers. The counts are less the idle packets. With \`engine\`, each node
+\`first publication\` comes from a node without subscribers. With \`engine\`, each node
 also calls Redis once a second.
 
 | event | mode | ${SIZES.map((size) => `${size} nodes`).join(" | ")} | 100 beside 10 |

@@ -203,6 +203,14 @@ export const LIMITS = {
     ["answers of a chat that can be resumed", `the latest ${count(constant("INDEXED_ANSWERS"))}`, "`not-found`"],
     ["a stopped answer that ignores its `signal`", time(constant("STOPPING_MS", "ai/stopping.ts")), "its stream is cancelled"],
   ],
+  "The index, with `engine`": [
+    ["following a name that a node only sends to", `${time(constant("FOLLOW_MS"))} after the last use`, "the next use asks Redis"],
+    ["followed names", count(constant("FOLLOWED_NAMES_MAX")), "each publication to a further name asks Redis"],
+    ["waiting for an answer of the index", time(constant("INDEX_CHECKS") * constant("INDEX_CHECK_MS")), "all nodes are asked, until Redis answers again"],
+    ["messages that wait for their connection's node", bytes(ROUTER_DEFAULTS.waitingBytesMax * constant("UNPLACED_FACTOR")), "`backpressure`"],
+    ["changes of members that wait for another node", bytes(constant("CIRCLE_BACKLOG_BYTES_MAX")), "the two nodes connect anew"],
+    ["a crashed node's entries", time(constant("NODE_LEASE_MS")), "another node begins to remove them within a minute"],
+  ],
   "Logs in Redis": [
     ["waiting for Redis or a new master", time(constant("REDIS_WAIT_MS_MAX")), "`unavailable`"],
     ["waiting for an answer of Redis", time(constant("REDIS_SILENCE_MS")), "a write gets `timeout`; a read is repeated"],

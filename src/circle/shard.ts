@@ -7,7 +7,8 @@ import type { IndexAnswer, IndexShard, IndexStep } from "./contract.ts";
  * A shard is given up after so many checks without an answer. Checks are counted instead of time, because a busy
  * process runs its timers before it reads the answer.
  */
-export const INDEX_PATIENCE = { checks: 3, checkMs: 200 } as const;
+const INDEX_CHECKS = 3;
+const INDEX_CHECK_MS = 200;
 const INDEX_RETRY_MS = 250;
 const INDEX_CALL_STEPS = 256;
 const INDEX_CALLS_IN_FLIGHT = 4;
@@ -192,10 +193,10 @@ export class Shard {
 
   #watch(): void {
     if (this.#check !== undefined || this.#isAway) return;
-    this.#check = this.#context.clock.timer(INDEX_PATIENCE.checkMs, () => {
+    this.#check = this.#context.clock.timer(INDEX_CHECK_MS, () => {
       this.#check = undefined;
       if (this.#inFlight.size === 0) return;
-      if (++this.#silentChecks >= INDEX_PATIENCE.checks) this.#giveUp();
+      if (++this.#silentChecks >= INDEX_CHECKS) this.#giveUp();
       else this.#watch();
     });
   }

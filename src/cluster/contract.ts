@@ -518,7 +518,8 @@ export interface Cluster {
   openStream(connectionId: string, options?: StreamOptions): OutgoingStream;
   /**
    * Returns the id of the node that owns the connection, according to this node's directory. Returns
-   * undefined if the connection is unknown.
+   * undefined if the connection is unknown. With `engine`, a node only knows its own connections and those to which it has
+   * just sent; `getConnection()` finds any.
    */
   getConnectionNodeId(connectionId: string): string | undefined;
   /**

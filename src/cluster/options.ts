@@ -212,7 +212,7 @@ export interface ClusterOptions extends DeprecatedClusterOptions {
   readonly slowConsumer?: OutboxOptions["slowConsumer"] | undefined;
   /**
    * What happens to a message for an unknown connection. `ask`: this node asks the other nodes about the
-   * connection. `fail`: the outcome is `not-found` at once. `add()` and `remove()` of a channel always ask.
+   * connection. `fail`: the outcome is `not-found` at once, or with `engine` as soon as Redis has answered. `add()` and `remove()` of a channel always ask.
    * Default `ask`.
    */
   readonly unknownConnection?: DirectoryOptions["unknownConnection"] | undefined;
