@@ -204,7 +204,7 @@ export const LIMITS = {
     ["a stopped answer that ignores its `signal`", time(constant("STOPPING_MS", "ai/stopping.ts")), "its stream is cancelled"],
   ],
   "The index, with `engine`": [
-    ["following a name that a node only sends to", `${time(constant("FOLLOW_MS"))} after the last use`, "the next use asks Redis"],
+    ["following a name that a node only sends to", `${time(constant("FOLLOWING_MS"))} after the last use`, "the next use asks Redis"],
     ["followed names", count(constant("FOLLOWED_NAMES_MAX")), "each publication to a further name asks Redis"],
     ["waiting for an answer of the index", time(constant("INDEX_CHECKS") * constant("INDEX_CHECK_MS")), "all nodes are asked, until Redis answers again"],
     ["messages that wait for their connection's node", bytes(ROUTER_DEFAULTS.waitingBytesMax * constant("UNPLACED_FACTOR")), "`backpressure`"],

@@ -15,7 +15,7 @@ import { CirclePeers, CIRCLES_CAPABILITY } from "./peers.ts";
 import { RecentReads } from "./recent_reads.ts";
 
 /** How long a node follows a name after its last use, in ms. */
-export const FOLLOW_MS = 10_000;
+export const FOLLOWING_MS = 10_000;
 /** With so many followed names, publications ask the index each time, and other uses follow for `BRIEF_FOLLOW_MS`. */
 export const FOLLOWED_NAMES_MAX = 50_000;
 const BRIEF_FOLLOW_MS = 1_000;
@@ -39,7 +39,7 @@ export class Circles {
   readonly #enrolment: Enrolment;
   readonly #service: CirclePeers;
   readonly #expiries: Deadlines<Circle>;
-  readonly #reads = new RecentReads(FOLLOW_MS);
+  readonly #reads = new RecentReads(FOLLOWING_MS);
   #held = 0;
   #hasStopped = false;
 
@@ -283,7 +283,7 @@ export class Circles {
     this.#keep(circle, Math.max(...this.#tables.map((table) => table?.many?.lingerMs(circle.name) ?? 0)));
   }
 
-  #keep(circle: Circle, ms: number = this.#isFull ? BRIEF_FOLLOW_MS : FOLLOW_MS): void {
+  #keep(circle: Circle, ms: number = this.#isFull ? BRIEF_FOLLOW_MS : FOLLOWING_MS): void {
     const now = this.#clock.now();
     circle.keptUntil = Math.max(circle.keptUntil, now + ms);
     if (circle.holds > 0 || circle.isExpiring || this.#hasStopped) return;
