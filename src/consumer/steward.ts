@@ -16,6 +16,11 @@ import { shareOf, sizesOf } from "./sizes.ts";
 /** How many beats pass between two counts of the shards that have events, and of all shards. */
 const COUNT_BEATS = 5;
 const FULL_COUNT_BEATS = 60;
+/**
+ * How many shards are counted at once. On a slow store, a look at the board that waits behind all shards would pass
+ * for an outage, which postpones the sweep and starts the next full count.
+ */
+const COUNTS_IN_FLIGHT_MAX = 16;
 /** While the store is this full, a backlog is halved in each beat, down to so many bytes. */
 const CROWDED = { share: 0.9, bytes: 1_048_576 };
 
@@ -92,14 +97,20 @@ export class Steward {
 
   /** Resolves with whether a shard has another generation than before. */
   async #count(shards: readonly number[], withHolders: boolean): Promise<boolean> {
-    const changes = await Promise.all(shards.map(async (shard) => {
-      this.#due.delete(shard);
-      const before = this.#counts[shard], census = await this.#context.views.census({ shard, withHolders });
-      this.#counts[shard] = census;
-      if (census.backlogs.some(({ events, dropped }) => events + dropped > 0)) this.#due.add(shard);
-      return census.generation !== before?.generation;
-    }));
-    return changes.includes(true);
+    let hasChanged = false;
+    for (let at = 0; at < shards.length; at += COUNTS_IN_FLIGHT_MAX) {
+      await Promise.all(
+        shards.slice(at, at + COUNTS_IN_FLIGHT_MAX).map(async (shard) => {
+          this.#due.delete(shard);
+          const before = this.#counts[shard],
+            census = await this.#context.views.census({ shard, withHolders });
+          this.#counts[shard] = census;
+          if (census.backlogs.some(({ events, dropped }) => events + dropped > 0)) this.#due.add(shard);
+          hasChanged ||= census.generation !== before?.generation;
+        }),
+      );
+    }
+    return hasChanged;
   }
 
   #findGone(notes: Notes): void {
