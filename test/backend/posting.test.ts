@@ -82,7 +82,7 @@ test("a webhook ends its request when the consumer's signal fires, and makes non
   fake.fault = (response) => response.write("so far");
   const controller = new AbortController(), post = webhook({ url: fake.url, secret: SECRET });
   const failed = failureOf(post(events, controller));
-  await until("the request", () => fake.open === 1);
+  await until("the request", () => fake.requests.length === 1);
   controller.abort();
   expect([(await failed).code, (await failureOf(post(events, controller))).code]).toEqual([
     "aborted",

@@ -31,7 +31,11 @@ describe.each(ENCODINGS)("in %s", (encoding) => {
     await other.routeMessage(ann.seen.connected[0].client, "to her");
     await other.user("ann").publish("to the user");
     await other.broadcast("to all");
-    await ann.seen.has(3, "message");
+    await Promise.all([
+      ann.seen.has(3, "message"),
+      live.has(1),
+      until("her message", () => heard.length > 0),
+    ]);
     expect(ann.seen.message.map(({ data }) => ann.decode(data))).toEqual(["to her", "to the user", "to all"]);
     expect([live.data, heard, new Set(ids).size]).toEqual([[{ say: "hi" }], ['{"é":1}'], 2]);
   });

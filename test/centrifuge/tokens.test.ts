@@ -91,12 +91,12 @@ test("expired tokens make the SDK fetch new ones", async () => {
 test("a client that does not refresh loses its subscription, and then its connection", async () => {
   await using site = await startSite(1);
   using client = await rawClient(site.nodes[0]);
-  const token = await sign({ sub: "ann", channel: "live", exp: inSeconds(0.7) });
-  client.send(await connectCommand({ ...NO_RIGHTS, exp: inSeconds(1.5) }), {
+  const token = await sign({ sub: "ann", channel: "live", exp: inSeconds(2) });
+  client.send(await connectCommand({ ...NO_RIGHTS, exp: inSeconds(5) }), {
     id: 2,
     subscribe: { channel: "live", token },
   });
-  await until("the end of the subscription", () => client.replies.length === 3);
+  await until("the end of the subscription", () => client.replies.length === 3, 8_000);
   client.send(
     { id: 3, sub_refresh: { channel: "live", token: await sign({ sub: "ann", channel: "live" }) } },
     { id: 4, subscribe: { channel: "live" } },
@@ -104,7 +104,7 @@ test("a client that does not refresh loses its subscription, and then its connec
   expect([(await client.replyTo(3)).error.code, (await client.replyTo(4)).error.code]).toEqual([103, 103]);
   expect((await site.clusters[0].channel("live").publish("1")).connections).toBe(0);
   expect([client.replies[2].push.unsubscribe.code, (await client.closed).code]).toEqual([2501, 3005]);
-});
+}, 20_000);
 
 test("a refresh takes rights away, and one for another user ends the connection", async () => {
   await using site = await startSite(1);

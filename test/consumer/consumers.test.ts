@@ -83,11 +83,18 @@ for (const [store, Site] of [["the embedded store", EmbeddedSite], ["Redis", Red
         "the warning",
         () => /"dead" has a full backlog.*see the log of node/.test(cluster.warnings),
       );
-      const [first, { backlog, failure }] = await site.settle(cluster.consumers());
+      // The failure comes with a node's next card, and the limit and the metrics with the steward's next count.
+      let first, backlog, failure;
+      await site.until("the failure, and a backlog within its limit", async () => {
+        [first, { backlog, failure }] = await site.settle(cluster.consumers());
+        return failure !== null && backlog.bytes <= 50_000 && backlog.events + backlog.dropped === 600;
+      });
       expect([first.name, first.failure, failure]).toEqual(["alive", null, "the database is down"]);
-      expect(backlog.bytes).toBeLessThanOrEqual(50_000);
-      expect([backlog.events > 100, backlog.events + backlog.dropped]).toEqual([true, 600]);
-      expect(metricOf(cluster, "flotilla_consumer_backlog_events")).toBe(0);
+      expect(backlog.events).toBeGreaterThan(100);
+      await site.until(
+        "an empty backlog of the other consumer",
+        () => metricOf(cluster, "flotilla_consumer_backlog_events") === 0,
+      );
       expect(site.log).toContain('a consumer has failed, and gets its events again {"consumer":"dead"');
       dead.isDown = false;
       await dead.heard(backlog.events + 1);
@@ -109,6 +116,10 @@ for (const [store, Site] of [["the embedded store", EmbeddedSite], ["Redis", Red
         await site.start(guest);
         await site.settle(Promise.all(site.publishing));
         await site.stop(guest);
+        await site.until(
+          "the end of the lease",
+          async () => (await site.settle(site.any.consumers()))[0].nodeId === null,
+        );
         expect(await site.settle(site.any.consumers())).toMatchObject([
           { name: "archive", events: ["message"], channels: null, nodeId: null, backlog: { events: 2 } },
         ]);

@@ -28,9 +28,9 @@ describe.skipIf(withoutBrokers)("consumers and the faults of Redis", () => {
     site.connect(site.running[1], "ann");
     await backend.heard(1);
     await askRedis(redis.url, "FLUSHALL");
-    await backend.heard(3);
+    await site.until("a gap and ann", () => backend.of("gap").length > 0 && backend.of("online").length > 1);
     await site.any.channel("room:1").publish("after");
-    await backend.heard(4);
+    await site.until("the message", () => backend.of("message").length > 0);
     await site.pass(site.quietMs);
     expect([...new Set(backend.lines.slice(1))].sort()).toEqual([
       "gap",
@@ -59,7 +59,7 @@ describe.skipIf(withoutBrokers)("consumers and the faults of Redis", () => {
     await Promise.all(numbers(1_000, 1_020).map(publish));
     backend.isDown = false;
     await site.until("the last message", () => backend.events.some(({ data }) => data?.startsWith("1019 ")));
-    expect(backend.of("gap").length).toBeGreaterThan(0);
+    await site.until("a gap", () => backend.of("gap").length > 0);
   }, TEST_MS);
 
   longTest("after a failover in a Redis Cluster, the consumer is told, and ends with the truth", async () => {

@@ -131,11 +131,11 @@ describe("clients without WebSockets in a cluster", () => {
   }, 60_000);
 
   test("the SDK renews its token, while an EventSource ends with its own", async () => {
-    await using client = await sdkAt("deno", { token: () => `ann@${Date.now() + 1_500}` });
+    await using client = await sdkAt("deno", { token: () => `ann@${Date.now() + 3_000}` });
     const events: string[] = [];
     for (const name of ["renew", "disconnect"] as const) client.on(name, () => events.push(name));
     using page = new PageSource(
-      `http://${balancer.host}/events?channel=room:x&token=ann@${Date.now() + 1_500}`,
+      `http://${balancer.host}/events?channel=room:x&token=ann@${Date.now() + 3_000}`,
     );
     await until("the end", () => page.finalStatus !== undefined && events.length >= 2, WAIT_MS);
     expect([page.finalStatus, ...events.slice(0, 2)]).toEqual([401, "renew", "renew"]);

@@ -120,6 +120,7 @@ describe("the SDK over HTTP", () => {
     for (const text of sent) client.send(text);
     client.close();
     await until("the end of the connection", () => connectionsOf(a) === 0, WAIT_MS);
+    await until("all messages", () => got.length >= sent.length, WAIT_MS);
     expect(got).toEqual(sent);
   });
 
