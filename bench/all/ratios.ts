@@ -12,7 +12,7 @@ export function ratiosIn(benchmark: string, report: string): Ratios {
   const ratios: Record<string, number> = {};
   for (const [table] of report.matchAll(/(^\|.*\r?\n?)+/gm)) {
     const [head = [], , ...rows] = table.trim().split("\n").map(cellsOf);
-    const firstFigure = head.findIndex((heading) => /\/s$|^seconds$/.test(heading));
+    const firstFigure = head.findIndex((heading) => /\/s$|^seconds$|^ms /.test(heading));
     for (const row of rows) {
       const names = row.slice(0, firstFigure);
       if (names.some((name) => PEER.test(name))) continue;

@@ -9,6 +9,18 @@ export function wholeNumber(option: string, value: string): number {
   return Number(value);
 }
 
+export function numberBetween(option: string, value: string, min: number, max: number): number {
+  const number = wholeNumber(option, value);
+  if (number < min || number > max) throw new Error(`${option} ${value}: must be from ${min} to ${max}`);
+  return number;
+}
+
+export function multipleOf(option: string, value: string, factor: number): number {
+  const number = wholeNumber(option, value);
+  if (number % factor !== 0) throw new Error(`${option} ${value}: must be a multiple of ${factor}`);
+  return number;
+}
+
 /** Parses a list of runtimes such as `bun,deno`. */
 export function runtimesNamed(option: string, list: string, separator = ","): Runtime[] {
   return list.split(separator).map((name) => {

@@ -3,22 +3,22 @@
  * WebSockets, does not compress, and has its own Redis channel for responses from other servers.
  */
 import { createServer } from "node:http";
-import { createAdapter } from "@socket.io/redis-adapter";
+import { createAdapter, createShardedAdapter } from "@socket.io/redis-adapter";
 import { createAdapter as createStreamsAdapter } from "@socket.io/redis-streams-adapter";
 import { createClient } from "redis";
 import { Server } from "socket.io";
 
 export interface SocketIoServer {
   readonly server: Server;
-  /** Accepts clients from now on. Resolves with the port. */
-  listen(): Promise<number>;
+  /** Accepts clients from now on. Resolves with the port, by default a free one. */
+  listen(port?: number): Promise<number>;
   stop(): Promise<void>;
 }
 
 /** Starts a server and connects it to the other servers that use the same Redis. */
 export async function startSocketIo(
   redisUrl: string,
-  adapter: "pub/sub" | "streams",
+  adapter: "pub/sub" | "sharded" | "streams",
 ): Promise<SocketIoServer> {
   const publisher = createClient({ url: redisUrl });
   const subscriber = publisher.duplicate();
@@ -26,6 +26,8 @@ export async function startSocketIo(
   const server = new Server({
     adapter: adapter === "streams"
       ? createStreamsAdapter(publisher)
+      : adapter === "sharded"
+      ? createShardedAdapter(publisher, subscriber)
       : createAdapter(publisher, subscriber, { publishOnSpecificResponseChannel: true }),
     transports: ["websocket"],
     perMessageDeflate: false,
@@ -36,10 +38,10 @@ export async function startSocketIo(
   });
   return {
     server,
-    async listen() {
+    async listen(port = 0) {
       const http = createServer();
       server.attach(http);
-      await new Promise<void>((resolve) => http.listen(0, "127.0.0.1", resolve));
+      await new Promise<void>((resolve) => http.listen(port, "127.0.0.1", resolve));
       const address = http.address();
       return typeof address === "object" && address !== null ? address.port : 0;
     },

@@ -2,6 +2,7 @@
 import { spawn } from "node:child_process";
 import process from "node:process";
 import { createInterface } from "node:readline";
+import { until } from "../../test/support/until.ts";
 
 /** How long a command may take. */
 const ANSWER_MS_MAX = 60_000;
@@ -118,4 +119,17 @@ export async function serveCommands(
 export function cpuMs(): number {
   const { user, system } = process.cpuUsage();
   return (user + system) / 1_000;
+}
+
+/** Adds up the answers to the command `cpuMs`. */
+export async function cpuMsOfAll(workers: readonly Worker[]): Promise<number> {
+  const times = await Promise.all(workers.map((worker) => worker.ask("cpuMs") as Promise<number>));
+  return times.reduce((sum, ms) => sum + ms, 0);
+}
+
+/** Waits until each worker has answered the command `isReady` with true. */
+export async function untilReady(workers: readonly Worker[]): Promise<void> {
+  for (const worker of workers) {
+    await until("a server to be ready", () => worker.ask("isReady") as Promise<boolean>, ANSWER_MS_MAX);
+  }
 }
