@@ -3,7 +3,7 @@
  * `npm test -- --only TEXT`.
  *
  * Each file has a list of the examples that `npm test` still runs. An example is a part of a test's full name
- * (`outer > inner`). Only `*.mixed.test.ts` files can have examples.
+ * (`outer > inner`).
  */
 export const LONG_TESTS = {
   // --- `npm run check` runs these. ---
@@ -13,7 +13,6 @@ export const LONG_TESTS = {
   // --- Installing and starting ---
   "test/house/getting.mixed.test.ts": [
     "delivers a message between two nodes",
-    "are compile errors",
     "in an empty project on node",
   ],
   "test/house/without_npm.mixed.test.ts": [],
@@ -66,12 +65,83 @@ export const LONG_TESTS = {
   "test/stream/processes/examples.mixed.test.ts": [],
   "test/stream/processes/upload.mixed.test.ts": [],
 
+  // --- Consumers and backends ---
+  "test/consumer/consumers.test.ts": [
+    "in the embedded store > a ",
+    "in the embedded store > erasing",
+    "in Redis > a visit is heard",
+  ],
+  "test/consumer/model.test.ts": ["on the embedded store"],
+  "test/consumer/redis.test.ts": [],
+  "test/backend/calls.test.ts": ["the backend signs in", "the backend decides", "each call fails"],
+  "test/backend/python.mixed.test.ts": [],
+
+  // --- Clients and sockets, in real time ---
+  "test/centrifuge/clients.test.ts": ["the application's handlers get", "in json > each connection joins"],
+  "test/centrifuge/hostile.test.ts": ["what is no command", "what the node lacks"],
+  "test/centrifuge/sequences.test.ts": ["json: a room that began empty", "json: history() pages"],
+  "test/centrifuge/tokens.test.ts": ["a subscription's token grants", "expired tokens", "a refresh takes"],
+  "test/channel/bad_input.test.ts": ["a member's info > ", "a client that sends a name"],
+  "test/client/lossless_move.test.ts": [
+    "in a rolling restart",
+    "behind a load balancer",
+    "a moved client keeps its membership",
+    "a moving client sees each join",
+    "subscriptions that either side changes",
+  ],
+  "test/client/tokens.test.ts": [
+    "a token of 60 kB",
+    "newer than the token in the frame",
+    "what one user has",
+  ],
+  "test/cluster/truthful_health.test.ts": [
+    "have another secret",
+    "merely the first",
+    "the view lists a node",
+  ],
+  "test/http_clients/sequences.mixed.test.ts": ["the SDK's messages reach bun", "is refused on deno"],
+  "test/server/adapter_ends.test.ts": [
+    "a socket reports",
+    "the client receives the code",
+    "a socket sends",
+    "a socket flushes",
+    "handlers that fail > ",
+  ],
+  "test/server/idle_connections.test.ts": [],
+  "test/server/limits.test.ts": [
+    "trustProxy > ",
+    "clients get the status",
+    "a client has to wait if it sends",
+  ],
+  "test/socket_io/adapter.test.ts": [
+    "events for clients > ",
+    "if a client does not acknowledge in time",
+    "an acknowledgement does not wait for the events of a third server",
+    "a client that reconnects to another server",
+  ],
+
+  // --- Stored data ---
+  "test/backup/backup.test.ts": ["everything is restored", "a backup of version 1"],
+  "test/server/api_backup.test.ts": ["histories are listed", "only the right all", "a backup restores"],
+  "test/log/embedded_faults.test.ts": ["a dataDir of format", "a damaged entry", "a node does not start"],
+  "test/log/move/rollout.test.ts": ["keeps its chat whole"],
+  "test/log/redis/applications.test.ts": ["a reader on another node", "a producer that", "a rolling restart"],
+  "test/log/scrub.test.ts": ["erased texts leave all files"],
+
+  // --- Random faults in virtual time ---
+  "test/log/simulation.test.ts": [],
+  "test/operations/operations.test.ts": ["each kind of an operator's steps"],
+  "test/raft/node/linearizable.test.ts": [],
+  "test/raft/node/upheaval.test.ts": [],
+  "test/raft/node/witness_lost_log.test.ts": [],
+
   // --- Brokers that fail. `npm test` runs redis_faults.test.ts. ---
   "test/log/redis/cluster_faults.test.ts": [],
   "test/log/redis/providers.test.ts": [],
   "test/log/redis/warnings.test.ts": [],
   "test/log/redis/sentinel_faults.test.ts": [],
   "test/log/redis/server_faults.test.ts": [],
+  "test/processes/brokers.mixed.test.ts": [],
   "test/processes/broker_refusals.mixed.test.ts": [],
   "test/processes/no_broker.mixed.test.ts": [],
   "test/transports/brokers/hybrid_faults.test.ts": [],

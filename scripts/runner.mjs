@@ -121,19 +121,26 @@ export const runsOnOne = (file) => !isMixed(file) && !RUNS_ON_ALL.some((pattern)
 
 /**
  * Returns the runtimes on which to run `file`. If one runtime is enough, a hash of the file's path picks it
- * from `names`.
+ * from `names`. The examples of a file need a process of their own, so they run on Bun, which starts fastest.
  */
-function runtimesFor(file, names, { everywhere }) {
+function runtimesFor(file, names, { everywhere, examples }) {
   if (isMixed(file)) return ["node"];
   if (everywhere || !runsOnOne(file)) return names;
+  if (file in examples && names.includes("bun")) return ["bun"];
   const sum = [...file].reduce((total, letter) => total + letter.charCodeAt(0), 0);
   return [names[sum % names.length]];
 }
 
-function commandFor(runtime, files, junitFile) {
+/** Bun joins the parts of a test's name with a space, not with ` > `. */
+function bunPatternFor(examples) {
+  return examples.map((text) => text.replaceAll(" > ", " ").replace(/[\\^$.*+?()[\]{}|]/g, "\\$&")).join("|");
+}
+
+function commandFor(runtime, files, junitFile, examples) {
   if (runtime === "bun") {
     const report = ["--reporter=junit", `--reporter-outfile=${junitFile}`];
-    return ["test", `--timeout=${TEST_TIMEOUT_MS}`, ...report, `./${files[0]}`];
+    const filter = examples === undefined ? [] : [`--test-name-pattern=${bunPatternFor(examples)}`];
+    return ["test", `--timeout=${TEST_TIMEOUT_MS}`, ...report, ...filter, `./${files[0]}`];
   }
   const flags = {
     deno: ["run", "-A", "--no-check", "--quiet"],
@@ -190,7 +197,8 @@ async function runProcess({ files, runtime }, { full, envFor, examples }) {
   mkdirSync(groupsFolder);
   const limitMs = (isMixed(files[0]) ? MIXED_TIMEOUT_MS : FILE_TIMEOUT_MS)[full ? "full" : "reduced"];
   const startedAt = Date.now();
-  const child = spawn(runtimes[runtime].command, commandFor(runtime, files, join(folder, "junit.xml")), {
+  const args = commandFor(runtime, files, join(folder, "junit.xml"), wanted);
+  const child = spawn(runtimes[runtime].command, args, {
     cwd: root,
     detached: true,
     stdio: ["ignore", "pipe", "pipe"],
@@ -245,8 +253,11 @@ async function runProcess({ files, runtime }, { full, envFor, examples }) {
   let ending = `exited with ${ended.code ?? ended.signal}`;
   if (timedOut) ending = `was killed after ${limitMs / 1000} s`;
   if (ended.error) ending = `did not start: ${ended.error.message}`;
-  return ran.map(({ startedAt, tests, running }, index) => {
-    const next = ran[index + 1];
+  // Bun lists the tests that are no examples as skipped.
+  const isLeftOut = ({ name, outcome }) =>
+    outcome === "skipped" && wanted?.every((text) => !name.includes(text));
+  return ran.map(({ startedAt, tests: listed, running }, index) => {
+    const next = ran[index + 1], tests = listed.filter((test) => !isLeftOut(test));
     const failed = tests.some((each) => each.outcome === "failed");
     const absent = wanted?.find((text) => !tests.some(({ name }) => name.includes(text)));
     let problem;
@@ -285,7 +296,7 @@ const guessedMs = (file) => statSync(resolve(root, file)).size / 3;
  * - `everywhere`: files that normally run on only one runtime run on all of `names`.
  * - `full`: tests run their full number of rounds. Also, files that start runtimes themselves run last and
  *   one at a time, so that other tests do not distort their measurements.
- * - `examples`: for some of the files that start runtimes themselves, parts of the names of the only tests to run.
+ * - `examples`: for some files, parts of the names of the only tests to run. Each such file has its own process.
  * - `envFor(files)`: returns additional environment variables for the process that runs `files`. May be
  *   async.
  */
@@ -293,9 +304,13 @@ export async function runFiles(files, names, options = {}) {
   const { full = false, everywhere = false, examples = {}, envFor = () => ({}), onFile = () => {} } = options;
   const results = [];
   const units = names.flatMap((runtime) => {
-    const own = files.filter((file) => runtimesFor(file, names, { everywhere }).includes(runtime));
+    const own = files.filter((file) =>
+      !isMixed(file) && runtimesFor(file, names, { everywhere, examples }).includes(runtime)
+    );
     const max = full || runtime === "bun" ? 1 : FILES_PER_PROCESS_MAX;
-    return split(own.filter((file) => !isMixed(file)), max).map((files) => ({ files, runtime }));
+    const alone = split(own.filter((file) => file in examples), 1);
+    const together = split(own.filter((file) => !(file in examples)), max);
+    return [...alone, ...together].map((files) => ({ files, runtime }));
   });
   // Starts the longest processes first. Otherwise one of them could be left running at the end while the other
   // CPUs are idle.

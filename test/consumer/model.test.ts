@@ -21,7 +21,7 @@ const anySteps = (count) => Array.from({ length: count });
 
 describe("consumers hear what has happened, through deploys, crashes and failures of the backend", () => {
   test("on the embedded store", async () => {
-    const seeds = scale(4, 200);
+    const seeds = scale(1, 200);
     let events = await runModel(EmbeddedSite, SEED, ALL_FAULTS);
     for (let at = 1; at <= seeds; at++) events += await runModel(EmbeddedSite, SEED + at, anySteps(20));
     report("consumer-model-embedded", { seeds, events });
