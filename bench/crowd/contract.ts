@@ -37,6 +37,6 @@ export interface Tally {
   readonly failures: readonly string[];
   /** Messages that clients of the killed node got from the history when they returned. */
   readonly caughtUp: number;
-  /** Lost connections, including those to the killed node. */
-  readonly disconnects: number;
+  /** The codes and reasons of the lost connections, except those to the killed node. */
+  readonly disconnects: readonly string[];
 }

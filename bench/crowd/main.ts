@@ -62,7 +62,7 @@ const steps = markdownTable(["what", "result"], [
   ["clients of the killed node", `${outcome.lost}`],
   ["all of them have returned and caught up, seconds", outcome.returnSeconds.toFixed(1)],
   ["messages that they got while catching up", `${outcome.caughtUp}`],
-  ["other lost connections", `${outcome.disconnects - outcome.lost}`],
+  ["other lost connections", `${outcome.disconnects.length}`],
   ["acknowledged publications", `${outcome.acknowledged}`],
   ["failed publications", `${outcome.failures.length}`],
 ]);
@@ -106,6 +106,7 @@ ${footprints}
 
 ${ranOn(source, ["bun"])}; load before ${loadBefore.toFixed(1)}`;
 for (const failure of new Set(outcome.failures)) console.log(`a publication has failed: ${failure}`);
+for (const close of new Set(outcome.disconnects)) console.log(`a client has lost its connection: ${close}`);
 if (values.profile !== undefined) printProfiles(values.profile, NAME);
 console.log(`\n${paper}`);
 if (process.argv.length === 2) {

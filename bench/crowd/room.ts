@@ -21,9 +21,9 @@ export class Room {
   readonly #members: Member[] = [];
   readonly #acknowledged: number[] = [];
   readonly #failures: string[] = [];
+  readonly #disconnects: string[] = [];
   #published = 0;
   #caughtUp = 0;
-  #disconnects = 0;
 
   constructor(number: number) {
     this.#number = number;
@@ -91,7 +91,9 @@ export class Room {
       channel = client.channel(this.#name);
     const isReturning = (): boolean => member.lostNodeId !== undefined && member.lostNodeId !== client.nodeId;
     this.#members.push(member);
-    client.on("disconnect", () => this.#disconnects++);
+    client.on("disconnect", ({ code, reason }) => {
+      if (client.nodeId !== member.lostNodeId) this.#disconnects.push(`${code} ${reason}`);
+    });
     channel.on("message", (text) => {
       member.received.push(parseInt(text as string));
       if (isReturning()) this.#caughtUp++;

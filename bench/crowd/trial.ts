@@ -108,7 +108,7 @@ async function tallyOf(site: Site): Promise<Tally> {
     acknowledged: sum(tallies.map(({ acknowledged }) => acknowledged)),
     failures: tallies.flatMap(({ failures }) => failures),
     caughtUp: sum(tallies.map(({ caughtUp }) => caughtUp)),
-    disconnects: sum(tallies.map(({ disconnects }) => disconnects)),
+    disconnects: tallies.flatMap(({ disconnects }) => disconnects),
   };
 }
 
