@@ -1,11 +1,18 @@
 /** The SDK clients of one room. They publish numbered messages, one at a time, and note what they receive. */
 import { connect, type FlotillaClient } from "../../src/client/mod.ts";
+import { type Clock, systemClock } from "../../src/lib/clock.ts";
 import { HEARTBEAT_TIMEOUT_MS, MESSAGE_BYTES, ROOM_SIZE, STEP_MS_MAX, type Tally } from "./contract.ts";
 import { faultIn } from "./faults.ts";
 
 /** A node may be slow to accept a client or a publication while all clients of another node return. */
 const PATIENCE_MS = STEP_MS_MAX / 3;
 const ATTEMPTS_MAX = 3;
+const STARTED_AT = Date.now();
+/**
+ * The SDK takes a timer that is late by the wall clock for a device that has slept, and then gives its node only
+ * three seconds to answer. A process of clients that waits for a core must not look like that.
+ */
+const clock: Clock = { ...systemClock, wallTime: () => STARTED_AT };
 
 interface Member {
   readonly client: FlotillaClient;
@@ -84,6 +91,7 @@ export class Room {
 
   async #add(urls: readonly string[]): Promise<void> {
     const client = await connect(urls, {
+      clock,
       connectTimeoutMs: PATIENCE_MS,
       heartbeatTimeoutMs: HEARTBEAT_TIMEOUT_MS,
     });
