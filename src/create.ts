@@ -28,6 +28,7 @@ import { checkBrokerTlsFiles } from "./net/broker_tls.ts";
 import { loadRedis } from "./net/redis/redis.ts";
 import { Observer } from "./observe/observer.ts";
 import { outdatedRuntime } from "./runtime/runtime.ts";
+import { QUIET_LINKS } from "./link/capabilities.ts";
 import { ClusterLinks } from "./link/links.ts";
 import { UNNAMED_WITNESS } from "./raft/options.ts";
 import type { Expectation } from "./raft/peers/identity.ts";
@@ -89,6 +90,8 @@ function assemble(
   const paced = isSlow ? withSlowHeartbeats(resolved, options) : resolved;
   const links = new ClusterLinks(transport, linkOptionsOf(paced), context);
   if (isSlow) links.greeting.capabilities.add(SLOW_HEARTBEATS);
+  // Guests come and go, so they stay off the ring.
+  if (resolved.guest) links.greeting.capabilities.delete(QUIET_LINKS);
   if (isUnnamedWitness) links.greeting.capabilities.add(UNNAMED_WITNESS);
   const directory = new Directory({ links, ...context, options: paced });
   const outboxes = new Outboxes(clock, resolved);

@@ -21,6 +21,7 @@ export const ERA_FLOOR = "era-floor";
 export const UPKEEP = "upkeep";
 /** Reads the `state` of a member, and when the member was updated. */
 export const MEMBER_STATE = "member-state";
+export const QUIET_LINKS = "quiet-links";
 
 /**
  * The capabilities of this release. Never rename or remove one. A name that begins with `raft:` must also be
@@ -28,8 +29,9 @@ export const MEMBER_STATE = "member-state";
  * - `recover`: takes part in forming a cluster anew after its majority was lost.
  * - `move`: takes SDK clients over without loss, and has the ports `MOVES_PORT` and `BARRIER_PORT`.
  * - `patient-learner`: as a learner, waits twice as long for its leader, so that fewer heartbeats do.
+ * - `quiet-links`: has the port `QUIET_PORT`, and reads the delay of an acknowledgement.
  */
-export const CAPABILITIES: readonly string[] = ["recover", MOVE_CAPABILITY, PATIENT_LEARNER, MEMBER_STATE];
+export const CAPABILITIES: readonly string[] = ["recover", MOVE_CAPABILITY, PATIENT_LEARNER, MEMBER_STATE, QUIET_LINKS];
 
 const NAME_BYTES_MAX = 64;
 

@@ -13,7 +13,8 @@ import { type LinkOptions, resolveLinkOptions } from "./options.ts";
 import { PACKET } from "./packet.ts";
 import { tagOf } from "./packet_space.ts";
 import { PeerLink } from "./peer_link.ts";
-import { LINK_PORT } from "./ports.ts";
+import { LINK_PORT, QUIET_PORT } from "./ports.ts";
+import { ALL_WATCHED_NODES_MAX, QuietLinks } from "./quiet_links.ts";
 import type { LinkSession } from "./session.ts";
 
 const ANNOUNCE_INTERVAL_MS = 5_000;
@@ -24,6 +25,7 @@ const UNPROVEN_PEERS_MAX = 1_024;
 export class ClusterLinks implements Links {
   readonly #node: LocalNode;
   readonly #peers = new Map<string, PeerLink>();
+  readonly #quiet: QuietLinks;
   /** The cluster keys with which this node starts handshakes. */
   #keys: ClusterKeys | undefined;
   #gate: Gate | undefined;
@@ -46,6 +48,8 @@ export class ClusterLinks implements Links {
     context: TransportContext,
   ) {
     this.#node = new LocalNode(transport, resolveLinkOptions(options), context);
+    this.#quiet = new QuietLinks(this.#node, (nodeId) => this.#peers.get(nodeId));
+    this.#node.services.add(QUIET_PORT, this.#quiet);
   }
 
   get nodeId(): string {
@@ -313,13 +317,15 @@ export class ClusterLinks implements Links {
     const now = this.#node.clock.now();
     // A paused process reads no packets, so the pause must not count towards the peers' idle timeouts.
     if (this.#node.wasPaused(this.#tickedAt, now)) {
-      for (const peer of this.#peers.values()) peer.extendTimeout(now - this.#node.nextTickAt, now);
+      for (const peer of this.#peers.values()) peer.silence.discount(now - this.#node.nextTickAt, now);
     }
     for (const peer of [...this.#peers.values()]) {
       if (peer.isForgotten(now)) this.#forget(peer);
       else peer.check(now);
     }
-    if (this.#state === "running") this.#tickLater(now);
+    if (this.#state !== "running") return;
+    this.#quiet.check(now);
+    this.#tickLater(now);
   }
 
   /**
@@ -335,11 +341,15 @@ export class ClusterLinks implements Links {
     this.#ticker = clock.timer(delayMs, () => this.#tick());
   }
 
-  /** Announces this node to the other nodes. Repeats every few seconds. */
-  #announce(): void {
-    const { clock, random, transport } = this.#node;
-    transport.broadcast(Uint8Array.of(PACKET.announce));
-    this.#announcer = clock.timer(jittered(random, ANNOUNCE_INTERVAL_MS), () => this.#announce());
+  /**
+   * Announces this node to the other nodes. Repeats every few seconds.
+   * A large cluster skips rounds, so that more nodes do not cause more announcements.
+   */
+  #announce(rounds = Infinity): void {
+    const { clock, random, transport, sessions } = this.#node;
+    const isDue = rounds * ALL_WATCHED_NODES_MAX > sessions.size;
+    if (isDue) transport.broadcast(Uint8Array.of(PACKET.announce));
+    this.#announcer = clock.timer(jittered(random, ANNOUNCE_INTERVAL_MS), () => this.#announce(isDue ? 1 : rounds + 1));
   }
 
   #fatal(error: FlotillaError): void {

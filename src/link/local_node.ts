@@ -5,6 +5,7 @@ import { FlotillaError } from "../lib/errors.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { Random } from "../lib/random.ts";
 import type { ClusterTransport, Path, TransportContext } from "../transport.ts";
+import { AckTimer } from "./ack_delay.ts";
 import { CAPABILITIES, encodeGreeting, type Greeting } from "./capabilities.ts";
 import {
   CONTROL,
@@ -47,6 +48,7 @@ export class LocalNode {
   readonly options: LinkOptions;
   readonly transport: ClusterTransport;
   readonly services: Services;
+  readonly ackTimer: AckTimer;
   readonly stats: LinkStats = emptyStats();
   /** The bytes for each peer. Has only those that somebody has asked about. */
   traffic: Map<string, number> = new Map();
@@ -79,6 +81,7 @@ export class LocalNode {
     this.options = options;
     this.transport = transport;
     this.services = new Services(this.logger);
+    this.ackTimer = new AckTimer(context.clock);
     this.lossless = transport.features.has("lossless");
     this.allPrivate = transport.features.has("private");
   }

@@ -2,6 +2,7 @@ import type { Bytes } from "../lib/bytes.ts";
 import { CONTROL, type Lane, MESSAGES, STREAMS } from "./contract.ts";
 import type { LaneSender, OutboundFragment } from "./lane_sender.ts";
 import {
+  ACK_DELAY_BYTES,
   ackBytes,
   DATA_HEADER_BYTES,
   type Datagram,
@@ -36,6 +37,8 @@ export class Packer {
   readonly packetBytes: number;
   /** Whether the next packet must contain an acknowledgement. */
   ackOwed = false;
+  /** How many received bytes have an acknowledgement that waits for the next packet. */
+  waitingBytes = 0;
   /** Whether the next packet must contain a ping, which the peer has to acknowledge. */
   pingOwed = false;
   readonly #senders: readonly LaneSender[];
@@ -58,22 +61,24 @@ export class Packer {
   /** Drops the pending acknowledgement and datagrams. Called when the packet space closes. */
   reset(): void {
     this.ackOwed = false;
+    this.waitingBytes = 0;
     this.#datagrams = [];
   }
 
   /**
    * Takes queued data for the next packet in `space`, and returns the packet's content. Returns undefined if
-   * there is nothing to send. Includes fragments of the bulk lanes only if `mayFill` is true.
+   * there is nothing to send. Includes fragments of the bulk lanes only if `mayFill` is true. `waitedMs` is the
+   * delay of a waiting acknowledgement.
    */
-  next(space: PacketSpace, mayFill: boolean): PacketPlan | undefined {
-    const ack = this.ackOwed && space.received.ranges.length > 0 ? space.received.ranges.slice() : undefined;
-    const { pingOwed } = this;
+  next(space: PacketSpace, mayFill: boolean, waitedMs = 0): PacketPlan | undefined {
+    const { ackOwed, pingOwed } = this, isWaiting = this.waitingBytes > 0, { ranges } = space.received;
+    const ack = (ackOwed || isWaiting) && ranges.length > 0 ? ranges.slice() : undefined;
     this.ackOwed = this.pingOwed = false;
     // With Nagle's algorithm, a small write waits for the TCP ACK of the previous write, which the peer's
     // kernel may delay by 40 ms. A ping in every packet makes the peer answer at once, and the answer carries
     // that ACK.
     const ping = pingOwed || space.path?.holdsSmallWrites === true;
-    let room = this.packetBytes - ackBytes(ack) - (ping ? PING_BYTES : 0);
+    let room = this.packetBytes - ackBytes(ack) - (isWaiting ? ACK_DELAY_BYTES : 0) - (ping ? PING_BYTES : 0);
     const datagrams: Datagram[] = [];
     for (const datagram of this.#datagrams) {
       const bytes = datagramBytes(datagram.payload.byteLength);
@@ -90,8 +95,12 @@ export class Packer {
       room = this.#fill(first, fragments, room, space.nextNumber);
       this.#fill(second, fragments, room, space.nextNumber);
     }
-    if (ack === undefined && !pingOwed && datagrams.length === 0 && fragments.length === 0) return undefined;
-    return { ack, ping, end: undefined, datagrams, fragments };
+    const isEmpty = !pingOwed && datagrams.length === 0 && fragments.length === 0;
+    // A waiting acknowledgement leaves alone only if it has kept other data out of the packet.
+    const isInTheWay = isWaiting && (this.#datagrams.length > 0 || this.#senders.some((sender) => sender.peek()));
+    if (isEmpty && (ack === undefined || !(ackOwed || isInTheWay))) return undefined;
+    this.waitingBytes = 0;
+    return { ack, ackDelayMs: isWaiting ? waitedMs : undefined, ping, end: undefined, datagrams, fragments };
   }
 
   /**

@@ -44,6 +44,8 @@ const ITEM_ACK = 1;
 const ITEM_PING = 2;
 const ITEM_DATAGRAM = 3;
 const ITEM_END = 4;
+/** `kind | microseconds u32`, before an acknowledgement that has waited. Only for peers with `QUIET_LINKS`. */
+const ITEM_ACK_DELAY = 5;
 const ITEM_FRAGMENT = 0x10;
 const FRAGMENT_FIRST = 0x04;
 const FRAGMENT_LAST = 0x08;
@@ -51,6 +53,7 @@ const FRAGMENT_LAST = 0x08;
 const ACK_RANGES_MAX = 64;
 const DATAGRAM_HEADER_BYTES = 6;
 export const PING_BYTES = 1;
+export const ACK_DELAY_BYTES = 5;
 const END_BYTES = 1 + 6 * LANES.length;
 
 /** A piece of a frame. Lost fragments are retransmitted. */
@@ -84,6 +87,8 @@ export interface Datagram {
 /** The content of a data packet that is to be sent. */
 export interface PacketPlan {
   readonly ack: readonly NumberRange[] | undefined;
+  /** How long ago the highest packet in `ack` arrived, if the acknowledgement has waited. */
+  readonly ackDelayMs?: number | undefined;
   readonly ping: boolean;
   /**
    * If set, tells the peer that this node is stopping. For each lane, the list holds the number of fragments that
@@ -96,7 +101,7 @@ export interface PacketPlan {
 
 /** `decodeItems` calls one of these methods for each item of a data packet, in the order of the items. */
 export interface ItemHandler {
-  ack(ranges: readonly NumberRange[]): void;
+  ack(ranges: readonly NumberRange[], delayMs: number): void;
   ping(): void;
   datagram(port: number, payload: Bytes): void;
   fragment(fragment: Fragment): void;
@@ -131,6 +136,7 @@ export function isEliciting(plan: PacketPlan): boolean {
 /** Returns the length of the packet before it is sealed. */
 export function planBytes(plan: PacketPlan): number {
   let bytes = DATA_HEADER_BYTES + ackBytes(plan.ack);
+  if (plan.ackDelayMs !== undefined) bytes += ACK_DELAY_BYTES;
   if (plan.ping) bytes += PING_BYTES;
   if (plan.end !== undefined) bytes += END_BYTES;
   for (const datagram of plan.datagrams) bytes += datagramBytes(datagram.payload.byteLength);
@@ -152,6 +158,11 @@ export function encodePacket(
   setUint32(out, 2, tag);
   setUint48(out, 6, number);
   let at = DATA_HEADER_BYTES;
+  if (plan.ackDelayMs !== undefined) {
+    out[at] = ITEM_ACK_DELAY;
+    setUint32(out, at + 1, Math.min(Math.floor(plan.ackDelayMs * 1_000), 0xffff_ffff));
+    at += ACK_DELAY_BYTES;
+  }
   if (plan.ack !== undefined) {
     const count = Math.min(plan.ack.length, ACK_RANGES_MAX);
     out[at] = ITEM_ACK;
@@ -206,6 +217,7 @@ export function decodeItems(packet: Bytes, at: number, handler: ItemHandler): vo
   const need = (bytes: number): void => {
     if (at + bytes > packet.byteLength) throw malformed("it ends in the middle of an item", at);
   };
+  let ackDelayMs = 0;
   while (at < packet.byteLength) {
     const kind = packet[at] as number;
     if ((kind & 0xf0) === ITEM_FRAGMENT) {
@@ -236,8 +248,12 @@ export function decodeItems(packet: Bytes, at: number, handler: ItemHandler): vo
       const count = packet[at + 1] as number;
       at += 2;
       need(count * 12);
-      handler.ack(decodeRanges(packet, at, count));
+      handler.ack(decodeRanges(packet, at, count), ackDelayMs);
       at += count * 12;
+    } else if (kind === ITEM_ACK_DELAY) {
+      need(ACK_DELAY_BYTES);
+      ackDelayMs = getUint32(packet, at + 1) / 1_000;
+      at += ACK_DELAY_BYTES;
     } else if (kind === ITEM_PING) {
       at += PING_BYTES;
       handler.ping();

@@ -13,9 +13,10 @@ import { PacketSpace, type PacketSpaceOptions } from "./packet_space.ts";
 import { LinkQuality } from "./quality.ts";
 import { Responder } from "./responder.ts";
 import { LinkSession, type SessionLink } from "./session.ts";
+import { Silence } from "./silence.ts";
 
 /** A peer is suspect after this many ping intervals of silence. */
-const SUSPECT_INTERVALS = 2.5;
+export const SUSPECT_INTERVALS = 2.5;
 /** The node with the higher nodeId delays its handshake by this long, to let the other node start first. */
 const YIELD_MS = 100;
 /** How long a peer stays in `peers()` after it goes down. */
@@ -35,6 +36,7 @@ const RETRY_MAX_MS = 5_000;
 export class PeerLink implements HandshakeLink, SessionLink {
   readonly nodeId: string;
   readonly quality: LinkQuality = new LinkQuality();
+  readonly silence: Silence = new Silence();
   readonly #node: LocalNode;
   readonly #keys: ClusterKeys;
   readonly #fatal: (error: FlotillaError) => void;
@@ -52,7 +54,6 @@ export class PeerLink implements HandshakeLink, SessionLink {
   #incarnation: string | null = null;
   /** The incarnation named in the peer's latest `goodbye` message. Undefined if none has arrived. */
   #stoppedIncarnation: string | undefined;
-  #lastHeardAt = 0;
   /** When the latest session ended or the latest handshake message arrived, whichever was later. */
   #activeAt = 0;
   #hasLeft = false;
@@ -290,10 +291,12 @@ export class PeerLink implements HandshakeLink, SessionLink {
     if (session?.space === undefined && this.#retryTimer === undefined) this.#initiateIfIdle();
     if (session === undefined) return;
     const { pingIntervalMs, peerTimeoutMs } = this.#node.options;
-    const silentMs = now - this.#lastHeardAt;
+    this.silence.update(now, !session.isQuiet || session.isAwaitingPeer, pingIntervalMs / 2);
+    const silentMs = this.silence.ms(now);
     if (silentMs >= peerTimeoutMs) return this.end("timeout");
     if (silentMs >= pingIntervalMs) session.ping();
     if (silentMs < pingIntervalMs * SUSPECT_INTERVALS) return;
+    if (!this.silence.isConfirmed(now, pingIntervalMs / 2)) return;
     if (!this.#suspected) this.#setSuspected(true);
     if (!this.#initiator.busy && !this.#node.lossless) this.#initiate();
   }
@@ -312,15 +315,7 @@ export class PeerLink implements HandshakeLink, SessionLink {
    */
   timeLeftMs(now: number): number {
     if (this.#session === undefined) return Infinity;
-    return Math.max(1, this.#lastHeardAt + this.#node.options.peerTimeoutMs - now);
-  }
-
-  /**
-   * Extends the session's idle timeout after this process was paused. The silence before the pause still counts.
-   * Otherwise, a node that pauses every few seconds would never declare a peer down.
-   */
-  extendTimeout(pausedMs: number, now: number): void {
-    this.#lastHeardAt = Math.min(this.#lastHeardAt + pausedMs, now);
+    return Math.max(1, this.#node.options.peerTimeoutMs - this.silence.ms(now));
   }
 
   /**
@@ -355,7 +350,7 @@ export class PeerLink implements HandshakeLink, SessionLink {
     this.#activeAt = now;
     this.quality.interrupted(now);
     if (reason === "left") this.#reachable = false;
-    this.#node.down(session, reason, now - this.#lastHeardAt);
+    this.#node.down(session, reason, this.silence.ms(now));
     // The path may be broken even if it looks open. The transport opens a new path if the peer is alive.
     if (reason === "timeout" || reason === "fault") path?.close(reason);
     if (reason !== "stopping" && this.hinted && !this.#initiator.busy) this.#retryIn(RETRY_FIRST_MS);
@@ -391,7 +386,7 @@ export class PeerLink implements HandshakeLink, SessionLink {
   }
 
   #heard(): void {
-    this.#lastHeardAt = this.#node.clock.now();
+    this.silence.heard(this.#node.clock.now());
     if (this.#suspected) this.#setSuspected(false);
   }
 

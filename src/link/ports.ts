@@ -22,5 +22,7 @@ export const BARRIER_PORT = 16;
 export const LOGS_PORT = 17;
 /** Has no frames. Its service only learns of the peers and their greetings. */
 export const HISTORY_PORT = 18;
+/** Only to peers with the capability `QUIET_LINKS`. */
+export const QUIET_PORT = 19;
 /** Only to peers with one of the capabilities in engine/placement.ts. */
 export const PLACEMENT_PORT = 20;

@@ -1,4 +1,5 @@
 import { Deque } from "../lib/collections/deque.ts";
+import { ACK_DELAY_MS_MAX } from "./ack_delay.ts";
 import type { CongestionWindow } from "./congestion.ts";
 import { QueueLimit } from "./queue_limit.ts";
 import type { OutboundFragment } from "./lane_sender.ts";
@@ -13,6 +14,8 @@ export interface SentPacket {
   /** How many bytes were in flight when this packet was sent, including its own. */
   readonly inFlightBytes: number;
   readonly fragments: readonly OutboundFragment[];
+  /** Whether the peer may delay the acknowledgement (ack_delay.ts). */
+  readonly mayWait?: boolean;
   /** Called with the round-trip time in ms when the packet is acknowledged. */
   readonly onAcknowledged: ((rttMs: number) => void) | undefined;
 }
@@ -41,6 +44,8 @@ const PACKET_THRESHOLD = 3;
 const PERSISTENT_PROBES = 3;
 /** The probe interval doubles after each probe, at most this many times. */
 const PROBE_DOUBLINGS_MAX = 6;
+/** How much longer a probe waits for an acknowledgement that may be delayed. The peer's timer may be late. */
+const DELAYED_ACK_MS = 1.5 * ACK_DELAY_MS_MAX;
 
 /**
  * Decides which packets of a packet space are lost, and when to send a probe (RFC 9002, section 6). Section
@@ -65,6 +70,7 @@ export class Recovery {
   #inFlightBytes = 0;
   /** When this node last sent a packet that needs an acknowledgement. */
   #lastSentAt = 0;
+  #mayAckWait = false;
   /** When the oldest packet in flight will count as lost. Set only if a later packet was acknowledged. */
   #lossAt: number | undefined;
   /** How many probes were sent since the last acknowledgement. */
@@ -86,6 +92,11 @@ export class Recovery {
     return this.#inFlight;
   }
 
+  /** Whether the peer may be delaying the acknowledgement of the latest packet. */
+  get mayAckWait(): boolean {
+    return this.#mayAckWait && this.#inFlight > 0;
+  }
+
   get inFlightBytes(): number {
     return this.#inFlightBytes;
   }
@@ -103,11 +114,12 @@ export class Recovery {
     this.#inFlight++;
     this.#inFlightBytes += packet.bytes;
     this.#lastSentAt = packet.sentAt;
+    this.#mayAckWait = packet.mayWait === true;
     this.#congestion?.sent(packet.bytes);
   }
 
-  /** Handles an acknowledgement. Returns false if it names a packet that was never sent. */
-  acknowledge(ranges: readonly NumberRange[], now: number): boolean {
+  /** Handles an acknowledgement that the peer has delayed by `delayMs`. Returns false if it names a packet that was never sent. */
+  acknowledge(ranges: readonly NumberRange[], now: number, delayMs = 0): boolean {
     const largest = (ranges[0] as NumberRange).high;
     if (largest >= this.#base + this.#sent.size) return false;
     let newest: SentPacket | undefined;
@@ -119,8 +131,9 @@ export class Recovery {
         this.#settle(packet);
         this.#congestion?.acknowledged(packet.bytes, packet.sentAt);
         if (packet.number === largest && !this.#handler.wasPaused(packet.sentAt, now)) {
-          this.#rtt.sample(now - packet.sentAt);
-          this.#queueLimit.sample(packet.inFlightBytes, now - packet.sentAt);
+          const rttMs = Math.max(0, now - packet.sentAt - delayMs);
+          this.#rtt.sample(rttMs);
+          this.#queueLimit.sample(packet.inFlightBytes, rttMs);
         }
         packet.onAcknowledged?.(now - packet.sentAt);
         this.#handler.acknowledged(packet);
@@ -137,7 +150,7 @@ export class Recovery {
   nextTimerAt(): number | undefined {
     if (this.#congestion === undefined || this.#inFlight === 0) return undefined;
     if (this.#lossAt !== undefined) return this.#lossAt;
-    return this.#lastSentAt + this.#rtt.probeTimeoutMs * 2 ** Math.min(this.#probes, PROBE_DOUBLINGS_MAX);
+    return this.#lastSentAt + (this.#mayAckWait ? DELAYED_ACK_MS : 0) + this.#rtt.probeTimeoutMs * 2 ** Math.min(this.#probes, PROBE_DOUBLINGS_MAX);
   }
 
   /** Declares overdue packets lost. If there are none, calls `probe`. */

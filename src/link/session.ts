@@ -4,6 +4,7 @@ import { FlotillaError, reasonOf, shown } from "../lib/errors.ts";
 import type { Logger } from "../lib/logger.ts";
 import { type Output, Scheduler } from "../load/scheduler.ts";
 import type { ClusterTransport } from "../transport.ts";
+import { ACK_DELAY_BYTES_MAX, type AckTimer } from "./ack_delay.ts";
 import type { Agreement } from "./agreement.ts";
 import { decodeGreeting, type Greeting } from "./capabilities.ts";
 import { CongestionWindow } from "./congestion.ts";
@@ -21,7 +22,7 @@ import { LaneReceiver } from "./lane_receiver.ts";
 import { LaneSender, type OutboundFragment } from "./lane_sender.ts";
 import type { LinkOptions } from "./options.ts";
 import { fragmentBytesMaxIn, Packer } from "./packer.ts";
-import { decodeItems, isEliciting, type ItemHandler, type PacketPlan, planBytes } from "./packet.ts";
+import { DATA_HEADER_BYTES, decodeItems, isEliciting, type ItemHandler, type PacketPlan, planBytes } from "./packet.ts";
 import type { PacketSpace } from "./packet_space.ts";
 import { GREETING_PORT, LINK_PORT, PUBLISHER_PORT, ROUTER_PORT } from "./ports.ts";
 import type { LinkQuality } from "./quality.ts";
@@ -43,6 +44,10 @@ const PROBE_PINGS = 4;
 /** The control frames of these ports can wait for the writes to clients. */
 const ANSWERING_PORTS: readonly number[] = [ROUTER_PORT, PUBLISHER_PORT];
 
+const HAS_PING = 1;
+const HAS_DATAGRAM = 2;
+const HAS_FRAGMENT = 4;
+
 const NO_CAPABILITIES: ReadonlySet<string> = new Set();
 
 /** The subset of `LocalNode` that sessions depend on. */
@@ -54,6 +59,7 @@ export interface SessionNode {
   readonly lossless: boolean;
   readonly services: Services;
   readonly stats: LinkStats;
+  readonly ackTimer: AckTimer;
   wasPaused(since: number, now: number): boolean;
   greeted(session: Session, greeting: Greeting): boolean;
 }
@@ -84,6 +90,8 @@ export class LinkSession implements Session {
   cutLanes: readonly Lane[] = [];
   capabilities: ReadonlySet<string> = NO_CAPABILITIES;
   settings: ReadonlyMap<string, string> | undefined = undefined;
+  /** Whether neither node watches the other (quiet_links.ts). Acknowledgements then wait for other data. */
+  isQuiet = false;
   readonly #node: SessionNode;
   readonly #link: SessionLink;
   readonly #senders: readonly LaneSender[];
@@ -106,8 +114,11 @@ export class LinkSession implements Session {
   #pingListeners: ((rttMs: number) => void)[] = [];
   /** For each pending call of `roundTrip()`, the function that resolves its promise. */
   readonly #roundTrips = new Set<(rttMs: number | undefined) => void>();
-  /** Whether the packet that `receive()` is handling must be acknowledged. */
-  #eliciting = false;
+  /** The kinds of items in the packet that `receive()` is handling, as far as they need an acknowledgement. */
+  #eliciting = 0;
+  /** The highest packet number received, and when it arrived. The time is kept only while an acknowledgement waits. */
+  #highest = -1;
+  #highestAt = 0;
 
   constructor(agreement: Agreement, node: SessionNode, link: SessionLink) {
     this.id = agreement.sessionId;
@@ -132,21 +143,21 @@ export class LinkSession implements Session {
     });
     this.#packer = new Packer(packetBytesMax, this.#senders);
     this.#items = {
-      ack: (ranges) => {
-        if (this.#recovery?.acknowledge(ranges, node.clock.now()) === false) {
+      ack: (ranges, delayMs) => {
+        if (this.#recovery?.acknowledge(ranges, node.clock.now(), delayMs) === false) {
           throw new FlotillaError(
             "malformed",
             `the peer acknowledges packet ${ranges[0]?.high}, which was never sent`,
           );
         }
       },
-      ping: () => void (this.#eliciting = true),
+      ping: () => void (this.#eliciting |= HAS_PING),
       datagram: (port, payload) => {
-        this.#eliciting = true;
+        this.#eliciting |= HAS_DATAGRAM;
         if (this.#live) node.services.at(port).datagram?.(this, payload);
       },
       fragment: (fragment) => {
-        this.#eliciting = true;
+        this.#eliciting |= HAS_FRAGMENT;
         this.#receiver(fragment.lane).accept(fragment);
       },
       end: (fragments) => {
@@ -173,6 +184,11 @@ export class LinkSession implements Session {
    */
   get received(): readonly number[] {
     return this.#receivers.map((receiver) => receiver.next);
+  }
+
+  /** Whether the peer owes this node an acknowledgement, or a handshake. */
+  get isAwaitingPeer(): boolean {
+    return this.#recovery === undefined || this.#recovery.inFlight > 0 || this.#packer.pingOwed;
   }
 
   pendingBytes(lane: Lane): number {
@@ -296,6 +312,8 @@ export class LinkSession implements Session {
     this.#recoveryTimer?.cancel();
     this.#recoveryTimer = undefined;
     this.#packer.reset();
+    this.#highest = -1;
+    this.#node.ackTimer.delete(this.#sendWaitingAck);
   }
 
   /**
@@ -305,7 +323,7 @@ export class LinkSession implements Session {
     const space = this.#space;
     if (!this.#live || space === undefined) return;
     if (this.#node.lossless && !space.received.unbroken) return this.#link.replaceSpace();
-    this.#eliciting = false;
+    this.#eliciting = 0;
     try {
       decodeItems(items, 0, this.#items);
     } catch (thrown) {
@@ -317,7 +335,7 @@ export class LinkSession implements Session {
       if (this.#live) this.#link.end("fault");
       return;
     }
-    if (this.#eliciting) this.#packer.ackOwed = true;
+    if (this.#space === space) this.#acknowledge(number, items.byteLength);
     if (this.#packer.ackOwed || this.#hasWork()) this.#scheduleFlush(this.#hasBulk ? "links" : "answers");
     else if (this.#recovery !== undefined) this.#armRecovery(this.#recovery);
   }
@@ -340,6 +358,7 @@ export class LinkSession implements Session {
   sayEnd(): void {
     const space = this.#space;
     if (space === undefined) return;
+    this.#sendWaitingAck();
     // On a lossless path, the flush ignores the limit for bytes in flight. On such a path, the limit's only
     // purpose is to keep latency low for later data, and an ending session has no later data.
     this.#flush(this.#node.lossless);
@@ -378,6 +397,29 @@ export class LinkSession implements Session {
       if (!this.#node.greeted(this, greeting) && this.#live) this.#link.end("fault");
     } else this.#node.services.at(port).frame?.(this, lane, frame);
   }
+
+  /** Decides when to acknowledge the packet that `receive()` has handled. */
+  #acknowledge(number: number, bytes: number): void {
+    const packer = this.#packer, isInOrder = number === this.#highest + 1;
+    if (this.#eliciting !== 0) {
+      const mayWait = this.isQuiet && isInOrder && (this.#eliciting & HAS_PING) === 0 &&
+        packer.waitingBytes + bytes < ACK_DELAY_BYTES_MAX;
+      if (mayWait) packer.waitingBytes += bytes;
+      else packer.ackOwed = true;
+      // On a lossless path, nothing waits for the acknowledgement of a datagram. The peer pings if it needs one.
+      const isAwaited = !this.#node.lossless || this.#eliciting !== HAS_DATAGRAM;
+      if (mayWait && isAwaited) this.#node.ackTimer.add(this.#sendWaitingAck);
+    }
+    if (number < this.#highest) return;
+    this.#highest = number;
+    if (packer.waitingBytes > 0) this.#highestAt = this.#node.clock.now();
+  }
+
+  readonly #sendWaitingAck = (): void => {
+    if (this.#packer.waitingBytes === 0) return;
+    this.#packer.ackOwed = true;
+    this.#scheduleFlush();
+  };
 
   #setSendWindow(frame: Bytes): void {
     if (frame.byteLength !== 4) {
@@ -427,8 +469,12 @@ export class LinkSession implements Session {
     const space = this.#space;
     const recovery = this.#recovery;
     if (space === undefined || recovery === undefined) return;
-    const next = (): PacketPlan | undefined => this.#packer.next(space, isLast || recovery.hasRoom());
+    const packer = this.#packer;
+    const waitedMs = packer.waitingBytes > 0 ? this.#node.clock.now() - this.#highestAt : 0;
+    const next = (): PacketPlan | undefined => packer.next(space, isLast || recovery.hasRoom(), waitedMs);
     for (let plan = next(); plan !== undefined; plan = next()) this.#transmit(space, recovery, plan);
+    // Flow control must not wait for a delayed acknowledgement.
+    if (recovery.mayAckWait && this.#senders.some((sender) => sender.queuedBytes > 0)) this.ping();
     this.#armRecovery(recovery);
   }
 
@@ -443,11 +489,13 @@ export class LinkSession implements Session {
         bytes,
         inFlightBytes: recovery.inFlightBytes + bytes,
         fragments: plan.fragments as readonly OutboundFragment[],
+        mayWait: this.isQuiet && !plan.ping && bytes - DATA_HEADER_BYTES < ACK_DELAY_BYTES_MAX,
         onAcknowledged: listeners.length === 0 ? undefined : (rttMs) => {
           for (const listener of listeners) listener(rttMs);
         },
       };
     }
+    if (plan.ackDelayMs !== undefined) this.#node.ackTimer.delete(this.#sendWaitingAck);
     recovery.sent(packet);
     space.transmit(plan);
   }
@@ -474,9 +522,11 @@ export class LinkSession implements Session {
 
   #armRecovery(recovery: Recovery): void {
     const due = recovery.nextTimerAt();
-    if (due === undefined || (this.#recoveryTimer !== undefined && this.#recoveryAt <= due)) return;
+    if (due !== undefined && this.#recoveryTimer !== undefined && this.#recoveryAt <= due) return;
     const { clock } = this.#node;
     this.#recoveryTimer?.cancel();
+    this.#recoveryTimer = undefined;
+    if (due === undefined) return;
     this.#recoveryAt = due;
     this.#recoveryTimer = clock.timer(Math.max(0, due - clock.now()), () => {
       this.#recoveryTimer = undefined;
