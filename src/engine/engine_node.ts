@@ -1,5 +1,5 @@
 /** Takes the place of Raft on a node whose shared state is in Redis. See README.md. */
-import { type Clock, every, sleep, type Timer } from "../lib/clock.ts";
+import { type Clock, sleep, type Timer, untilStep } from "../lib/clock.ts";
 import { FlotillaError, reasonOf, RESTORING, shown } from "../lib/errors.ts";
 import { Emitter } from "../lib/events.ts";
 import { JOIN_MS_MAX } from "../lib/limits.ts";
@@ -28,6 +28,8 @@ import { type Bid, type Head, RemoteState } from "./remote.ts";
 
 /** How often a node checks whether it has something to ask Redis, in ms. */
 const TICK_MS = 50;
+/** The same, while the node follows a leader or leads, and waits for nothing. */
+const SETTLED_TICK_MS = 1_000;
 const RETRY_MS = 500;
 /** How long starting and stopping wait for Redis, in ms. */
 const BRIEF_MS = 1_000;
@@ -260,7 +262,7 @@ export class EngineNode implements RaftPart {
   #want(): void {
     this.#isWanted = true;
     if (this.#phase !== "running" || this.#ticks !== undefined) return;
-    this.#ticks = every(this.#context.clock, TICK_MS, () => this.#tick());
+    this.#tickLater();
     this.#remote.subscribe(() => {
       this.#hasNews = true;
       this.#tick();
@@ -268,9 +270,22 @@ export class EngineNode implements RaftPart {
     this.#tick();
   }
 
-  /** The lease is renewed independently of the map, which may take long to read. */
   #tick(): void {
     if (this.#phase === "left" || this.#phase === "stopped") return;
+    this.#work();
+    if (this.#ticks !== undefined) this.#tickLater();
+  }
+
+  #tickLater(): void {
+    const { clock } = this.#context, now = clock.now();
+    const isSettled = this.#outage === undefined && this.leaderId !== null && this.placement.check();
+    const delayMs = isSettled ? Math.min(untilStep(now, SETTLED_TICK_MS), this.#leadership.dueAt - now) : 0;
+    this.#ticks?.cancel();
+    if (this.#phase !== "stopped") this.#ticks = clock.timer(Math.max(Math.ceil(delayMs), TICK_MS), () => this.#tick());
+  }
+
+  /** The lease is renewed independently of the map, which may take long to read. */
+  #work(): void {
     if (this.#context.clock.now() < (this.#failure?.retryAt ?? -Infinity)) return;
     const { leaderId } = this, isApart = leaderId !== null && !this.#hosts.includes(leaderId);
     this.#apartSince = isApart ? Math.min(this.#apartSince, this.#context.clock.now()) : Infinity;

@@ -48,6 +48,11 @@ export class Leadership {
     return this.leaderId !== null && this.#known?.isOwn === true;
   }
 
+  /** When `ask()` is due, unless the wish changes. */
+  get dueAt(): number {
+    return this.#dueAt;
+  }
+
   /** Whether it is time for `ask()`. */
   get isDue(): boolean {
     return this.#context.clock.now() >= this.#dueAt || this.#wish !== this.#lastWish;

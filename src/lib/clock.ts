@@ -52,7 +52,7 @@ export const systemClock: Clock = {
  * Calls `fire` every `periodMs` milliseconds until cancelled. Each period starts when the previous call of
  * `fire` has returned.
  */
-export function every(clock: Clock, periodMs: number, fire: () => void): Timer {
+export function every(clock: Pick<Clock, "timer">, periodMs: number, fire: () => void): Timer {
   let timer = clock.timer(periodMs, tick);
   let cancelled = false;
   function tick(): void {
@@ -65,6 +65,20 @@ export function every(clock: Clock, periodMs: number, fire: () => void): Timer {
       timer.cancel();
     },
   };
+}
+
+/**
+ * Like `every`, but fires at multiples of `periodMs`, so that the chores of an idle process wake it together. The
+ * first call comes within one period.
+ */
+export function everyInStep(clock: Clock, periodMs: number, fire: () => void): Timer {
+  return every({ timer: (_, tick) => clock.timer(untilStep(clock.now(), periodMs), tick) }, periodMs, fire);
+}
+
+/** Returns the ms until the next multiple of `periodMs`. Skips one that is so near that a timer has just fired for it. */
+export function untilStep(now: number, periodMs: number): number {
+  const delayMs = periodMs - now % periodMs;
+  return Math.ceil(delayMs > periodMs / 100 ? delayMs : delayMs + periodMs);
 }
 
 /** Resolves after `delayMs` milliseconds. */

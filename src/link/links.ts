@@ -1,5 +1,5 @@
 import { type Bytes, getUint32 } from "../lib/bytes.ts";
-import type { Timer } from "../lib/clock.ts";
+import { type Timer, untilStep } from "../lib/clock.ts";
 import { FlotillaError, reasonOf, shown } from "../lib/errors.ts";
 import { jittered } from "../lib/random.ts";
 import { secretsOf } from "../lib/secret.ts";
@@ -334,7 +334,8 @@ export class ClusterLinks implements Links {
    */
   #tickLater(now: number): void {
     const { clock, options } = this.#node;
-    let delayMs = options.pingIntervalMs / 2;
+    const periodMs = options.pingIntervalMs / 2;
+    let delayMs = this.#quiet.isLarge ? untilStep(now, periodMs) : periodMs;
     for (const peer of this.#peers.values()) delayMs = Math.min(delayMs, peer.timeLeftMs(now));
     this.#tickedAt = now;
     this.#node.nextTickAt = now + delayMs;

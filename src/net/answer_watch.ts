@@ -1,4 +1,4 @@
-import { type Clock, every } from "../lib/clock.ts";
+import { type Clock, every, type Timer } from "../lib/clock.ts";
 import { onAbort } from "../lib/on_abort.ts";
 
 /** The limit is counted in this many checks, so that a pause of this process counts as only one. */
@@ -6,24 +6,31 @@ const CHECKS = 4;
 
 /** Notices when a server answers none of its pending commands. A long queue is fine while it moves. */
 export class AnswerWatch {
+  readonly #startChecks: () => Timer | undefined;
+  /** Runs only while commands are pending. */
+  #checks: Timer | undefined;
   #pending = 0;
   #silentChecks = 0;
 
   /** Calls `silent` after about `limitMs` without an answer. Watches until `signal` aborts. */
   constructor(clock: Clock, limitMs: number, silent: () => void, signal: AbortSignal) {
-    if (signal.aborted) return;
-    const checks = every(clock, limitMs / CHECKS, () => {
-      if (this.#pending > 0 && this.#silentChecks++ >= CHECKS) silent();
-    });
-    onAbort(signal, () => checks.cancel());
+    const check = (): void => {
+      if (this.#silentChecks++ >= CHECKS) silent();
+    };
+    this.#startChecks = () => signal.aborted ? undefined : every(clock, limitMs / CHECKS, check);
+    onAbort(signal, () => this.#checks?.cancel());
   }
 
   async watch<Result>(command: Promise<Result>): Promise<Result> {
-    this.#pending++;
+    if (this.#pending++ === 0) {
+      this.#checks = this.#startChecks();
+      // Unlike after an answer, a whole period passes until the first check.
+      this.#silentChecks = 1;
+    }
     try {
       return await command;
     } finally {
-      this.#pending--;
+      if (--this.#pending === 0) this.#checks?.cancel();
       this.#silentChecks = 0;
     }
   }

@@ -105,6 +105,8 @@ export class RaftNode implements LinkService, RaftPart {
   readonly #reads: Reads;
   readonly #watches = new Watches((change) => this.events.emit("statechange", change));
   readonly #pulse: Pulse;
+  /** Half of the election timeout. */
+  readonly #restTicks: number;
   readonly #roster: Roster;
   readonly #duties: LeaderDuties;
   readonly #requests: MemberRequests;
@@ -133,6 +135,7 @@ export class RaftNode implements LinkService, RaftPart {
     const peers = this.#peers = new PeerTable(clock);
     this.#learnerBeats = new LearnerBeats(this.#options.electionTimeoutMs);
     this.#post = new Post(RAFT_PORT, peers);
+    this.#restTicks = Math.max(1, ticks.electionTicks >> 1);
     this.#pulse = this.#newPulse(ticks);
     links.greeting.capabilities.add(MARKS_CAPABILITY);
     const capabilities = (): string[] => stateCapabilities(links.greeting.capabilities);
@@ -473,12 +476,22 @@ export class RaftNode implements LinkService, RaftPart {
         return this.#membership.fetch.start(this.#annex, session, install);
       }
       active.step(message);
+      this.#restIfLed(active, message);
     }
     this.#schedule();
     if (message.type !== "snapshot") return;
     // Installs the snapshot now, before any further message is handled.
     this.#work();
     this.#snapshotTaken(session, message);
+  }
+
+  /** While the leader is heard, a follower needs no timer for half of its election timeout. */
+  #restIfLed(active: RaftMember, { type, from, term }: Message): void {
+    if ((type !== "heartbeat" && type !== "append") || from !== this.#leader.raftId) return;
+    const isLearner = this.#isLedLearner;
+    if (term !== active.raw.status().term || !(isLearner || this.#mayVotersDoze)) return;
+    this.#pulse.skip();
+    if (type === "heartbeat") this.#pulse.rest(this.#restTicks * (isLearner ? LEARNER_PATIENCE : 1));
   }
 
   /** Installs the snapshot of a fetched annex, in place of the older one in `message`. Returns whether it did. */
@@ -540,13 +553,13 @@ export class RaftNode implements LinkService, RaftPart {
     this.#schedule();
   }
 
-  #newPulse({ tickMs, electionTicks }: Ticks): Pulse {
+  #newPulse({ tickMs, heartbeatTicks }: Ticks): Pulse {
     let dueTicks = 0;
     return new Pulse({
       clock: this.#context.clock,
       tickMs,
-      ticksMax: Math.max(1, electionTicks >> 1),
-      mayDoze: () => this.#isLedLearner,
+      ticksMax: this.#restTicks,
+      dozeTicks: () => this.#isLedLearner ? Infinity : this.isLeader && this.#mayVotersDoze ? heartbeatTicks : 1,
       tick: (count) => {
         const { active } = this.#membership;
         if (active === undefined) return;
@@ -561,6 +574,11 @@ export class RaftNode implements LinkService, RaftPart {
 
   get #isLedLearner(): boolean {
     return this.#leader.raftId !== 0 && this.#membership.active?.role === "learner";
+  }
+
+  /** Two voters compare how late their timers fire (member/score.ts), so these must run alike on both. */
+  get #mayVotersDoze(): boolean {
+    return this.#membership.active?.dataVoters.length !== 2;
   }
 
   #beat(): void {

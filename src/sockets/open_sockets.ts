@@ -1,4 +1,4 @@
-import { every, type Timer } from "../lib/clock.ts";
+import type { Timer } from "../lib/clock.ts";
 import { CLOSE, NOWHERE } from "../net/close_codes.ts";
 import type { ClientSettings } from "./contract.ts";
 import { LingeringBuffers } from "./bun_lingering.ts";
@@ -15,6 +15,8 @@ export const LISTENER_CLOSE_MS = 1_000;
  * sockets at once would block the process for a quarter of a second.
  */
 const SHARES = 16;
+/** Up to this many sockets are checked together, so that an idle process wakes less often. */
+const CHECKED_TOGETHER_MAX = 256;
 
 /**
  * The open sockets of one listener. Pings them, terminates those that do not answer, and closes all of them
@@ -27,7 +29,7 @@ export class OpenSockets {
   readonly compress: boolean;
   readonly #settings: ClientSettings;
   readonly #limiter: ConnectionLimiter;
-  /** All sockets, divided into `SHARES` groups. Each tick of the heartbeat timer checks one group. */
+  /** All sockets, divided into `SHARES` groups. The heartbeat timer checks them in turn. */
   readonly #shares: readonly Set<ServerSocket>[] = Array.from({ length: SHARES }, () => new Set());
   #size = 0;
   #nextShare = 0;
@@ -56,9 +58,7 @@ export class OpenSockets {
     this.#size++;
     this.#shares[this.#nextShare]?.add(socket);
     this.#nextShare = (this.#nextShare + 1) % SHARES;
-    const { clock, heartbeatTimeoutMs } = this.#settings;
-    const periodMs = heartbeatTimeoutMs / HEARTBEAT_CHECKS / SHARES;
-    this.#heartbeat ??= every(clock, periodMs, () => this.#checkShare());
+    if (this.#heartbeat === undefined) this.#checkLater();
     if (this.#stopped) socket.close(CLOSE.leaving, NOWHERE);
     return socket;
   }
@@ -86,6 +86,15 @@ export class OpenSockets {
 
   get #sockets(): ServerSocket[] {
     return this.#shares.flatMap((share) => [...share]);
+  }
+
+  #checkLater(): void {
+    const { clock, heartbeatTimeoutMs } = this.#settings;
+    const shares = this.#size > CHECKED_TOGETHER_MAX ? 1 : SHARES - this.#nextChecked;
+    const timer = this.#heartbeat = clock.timer(shares * heartbeatTimeoutMs / HEARTBEAT_CHECKS / SHARES, () => {
+      for (let count = 0; count < shares; count++) this.#checkShare();
+      if (this.#heartbeat === timer) this.#checkLater();
+    });
   }
 
   #checkShare(): void {

@@ -2,7 +2,7 @@
  * Detects broken subscriptions. When a channel is silent, the node publishes a test message (an echo) on that
  * channel and expects to receive it.
  */
-import { type Clock, every, type Timer } from "../../src/lib/clock.ts";
+import { type Clock, everyInStep, type Timer } from "../../src/lib/clock.ts";
 import { jittered, type Random } from "../../src/lib/random.ts";
 import type { Broker } from "./contract.ts";
 
@@ -62,14 +62,14 @@ export class EchoCheck {
    * falls silent. Calls `inspect` at regular intervals.
    */
   start(sendEcho: SendEcho, inspect: (now: number) => void): void {
-    const periodMs = Math.min(this.#limits.silenceMs, this.#limits.answerMs) / 4;
+    const periodMs = Math.min(this.#limits.silenceMs, this.#limits.answerMs) / 3;
     let checkedAt = this.#clock.now();
     for (const [channel, state] of this.#channels) this.#test(channel, state, sendEcho);
-    this.#ticker = every(this.#clock, periodMs, () => {
+    this.#ticker = everyInStep(this.#clock, periodMs, () => {
       const now = this.#clock.now();
       // If this process was suspended, a channel's silence does not mean that the broker has failed. In that
       // case, sends a new echo on every channel and skips `inspect()`.
-      const wasPaused = now - checkedAt > periodMs * 3;
+      const wasPaused = now - checkedAt > periodMs * 2.25;
       checkedAt = now;
       for (const [channel, state] of this.#channels) {
         const isSilent = state.echoSentAt === undefined && now - state.receivedAt >= state.silenceMs;

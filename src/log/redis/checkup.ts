@@ -1,5 +1,5 @@
 /** Checks Redis regularly, so that an idle node also knows what an operator must be told. */
-import { type Clock, every } from "../../lib/clock.ts";
+import { type Clock, everyInStep } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
 import { onAbort } from "../../lib/on_abort.ts";
 import { redisRemedy, redisWriteRemedy } from "../../net/redis/redis.ts";
@@ -72,7 +72,7 @@ export class Checkup {
   }
 
   start(): void {
-    const checks = every(this.#options.clock, CHECKUP_MS, () => void this.#check());
+    const checks = everyInStep(this.#options.clock, CHECKUP_MS, () => void this.#check());
     onAbort(this.#options.signal, () => checks.cancel());
     void this.#check();
   }

@@ -81,8 +81,13 @@ export class Masters {
     const known = { master: undefined as Master | undefined, retryAt: Infinity };
     this.#known.set(server.address, known);
     let mayHaveInfo = true;
+    /** Does not change while the connection lasts. */
+    let aboutServer: Promise<string> | undefined;
     const link: ServerLink = new ServerLink(server, this.#surroundings, async (client) => {
-      const info = mayHaveInfo ? await infoOf(client) : "";
+      const sections = mayHaveInfo
+        ? [aboutServer ??= infoOf(client, "server"), infoOf(client, "memory"), infoOf(client, "replication")]
+        : [];
+      const info = (await Promise.all(sections)).join("\n").trim();
       // Each forbidden command adds to the server's count of refusals, on which operators have alarms.
       mayHaveInfo = info !== "";
       const text = info.includes("redis_version") ? info : `${info}\n${await helloOf(client)}`;
@@ -112,13 +117,8 @@ export class Masters {
 }
 
 /** Resolves with "" if the command is forbidden. */
-async function infoOf(client: RedisClient): Promise<string> {
-  const sections = await Promise.all(
-    ["server", "memory", "replication"].map((section) =>
-      unlessForbidden(client.sendCommand(["INFO", section]))
-    ),
-  );
-  return sections.join("\n").trim();
+async function infoOf(client: RedisClient, section: string): Promise<string> {
+  return String(await unlessForbidden(client.sendCommand(["INFO", section])) ?? "");
 }
 
 /** Resolves with what every user may know about a server, in the form of INFO. */

@@ -1,5 +1,5 @@
 /** One connection to one Redis server. It ends for good when it is lost or the server falls silent. */
-import { every } from "../../lib/clock.ts";
+import { everyInStep } from "../../lib/clock.ts";
 import { reasonOf } from "../../lib/errors.ts";
 import { onAbort } from "../../lib/on_abort.ts";
 import { AnswerWatch } from "../../net/answer_watch.ts";
@@ -43,7 +43,7 @@ export class ServerLink {
     this.client.finally(() => late.cancel()).then((client) => {
       if (signal.aborted) return;
       const run = (): void => void this.watch(check(client)).catch(fail);
-      const checks = every(clock, CHECK_MS, run);
+      const checks = everyInStep(clock, CHECK_MS, run);
       onAbort(signal, () => checks.cancel());
       run();
     }, fail);

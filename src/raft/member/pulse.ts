@@ -8,6 +8,8 @@ import type { Clock, Timer } from "../../lib/clock.ts";
 export const BEAT_MS = 100;
 /** The smoothing factor (0 to 1) for the moving average of how late the timer fires. */
 const LATENESS_WEIGHT = 0.05;
+/** A timer of the runtime may fire this much too early, in ms. */
+const EARLY_MS = 1;
 
 export interface PulseHost {
   readonly clock: Clock;
@@ -17,8 +19,8 @@ export interface PulseHost {
    * start an election as soon as it resumes.
    */
   readonly ticksMax: number;
-  /** Whether the member has no election to time. The timer then fires only for each beat. */
-  mayDoze?(): boolean;
+  /** How many ticks may be passed on together, because the member has no election to time. Default: 1. */
+  dozeTicks?(): number;
   tick(count: number): void;
   beat(): void;
 }
@@ -49,27 +51,51 @@ export class Pulse {
     this.#timer = undefined;
   }
 
-  #arm(): void {
-    const { clock, tickMs, ticksMax } = this.#host;
-    const delayMs = this.#host.mayDoze?.() === true
-      ? tickMs * Math.min(Math.ceil(BEAT_MS / tickMs), ticksMax)
-      : tickMs;
-    const dueAt = clock.now() + delayMs;
-    this.#timer = clock.timer(delayMs, () => this.#fire(dueAt));
+  /** Drops the ticks that are due, because the leader has just reset the election timeout. */
+  skip(): void {
+    this.#tickedAt = this.#host.clock.now();
   }
 
-  #fire(dueAt: number): void {
-    const { clock, tickMs, ticksMax } = this.#host;
+  /**
+   * Puts the timer off for `ticks`, and beats now if that is due. A follower calls this for each heartbeat, so that
+   * only its leader wakes it.
+   */
+  rest(ticks: number): void {
+    if (this.#timer === undefined) return;
+    this.#timer.cancel();
+    this.#arm(ticks);
+    this.#beatAfter(BEAT_MS);
+  }
+
+  #arm(ticks: number = this.#dozeTicks): void {
+    const { clock, tickMs } = this.#host;
+    const dueAt = clock.now() + ticks * tickMs;
+    this.#timer = clock.timer(ticks * tickMs, () => this.#fire(dueAt, ticks));
+  }
+
+  get #dozeTicks(): number {
+    const { tickMs, ticksMax } = this.#host;
+    return Math.min(this.#host.dozeTicks?.() ?? 1, Math.ceil(BEAT_MS / tickMs), ticksMax);
+  }
+
+  #fire(dueAt: number, planned: number): void {
+    const { clock, tickMs } = this.#host, ticksMax = Math.max(this.#host.ticksMax, planned);
     const now = clock.now();
     const passed = now - this.#tickedAt;
     this.#latenessMs += (Math.max(0, now - dueAt) - this.#latenessMs) * LATENESS_WEIGHT;
-    const ticks = Math.max(1, Math.floor(passed / tickMs));
+    const ticks = Math.max(1, Math.floor((passed + EARLY_MS) / tickMs));
     // Carries the leftover fraction of a tick over to the next call, unless the process was suspended.
     this.#tickedAt = ticks > ticksMax ? now : Math.min(now, this.#tickedAt + ticks * tickMs);
     // Sets the next timer before calling `tick()` and `beat()`, so that they can cancel it with `stop()`.
     this.#arm();
     this.#host.tick(Math.min(ticks, ticksMax));
-    if (now - this.#beatAt < BEAT_MS) return;
+    // A dozing timer beats a little early rather than a whole period late.
+    this.#beatAfter(planned > 1 ? BEAT_MS - tickMs : BEAT_MS);
+  }
+
+  #beatAfter(pauseMs: number): void {
+    const now = this.#host.clock.now();
+    if (now - this.#beatAt < pauseMs) return;
     this.#beatAt = now;
     this.#host.beat();
   }
