@@ -281,7 +281,9 @@ export class EngineNode implements RaftPart {
     const isSettled = this.#outage === undefined && this.leaderId !== null && this.placement.check();
     const delayMs = isSettled ? Math.min(untilStep(now, SETTLED_TICK_MS), this.#leadership.dueAt - now) : 0;
     this.#ticks?.cancel();
-    if (this.#phase !== "stopped") this.#ticks = clock.timer(Math.max(Math.ceil(delayMs), TICK_MS), () => this.#tick());
+    if (this.#phase !== "stopped") {
+      this.#ticks = clock.timer(Math.max(Math.ceil(delayMs), TICK_MS), () => this.#tick());
+    }
   }
 
   /** The lease is renewed independently of the map, which may take long to read. */

@@ -31,7 +31,13 @@ export const QUIET_LINKS = "quiet-links";
  * - `patient-learner`: as a learner, waits twice as long for its leader, so that fewer heartbeats do.
  * - `quiet-links`: has the port `QUIET_PORT`, and reads the delay of an acknowledgement.
  */
-export const CAPABILITIES: readonly string[] = ["recover", MOVE_CAPABILITY, PATIENT_LEARNER, MEMBER_STATE, QUIET_LINKS];
+export const CAPABILITIES: readonly string[] = [
+  "recover",
+  MOVE_CAPABILITY,
+  PATIENT_LEARNER,
+  MEMBER_STATE,
+  QUIET_LINKS,
+];
 
 const NAME_BYTES_MAX = 64;
 

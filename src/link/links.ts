@@ -350,7 +350,10 @@ export class ClusterLinks implements Links {
     const { clock, random, transport, sessions } = this.#node;
     const isDue = rounds * ALL_WATCHED_NODES_MAX > sessions.size;
     if (isDue) transport.broadcast(Uint8Array.of(PACKET.announce));
-    this.#announcer = clock.timer(jittered(random, ANNOUNCE_INTERVAL_MS), () => this.#announce(isDue ? 1 : rounds + 1));
+    this.#announcer = clock.timer(
+      jittered(random, ANNOUNCE_INTERVAL_MS),
+      () => this.#announce(isDue ? 1 : rounds + 1),
+    );
   }
 
   #fatal(error: FlotillaError): void {

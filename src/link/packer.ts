@@ -97,7 +97,8 @@ export class Packer {
     }
     const isEmpty = !pingOwed && datagrams.length === 0 && fragments.length === 0;
     // A waiting acknowledgement leaves alone only if it has kept other data out of the packet.
-    const isInTheWay = isWaiting && (this.#datagrams.length > 0 || this.#senders.some((sender) => sender.peek()));
+    const isInTheWay = isWaiting &&
+      (this.#datagrams.length > 0 || this.#senders.some((sender) => sender.peek()));
     if (isEmpty && (ack === undefined || !(ackOwed || isInTheWay))) return undefined;
     this.waitingBytes = 0;
     return { ack, ackDelayMs: isWaiting ? waitedMs : undefined, ping, end: undefined, datagrams, fragments };

@@ -112,7 +112,9 @@ export class QuietLinks implements LinkService {
       member.isOverdue = isOverdue;
       this.#ring = undefined;
       // Watchers always report, in case the first reporter fails. The other nodes report only what is news.
-      if (isOverdue && (!session.isQuiet || member.reportedAt < now - silentMs)) this.#report(session, silentMs);
+      if (isOverdue && (!session.isQuiet || member.reportedAt < now - silentMs)) {
+        this.#report(session, silentMs);
+      }
     }
     const ring = this.#ring ??= this.#arrange();
     if (this.#reports.length > 0) this.#sendReports(now);

@@ -16,6 +16,7 @@ export interface SentPacket {
   readonly fragments: readonly OutboundFragment[];
   /** Whether the peer may delay the acknowledgement (ack_delay.ts). */
   readonly mayWait?: boolean;
+  readonly isBarePing?: boolean;
   /** Called with the round-trip time in ms when the packet is acknowledged. */
   readonly onAcknowledged: ((rttMs: number) => void) | undefined;
 }
@@ -71,6 +72,8 @@ export class Recovery {
   /** When this node last sent a packet that needs an acknowledgement. */
   #lastSentAt = 0;
   #mayAckWait = false;
+  /** Whether the next probe can wait. An idle peer answers a ping unevenly, and no data depend on that answer. */
+  #isPatient = false;
   /** When the oldest packet in flight will count as lost. Set only if a later packet was acknowledged. */
   #lossAt: number | undefined;
   /** How many probes were sent since the last acknowledgement. */
@@ -115,6 +118,7 @@ export class Recovery {
     this.#inFlightBytes += packet.bytes;
     this.#lastSentAt = packet.sentAt;
     this.#mayAckWait = packet.mayWait === true;
+    this.#isPatient = this.#mayAckWait || (packet.isBarePing === true && this.#inFlight === 1);
     this.#congestion?.sent(packet.bytes);
   }
 
@@ -150,7 +154,8 @@ export class Recovery {
   nextTimerAt(): number | undefined {
     if (this.#congestion === undefined || this.#inFlight === 0) return undefined;
     if (this.#lossAt !== undefined) return this.#lossAt;
-    return this.#lastSentAt + (this.#mayAckWait ? DELAYED_ACK_MS : 0) + this.#rtt.probeTimeoutMs * 2 ** Math.min(this.#probes, PROBE_DOUBLINGS_MAX);
+    return this.#lastSentAt + (this.#isPatient ? DELAYED_ACK_MS : 0) +
+      this.#rtt.probeTimeoutMs * 2 ** Math.min(this.#probes, PROBE_DOUBLINGS_MAX);
   }
 
   /** Declares overdue packets lost. If there are none, calls `probe`. */

@@ -22,7 +22,14 @@ import { LaneReceiver } from "./lane_receiver.ts";
 import { LaneSender, type OutboundFragment } from "./lane_sender.ts";
 import type { LinkOptions } from "./options.ts";
 import { fragmentBytesMaxIn, Packer } from "./packer.ts";
-import { DATA_HEADER_BYTES, decodeItems, isEliciting, type ItemHandler, type PacketPlan, planBytes } from "./packet.ts";
+import {
+  DATA_HEADER_BYTES,
+  decodeItems,
+  isEliciting,
+  type ItemHandler,
+  type PacketPlan,
+  planBytes,
+} from "./packet.ts";
 import type { PacketSpace } from "./packet_space.ts";
 import { GREETING_PORT, LINK_PORT, PUBLISHER_PORT, ROUTER_PORT } from "./ports.ts";
 import type { LinkQuality } from "./quality.ts";
@@ -489,6 +496,7 @@ export class LinkSession implements Session {
         bytes,
         inFlightBytes: recovery.inFlightBytes + bytes,
         fragments: plan.fragments as readonly OutboundFragment[],
+        isBarePing: plan.fragments.length + plan.datagrams.length === 0,
         mayWait: this.isQuiet && !plan.ping && bytes - DATA_HEADER_BYTES < ACK_DELAY_BYTES_MAX,
         onAcknowledged: listeners.length === 0 ? undefined : (rttMs) => {
           for (const listener of listeners) listener(rttMs);

@@ -559,7 +559,8 @@ export class RaftNode implements LinkService, RaftPart {
       clock: this.#context.clock,
       tickMs,
       ticksMax: this.#restTicks,
-      dozeTicks: () => this.#isLedLearner ? Infinity : this.isLeader && this.#mayVotersDoze ? heartbeatTicks : 1,
+      dozeTicks: () =>
+        this.#isLedLearner ? Infinity : this.isLeader && this.#mayVotersDoze ? heartbeatTicks : 1,
       tick: (count) => {
         const { active } = this.#membership;
         if (active === undefined) return;

@@ -91,10 +91,13 @@ export class OpenSockets {
   #checkLater(): void {
     const { clock, heartbeatTimeoutMs } = this.#settings;
     const shares = this.#size > CHECKED_TOGETHER_MAX ? 1 : SHARES - this.#nextChecked;
-    const timer = this.#heartbeat = clock.timer(shares * heartbeatTimeoutMs / HEARTBEAT_CHECKS / SHARES, () => {
-      for (let count = 0; count < shares; count++) this.#checkShare();
-      if (this.#heartbeat === timer) this.#checkLater();
-    });
+    const timer = this.#heartbeat = clock.timer(
+      shares * heartbeatTimeoutMs / HEARTBEAT_CHECKS / SHARES,
+      () => {
+        for (let count = 0; count < shares; count++) this.#checkShare();
+        if (this.#heartbeat === timer) this.#checkLater();
+      },
+    );
   }
 
   #checkShare(): void {

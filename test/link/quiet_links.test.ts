@@ -23,7 +23,8 @@ class Fleet extends SimLinks {
       const by = `n${this.nextSeed()}`, node = this.node(by, { seal: "never", ...options });
       if (index < older) node.links.greeting.capabilities.delete(QUIET_LINKS);
       node.links.register(TEST_PORT + 1, {
-        down: ({ nodeId }, _, silentMs) => this.downs.push({ by, of: nodeId, at: this.clock.now(), silentMs }),
+        down: ({ nodeId }, _, silentMs) =>
+          this.downs.push({ by, of: nodeId, at: this.clock.now(), silentMs }),
       });
       return node;
     });
@@ -87,16 +88,19 @@ describe.each(NETWORKS)("quiet links on a %s transport", (_, network) => {
     await fleet.stop();
   });
 
-  test.each([1, 8])("both sides notice a partition that cuts off %d of 16 nodes, and reunite", async (count) => {
-    const fleet = new Fleet(300, network), nodes = await fleet.grow(16);
-    const [few, rest] = [nodes.slice(0, count), nodes.slice(count)];
-    fleet.hub.partition([few.map(idOf)]);
-    await fleet.expectLoss(rest, few, 7_000);
-    expect(fleet.downs).toHaveLength(2 * few.length * rest.length);
-    fleet.hub.heal();
-    await fleet.clock.runUntil(() => met(nodes), 30_000);
-    await fleet.stop();
-  });
+  test.each([1, 8])(
+    "both sides notice a partition that cuts off %d of 16 nodes, and reunite",
+    async (count) => {
+      const fleet = new Fleet(300, network), nodes = await fleet.grow(16);
+      const [few, rest] = [nodes.slice(0, count), nodes.slice(count)];
+      fleet.hub.partition([few.map(idOf)]);
+      await fleet.expectLoss(rest, few, 7_000);
+      expect(fleet.downs).toHaveLength(2 * few.length * rest.length);
+      fleet.hub.heal();
+      await fleet.clock.runUntil(() => met(nodes), 30_000);
+      await fleet.stop();
+    },
+  );
 
   test("a one-way cut between two idle nodes shows by itself, and ends no other session", async () => {
     const fleet = new Fleet(400, network);
@@ -186,25 +190,28 @@ describe.each(NETWORKS)("quiet links on a %s transport", (_, network) => {
 describe("acknowledgements between quiet peers", () => {
   const NEAR = [["lossless", LOSSLESS], ["lossy", { ...LOSSY, faults: { latencyMs: 1 } }]] as const;
 
-  test.each(NEAR)("travel with later frames on a %s transport, and do not count as latency", async (_, network) => {
-    const fleet = new Fleet(1_200, network);
-    await fleet.grow(14);
-    const [a, b] = await fleet.strangers();
-    const { retransmits } = a.links.stats();
-    let packets = 0;
-    fleet.hub.tap(({ from, to }) => void (from === idOf(b) && to === idOf(a) && packets++));
-    for (let number = 0; number < 100; number++) {
-      a.links.session(idOf(b))?.send(MESSAGES, TEST_PORT, numbered(number));
-      await fleet.clock.advance(10);
-    }
-    await fleet.clock.advance(110);
-    expect(b.frames().map(numberOf)).toEqual(Array.from({ length: 100 }, (_, number) => number));
-    expect(packets).toBeLessThan(20);
-    expect(a.links.session(idOf(b))?.pendingBytes(MESSAGES)).toBe(0);
-    expect(a.links.peer(idOf(b))?.latencyMs).toBeCloseTo(2, 1);
-    expect(a.links.stats().retransmits).toBe(retransmits);
-    await fleet.stop();
-  });
+  test.each(NEAR)(
+    "travel with later frames on a %s transport, and do not count as latency",
+    async (_, network) => {
+      const fleet = new Fleet(1_200, network);
+      await fleet.grow(14);
+      const [a, b] = await fleet.strangers();
+      const { retransmits } = a.links.stats();
+      let packets = 0;
+      fleet.hub.tap(({ from, to }) => void (from === idOf(b) && to === idOf(a) && packets++));
+      for (let number = 0; number < 100; number++) {
+        a.links.session(idOf(b))?.send(MESSAGES, TEST_PORT, numbered(number));
+        await fleet.clock.advance(10);
+      }
+      await fleet.clock.advance(110);
+      expect(b.frames().map(numberOf)).toEqual(Array.from({ length: 100 }, (_, number) => number));
+      expect(packets).toBeLessThan(20);
+      expect(a.links.session(idOf(b))?.pendingBytes(MESSAGES)).toBe(0);
+      expect(a.links.peer(idOf(b))?.latencyMs).toBeCloseTo(2, 1);
+      expect(a.links.stats().retransmits).toBe(retransmits);
+      await fleet.stop();
+    },
+  );
 
   test.each(NEAR)("do not hold up a sender with a small window on a %s transport", async (_, network) => {
     const fleet = new Fleet(1_300, network);

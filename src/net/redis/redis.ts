@@ -77,6 +77,8 @@ export async function openRedisClient(
     RESP: 2,
     disableOfflineQueue: true,
     disableClientInfo: true,
+    // Each owner watches its connection. node-redis would start a timer for every command, and never cancel it.
+    commandOptions: { timeout: 0 },
     // After a maintenance notice of Redis Cloud, node-redis would open a second connection with the same `socket`.
     // If that failed, an unhandled rejection would end the process.
     maintNotifications: "disabled",

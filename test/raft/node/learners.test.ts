@@ -44,20 +44,28 @@ test("an idle learner gets fewer packets than an idle voter, and a write at once
   await sim.stop();
 });
 
-test("an idle learner has at most 1.5 times as many packets in a large cluster as among 10 nodes", async () => {
-  const packetsAmong = async (count: number): Promise<number> => {
-    const sim = new SimRaft(36), nodes = await sim.listed(Array.from({ length: count }, (_, at) => `n${at}`));
-    await sim.led();
-    await sim.clock.advance(3_000);
-    const learners = nodes.filter(({ raft }) => raft.view().role === "learner");
-    const packets = (): number =>
-      learners.map(({ links }) => links.stats()).reduce((sum, each) => sum + each.packetsSent + each.packetsReceived, 0);
-    const before = packets();
-    await sim.clock.advance(10_000);
-    const each = (packets() - before) / learners.length / 10;
-    report(`packets a second of an idle learner among ${count} nodes`, { each });
-    for (const node of nodes) await node.kill();
-    return each;
-  };
-  expect(await packetsAmong(scale(40, 100))).toBeLessThanOrEqual(1.5 * await packetsAmong(10));
-}, 120_000);
+test(
+  "an idle learner has at most 1.5 times as many packets in a large cluster as among 10 nodes",
+  async () => {
+    const packetsAmong = async (count: number): Promise<number> => {
+      const sim = new SimRaft(36),
+        nodes = await sim.listed(Array.from({ length: count }, (_, at) => `n${at}`));
+      await sim.led();
+      await sim.clock.advance(3_000);
+      const learners = nodes.filter(({ raft }) => raft.view().role === "learner");
+      const packets = (): number =>
+        learners.map(({ links }) => links.stats()).reduce(
+          (sum, each) => sum + each.packetsSent + each.packetsReceived,
+          0,
+        );
+      const before = packets();
+      await sim.clock.advance(10_000);
+      const each = (packets() - before) / learners.length / 10;
+      report(`packets a second of an idle learner among ${count} nodes`, { each });
+      for (const node of nodes) await node.kill();
+      return each;
+    };
+    expect(await packetsAmong(scale(40, 100))).toBeLessThanOrEqual(1.5 * await packetsAmong(10));
+  },
+  120_000,
+);
