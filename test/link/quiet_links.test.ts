@@ -3,6 +3,7 @@ import { QUIET_LINKS } from "../../src/link/capabilities.ts";
 import { MESSAGES } from "../../src/link/contract.ts";
 import type { LinkOptions } from "../../src/link/options.ts";
 import type { MemoryHubOptions } from "../../transports/memory.ts";
+import { SimCluster, type SimClusterNode } from "../support/sim_cluster.ts";
 import { met, numbered, numberOf, SimLinks, type SimNode, TEST_PORT } from "../support/sim_links.ts";
 
 type Network = Omit<MemoryHubOptions, "clock" | "random">;
@@ -234,4 +235,18 @@ test("the latency of an idle link follows the network", async () => {
   await fleet.clock.advance(60_000);
   expect(a.links.peer(idOf(b))?.latencyMs).toBeGreaterThan(15);
   await fleet.stop();
+});
+
+test("all nodes of a large cluster and its guests notice the crash of a node or a guest", async () => {
+  const sim = new SimCluster(1_500, { ...LOSSLESS, hints: true });
+  for (let count = 0; count < 14; count++) await sim.node(`n${count}`, { guest: count >= 11 });
+  await sim.clock.advance(10_000);
+  for (const lost of [sim.nodes.shift(), sim.nodes.pop()] as SimClusterNode[]) {
+    const downs: string[] = [];
+    for (const { cluster } of sim.nodes) cluster.on("nodedown", () => void downs.push(cluster.nodeId));
+    lost.clock.pause();
+    await sim.clock.advance(5_600);
+    expect(downs.sort()).toEqual(sim.nodes.map(({ cluster }) => cluster.nodeId).sort());
+  }
+  await sim.stop();
 });

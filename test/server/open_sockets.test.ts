@@ -5,7 +5,7 @@ import { FakeSocket } from "../client/fake_node.ts";
 import { SimClock } from "../support/sim_clock.ts";
 import { simulatedSockets } from "./simulated_sockets.ts";
 
-test("a listener closes every silent socket after heartbeatTimeoutMs, except those that it cannot ping", async () => {
+test.each([40, 400])("a listener closes %d silent sockets after heartbeatTimeoutMs, except those that it cannot ping", async (length) => {
   const clock = new SimClock();
   const { sockets, settings } = simulatedSockets(clock, 1_000);
   const wanted = {
@@ -13,7 +13,7 @@ test("a listener closes every silent socket after heartbeatTimeoutMs, except tho
     messageBytesMax: 1_000,
     visit: undefined,
   };
-  const withPing = Array.from({ length: 40 }, () => Object.assign(new FakeSocket("", []), { ping() {} }));
+  const withPing = Array.from({ length }, () => Object.assign(new FakeSocket("", []), { ping() {} }));
   const withoutPing = new FakeSocket("", []);
   const all = [...withPing, withoutPing];
   for (const socket of all) {

@@ -112,7 +112,7 @@ describe("BrokerTransport", () => {
       const late = new Station({ broker: world, clock }, "late");
       void late.transport.start(late);
       const startedAt = clock.now();
-      await clock.runUntil(() => !late.transport.isDiscovering, 1_000);
+      while (late.transport.isDiscovering && clock.now() - startedAt < 1_000) await clock.advance(10);
       expect(late.has("seen a")).toBe(world === broker);
       expect(clock.now() - startedAt).toBeLessThan(ms + 100);
       expect(clock.now() - startedAt).toBeGreaterThan(ms - 100);
