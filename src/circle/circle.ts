@@ -16,7 +16,6 @@ export class Circle {
   holds = 0;
   /** Until when the name is kept without a hold, by `Clock.now()`. */
   keptUntil = 0;
-  isExpiring = false;
   /** The shard's run in which the index has taken the name; 0 while it was never sent, and -1 without an answer. */
   enteredIn = 0;
   /** Set until the index has answered, or was given up. */

@@ -5,7 +5,7 @@ import type { Unsubscribe } from "../lib/events.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { Links, Session } from "../link/contract.ts";
 import { CIRCLES_PORT } from "../link/ports.ts";
-import { Deadlines } from "../load/deadlines.ts";
+import { type Job, Scheduler } from "../load/scheduler.ts";
 import { Circle, type CirclePeer, type Pair } from "./circle.ts";
 import { type ConnectionCount, type NameIndex, ROUTES_TABLE, type SharedTable } from "./contract.ts";
 import { Counts } from "./counts.ts";
@@ -19,6 +19,8 @@ export const FOLLOWING_MS = 10_000;
 /** With so many followed names, publications ask the index each time, and other uses follow for `BRIEF_FOLLOW_MS`. */
 export const FOLLOWED_NAMES_MAX = 50_000;
 const BRIEF_FOLLOW_MS = 1_000;
+/** What the scheduler counts for leaving a circle. */
+const PARTING_STEPS = 10;
 
 export interface CirclesContext {
   readonly links: Pick<Links, "nodeId" | "incarnation" | "greeting" | "register">;
@@ -38,9 +40,9 @@ export class Circles {
   readonly #pairing: Pairing;
   readonly #enrolment: Enrolment;
   readonly #service: CirclePeers;
-  readonly #expiries: Deadlines<Circle>;
+  /** The circles without a hold. They are looked at when the lease is renewed, so that they need no timer. */
+  readonly #followed = new Set<Circle>();
   readonly #reads = new RecentReads(FOLLOWING_MS);
-  #held = 0;
   #hasStopped = false;
 
   /** Must run before the links start, and before the services of the tables register. */
@@ -49,7 +51,6 @@ export class Circles {
     const peers = (): Iterable<CirclePeer> => this.#peers.values(),
       count = (): ConnectionCount => this.#count;
     this.#clock = clock;
-    this.#expiries = new Deadlines(clock, (circle) => this.#expire(circle));
     const counts = this.counts = new Counts(peers, count);
     const pairing = this.#pairing = new Pairing(tables, (name) => this.#byName.get(name), clock);
     const enrolment = this.#enrolment = new Enrolment({
@@ -61,6 +62,7 @@ export class Circles {
       peers,
       count,
       attended: (leases) => counts.attended(leases),
+      ticked: () => this.#expireAll(),
     });
     this.#service = new CirclePeers({
       nodeId,
@@ -97,14 +99,12 @@ export class Circles {
   /** Takes this node's names out of the index, as far as that is quick. Never rejects. */
   stop(): Promise<void> {
     this.#hasStopped = true;
-    this.#expiries.stop();
     return this.#enrolment.quit();
   }
 
   /** See `IndexStats`. */
   stats(): { readonly names: number; readonly followed: number; readonly isFilled: boolean } {
-    const names = this.#circles.size;
-    return { names, followed: names - this.#held, isFilled: this.#enrolment.isFilled };
+    return { names: this.#circles.size, followed: this.#followed.size, isFilled: this.#enrolment.isFilled };
   }
 
   /** The peers that do not send their whole tables. */
@@ -255,7 +255,7 @@ export class Circles {
   }
 
   get #isFull(): boolean {
-    return this.#circles.size - this.#held >= FOLLOWED_NAMES_MAX;
+    return this.#followed.size >= FOLLOWED_NAMES_MAX;
   }
 
   /** `#hold()` or `#keep()` must follow. */
@@ -274,29 +274,36 @@ export class Circles {
   }
 
   #hold(circle: Circle): void {
-    if (circle.holds++ === 0) this.#held++;
+    if (circle.holds++ === 0) this.#followed.delete(circle);
   }
 
   #release(circle: Circle): void {
     if (--circle.holds > 0) return;
-    this.#held--;
     this.#keep(circle, Math.max(...this.#tables.map((table) => table?.many?.lingerMs(circle.name) ?? 0)));
   }
 
   #keep(circle: Circle, ms: number = this.#isFull ? BRIEF_FOLLOW_MS : FOLLOWING_MS): void {
     const now = this.#clock.now();
     circle.keptUntil = Math.max(circle.keptUntil, now + ms);
-    if (circle.holds > 0 || circle.isExpiring || this.#hasStopped) return;
-    circle.isExpiring = true;
+    if (circle.holds > 0 || this.#hasStopped) return;
+    this.#followed.add(circle);
     // Without a delay, the parting shares its packet with the withdrawal of the last claim.
-    if (circle.keptUntil <= now) queueMicrotask(() => this.#expire(circle));
-    else this.#expiries.add(circle, circle.keptUntil);
+    if (circle.keptUntil <= now) queueMicrotask(() => this.#expire(circle, now));
   }
 
-  #expire(circle: Circle): void {
-    circle.isExpiring = false;
-    if (circle.holds > 0 || this.#hasStopped) return;
-    if (circle.keptUntil > this.#clock.now()) return this.#keep(circle, 0);
+  #expireAll(): void {
+    if (this.#followed.size > 0) Scheduler.of(this.#clock).run("closing", this.#expiries(this.#clock.now()), this);
+  }
+
+  *#expiries(now: number): Job {
+    for (const circle of [...this.#followed].filter(({ keptUntil }) => keptUntil <= now)) {
+      this.#expire(circle, now);
+      yield PARTING_STEPS;
+    }
+  }
+
+  #expire(circle: Circle, now: number): void {
+    if (circle.keptUntil > now || this.#hasStopped || !this.#followed.delete(circle)) return;
     this.#byName.delete(circle.name);
     this.#circles.delete(circle);
     this.#enrolment.leave(circle);

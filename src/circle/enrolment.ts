@@ -22,6 +22,8 @@ export interface EnrolmentContext {
   readonly circles: ReadonlySet<Circle>;
   peers(): Iterable<CirclePeer>;
   count(): ConnectionCount;
+  /** Called every second, before the names that were left are sent. */
+  ticked(): void;
   /** Called every second with the leases of all nodes, or with undefined if the index has not answered. */
   attended(leases: readonly NodeLease[] | undefined): void;
 }
@@ -111,6 +113,7 @@ export class Enrolment {
 
   async #tick(): Promise<void> {
     const { index, incarnation, logger, count, attended } = this.#context;
+    this.#context.ticked();
     for (const shard of this.#shards) shard.flush();
     if (this.#isBusy) return attended(undefined);
     this.#isBusy = true;

@@ -124,7 +124,7 @@ export class Shard {
 
   stop(): void {
     this.#hasStopped = true;
-    this.#check?.cancel();
+    this.#stopWatching();
     this.#retry?.cancel();
     this.#giveUp();
   }
@@ -156,6 +156,7 @@ export class Shard {
       this.#giveUp();
     }
     this.#inFlight.delete(steps);
+    if (this.#inFlight.size === 0) this.#stopWatching();
     this.flush();
     return answer !== undefined;
   }
@@ -195,10 +196,14 @@ export class Shard {
     if (this.#check !== undefined || this.#isAway) return;
     this.#check = this.#context.clock.timer(INDEX_CHECK_MS, () => {
       this.#check = undefined;
-      if (this.#inFlight.size === 0) return;
       if (++this.#silentChecks >= INDEX_CHECKS) this.#giveUp();
       else this.#watch();
     });
+  }
+
+  #stopWatching(): void {
+    this.#check?.cancel();
+    this.#check = undefined;
   }
 
   #announce(): void {

@@ -72,7 +72,7 @@ test("a name is followed while it is used, and nothing stays after that", async 
     "b",
   ]);
   b.cluster.unregisterConnection("bob");
-  await sim.clock.advance(12_000);
+  await sim.clock.advance(13_000);
   expect([index.entries, a.cluster.stats().index.names, b.cluster.stats().index.names]).toEqual([0, 0, 0]);
 });
 
