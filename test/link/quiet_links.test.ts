@@ -120,6 +120,7 @@ describe.each(NETWORKS)("quiet links on a %s transport", (_, network) => {
     await fleet.grow(14);
     const [a, b] = await fleet.strangers();
     fleet.hub.block(idOf(a), idOf(b));
+    fleet.hub.block(idOf(b), idOf(a));
     a.links.session(idOf(b))?.send(MESSAGES, TEST_PORT, numbered(1));
     await fleet.expectLoss([a], [b], 5_100);
     await fleet.stop();
