@@ -7,6 +7,8 @@ import { untilReady, type Worker } from "../support/worker.ts";
 import type { Kind, Order } from "./contract.ts";
 
 const FILE = `${ROOT}/bench/growth/server.ts`;
+/** Loading takes each process seconds, so many together would miss their deadline. */
+const STARTING_MAX = 4;
 
 export interface Servers {
   readonly workers: readonly Worker[];
@@ -17,13 +19,14 @@ export interface Servers {
 export async function startServers(held: AsyncDisposableStack, kind: Kind, count: number): Promise<Servers> {
   const redis = kind === "mesh" ? undefined : held.use(await startRedis()), ports: number[] = [];
   while (ports.length < count) ports.push(await freePort());
-  const workers = await startTogether(
-    held,
-    ports.map((port) => {
+  const workers: Worker[] = [];
+  while (workers.length < count) {
+    const starts = ports.slice(workers.length, workers.length + STARTING_MAX).map((port) => {
       const order: Order = { kind, port, ports, redisUrl: redis?.url ?? "" };
       return startOn({ runtime: "node", file: FILE, args: [JSON.stringify(order)] });
-    }),
-  );
+    });
+    workers.push(...await startTogether(held, starts));
+  }
   await untilReady(workers);
   return { workers, ports, redis };
 }

@@ -126,12 +126,7 @@ export class Circles {
     return () => this.#release(circle);
   }
 
-  /** Keeps this node in a circle for a while. */
-  follow(name: string): void {
-    this.#keep(this.#byName.get(name) ?? this.#begin(name));
-  }
-
-  /** Like `follow()`, but does nothing if this node is not in the circle. */
+  /** Keeps this node in a circle for a while, if it is in it. */
   touch(name: string): void {
     const circle = this.#byName.get(name);
     if (circle !== undefined) this.#keep(circle);
@@ -292,7 +287,9 @@ export class Circles {
   }
 
   #expireAll(): void {
-    if (this.#followed.size > 0) Scheduler.of(this.#clock).run("closing", this.#expiries(this.#clock.now()), this);
+    if (this.#followed.size > 0) {
+      Scheduler.of(this.#clock).run("closing", this.#expiries(this.#clock.now()), this);
+    }
   }
 
   *#expiries(now: number): Job {

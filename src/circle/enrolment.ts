@@ -1,4 +1,4 @@
-import { type Clock, every, type Timer } from "../lib/clock.ts";
+import { type Clock, everyInStep, type Timer } from "../lib/clock.ts";
 import { reasonOf } from "../lib/errors.ts";
 import type { Logger } from "../lib/logger.ts";
 import { type Circle, type CirclePeer, nameHash } from "./circle.ts";
@@ -53,7 +53,7 @@ export class Enrolment {
 
   start(): void {
     if (this.#hasStopped) return;
-    this.#ticks = every(this.#context.clock, ATTEND_MS, () => void this.#tick());
+    this.#ticks = everyInStep(this.#context.clock, ATTEND_MS, () => void this.#tick());
     void this.#tick();
   }
 

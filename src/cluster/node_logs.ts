@@ -1,6 +1,6 @@
 import type { EditableLogs } from "../channel/history/eraser.ts";
 import { STATE_IN_REDIS } from "../engine/placement.ts";
-import { every, type Timer } from "../lib/clock.ts";
+import { everyInStep, type Timer } from "../lib/clock.ts";
 import { FlotillaError, RESTORING } from "../lib/errors.ts";
 import { ERA_FLOOR, UPKEEP } from "../link/capabilities.ts";
 import type { Links } from "../link/contract.ts";
@@ -185,7 +185,7 @@ export class NodeLogs extends Logs {
   }
 
   async start(): Promise<void> {
-    this.#looks = every(this.#options.clock, LOOK_MS, () => this.#look());
+    this.#looks = everyInStep(this.#options.clock, LOOK_MS, () => this.#look());
     await Promise.all([this.#embedded.start(), this.store.start()]);
   }
 

@@ -1,6 +1,6 @@
 /** See README.md. This folder may import `src/lib` and the contract of the links. */
 import type { Bytes } from "../lib/bytes.ts";
-import { type Clock, every, type Timer } from "../lib/clock.ts";
+import { type Clock, everyInStep, type Timer } from "../lib/clock.ts";
 import { Deque } from "../lib/collections/deque.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { Session } from "../link/contract.ts";
@@ -84,7 +84,7 @@ export class Replication {
   }
 
   start(heartbeatMs: number = HEARTBEAT_MS): void {
-    this.#heartbeats ??= every(this.#clock, heartbeatMs, () => this.#heartbeat());
+    this.#heartbeats ??= everyInStep(this.#clock, heartbeatMs, () => this.#heartbeat());
   }
 
   stop(): void {

@@ -3,7 +3,7 @@
  * all nodes have the same options, the one with the lowest nodeId visits all histories. It does so again every hour,
  * because Redis applies `ageMs` and forgets the names of expired histories only when somebody looks.
  */
-import { type Clock, every, type Timer } from "../../lib/clock.ts";
+import { type Clock, everyInStep, type Timer } from "../../lib/clock.ts";
 import { reasonOf } from "../../lib/errors.ts";
 import type { Logger } from "../../lib/logger.ts";
 import type { Links } from "../../link/contract.ts";
@@ -46,7 +46,7 @@ export class QuietRetention {
   }
 
   start(): void {
-    this.#looks = every(this.#context.clock, LOOK_MS, () => this.#look());
+    this.#looks = everyInStep(this.#context.clock, LOOK_MS, () => this.#look());
   }
 
   stop(): void {
