@@ -39,8 +39,8 @@ async function startFlotilla(): Promise<Commands> {
     },
     onMessage: (_connectionId, text) => cluster.channel(roomOf(text as string)).publish(text),
   });
-  await cluster.start();
   return {
+    join: () => cluster.start(),
     isReady: () =>
       cluster.ready && cluster.view().nodes.filter(({ status }) => status === "up").length === ports.length,
     register: (range: Range) => register(cluster, range),
@@ -70,5 +70,5 @@ async function startSocketIo(): Promise<Commands> {
     socket.on("m", (text: string) => server.to(roomOf(text)).emit("m", text));
   });
   await listen(port);
-  return { isReady: () => true };
+  return { join() {}, isReady: () => true };
 }

@@ -27,6 +27,8 @@ export async function startServers(held: AsyncDisposableStack, kind: Kind, count
     });
     workers.push(...await startTogether(held, starts));
   }
+  // Nodes that had joined would keep dialling those that still load.
+  await Promise.all(workers.map((worker) => worker.ask("join")));
   await untilReady(workers);
   return { workers, ports, redis };
 }
