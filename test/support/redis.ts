@@ -6,6 +6,7 @@ import { join } from "node:path";
 import process from "node:process";
 import { loadRedis } from "../../src/net/redis/redis.ts";
 import { AUTHORITY, CERTIFICATE, PRIVATE_KEY } from "./certificates.ts";
+import { runChild } from "./child.ts";
 import { freePort } from "./free_port.ts";
 import { ServerProcess } from "./server_process.ts";
 import { until } from "./until.ts";
@@ -181,6 +182,46 @@ export function startRedisCluster(more: readonly string[] = []): Promise<RedisGr
     };
     return { url: at(0).url, servers, portFor };
   });
+}
+
+/** Starts a Redis Cluster in which busy processes cause no failover. Its URL names all servers. */
+export async function startPatientRedisCluster(): Promise<RedisGroup> {
+  const group = await startRedisCluster(["--cluster-node-timeout", "3000"]);
+  return { ...group, url: `redis://${group.servers.map(hostOf).join()}` };
+}
+
+const CLUSTER_TOOL_MS_MAX = 180_000;
+const hostOf = ({ url }: Redis): string => new URL(url).host;
+const clusterTool = (...words: string[]) =>
+  runChild("redis-cli", ["--cluster", ...words], { timeoutMs: CLUSTER_TOOL_MS_MAX });
+
+/** Waits until each slot of a Redis Cluster has a running master, on which all servers agree. */
+export async function untilWhole({ servers }: RedisGroup): Promise<void> {
+  const isWhole = async () => (await clusterTool("check", hostOf(servers[0] as Redis))).code === 0;
+  await until("the Redis Cluster to be whole", isWhole, CLUSTER_TOOL_MS_MAX);
+}
+
+/**
+ * Moves a quarter of a Redis Cluster's slots to another master: the lowest ones of the master that has `key`.
+ * Resolves with the keys that have moved.
+ */
+export async function reshard(group: RedisGroup, key: string): Promise<string[]> {
+  await untilWhole(group);
+  const from = await group.masterOf(key), others: Redis[] = [];
+  for (const redis of group.servers) {
+    if (redis !== from && (await info(redis)).includes("role:master")) others.push(redis);
+  }
+  const to = others[0] as Redis;
+  const idOf = async ({ url }: Redis): Promise<string> => String(await askRedis(url, "CLUSTER", "MYID"));
+  const keysOf = async ({ url }: Redis) => await askRedis(url, "KEYS", "*") as string[];
+  const before = new Set(await keysOf(from));
+  const { code, output } = await clusterTool(
+    ...["reshard", hostOf(from), "--cluster-from", await idOf(from), "--cluster-to", await idOf(to)],
+    ...["--cluster-slots", "4096", "--cluster-yes"],
+  );
+  if (code !== 0) throw new Error(`cannot reshard: ${output.slice(-1_000)}`);
+  await untilWhole(group);
+  return (await keysOf(to)).filter((each) => before.has(each));
 }
 
 /** Starts a master named `main`, a replica and three sentinels. The sentinels have a password, and get only `tls`. */

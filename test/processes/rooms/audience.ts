@@ -112,6 +112,10 @@ export class Publishers {
     void done.then(() => this.#inFlight.delete(done));
   }
 
+  publishEverywhere(room: string): void {
+    for (const node of this.#clients.keys()) this.publish(node, room);
+  }
+
   async stop(): Promise<void> {
     await Promise.all(this.#inFlight);
     for (const client of this.#clients.values()) client.close();

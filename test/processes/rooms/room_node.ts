@@ -19,6 +19,7 @@ export interface RoomNodeJob {
   /** The path of the log file. It has lines such as `<time> up <nodeId>` and `<time> down <nodeId> <reason>`. */
   readonly log: string;
   readonly transport: WaySettings;
+  readonly engine: string | undefined;
   readonly cutMs: number;
 }
 
@@ -65,6 +66,7 @@ const cluster = createCluster({
   transportType: cuttable(transport),
   channels: { "room:*": { presence: true } },
   raft: false,
+  engine: job.engine,
 });
 cluster.on("nodeup", (event) => note(`up ${event.nodeId}`));
 cluster.on("nodedown", (event) => note(`down ${event.nodeId} ${event.reason}`));

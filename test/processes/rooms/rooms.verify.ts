@@ -1,6 +1,7 @@
 /**
  * Tests rooms with real nodes on three runtimes. The nodes are killed, paused, partitioned and restarted
- * while clients publish. The environment variable ROOMS_SECONDS sets the test duration per transport.
+ * while clients publish. With `engine`, its Redis Cluster has faults at the same time. The environment variable
+ * ROOMS_SECONDS sets the duration of each test.
  */
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -13,16 +14,23 @@ import { startBrokers, WAYS, type WaySettings } from "../../support/broker_ways.
 import { type Child, startChild } from "../../support/child.ts";
 import { freePort } from "../../support/free_port.ts";
 import { firstSeed, report } from "../../support/measure.ts";
+import { startPatientRedisCluster } from "../../support/redis.ts";
 import { commandFor, ROOT, type Runtime, RUNTIMES } from "../../support/runtimes.ts";
 import { until } from "../../support/until.ts";
 import { Listener, type Publication, Publishers } from "./audience.ts";
+import { disturbRedis, type RedisFault } from "./redis_faults.ts";
 import type { RoomNodeJob } from "./room_node.ts";
+import { Visitors } from "./visitors.ts";
 
 const SECONDS = Number(process.env["ROOMS_SECONDS"] ?? 30);
-const ROOMS = ["room:1", "room:2", "plain"];
+const SHARED_ROOMS = ["room:1", "room:2", "plain"];
+/** At first, only one node has subscribers of such a room. */
+const ownRoom = (runtime: Runtime): string => `room:${runtime}`;
+const ROOMS = [...SHARED_ROOMS, ...RUNTIMES.map(ownRoom)];
 const LISTENERS_PER_ROOM = 4;
 const PUBLICATIONS_PER_TURN = 2;
 const TURN_MS = 20;
+const VISIT_EVERY_MS = 250;
 /**
  * How long a node is partitioned from its peers. A short partition only makes them suspect that the node has
  * failed. A long one makes them declare it down.
@@ -128,7 +136,13 @@ async function knowledge({ port }: RoomNode): Promise<string> {
   return JSON.stringify([await ask(""), await Promise.all(members)]);
 }
 
-async function hold(transport: WaySettings, seed: number): Promise<Record<string, number>> {
+interface Engine {
+  readonly url: string;
+  /** Causes faults until the time `end` or later, and resolves with figures. */
+  disturb(end: number): Promise<Record<string, number>>;
+}
+
+async function hold(transport: WaySettings, seed: number, engine?: Engine): Promise<Record<string, number>> {
   const folder = mkdtempSync(join(tmpdir(), "flotilla-rooms-"));
   const random = seededRandom(seed);
   const ports = await Promise.all(RUNTIMES.map(() => freePort()));
@@ -142,10 +156,14 @@ async function hold(transport: WaySettings, seed: number): Promise<Record<string
       nodes: addresses,
       log: join(folder, runtime),
       transport,
+      engine: engine?.url,
     })
   );
   const listeners: Listener[] = [];
   const publishers = new Publishers();
+  const visitors = new Visitors(publishers, ARRIVAL_MS);
+  const anyNode = (): RoomNode => nodes[randomBelow(random, nodes.length)] as RoomNode;
+  using traffic = new DisposableStack();
   try {
     await Promise.all(nodes.map((node) => node.start()));
     const areReady = async (): Promise<boolean> => {
@@ -156,7 +174,7 @@ async function hold(transport: WaySettings, seed: number): Promise<Record<string
     const starts: Promise<void>[] = [];
     for (const { runtime, url } of nodes) {
       await publishers.start(runtime, url);
-      for (const room of ROOMS) {
+      for (const room of [...SHARED_ROOMS, ownRoom(runtime)]) {
         for (let index = 0; index < LISTENERS_PER_ROOM; index++) {
           const listener = new Listener(room);
           listeners.push(listener);
@@ -171,21 +189,32 @@ async function hold(transport: WaySettings, seed: number): Promise<Record<string
         publishers.publish(nodes[node]?.runtime ?? "", ROOMS[room] ?? "");
       }
     }, TURN_MS);
+    traffic.adopt(turns, clearInterval);
+    traffic.adopt(setInterval(() => visitors.add(anyNode().url, anyNode().runtime), VISIT_EVERY_MS), clearInterval);
     const end = Date.now() + SECONDS * 1_000;
-    while (Date.now() < end) await disturb(nodes, (limit) => randomBelow(random, limit));
-    clearInterval(turns);
+    let isRedisDisturbed = engine !== undefined;
+    const redisFaults = engine?.disturb(end);
+    void Promise.allSettled([redisFaults]).then(() => isRedisDisturbed = false);
+    while (Date.now() < end || isRedisDisturbed) await disturb(nodes, (limit) => randomBelow(random, limit));
+    traffic.dispose();
+    const faults = await redisFaults;
+    await visitors.ended();
     const agree = async (): Promise<boolean> =>
       new Set(await Promise.all(nodes.map((node) => knowledge(node)))).size === 1;
     await until("all nodes to know the same members", agree, 60_000);
     await sleep(systemClock, ARRIVAL_MS);
-    return check(nodes, listeners, publishers);
+    const figures = check(nodes, [...listeners, ...visitors.listeners], publishers);
+    const heardByVisitors = visitors.listeners.reduce((sum, { received }) => sum + received.size, 0);
+    expect(heardByVisitors).toBeGreaterThan(0);
+    return { ...figures, visitors: visitors.listeners.length, heardByVisitors, ...faults };
   } catch (thrown) {
     // The timing of a run cannot be repeated, so the logs are the only evidence.
     const logs = nodes.map(({ runtime, log }) => `The log of node ${runtime}:\n${log}`);
     throw new Error([String(thrown), ...logs].join("\n"), { cause: thrown });
   } finally {
+    traffic.dispose();
     await publishers.stop();
-    await Promise.all(listeners.map((listener) => listener.stop()));
+    await Promise.all([...listeners, ...visitors.listeners].map((listener) => listener.stop()));
     await Promise.all(nodes.map((node) => node.end("SIGKILL")));
     rmSync(folder, { recursive: true });
   }
@@ -244,4 +273,21 @@ test.each(["ws", "redis by TCP", "rabbitmq by TCP"])(
     report(`rooms over ${name}`, { seed, seconds: SECONDS, ...await hold(transport, seed) });
   },
   (SECONDS + 240) * 1_000,
+);
+
+const ENGINE_WAYS: Record<string, readonly RedisFault[]> = {
+  "direct links": ["reshard", "flush", "kill"],
+  "links over Redis": ["reshard"],
+};
+
+test.each(Object.keys(ENGINE_WAYS))(
+  "with engine and %s, no subscriber that stays connected misses, repeats or reorders a publication",
+  async (name) => {
+    await using group = await startPatientRedisCluster();
+    const { url } = group, seed = firstSeed(1);
+    const transport: WaySettings = name === "direct links" ? {} : { transportType: "redis", redisConnectionString: url };
+    const engine: Engine = { url, disturb: (end) => disturbRedis(group, ENGINE_WAYS[name] ?? [], end) };
+    report(`rooms with engine and ${name}`, { seed, seconds: SECONDS, ...await hold(transport, seed, engine) });
+  },
+  (SECONDS + 480) * 1_000,
 );
