@@ -3,7 +3,7 @@ import process from "node:process";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { ClusterView, ConnectionInfo } from "../mod.ts";
 import type { Overview } from "../src/observe/contract.ts";
-import { bytesText, ratesOf, stateOf, versionOf } from "../src/observe/rates.ts";
+import { byNodeId, bytesText, ratesOf, stateOf, versionOf } from "../src/observe/rates.ts";
 import { type Api, part } from "./api.ts";
 import { EXIT, report, table, write } from "./terminal.ts";
 
@@ -23,7 +23,7 @@ export async function status(api: Api, options: { json?: boolean }): Promise<num
     ...node,
     version: versionOf(overview?.nodes.find(({ nodeId }) => nodeId === node.nodeId)?.report) ?? null,
   }));
-  const rows = nodes.map((node) => [
+  const rows = nodes.toSorted(byNodeId).map((node) => [
     node.nodeId,
     stateOf(node) + (node.nodeId === view.leaderId ? ", leader" : ""),
     node.connections,
@@ -62,7 +62,7 @@ export async function top(api: Api, options: { json?: boolean; count?: number })
       ...node,
       rates: ratesOf(earlier.get(node.nodeId), node.report),
     }));
-    const rows = nodes.map(({ report, rates, ...node }) => [
+    const rows = nodes.toSorted(byNodeId).map(({ report, rates, ...node }) => [
       node.nodeId,
       stateOf(node),
       node.connections,

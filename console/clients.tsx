@@ -109,6 +109,8 @@ export function Channels(): JSX.Element {
     <Card title="Channels">
       <Listing<{ channels: { name: string; members: number }[]; next: string | null }>
         path="channels"
+        // With `engine`, every node scans its channels for each page.
+        pauseMs={10_000}
         search="The beginning of a name"
         more={(prefix) => prefix && <span>Open {toChannel(prefix)}</span>}
         head={["Channel", "Members"]}

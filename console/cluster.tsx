@@ -1,7 +1,7 @@
 /** The view of the whole cluster. */
 import type { JSX } from "preact";
 import type { NodeOverview, Overview } from "../src/observe/contract.ts";
-import { bytesText, type Rates, ratesOf, stateOf, versionOf } from "../src/observe/rates.ts";
+import { byNodeId, bytesText, type Rates, ratesOf, stateOf, versionOf } from "../src/observe/rates.ts";
 import { part } from "./api.ts";
 import { Chart, colourOf } from "./chart.tsx";
 import { Consumers } from "./consumers.tsx";
@@ -23,7 +23,7 @@ export function withMoment(moments: readonly Moment[], { nodes }: Overview): Mom
     ...node,
     rates: ratesOf(before?.get(node.nodeId)?.report, node.report),
   }))
-    .sort((one, other) => one.nodeId.localeCompare(other.nodeId, "en", { numeric: true }));
+    .sort(byNodeId);
   // The links are most of a report, and only the last two are needed.
   const earlier = moments.slice(1 - MOMENTS_MAX).map((moment, at, all) =>
     at === all.length - 2 ? withoutLinks(moment) : moment

@@ -8,6 +8,8 @@ import { ask, type Loaded, part, usePolled } from "./api.ts";
 export const Right = createContext<Overview["right"]>("read");
 
 const TEXT_MAX = 2_000;
+/** A search may make every node scan its names, so it waits for a pause in the typing. */
+const TYPING_MS = 250;
 
 export const count = (value: number | undefined): string =>
   value === undefined ? "–" : Math.round(value).toLocaleString("en");
@@ -89,7 +91,11 @@ export function Listing<Page extends { next: string | null }>(
     })}`,
     props.pauseMs ?? 3_000,
   );
-  const next = loaded.answer?.next;
+  const next = loaded.answer?.next, typing = useRef<ReturnType<typeof setTimeout> | undefined>(undefined);
+  const search = (text: string): void => {
+    clearTimeout(typing.current);
+    typing.current = setTimeout(() => (setPrefix(text), setAfters([""])), TYPING_MS);
+  };
   return (
     <>
       <div class="row">
@@ -97,7 +103,7 @@ export function Listing<Page extends { next: string | null }>(
           type="search"
           aria-label={props.search}
           placeholder={props.search}
-          onInput={({ currentTarget }) => (setPrefix(currentTarget.value.trim()), setAfters([""]))}
+          onInput={({ currentTarget }) => search(currentTarget.value.trim())}
         />
         {props.more?.(prefix)}
       </div>

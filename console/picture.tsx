@@ -12,13 +12,26 @@ const FAST_MS = 10;
 const SLOW_MS = 100;
 /** With more nodes, there is no room for the labels of links. */
 const LABELLED_MAX = 5;
+/** With more nodes, level names would overlap, so they point away from the centre. */
+const LEVEL_NAMES_MAX = 10;
+const NAME_CHARS = { level: 16, radial: 8 };
+
+/** Places a text `gap` beyond the point (x, y), as seen from the centre, and never upside down. */
+function outwards(x: number, y: number, gap: number): JSX.SVGAttributes<SVGTextElement> {
+  return {
+    transform: `rotate(${Math.atan(y / x) * 180 / Math.PI}) translate(${x < 0 ? -gap : gap} 3)`,
+    style: { textAnchor: x < 0 ? "end" : "start" },
+  };
+}
 
 export function Picture(
   { leaderId, now, before }: { leaderId: string | null; now?: Moment; before?: Moment },
 ): JSX.Element {
   const nodes = [...now?.nodes.values() ?? []],
-    radius = Math.min(34, 330 / nodes.length),
-    ring = nodes.length > 1 ? 165 - radius : 0;
+    isRadial = nodes.length > LEVEL_NAMES_MAX,
+    radius = isRadial ? Math.min(14, 270 / nodes.length) : Math.min(34, 330 / nodes.length),
+    ring = nodes.length > 1 ? (isRadial ? 140 : 165) - radius : 0,
+    nameChars = NAME_CHARS[isRadial ? "radial" : "level"];
   const places = new Map(nodes.map(({ nodeId }, at) => {
     const angle = 2 * Math.PI * at / nodes.length - (nodes.length === 2 ? Math.PI : Math.PI / 2);
     return [nodeId, {
@@ -95,7 +108,7 @@ export function Picture(
         ))}
       {nodes.map((node, at) => {
         const { x = 0, y = 0 } = places.get(node.nodeId) ?? {},
-          name = node.nodeId.length > 16 ? `…${node.nodeId.slice(-15)}` : node.nodeId;
+          name = node.nodeId.length > nameChars ? `…${node.nodeId.slice(1 - nameChars)}` : node.nodeId;
         return (
           <g key={node.nodeId} class={`node ${stateOf(node)}`} transform={`translate(${x} ${y})`}>
             <title>{node.nodeId}: {stateOf(node)}, {count(node.connections)} connections</title>
@@ -103,7 +116,10 @@ export function Picture(
             {radius > 20 && (
               <text class="number" y={5}>{node.status === "down" ? "gone" : count(node.connections)}</text>
             )}
-            <text y={y < 0 ? -radius - 7 : radius + 15}>{node.nodeId === leaderId && "★ "}{name}</text>
+            <text {...isRadial ? outwards(x, y, radius + 5) : { y: y < 0 ? -radius - 7 : radius + 15 }}>
+              {node.nodeId === leaderId && "★ "}
+              {name}
+            </text>
           </g>
         );
       })}

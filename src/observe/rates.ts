@@ -18,6 +18,11 @@ export function ratesOf(before: NodeReport | null | undefined, now: NodeReport |
   };
 }
 
+/** Orders nodes by name, with `node-2` before `node-10`. */
+export function byNodeId(one: { readonly nodeId: string }, other: { readonly nodeId: string }): number {
+  return one.nodeId.localeCompare(other.nodeId, "en", { numeric: true });
+}
+
 export function stateOf({ status, draining, connections }: Omit<NodeOverview, "report" | "problem">): string {
   if (status !== "up") return status === "down" ? "gone" : "silent";
   return !draining ? "serving" : connections > 0 ? "draining" : "drained";

@@ -145,6 +145,23 @@ describe.skipIf(withoutBrowser)("the console", () => {
     await page.getByText("Start it again").waitFor();
   }, PATIENCE_MS);
 
+  test("with 30 nodes, nothing covers a name in the picture, and the table hides no row", async () => {
+    const overview = JSON.parse(await three.ask(0, "/api/overview"));
+    const nodes = Array.from({ length: 30 }, (_, at) => ({ ...overview.nodes[0], nodeId: `flotilla-7d9f8b6c5-${at}` }));
+    await page.route("**/api/overview", (route) => route.fulfill({ json: { ...overview, nodes } }));
+    await page.getByText("30 of 30").waitFor();
+    await page.getByRole("img").scrollIntoViewIfNeeded();
+    const covered = await page.locator(".node text").evaluateAll((names) =>
+      names.filter((name) => {
+        const { x, y, width, height } = name.getBoundingClientRect();
+        return document.elementFromPoint(x + width / 2, y + height / 2) !== name;
+      }).map((name) => name.textContent)
+    );
+    const hiddenPixels = await page.getByRole("region", { name: "Nodes" }).getByRole("table")
+      .evaluate((table) => table.offsetHeight - table.parentElement.offsetHeight);
+    expect({ covered, hiddenPixels }).toEqual({ covered: [], hiddenPixels: 0 });
+  }, PATIENCE_MS);
+
   test("it fits a phone, breaks no rule of its policy, and puts the token in no URL or log", async () => {
     await page.setViewportSize({ width: 360, height: 740 });
     await page.waitForFunction(() => document.documentElement.scrollWidth <= 360);
