@@ -138,7 +138,9 @@ export const scenarios = {
   },
   rooms: {
     claim:
-      "While nodes are killed, paused, cut off and restarted, no subscriber that stays connected misses, repeats or reorders a publication, and afterwards all nodes know the same members. ROOMS_SECONDS=400 is the full length for each transport.",
+      "While nodes are killed, paused, cut off and restarted, no subscriber that stays connected misses, repeats or reorders a publication, and afterwards all nodes know the same members. " +
+      "This also holds with engine while its Redis Cluster is resharded and, with direct links, a master is flushed or killed. " +
+      "ROOMS_SECONDS=400 is the full length for each of the five ways.",
     files: [
       "test/channel/model.test.ts",
       "test/channel/presence_model.test.ts",
@@ -193,8 +195,9 @@ export const scenarios = {
   },
   engine: {
     claim:
-      "With one Redis and with a Redis Cluster, nameless nodes go from 1 to 5 to 0 to 2, and a master is killed. " +
-      "Each acknowledged publication arrives once and in order, clients hear of a gap only after a master has changed, and tokens never go back.",
+      "With one Redis and with a Redis Cluster, nameless nodes go from 1 to 5 to 0 to 2, and a master is killed. The Redis Cluster is also resharded. " +
+      "Each acknowledged publication arrives once and in order, clients hear of a gap only after their room's master has changed, and tokens never go back. " +
+      "After each step, every node reaches each connection, user and room without history.",
     files: ["test/engine/processes.verify.ts"],
   },
   backends: {

@@ -12,7 +12,10 @@ const MAIN = `${ROOT}/cli/main.ts`;
 export const WAIT_MS = 60_000;
 
 export async function clientOf(sub, origins) {
-  const token = await new SignJWT({ sub, channels: { "room:*": ["subscribe", "publish"] } })
+  const token = await new SignJWT({
+    sub,
+    channels: { "room:*": ["subscribe", "publish"], "plain:*": ["subscribe"] },
+  })
     .setProtectedHeader({ alg: "HS256" }).sign(new TextEncoder().encode(SECRET));
   return await connect(origins.map((origin) => `${origin}/ws?token=${token}`), {
     logger: silentLogger,

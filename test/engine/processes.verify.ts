@@ -5,17 +5,21 @@ import { stateSpace } from "../../src/engine/script.ts";
 import { bucketOf, bucketPrefix } from "../../src/log/redis/keys.ts";
 import { emptyFolder, shareNodeModules } from "../support/getting.ts";
 import { report } from "../support/measure.ts";
-import { askRedis, startRedis, startRedisCluster } from "../support/redis.ts";
+import { askRedis, reshard, startPatientRedisCluster, startRedis } from "../support/redis.ts";
 import { ROOT } from "../support/runtimes.ts";
 import { until } from "../support/until.ts";
 import { Chat, ROOMS } from "./chat.ts";
 import { EngineFleet, WAIT_MS } from "./fleet.ts";
+import { Probes } from "./probes.ts";
 import { Site } from "./site.ts";
 
 async function chatIn(fleet) {
-  const chat = new Chat((path) => fleet.http(fleet.running[0], path));
-  for (const name of ["ann", "bob", "cat"]) await chat.join(await fleet.client(name));
-  return chat;
+  const chat = new Chat((path) => fleet.http(fleet.running[0], path)), probes = new Probes(fleet);
+  for (const name of ["ann", "bob", "cat"]) {
+    const client = await fleet.client(name);
+    await Promise.all([chat.join(client), probes.join(client, name)]);
+  }
+  return { during: (step, options) => probes.during(() => chat.during(step, options)) };
 }
 
 /** Takes leases during `step`, as a new guest that knows no earlier token. */
@@ -56,11 +60,9 @@ const SERVERS = {
     };
   },
   async "a Redis Cluster"(held) {
-    const group = held.use(await startRedisCluster()),
+    const group = held.use(await startPatientRedisCluster()),
       urls = group.servers.map(({ url }) => url),
       doomedRooms = [];
-    // Busy processes would otherwise cause failovers that the test has not asked for.
-    for (const url of urls) await askRedis(url, "CONFIG", "SET", "cluster-node-timeout", "3000");
     const master = await group.masterOf(stateSpace("flotilla").prefix);
     for (const room of ROOMS) {
       if (await group.masterOf(bucketPrefix("flotilla", bucketOf(`/channels/${room}`))) === master) {
@@ -71,7 +73,6 @@ const SERVERS = {
       await askRedis(master.url, "ACL", "SETUSER", "default", "-psync", "-sync");
       await askRedis(master.url, "CLIENT", "KILL", "TYPE", "replica");
     };
-    const url = `redis://${urls.map((each) => new URL(each).host).join()}`;
     const replace = async () => {
       for (const { url } of group.servers) {
         const isMaster = async () => (await askRedis(url, "ROLE"))[0] === "master";
@@ -80,7 +81,15 @@ const SERVERS = {
         return await until("the failover", isMaster, WAIT_MS);
       }
     };
-    return { url, urls, replace, stopSaving, kill: () => group.kill(master), doomedRooms };
+    return {
+      url: group.url,
+      urls,
+      replace,
+      stopSaving,
+      kill: () => group.kill(master),
+      reshard: () => reshard(group, stateSpace("flotilla").prefix),
+      doomedRooms,
+    };
   },
 };
 
@@ -138,6 +147,16 @@ test.each(Object.keys(SERVERS))("nodes come and go, and a master is killed, on %
     { mayLose: () => true },
   );
   expect(orderly).toMatchObject({ lost: 0 });
+  if (redis.reshard) {
+    // A history that moves has a new master, so its subscribers hear of a possible gap.
+    let moved;
+    const hasMoved = (part) => moved.some((key) => key.includes(part));
+    const resharded = await during("a quarter of the slots moves", async () => {
+      moved = await redis.reshard();
+      expect([":index:{", "{state}", "/channels/room:"].filter((part) => !hasMoved(part))).toEqual([]);
+    }, { mayLose: (room) => hasMoved(`/channels/${room}`) });
+    expect(resharded).toMatchObject({ lost: 0 });
+  }
   await during("a deploy afterwards", async () => {
     for (const old of fleet.running) await fleet.start(1).then(() => fleet.stop([old]));
   });

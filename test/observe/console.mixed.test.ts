@@ -147,7 +147,10 @@ describe.skipIf(withoutBrowser)("the console", () => {
 
   test("with 30 nodes, nothing covers a name in the picture, and the table hides no row", async () => {
     const overview = JSON.parse(await three.ask(0, "/api/overview"));
-    const nodes = Array.from({ length: 30 }, (_, at) => ({ ...overview.nodes[0], nodeId: `flotilla-7d9f8b6c5-${at}` }));
+    const nodes = Array.from(
+      { length: 30 },
+      (_, at) => ({ ...overview.nodes[0], nodeId: `flotilla-7d9f8b6c5-${at}` }),
+    );
     await page.route("**/api/overview", (route) => route.fulfill({ json: { ...overview, nodes } }));
     await page.getByText("30 of 30").waitFor();
     await page.getByRole("img").scrollIntoViewIfNeeded();

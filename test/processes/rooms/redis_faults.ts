@@ -30,7 +30,11 @@ export async function disturbRedis(
 ): Promise<Record<string, number>> {
   const counts: Record<string, number> = {};
   // The master that takes over has no replica, so only one is killed.
-  for (let round = faults; round === faults || Date.now() < end; round = round.filter((each) => each !== "kill")) {
+  for (
+    let round = faults;
+    round === faults || Date.now() < end;
+    round = round.filter((each) => each !== "kill")
+  ) {
     for (const fault of round) {
       await sleep(PAUSE_MS);
       await FAULTS[fault](group);

@@ -190,7 +190,10 @@ async function hold(transport: WaySettings, seed: number, engine?: Engine): Prom
       }
     }, TURN_MS);
     traffic.adopt(turns, clearInterval);
-    traffic.adopt(setInterval(() => visitors.add(anyNode().url, anyNode().runtime), VISIT_EVERY_MS), clearInterval);
+    traffic.adopt(
+      setInterval(() => visitors.add(anyNode().url, anyNode().runtime), VISIT_EVERY_MS),
+      clearInterval,
+    );
     const end = Date.now() + SECONDS * 1_000;
     let isRedisDisturbed = engine !== undefined;
     const redisFaults = engine?.disturb(end);
@@ -285,9 +288,15 @@ test.each(Object.keys(ENGINE_WAYS))(
   async (name) => {
     await using group = await startPatientRedisCluster();
     const { url } = group, seed = firstSeed(1);
-    const transport: WaySettings = name === "direct links" ? {} : { transportType: "redis", redisConnectionString: url };
+    const transport: WaySettings = name === "direct links"
+      ? {}
+      : { transportType: "redis", redisConnectionString: url };
     const engine: Engine = { url, disturb: (end) => disturbRedis(group, ENGINE_WAYS[name] ?? [], end) };
-    report(`rooms with engine and ${name}`, { seed, seconds: SECONDS, ...await hold(transport, seed, engine) });
+    report(`rooms with engine and ${name}`, {
+      seed,
+      seconds: SECONDS,
+      ...await hold(transport, seed, engine),
+    });
   },
   (SECONDS + 480) * 1_000,
 );
