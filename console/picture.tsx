@@ -17,7 +17,7 @@ const LEVEL_NAMES_MAX = 10;
 const NAME_CHARS = { level: 16, radial: 8 };
 
 /** Places a text `gap` beyond the point (x, y), as seen from the centre, and never upside down. */
-function outwards(x: number, y: number, gap: number): JSX.SVGAttributes<SVGTextElement> {
+function outwards(x: number, y: number, gap: number): JSX.IntrinsicElements["text"] {
   return {
     transform: `rotate(${Math.atan(y / x) * 180 / Math.PI}) translate(${x < 0 ? -gap : gap} 3)`,
     style: { textAnchor: x < 0 ? "end" : "start" },
