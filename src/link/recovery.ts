@@ -136,7 +136,7 @@ export class Recovery {
         this.#congestion?.acknowledged(packet.bytes, packet.sentAt);
         if (packet.number === largest && !this.#handler.wasPaused(packet.sentAt, now)) {
           const rttMs = Math.max(0, now - packet.sentAt - delayMs);
-          this.#rtt.sample(rttMs);
+          this.#rtt.sample(rttMs, now);
           this.#queueLimit.sample(packet.inFlightBytes, rttMs);
         }
         packet.onAcknowledged?.(now - packet.sentAt);

@@ -3,10 +3,13 @@ export class RttEstimator {
   #smoothed: number | undefined;
   #variation = 0;
   #latest = 0;
+  #sampledAt = 0;
 
-  sample(rttMs: number): void {
+  sample(rttMs: number, now: number): void {
+    const isOutdated = now - this.#sampledAt >= OUTDATED_RTT_MS;
     this.#latest = rttMs;
-    if (this.#smoothed === undefined) {
+    this.#sampledAt = now;
+    if (this.#smoothed === undefined || isOutdated) {
       this.#smoothed = rttMs;
       this.#variation = rttMs / 2;
       return;
@@ -46,3 +49,5 @@ export class RttEstimator {
  */
 const INITIAL_RTT_MS = 100;
 const GRANULARITY_MS = 1;
+/** An older estimate is replaced. A quiet link has so few samples that it would show a past load for minutes. */
+const OUTDATED_RTT_MS = 10_000;

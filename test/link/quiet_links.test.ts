@@ -251,3 +251,14 @@ test("all nodes of a large cluster and its guests notice the crash of a node or 
   }
   await sim.stop();
 });
+
+test("the latency of quiet links recovers from a slow time within one rotation", async () => {
+  const sim = new SimCluster(1);
+  sim.hub.setFaults({ latencyMs: 200 });
+  while (sim.nodes.length < 12) await sim.node(`n${sim.nodes.length}`);
+  await sim.clock.advance(10_000);
+  sim.hub.setFaults({ latencyMs: 1 });
+  await sim.clock.advance(50_000);
+  expect(Math.max(...sim.nodes[0].cluster.view().nodes.map(({ latencyMs }) => latencyMs))).toBeLessThan(50);
+  await sim.stop();
+});
