@@ -4,7 +4,7 @@ import { until } from "../../test/support/until.ts";
 import { cpuMsOf } from "../support/programs.ts";
 import { cpuMsOfAll } from "../support/worker.ts";
 import { Clients, ROOM_SIZE } from "./clients.ts";
-import { type Kind, listsNodes } from "./contract.ts";
+import type { Kind } from "./contract.ts";
 import { type Servers, startServers } from "./servers.ts";
 
 export const VISITS_PER_SECOND = 50;
@@ -13,7 +13,7 @@ export const STAY_MS = 1_000;
 /** The window of the visits ends so long after the last close, and the idle window begins so long after it. */
 export const AFTER_VISITS_MS = { cleanup: 3_000, idle: 12_000 };
 export const IDLE_MS = 10_000;
-/** In their first minute, nodes often dial each listed address again, to find further nodes behind it. */
+/** In its first minute, a process collects the garbage of its start, and a node often dials its listed addresses again. */
 const JOIN_MS = 45_000;
 const SETTLE_MS = 1_000;
 const DELIVERY_MS_MAX = 20_000;
@@ -50,7 +50,7 @@ export async function measureCosts(kind: Kind, nodes: number, visits: number): P
   };
   await paced(visits, VISITS_PER_SECOND, (number) => clients.connect(number));
   await sleep(SETTLE_MS);
-  if (listsNodes(kind) && nodes > 3) await sleep(Math.max(startedAt + JOIN_MS - performance.now(), 0));
+  await sleep(Math.max(startedAt + JOIN_MS - performance.now(), 0));
   // The first round warms the servers up.
   await publish();
   const publishing = await usageDuring(servers, publish);

@@ -4,7 +4,7 @@
  *   --kinds LIST        mesh, engine, engine-direct or socket.io (default: all)
  *   --parts LIST        time or memory (default: both)
  *   --nodes LIST        for the time: numbers of nodes, from 2 to 30 (default: 2,20)
- *   --visits N          for the time: an even number (default: 400)
+ *   --visits N          for the time: an even number (default: 800)
  *   --clients N         for the memory: the other node's connections (default: 20000)
  * A run with any option saves no results.
  */
@@ -27,7 +27,7 @@ const { values } = parseArgs({
     kinds: { type: "string", default: KINDS.join() },
     parts: { type: "string", default: PARTS.join() },
     nodes: { type: "string", default: "2,20" },
-    visits: { type: "string", default: "400" },
+    visits: { type: "string", default: "800" },
     clients: { type: "string", default: "20000" },
   },
 });

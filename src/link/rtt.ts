@@ -6,16 +6,16 @@ export class RttEstimator {
   #sampledAt = 0;
 
   sample(rttMs: number, now: number): void {
-    const isOutdated = now - this.#sampledAt >= OUTDATED_RTT_MS;
+    const share = (now - this.#sampledAt) / OUTDATED_RTT_MS, weight = Math.max(share, 0.125);
     this.#latest = rttMs;
     this.#sampledAt = now;
-    if (this.#smoothed === undefined || isOutdated) {
+    if (this.#smoothed === undefined || share >= 1) {
       this.#smoothed = rttMs;
       this.#variation = rttMs / 2;
       return;
     }
     this.#variation = 0.75 * this.#variation + 0.25 * Math.abs(this.#smoothed - rttMs);
-    this.#smoothed = 0.875 * this.#smoothed + 0.125 * rttMs;
+    this.#smoothed = (1 - weight) * this.#smoothed + weight * rttMs;
   }
 
   /** The smoothed round-trip time. Undefined before the first sample. */
@@ -49,5 +49,5 @@ export class RttEstimator {
  */
 const INITIAL_RTT_MS = 100;
 const GRANULARITY_MS = 1;
-/** An older estimate is replaced. A quiet link has so few samples that it would show a past load for minutes. */
+/** An estimate fades out within this time. A quiet link has so few samples that it would otherwise show a past load for minutes. */
 const OUTDATED_RTT_MS = 10_000;
