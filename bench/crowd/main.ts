@@ -5,7 +5,7 @@
  *   --nodes N           from 2 to 30 (default: 8)
  *   --hold SECONDS      waits before the kill, and prints the URL and the token of the console
  *   --profile FOLDER    prints where the first node spends its time
- * A run with any option saves no results.
+ * A run with any option but --hold saves no results.
  */
 import { loadavg } from "node:os";
 import process from "node:process";
@@ -109,7 +109,7 @@ for (const failure of new Set(outcome.failures)) console.log(`a publication has 
 for (const close of new Set(outcome.disconnects)) console.log(`a client has lost its connection: ${close}`);
 if (values.profile !== undefined) printProfiles(values.profile, NAME);
 console.log(`\n${paper}`);
-if (process.argv.length === 2) {
+if (process.argv.length === (values.hold === undefined ? 2 : 4)) {
   writeResults(NAME, { ...source, loadBefore, clients, nodes, ...outcome });
   writeSection(NAME, paper);
 }
