@@ -1,4 +1,5 @@
 /** Counts what each kind of event costs a cluster in memory, in virtual time. */
+import { Replication } from "../../src/replica/replication.ts";
 import { MemoryIndex } from "../../test/support/memory_index.ts";
 import { SimCluster, type SimClusterNode } from "../../test/support/sim_cluster.ts";
 
@@ -23,7 +24,7 @@ export interface Counted {
 }
 
 /** Pings are counted apart, because other packets would take their place. */
-const SILENT = { pingIntervalMs: 600_000, peerTimeoutMs: 3_000_000, directoryHeartbeatMs: 600_000 };
+const SILENT = { pingIntervalMs: 600_000, peerTimeoutMs: 3_000_000 };
 const IDLE_SECONDS = 20;
 
 async function started(size: number, hasIndex: boolean, options: object): Promise<SimCluster> {
@@ -49,7 +50,11 @@ async function idlePackets(size: number, hasIndex: boolean): Promise<number> {
 }
 
 export async function count(size: number, hasIndex: boolean): Promise<Counted> {
+  // No option turns the digests of the tables off, which count as idle packets too.
+  const { start } = Replication.prototype;
+  Replication.prototype.start = () => {};
   const sim = await started(size, hasIndex, SILENT), { clock, index } = sim;
+  Replication.prototype.start = start;
   const nodeOf = (round: number, place: number): SimClusterNode =>
     sim.nodes[(round + place) % size] as SimClusterNode;
   const total = (): Cost => ({ packets: packetsOf(sim), steps: index?.steps ?? 0 });

@@ -43,6 +43,7 @@ export class Circles {
   /** The circles without a hold. They are looked at when the lease is renewed, so that they need no timer. */
   readonly #followed = new Set<Circle>();
   readonly #reads = new RecentReads(FOLLOWING_MS);
+  #seeking = 0;
   #hasStopped = false;
 
   /** Must run before the links start, and before the services of the tables register. */
@@ -105,6 +106,11 @@ export class Circles {
   /** See `IndexStats`. */
   stats(): { readonly names: number; readonly followed: number; readonly isFilled: boolean } {
     return { names: this.#circles.size, followed: this.#followed.size, isFilled: this.#enrolment.isFilled };
+  }
+
+  /** Whether a call of `seek()` has not resolved yet. */
+  get isSeeking(): boolean {
+    return this.#seeking > 0;
   }
 
   /** The peers that do not send their whole tables. */
@@ -181,8 +187,10 @@ export class Circles {
     if (loaded === undefined) return undefined;
     const { promise, resolve } = circle.sought = Promise.withResolvers();
     this.#hold(circle);
+    this.#seeking++;
     void loaded.then(() => resolve());
     void promise.then(() => {
+      this.#seeking--;
       circle.sought = undefined;
       this.#keep(circle);
       this.#release(circle);

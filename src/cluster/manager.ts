@@ -707,7 +707,8 @@ export class ClusterManager implements Cluster, AsyncDisposable {
     if (this.#state === "running") this.#state = "leaving";
     if (!settings.force) raft?.beginToStop?.();
     const report = await this.#drain.run(settings, true);
-    if (this.#channels.isFinding) await this.#drain.awaitCondition(() => !this.#channels.isFinding);
+    const hasFoundAll = (): boolean => !this.#channels.isFinding && directory.circles?.isSeeking !== true;
+    if (!hasFoundAll()) await this.#drain.awaitCondition(hasFoundAll);
     if (!this.#consumers.leave()) await this.#drain.awaitCondition(() => this.#consumers.leave());
     this.#consumers.stop();
     if (!this.#logs.leave()) await this.#drain.awaitCondition(() => this.#logs.leave());

@@ -97,6 +97,16 @@ test("publications keep their order behind a slow index, wait briefly for a hang
   expect(bob.received).toEqual(["cold:1", "known", "cold:2", "cold:3", "last"]);
 });
 
+test("a shutdown sends the messages that still wait for the index", async () => {
+  await using it = await world();
+  const { sim, index, a, b } = it, bob = b.connect("bob");
+  await sim.clock.advance(100);
+  index.delayMs = () => 100;
+  void a.cluster.routeText("bob", "last");
+  await sim.settle(a.cluster.shutdown());
+  expect(bob.received).toEqual(["last"]);
+});
+
 test("a long message to thousands of connections that were never used travels a few times, in order", async () => {
   await using it = await world();
   const { sim, a, b } = it,

@@ -33,8 +33,11 @@ describe("a stream to several connections", () => {
     const routes = new Map([["stays", route(0)], ["moves", route(1)], ["vanishes", route(2)]]);
     const directory = {
       lookup: (id: string): Route | undefined => routes.get(id),
-      resolve: (_id: string, signal?: AbortSignal): Promise<undefined> =>
-        new Promise((resolve) => signal?.addEventListener("abort", () => resolve(undefined))),
+      // The new route is only found at the deadline.
+      resolve: (id: string, signal?: AbortSignal): Promise<Route | undefined> =>
+        new Promise((resolve) =>
+          signal?.addEventListener("abort", () => resolve(id === "moves" ? route(3) : undefined))
+        ),
     };
     const options = { ...STREAM_DEFAULTS, deliveryTimeoutMs: 1_000 };
     const node = {
@@ -47,7 +50,7 @@ describe("a stream to several connections", () => {
     };
     const call = new StreamCall(node, [...routes.keys()], {});
     const opening = call.open();
-    routes.set("moves", route(3));
+    routes.delete("moves");
     routes.delete("vanishes");
     await clock.advance(1_000);
     await opening;

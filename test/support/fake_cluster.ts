@@ -135,6 +135,7 @@ export class FakeCluster implements ServedCluster {
       beforeStop() {},
       isolateRequests() {},
       channels: {
+        expect: () => undefined,
         subscribe: withoutChannels,
         watchSteps: () => 0,
         presenceSteps: () => 0,
