@@ -12,14 +12,13 @@ import process from "node:process";
 import { parseArgs } from "node:util";
 import { RUNTIMES } from "../../test/support/runtimes.ts";
 import { namesAmong, runtimesNamed, wholeNumber } from "../support/arguments.ts";
-import { markdownTable, medianOf, medianRatio, met } from "../support/numbers.ts";
+import { markdownTable, medianOf, medianRatio } from "../support/numbers.ts";
 import { versionOf } from "../support/programs.ts";
 import { provenance, ranOn, writeResults, writeSection } from "../support/results.ts";
 import { printProfiles } from "../support/start.ts";
 import { ENTRY_BYTES, type Result, type Round, runTrial, WRITERS } from "./trial.ts";
 
 const NAME = "appends";
-const AIM = 0.5;
 
 const { values } = parseArgs({
   options: {
@@ -60,7 +59,7 @@ Beside them, the same writers call \`XADD\` through node-redis, on the same runt
 - *µs* is the processor time per append of all processes, including the writers and Redis.
 
 The contenders take turns. The table shows the median of ${roundsWanted} rounds; ratios compare rounds that ran one after
-the other. The aim is ${AIM} of Redis.
+the other.
 
 ${markdownTable(speedHead, results.flatMap(speedRowsOf), 3)}
 
@@ -86,7 +85,7 @@ function speedRowsOf({ storage, runtime, rounds }: Result): string[][] {
       placement,
       ...[flotilla, redis].map((own) => `${Math.round(medianOf(own, speed) / 100) * 100}`),
       ...[flotilla, redis].map((own) => medianOf(own, ({ cpuUs }) => cpuUs).toFixed(1)),
-      `${ratio.toFixed(2)}, ${met(ratio >= AIM)}`,
+      ratio.toFixed(2),
     ];
   });
 }

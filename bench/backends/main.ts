@@ -16,15 +16,13 @@ import { flotillaOn } from "../chat/contenders.ts";
 import { SCENARIOS } from "../chat/contract.ts";
 import { type Plan, race, type Round } from "../chat/trial.ts";
 import { namesAmong, wholeNumber } from "../support/arguments.ts";
-import { markdownTable, medianOf, medianRatio, met } from "../support/numbers.ts";
+import { markdownTable, medianOf, medianRatio } from "../support/numbers.ts";
 import { versionOf } from "../support/programs.ts";
 import { provenance, ranOn, writeResults, writeSection } from "../support/results.ts";
 import { printProfiles } from "../support/start.ts";
 import { ROOMS, timeBatches } from "./batch.ts";
 
 const NAME = "backends";
-const CHAT_AIM = 0.8;
-const BATCH_AIM = 20;
 const SETUPS = ["node+embedded", "bun+embedded", "node+redis"];
 
 const { values } = parseArgs({
@@ -64,7 +62,7 @@ for (const setup of setups) {
       scenario,
       `${Math.round(medianOf(own, speed) / 100) * 100}`,
       ...[without, own].map((rounds) => medianOf(rounds, ({ cpuUs }) => cpuUs).toFixed(2)),
-      `${ratio.toFixed(2)}, ${met(ratio >= CHAT_AIM)}`,
+      ratio.toFixed(2),
     ]);
   }
   for (const withKeys of parts.includes("batch") ? [false, true] : []) {
@@ -79,7 +77,7 @@ for (const setup of setups) {
       `${Math.round(1_000 * ROOMS / medianOf(rounds, ({ batchMs }) => batchMs) / 100) * 100}`,
       medianOf(rounds, ({ requestsMs }) => requestsMs).toFixed(0),
       medianOf(rounds, ({ batchMs }) => batchMs).toFixed(1),
-      `${ratio.toFixed(1)}, ${met(ratio >= BATCH_AIM)}`,
+      ratio.toFixed(1),
     ]);
   }
 }
@@ -88,7 +86,7 @@ const paper = `## Backends
 
 The [chat race](chat.md) with plain clients and a history, with and without a consumer of all messages. Its handler does nothing, and runs
 on one of the two servers. The contenders take turns; the table shows the median of ${plan.rounds} rounds. *µs* is the processor
-time per delivery of both servers and Redis. The aim is ${CHAT_AIM} of the speed without a consumer.
+time per delivery of both servers and Redis.
 
 ${
   markdownTable(
@@ -99,7 +97,7 @@ ${
 }
 
 A backend publishes 200 bytes in each of ${ROOMS} rooms with history: in requests that follow each other on one open
-connection over loopback, and in one batch. The aim is ${BATCH_AIM} times the speed of the requests.
+connection over loopback, and in one batch.
 
 ${
   markdownTable(

@@ -19,7 +19,7 @@ import type { Setup } from "../messages/contract.ts";
 import { type Plan, Trial } from "../messages/trial.ts";
 import { runtimesNamed, wholeNumber } from "../support/arguments.ts";
 import { provenance, ranOn, readResults, writeResults, writeSection } from "../support/results.ts";
-import { aims, type BrokerResult, type BrokerRound, table } from "./summary.ts";
+import { type BrokerResult, type BrokerRound, table } from "./summary.ts";
 
 const NAME = "brokers";
 const PLAN: Plan = {
@@ -66,7 +66,6 @@ for (const runtime of runtimesNamed("--runtimes", values.runtimes)) {
   writeResults(NAME, [...results.values()]);
   writeSection(NAME, paper([...results.values()]));
 }
-for (const line of aims([...results.values()])) say(line);
 if (!isWhole) say("the results were not saved, because not all contenders ran");
 await http.close();
 
@@ -114,8 +113,6 @@ The contenders take turns. The table shows the median of all rounds; ratios comp
 the other.
 
 ${table(all)}
-
-${aims(all).map((line) => `- ${line}`).join("\n")}
 
 ${runs.join("\n")}`;
 }

@@ -1,4 +1,4 @@
-/** Summarizes the results as a table, and compares them with the performance targets. */
+/** Summarizes the results as a table. */
 import type { Runtime } from "../../test/support/runtimes.ts";
 import type { Round } from "../messages/trial.ts";
 import { median, rounded } from "../support/numbers.ts";
@@ -15,12 +15,6 @@ export interface BrokerResult extends Provenance {
   readonly rounds: Readonly<Record<string, readonly BrokerRound[]>>;
 }
 
-/**
- * A contender meets its target if it reaches this fraction of the throughput of plain publish/subscribe, or
- * `SOCKET_IO_TIMES` times the throughput of Socket.IO.
- */
-const RAW_SHARE = 0.8;
-const SOCKET_IO_TIMES = 5;
 const SOCKET_IO = "socket.io redis";
 /** Maps each benchmarked setup to its baseline, which is plain ("raw") publish/subscribe through a broker. */
 const RAW: Readonly<Record<string, string>> = {
@@ -33,11 +27,6 @@ const RAW: Readonly<Record<string, string>> = {
   "rabbitmq by WebSocket": "raw rabbitmq",
   "hybrid": "raw rabbitmq",
 };
-/**
- * The contenders whose throughput is checked against a target. Those that reach the broker through an HTTP or
- * WebSocket gateway have no target, because the gateway limits their speed.
- */
-const AIMED: readonly string[] = ["redis", "redis unsealed", "rabbitmq", "hybrid"];
 
 const HEAD = [
   "runtime",
@@ -90,21 +79,4 @@ function ratio(own: readonly BrokerRound[], other: readonly BrokerRound[] = []):
 
 function show(value: number, digits: number): string {
   return Number.isNaN(value) ? "–" : rounded(value, digits).toFixed(digits);
-}
-
-/** Returns one line for each aim: the measured value, the aim, and whether it was met. */
-export function aims(results: readonly BrokerResult[]): string[] {
-  return results.flatMap(({ runtime, rounds }) =>
-    AIMED.flatMap((name) => {
-      const raw = rounds[RAW[name] ?? ""];
-      const reached = ratio(rounds[name] ?? [], raw);
-      if (Number.isNaN(reached)) return [];
-      const socketIo = ratio(rounds[SOCKET_IO] ?? [], raw);
-      const aim = Math.min(RAW_SHARE, Number.isNaN(socketIo) ? Infinity : SOCKET_IO_TIMES * socketIo);
-      const met = reached >= aim ? "met" : "missed";
-      return [
-        `${runtime}: ${name} ${show(reached, 2)} × the raw throughput, aim at least ${show(aim, 2)}: ${met}`,
-      ];
-    })
-  );
 }

@@ -89,7 +89,7 @@ class Client {
   }
 
   publish(stamp: string): void {
-    const message = `${this.room.name}${MARK}${stamp}`.padEnd(scenario.messageBytes ?? MESSAGE_BYTES, "x");
+    const message = `${this.room.name}${MARK}${stamp}`.padEnd(MESSAGE_BYTES, "x");
     this.#socket?.write(clientFrame(dialect.publication(this.#speaker, message)));
   }
 

@@ -8,8 +8,6 @@ export interface Scenario {
   readonly window: number;
   /** If given, the clients publish this often, instead of as fast as the window allows. */
   readonly perSecond?: number;
-  /** Default `MESSAGE_BYTES`. */
-  readonly messageBytes?: number;
   /** Whether Flotilla's clients speak the protocol of the SDK, in which each publication gets a reply. */
   readonly sdk?: boolean;
   /** Whether the servers are those of `app_servers.ts`, with tokens, presence and history. */
@@ -23,9 +21,7 @@ export type ScenarioName =
   | "small"
   | "calm"
   | "pairs"
-  | "long"
-  | "sdk"
-  | "steady";
+  | "sdk";
 
 export const SCENARIOS: Readonly<Record<ScenarioName, Scenario>> = {
   /** A messenger as applications build it. */
@@ -40,12 +36,8 @@ export const SCENARIOS: Readonly<Record<ScenarioName, Scenario>> = {
   calm: { clients: 100, rooms: 1, window: 1 },
   /** Private conversations. */
   pairs: { clients: 2_000, rooms: 1_000, window: 512 },
-  /** Documents instead of lines. */
-  long: { clients: 1_000, rooms: 10, window: 64, messageBytes: 4_000 },
   /** `small`, as applications with the SDK run it. */
   sdk: { clients: 2_000, rooms: 200, window: 512, sdk: true },
-  /** The processor time and the latency at a load that every server can carry. */
-  steady: { clients: 100, rooms: 1, window: 64, perSecond: 400 },
 };
 
 export const HOST = "127.0.0.1";

@@ -2,7 +2,7 @@
  * `npm run bench -- chat`: measures a chat on two servers from the outside, and compares this library with
  * Socket.IO, Centrifugo's core, Bun's own `publish` and NATS. The contenders take turns. Fails if a delivery is missing.
  * Runs on Node. Options:
- *   --scenarios LIST    app, app-pairs, big, small, calm, pairs, long, sdk or steady (default: all)
+ *   --scenarios LIST    app, app-pairs, big, small, calm, pairs or sdk (default: all)
  *   --contenders LIST   flotilla-bun, flotilla-deno, flotilla-node, socket.io, bun+redis or nats; in an app, also
  *                       flotilla-bun+redis and so on, and centrifugo (default: all; a partial run saves no results)
  *   --rounds N          rounds of each contender (default: 5)
@@ -19,7 +19,7 @@ import { provenance, ranOn, readResults, writeResults, writeSection } from "../s
 import { printProfiles } from "../support/start.ts";
 import { APP_CONTENDERS, type Contender, type ContenderName, CONTENDERS } from "./contenders.ts";
 import { MESSAGE_BYTES, type ScenarioName, SCENARIOS } from "./contract.ts";
-import { aims, type ScenarioResult, table } from "./summary.ts";
+import { type ScenarioResult, table } from "./summary.ts";
 import { type Plan, race } from "./trial.ts";
 
 const NAME = "chat";
@@ -62,7 +62,6 @@ for (const scenario of scenarios) {
   writeSection(NAME, paper([...saved.values()]));
 }
 say(`\n${table(results)}\n`);
-for (const line of aims(results)) say(line);
 if (values.profile !== undefined) printProfiles(values.profile, "");
 else if (!isWhole) say("the results were not saved, because not all contenders were chosen");
 
@@ -82,16 +81,13 @@ function contendersOf(scenario: ScenarioName, programs: Record<string, string>):
 
 function paper(all: readonly ScenarioResult[]): string {
   const shapes = all.map(({ scenario }) => {
-    const { clients, rooms, window, perSecond, messageBytes = MESSAGE_BYTES, sdk } = SCENARIOS[scenario];
-    const pace = perSecond === undefined
-      ? `Publications under way: ${window}`
-      : `Publications a second: ${perSecond}`;
+    const { clients, rooms, window, sdk } = SCENARIOS[scenario];
     const protocol = sdk === true
       ? " Flotilla's clients speak the SDK's protocol, and get a reply to each."
       : "";
     return `- *${scenario}* has ${clients} clients in rooms of ${
       clients / rooms
-    }, and messages of ${messageBytes} bytes. ${pace}.${protocol}`;
+    }, and messages of ${MESSAGE_BYTES} bytes. Publications under way: ${window}.${protocol}`;
   });
   const runs = all.map((result) => {
     const others = Object.entries(result.programs).map(([program, version]) => `${program} ${version}, `);
@@ -116,14 +112,12 @@ ${shapes.join("\n")}
   and connection state recovery, and replies without waiting for Redis. *centrifugo* is the Go library at the core of
   Centrifugo, with JSON, and with history and presence in Redis. It is Debian's version **of 2021**; today's may be faster.
 - *servers µs* is the processor time per delivery of both servers and Redis.
-- *p50* and *p99* are the times from a publication to its arrivals. Only *calm* and *steady* show them without queues.
+- *p50* and *p99* are the times from a publication to its arrivals. Only *calm* shows them without queues.
 
 The contenders warm up, and then take turns. The table shows the median of all rounds; ratios compare rounds that ran one after
 the other.
 
 ${table(all)}
-
-${aims(all).map((line) => `- ${line}`).join("\n")}
 
 ${runs.join("\n")}`;
 }

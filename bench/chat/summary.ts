@@ -1,5 +1,5 @@
-/** Summarizes the results as a table, and compares them with the performance targets. */
-import { markdownTable, medianOf, medianRatio, met } from "../support/numbers.ts";
+/** Summarizes the results as a table. */
+import { markdownTable, medianOf, medianRatio } from "../support/numbers.ts";
 import type { Provenance } from "../support/results.ts";
 import type { ContenderName } from "./contenders.ts";
 import type { ScenarioName } from "./contract.ts";
@@ -15,32 +15,6 @@ export interface ScenarioResult extends Provenance {
   /** Rounds with the same index are comparable. */
   readonly rounds: Readonly<Partial<Record<ContenderName, readonly Round[]>>>;
 }
-
-interface Aim {
-  readonly scenario: ScenarioName;
-  /** The contenders for which the aim holds. */
-  readonly who: RegExp;
-  readonly beside: ContenderName;
-  /** The least ratio of the deliveries. In `calm`, the highest ratio of the median latencies. */
-  readonly ratio: number;
-}
-
-const EACH = /^flotilla-[a-z]+$/, BUN = /^flotilla-bun$/;
-const AIMS: readonly Aim[] = [
-  { scenario: "app", who: EACH, beside: "socket.io", ratio: 2.5 },
-  { scenario: "app", who: /node\+redis/, beside: "socket.io", ratio: 2 },
-  { scenario: "big", who: BUN, beside: "bun+redis", ratio: 1 },
-  { scenario: "big", who: EACH, beside: "nats", ratio: 2 },
-  { scenario: "big", who: EACH, beside: "socket.io", ratio: 8 },
-  { scenario: "small", who: BUN, beside: "bun+redis", ratio: 0.9 },
-  { scenario: "small", who: EACH, beside: "nats", ratio: 1 },
-  { scenario: "small", who: EACH, beside: "socket.io", ratio: 2 },
-  { scenario: "sdk", who: EACH, beside: "socket.io", ratio: 2.5 },
-  { scenario: "pairs", who: EACH, beside: "nats", ratio: 1 },
-  { scenario: "pairs", who: EACH, beside: "socket.io", ratio: 2 },
-  { scenario: "calm", who: BUN, beside: "nats", ratio: 1 },
-  { scenario: "calm", who: EACH, beside: "socket.io", ratio: 0.8 },
-];
 
 const PEERS: readonly ContenderName[] = ["socket.io", "centrifugo", "bun+redis", "nats"];
 
@@ -74,23 +48,6 @@ export function table(results: readonly ScenarioResult[]): string {
     "× NATS's p50",
   ];
   return markdownTable(head, rows, 2);
-}
-
-export function aims(results: readonly ScenarioResult[]): string[] {
-  return AIMS.flatMap(({ scenario, who, beside, ratio: aim }) => {
-    const rounds = results.find((result) => result.scenario === scenario)?.rounds ?? {},
-      other = rounds[beside];
-    if (other === undefined) return [];
-    return Object.entries(rounds).filter(([name]) => who.test(name)).map(([name, own]) => {
-      const isLatency = scenario === "calm", ratio = medianRatio(own, other, isLatency ? p50 : speed);
-      const verdict = `aim at ${isLatency ? "most" : "least"} ${aim}: ${
-        met(isLatency ? ratio <= aim : ratio >= aim)
-      }`;
-      return `${scenario}, ${name}: ${shown(ratio)} × the ${
-        isLatency ? "p50" : "deliveries"
-      } of ${beside}, ${verdict}`;
-    });
-  });
 }
 
 function shown(value: number): string {

@@ -14,12 +14,11 @@ import { flotillaOn } from "../chat/contenders.ts";
 import { SCENARIOS } from "../chat/contract.ts";
 import { type Plan, race, type Round } from "../chat/trial.ts";
 import { namesAmong, wholeNumber } from "../support/arguments.ts";
-import { markdownTable, medianOf, medianRatio, met } from "../support/numbers.ts";
+import { markdownTable, medianOf, medianRatio } from "../support/numbers.ts";
 import { provenance, ranOn, writeResults, writeSection } from "../support/results.ts";
 import { printProfiles } from "../support/start.ts";
 
 const NAME = "clients";
-const AIM = 0.85;
 const PROTOCOLS = ["sdk", "centrifuge-json", "centrifuge-protobuf"] as const;
 
 const { values } = parseArgs({
@@ -54,7 +53,7 @@ for (const runtime of runtimes) {
         protocol,
         `${Math.round(medianOf(own, speed) / 100) * 100}`,
         medianOf(own, ({ cpuUs }) => cpuUs).toFixed(2),
-        protocol === "sdk" ? "1" : `${ratio.toFixed(2)}, ${met(ratio >= AIM)}`,
+        protocol === "sdk" ? "1" : ratio.toFixed(2),
       ]);
     }
   }
@@ -63,8 +62,7 @@ for (const runtime of runtimes) {
 const paper = `## Other clients
 
 The [chat race](chat.md) without history, in which all clients speak one protocol, and get a reply to each publication. The
-protocols take turns; the table shows the median of ${plan.rounds} rounds. *µs* is the processor time per delivery of both servers. The
-aim is ${AIM} of the speed with the SDK's protocol.
+protocols take turns; the table shows the median of ${plan.rounds} rounds. *µs* is the processor time per delivery of both servers.
 
 ${markdownTable(["runtime", "scenario", "protocol", "deliveries/s", "µs", "× SDK"], rows, 3)}
 

@@ -13,7 +13,7 @@ import { parseArgs } from "node:util";
 import { namesAmong, runtimesNamed, wholeNumber } from "../support/arguments.ts";
 import { provenance, ranOn, readResults, writeResults, writeSection } from "../support/results.ts";
 import { LOOPS, type Plan } from "./contract.ts";
-import { aims, type RuntimeResult, table } from "./summary.ts";
+import { type RuntimeResult, table } from "./summary.ts";
 import { measureLoops } from "./trial.ts";
 
 const NAME = "greedy";
@@ -44,7 +44,7 @@ const saved = new Map(earlier.map((result) => [result.runtime, result]));
 for (const runtime of runtimesNamed("--runtimes", values.runtimes)) {
   const [loadBefore = 0] = loadavg();
   const result = { runtime, ...provenance(), plan, loadBefore, ...await measureLoops(runtime, loops, plan) };
-  say(`\n${table([result])}\n\n${aims([result]).join("\n")}`);
+  say(`\n${table([result])}`);
   if (!isWhole) continue;
   saved.set(runtime, result);
   writeResults(NAME, [...saved.values()]);
@@ -75,8 +75,6 @@ keeps ${inFlight} requests under way. The first ${warmUpMs / 1_000} seconds of a
 - *closed* is how often the node has closed the client, which then connects again.
 
 ${table(all)}
-
-${aims(all).map((line) => `- ${line}`).join("\n")}
 
 ${runs.join("\n")}`;
 }

@@ -1,6 +1,6 @@
-/** Summarizes the results as a table, and compares them with the target. */
+/** Summarizes the results as a table. */
 import type { Runtime } from "../../test/support/runtimes.ts";
-import { markdownTable, met } from "../support/numbers.ts";
+import { markdownTable } from "../support/numbers.ts";
 import type { Provenance } from "../support/results.ts";
 import type { Plan } from "./contract.ts";
 import type { Measured, Period } from "./trial.ts";
@@ -11,9 +11,6 @@ export interface RuntimeResult extends Provenance, Measured {
   /** The machine's load average (1 minute) before the benchmark started. */
   readonly loadBefore: number;
 }
-
-/** The largest share of a core that one client may take. */
-const CORE_SHARE_AIM = 0.25;
 
 export function table(results: readonly RuntimeResult[]): string {
   const roundTrips = (
@@ -44,15 +41,4 @@ export function table(results: readonly RuntimeResult[]): string {
     "closed",
   ];
   return markdownTable(head, rows, 2);
-}
-
-export function aims(results: readonly RuntimeResult[]): string[] {
-  return results.flatMap(({ runtime, idle, loops }) =>
-    Object.entries(loops).map(([loop, { coreShare, closed }]) => {
-      const share = coreShare - idle.coreShare;
-      const verdict = `aim at most ${CORE_SHARE_AIM}: ${met(share <= CORE_SHARE_AIM)}`;
-      const doubt = closed > 0 ? ", but the loop was interrupted, because the client was closed" : "";
-      return `${runtime}, ${loop}: ${share.toFixed(2)} of a core, ${verdict}${doubt}`;
-    })
-  );
 }

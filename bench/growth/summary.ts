@@ -1,5 +1,5 @@
-/** Writes the sections of the report, and compares the figures with the aims. */
-import { markdownTable, met } from "../support/numbers.ts";
+/** Writes the sections of the report. */
+import { markdownTable } from "../support/numbers.ts";
 import type { Bystander } from "./bystander.ts";
 import { MESSAGE_BYTES } from "./clients.ts";
 import { PRESENCE_ROOM_SIZE } from "./contract.ts";
@@ -11,14 +11,6 @@ import {
   STAY_MS,
   VISITS_PER_SECOND,
 } from "./costs.ts";
-
-/** The aims for processor time hold for this many nodes. */
-const AIM_NODES = 20;
-/** With `engine`, compared with Socket.IO. */
-const VISIT_RATIO_MAX = 1.5;
-const IDLE_PERCENT_MAX = { engine: 0.5, mesh: 1.5 };
-/** The heap varies by itself, so fewer bytes for each client count as none. */
-const NOISE_BYTES = 20;
 
 export function costsSection(all: readonly Costs[], visits: number): string {
   const head = [
@@ -62,7 +54,6 @@ export function costsSection(all: readonly Costs[], visits: number): string {
       `- The *idle* window begins ${idle / 1_000} s after the last close, and takes ${IDLE_MS / 1_000} s.`,
     ].join("\n"),
     markdownTable(head, rows),
-    all.flatMap((costs) => aimsOf(all, costs)).join("\n"),
   ].join("\n\n").trimEnd();
 }
 
@@ -74,10 +65,6 @@ export function bystanderSection(all: readonly Bystander[], clients: number): st
     ...heapBytes.map((bytes) => (bytes / 1e6).toFixed(2)),
     `${Math.round(bytesPerClient)}`,
   ]);
-  const aims = all.filter(({ kind }) => kind !== "mesh").map(({ kind, bytesPerClient }) =>
-    `- ${kind}: ${Math.round(bytesPerClient)} bytes a client, aim none (below ${NOISE_BYTES}): ` +
-    met(bytesPerClient < NOISE_BYTES)
-  );
   return [
     "### Memory for the clients of another node",
     [
@@ -86,7 +73,6 @@ export function bystanderSection(all: readonly Bystander[], clients: number): st
       "*bytes a client* is the growth during the second half.",
     ].join("\n"),
     markdownTable(head, rows),
-    aims.join("\n"),
   ].join("\n\n").trimEnd();
 }
 
@@ -98,24 +84,4 @@ function ratioOf(
 ): number | undefined {
   const peer = all.find(({ kind, nodes }) => kind === "socket.io" && nodes === costs.nodes);
   return peer === undefined ? undefined : costs[field] / peer[field];
-}
-
-function aimsOf(all: readonly Costs[], costs: Costs): string[] {
-  const { kind, nodes, idleNodePercent } = costs, ratio = ratioOf(all, costs, "visitMs");
-  if (nodes !== AIM_NODES || kind === "socket.io") return [];
-  const aim = (what: string, figure: number, unit: string, max: number): string =>
-    `- ${kind}, ${nodes} nodes: ${what} ${figure.toFixed(2)} ${unit}, aim at most ${max}: ${
-      met(figure <= max)
-    }`;
-  return [
-    ...kind === "mesh" || ratio === undefined
-      ? []
-      : [aim("a visit takes", ratio, "× Socket.IO's time", VISIT_RATIO_MAX)],
-    aim(
-      "an idle node uses",
-      idleNodePercent,
-      "% of a core",
-      IDLE_PERCENT_MAX[kind === "mesh" ? kind : "engine"],
-    ),
-  ];
 }

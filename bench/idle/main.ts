@@ -9,7 +9,7 @@ import process from "node:process";
 import { parseArgs } from "node:util";
 import type { Runtime } from "../../test/support/runtimes.ts";
 import { runtimesNamed, wholeNumber } from "../support/arguments.ts";
-import { markdownTable, met } from "../support/numbers.ts";
+import { markdownTable } from "../support/numbers.ts";
 import {
   type Provenance,
   provenance,
@@ -21,7 +21,6 @@ import {
 import { type Contender, CONTENDERS, type Idle, measureIdle, type Plan } from "./trial.ts";
 
 const NAME = "idle";
-const BYTES_AIM = 1_500;
 
 interface RuntimeResult extends Provenance {
   readonly runtime: Runtime;
@@ -66,13 +65,6 @@ function table(all: readonly RuntimeResult[]): string {
   return markdownTable(head, rows, 2);
 }
 
-function aimOf({ runtime, idle: { flotilla, bare } }: RuntimeResult): string {
-  const [resident, settled, heap] = (["residentBytes", "settledBytes", "heapBytes"] as const)
-    .map((what) => Math.round(flotilla[what] - bare[what])) as [number, number, number];
-  const verdict = `aim at most ${BYTES_AIM}: ${met(resident <= BYTES_AIM)}`;
-  return `- ${runtime}: ${resident} resident bytes above the bare server, ${verdict}; settled ${settled}, heap ${heap}`;
-}
-
 function paper(all: readonly RuntimeResult[]): string {
   const runs = all.map((result) => {
     const clients = `${result.plan.connections} connections`;
@@ -94,8 +86,6 @@ What ${plan.connections} connected clients cost that neither send nor receive me
   ping silent clients in that time, except *bare* on Node, which does not ping.
 
 ${table(all)}
-
-${all.map(aimOf).join("\n")}
 
 ${runs.join("\n")}`;
 }

@@ -12,11 +12,9 @@ import { parseArgs } from "node:util";
 import { emptyFolder } from "../../test/support/getting.ts";
 import { programOf, ROOT } from "../../test/support/runtimes.ts";
 import { wholeNumber } from "../support/arguments.ts";
-import { markdownTable, medianOf, medianRatio, met } from "../support/numbers.ts";
+import { markdownTable, medianOf, medianRatio } from "../support/numbers.ts";
 import { provenance, ranOn, writeResults, writeSection } from "../support/results.ts";
 import { type Cost, flotillaSteps, measuring, SOCKET_IO_STEPS, type Step, STEPS } from "./programs.ts";
-
-const AIM = { timesMax: 2, moreMiBMax: 10 };
 
 interface Row {
   readonly step: Step;
@@ -69,25 +67,22 @@ function cellsOf({ step, name, costs }: Row): string[] {
     ({ residentMiB }: Cost) => residentMiB,
   ] as const;
   const own = [step, name, ...[wall, cpu, memory].map((of) => medianOf(costs, of).toFixed(1))];
-  if (costs === rival) return [...own, "", "", "", ""];
+  if (costs === rival) return [...own, "", "", ""];
   const times = [wall, cpu].map((of) => medianRatio(costs, rival, of));
   const moreMiB = medianOf(costs, memory) - medianOf(rival, memory);
-  const isMet = Math.max(...times) <= AIM.timesMax && moreMiB <= AIM.moreMiBMax;
   return [
     ...own,
     ...times.map((each) => each.toFixed(2)),
     moreMiB.toFixed(1),
-    step === "import" ? met(isMet) : "",
   ];
 }
 
 const head = ["step", "package", "ms of wall time", "ms of processor time", "resident MiB"];
-const beside = ["× wall time", "× processor time", "MiB more", "aim"];
+const beside = ["× wall time", "× processor time", "MiB more"];
 const paper = `## Import
 
 What a fresh Node process pays for the built package, as medians of ${rounds} processes that take turns with Socket.IO's. To
-\`listen\` is to import, and then to call \`createCluster\`, \`serve\` and \`start\`, or to let a Socket.IO server listen. The
-aim for the import is at most ${AIM.timesMax} times Socket.IO's time, and at most ${AIM.moreMiBMax} MiB more.
+\`listen\` is to import, and then to call \`createCluster\`, \`serve\` and \`start\`, or to let a Socket.IO server listen.
 
 ${markdownTable([...head, ...beside], rows.map(cellsOf), 2)}
 

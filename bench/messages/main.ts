@@ -17,7 +17,7 @@ import { runtimesNamed, wholeNumber } from "../support/arguments.ts";
 import { provenance, readResults, writeResults, writeSection } from "../support/results.ts";
 import { CONTENDER_NAMES } from "./contenders.ts";
 import { profile } from "./profile.ts";
-import { aims, type PairResult, table } from "./summary.ts";
+import { type PairResult, table } from "./summary.ts";
 import { type Plan, type Round, Trial } from "./trial.ts";
 
 const NAME = "messages";
@@ -78,7 +78,6 @@ async function measure(): Promise<void> {
     writeResults(NAME, [...results.values()]);
     writeSection(NAME, paper([...results.values()]));
   }
-  for (const line of aims([...results.values()])) say(line);
   if (!whole) say("the results were not saved, because not all contenders ran");
 }
 
@@ -135,8 +134,6 @@ The contenders take turns. The table shows the median of all rounds; ratios comp
 the other. Other work on the machine slows Socket.IO most, since it needs the most processes.
 
 ${table(results)}
-
-${aims(results).map((line) => `- ${line}`).join("\n")}
 
 ${runs.join("\n")}`;
 }

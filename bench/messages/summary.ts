@@ -1,6 +1,4 @@
-/**
- * Summarizes the results as a table, and checks whether Flotilla meets its throughput and latency targets.
- */
+/** Summarizes the results as a table. */
 import { median, rounded } from "../support/numbers.ts";
 import type { Provenance } from "../support/results.ts";
 import type { Plan, Round } from "./trial.ts";
@@ -18,17 +16,6 @@ export interface PairResult extends Provenance {
   readonly rounds: Readonly<Record<string, readonly Round[]>>;
 }
 
-/**
- * The target throughput is min(`RELAY_SHARE` × the relay's throughput, `SOCKET_IO_TIMES` × Socket.IO's
- * throughput).
- */
-export const RELAY_SHARE = 0.8;
-export const SOCKET_IO_TIMES = 10;
-/** The latency target: the median latency is at most `LATENCY_TIMES` × the relay's median latency. */
-export const LATENCY_TIMES = 1.3;
-
-/** The target throughput with encryption, as a share of that without. */
-const SEALED_SHARE = 0.9;
 const SEALED = "flotilla sealed";
 
 const HEAD = [
@@ -84,40 +71,4 @@ function ratio(own: readonly Round[], other: readonly Round[] = [], of: (round: 
 
 function show(value: number, digits: number): string {
   return Number.isNaN(value) ? "–" : rounded(value, digits).toFixed(digits);
-}
-
-/** Returns one line per performance target, with the measured value and whether it meets the target. */
-export function aims(results: readonly PairResult[]): string[] {
-  return results.flatMap(({ pair, rounds }) => {
-    const own = rounds["flotilla"] ?? [];
-    const speed = (round: Round): number => round.messagesPerSecond;
-    const ofRelay = ratio(own, rounds["relay"], speed);
-    const socketIoOfRelay = ratio(rounds["socket.io"] ?? [], rounds["relay"], speed);
-    const aim = Math.min(
-      RELAY_SHARE,
-      Number.isNaN(socketIoOfRelay) ? Infinity : SOCKET_IO_TIMES * socketIoOfRelay,
-    );
-    const times = ratio(own, rounds["relay"], (round) => round.paced.arrivalMsP50);
-    if (Number.isNaN(ofRelay)) return [];
-    const sealed = rounds[SEALED] ?? [], share = ratio(sealed, own, speed);
-    const sealedTimes = ratio(sealed, rounds["relay"], (round) => round.paced.arrivalMsP50);
-    return [
-      `${pair}: sealed throughput ${show(share, 2)} × the unsealed, aim at least ${SEALED_SHARE}: ${
-        met(share >= SEALED_SHARE)
-      }`,
-      `${pair}: sealed median arrival time ${
-        show(sealedTimes, 2)
-      } × the relay's, aim at most ${LATENCY_TIMES}: ${met(sealedTimes <= LATENCY_TIMES)}`,
-      `${pair}: throughput ${show(ofRelay, 2)} × the relay's, aim at least ${show(aim, 2)}: ${
-        met(ofRelay >= aim)
-      }`,
-      `${pair}: median arrival time ${show(times, 2)} × the relay's, aim at most ${LATENCY_TIMES}: ${
-        met(times <= LATENCY_TIMES)
-      }`,
-    ];
-  });
-}
-
-function met(yes: boolean): string {
-  return yes ? "met" : "missed";
 }

@@ -12,7 +12,7 @@ import { parseArgs } from "node:util";
 import { type Runtime, RUNTIMES } from "../../test/support/runtimes.ts";
 import { wholeNumber } from "../support/arguments.ts";
 import { provenance, ranOn, readResults, writeResults, writeSection } from "../support/results.ts";
-import { aims, killsTable, type LoadResult, loadTable, type RaftResults } from "./summary.ts";
+import { killsTable, type LoadResult, loadTable, type RaftResults } from "./summary.ts";
 import { Trial } from "./trial.ts";
 
 const NAME = "raft";
@@ -69,7 +69,6 @@ if (values.only !== "kills") {
   }
 }
 say(`\n${killsTable(results)}\n\n${loadTable(results)}\n`);
-for (const line of aims(results)) say(line);
 
 function keep(): void {
   writeResults(NAME, results);
@@ -97,8 +96,6 @@ ${VALUE_BYTES} bytes, waits until it is committed, and writes the next one. *lea
 processor time per proposal. With *sqlite*, leader and followers sync each commit to the disk.
 
 ${loadTable(results)}
-
-${aims(results).map((line) => `- ${line}`).join("\n")}
 
 ${runs.join("\n")}`;
 }

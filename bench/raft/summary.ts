@@ -1,6 +1,6 @@
-/** Summarizes the results as tables, and compares them with the performance targets. */
+/** Summarizes the results as tables. */
 import type { Runtime } from "../../test/support/runtimes.ts";
-import { markdownTable, met, percentile, rounded } from "../support/numbers.ts";
+import { markdownTable, percentile, rounded } from "../support/numbers.ts";
 import type { Provenance } from "../support/results.ts";
 import type { Loaded } from "./process.ts";
 
@@ -26,19 +26,6 @@ export interface RaftResults {
   readonly kills: Record<string, KillsResult>;
   readonly loads: Record<string, LoadResult>;
 }
-
-/**
- * The aims for the failover time, from killing the leader to the next accepted proposal. For comparison: etcd
- * 3.4 took 312 ms (median) and 432 ms (maximum) on a comparable machine, with an election timeout of 150 ms.
- */
-const GAP_P50_AIM_MS = 320;
-const GAP_MAX_AIM_MS = 600;
-/**
- * The throughput targets in proposals per second: `MEMORY_AIM` with the log in memory, and `STORAGE_AIM` with
- * the log on disk. On a comparable machine, etcd 3.4 handled 800 to 2,300 with its log on disk.
- */
-const MEMORY_AIM = 20_000;
-const STORAGE_AIM = 2_300;
 
 export function killsTable({ kills }: RaftResults): string {
   return markdownTable(
@@ -67,23 +54,4 @@ export function loadTable({ loads }: RaftResults): string {
     ),
     2,
   );
-}
-
-export function aims({ kills, loads }: RaftResults): string[] {
-  return [
-    ...Object.entries(kills).map(([size, { tookMs }]) => {
-      const p50 = percentile(tookMs, 0.5), max = percentile(tookMs, 1);
-      return `${size} nodes: p50 ${p50.toFixed(0)} ms, aim at most ${GAP_P50_AIM_MS}: ${
-        met(p50 <= GAP_P50_AIM_MS)
-      }; ` +
-        `max ${max.toFixed(0)} ms, aim at most ${GAP_MAX_AIM_MS}: ${met(max <= GAP_MAX_AIM_MS)}`;
-    }),
-    ...Object.values(loads).map(({ runtime, storage, many: { perSecond } }) => {
-      const aim = storage === "memory" ? MEMORY_AIM : STORAGE_AIM;
-      return `${runtime}, ${storage}: ${
-        perSecond.toFixed(0)
-      } proposals/s with 64 clients, aim at least ${aim}: ` +
-        met(perSecond >= aim);
-    }),
-  ];
 }

@@ -13,7 +13,7 @@ import { ROOT, type Runtime, RUNTIMES } from "../../test/support/runtimes.ts";
 import { runtimesNamed, wholeNumber } from "../support/arguments.ts";
 import type { Publishing } from "../support/log_node.ts";
 import { clientUrlOf, LogNodes } from "../support/log_nodes.ts";
-import { markdownTable, medianOf, medianRatio, met } from "../support/numbers.ts";
+import { markdownTable, medianOf, medianRatio } from "../support/numbers.ts";
 import { provenance, ranOn, writeResults, writeSection } from "../support/results.ts";
 import { printProfiles, startOn } from "../support/start.ts";
 import type { Worker } from "../support/worker.ts";
@@ -25,7 +25,6 @@ const [FEW, MANY] = [1_000, 10_000];
 const ROOM_SIZE = 100;
 const MESSAGES = 100;
 const MESSAGE_BYTES = 200;
-const AIM = 12;
 
 interface Round {
   readonly ms: number;
@@ -78,7 +77,7 @@ had. Each is ${MESSAGES} messages of ${MESSAGE_BYTES} bytes behind. The time end
 share one process on Bun. *Growth* is the largest peak of a node's resident memory, above what it had before; it
 includes the connections. A wave of ${FEW} clients warms up the processes first.
 
-The table shows the median of ${roundsWanted} rounds. The aim is that ${MANY} clients take at most ${AIM} times as long as ${FEW}.
+The table shows the median of ${roundsWanted} rounds.
 
 ${markdownTable(head, results.flatMap(rowsOf))}
 
@@ -120,5 +119,5 @@ function rowsOf({ runtime, few, many }: Result): string[][] {
     medianOf(rounds, ({ growthBytes }) => growthBytes / 1e6).toFixed(0),
     verdict,
   ];
-  return [rowOf(FEW, few, "–"), rowOf(MANY, many, `${ratio.toFixed(1)}, ${met(ratio <= AIM)}`)];
+  return [rowOf(FEW, few, "–"), rowOf(MANY, many, ratio.toFixed(1))];
 }

@@ -16,7 +16,7 @@ import { runtimesNamed, wholeNumber } from "../support/arguments.ts";
 import { provenance, ranOn, readResults, writeResults, writeSection } from "../support/results.ts";
 import { makeFolder, printProfiles } from "../support/start.ts";
 import { type Contender, CONTENDERS } from "./contenders.ts";
-import { aims, type RuntimeResult, table } from "./summary.ts";
+import { type RuntimeResult, table } from "./summary.ts";
 import { type Plan, type Round, Trial } from "./trial.ts";
 
 const NAME = "rooms";
@@ -63,7 +63,6 @@ async function measureAll(): Promise<void> {
     writeResults(NAME, [...results.values()]);
     writeSection(NAME, paper([...results.values()]));
   }
-  for (const line of aims(runtimes.map((runtime) => results.get(runtime) as RuntimeResult))) say(line);
   if (!isWhole) say("the results were not saved, because not all contenders ran");
 }
 
@@ -129,8 +128,6 @@ The contenders take turns. The table shows the median of all rounds; ratios comp
 the other.
 
 ${table(all)}
-
-${aims(all).map((line) => `- ${line}`).join("\n")}
 
 ${runs.join("\n")}`;
 }

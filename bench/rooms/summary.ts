@@ -1,6 +1,6 @@
-/** Summarizes the results as a table, and compares them with the performance targets. */
+/** Summarizes the results as a table. */
 import type { Runtime } from "../../test/support/runtimes.ts";
-import { markdownTable, medianOf, medianRatio, met, rounded } from "../support/numbers.ts";
+import { markdownTable, medianOf, medianRatio, rounded } from "../support/numbers.ts";
 import type { Provenance } from "../support/results.ts";
 import type { Contender } from "./contenders.ts";
 import type { Plan, Round } from "./trial.ts";
@@ -17,15 +17,6 @@ export interface RuntimeResult extends Provenance {
   readonly rounds: Readonly<Record<string, Readonly<Partial<Record<Contender, readonly Round[]>>>>>;
 }
 
-/**
- * The target delivery rates, as fractions of the rate of a bare send loop. `BARE_SHARE_AIM` applies to runs
- * with one publication per turn of the event loop. `BARE_SHARE_AIM_IN_TURNS` applies to runs with several.
- */
-const BARE_SHARE_AIM = 0.9;
-const BARE_SHARE_AIM_IN_TURNS = 1;
-/** The target delivery rate, as a multiple of Socket.IO's rate. */
-const SOCKET_IO_AIM = 3;
-
 const speed = ({ deliveriesPerSecond }: Round): number => deliveriesPerSecond;
 const serverTime = ({ cpuUs }: Round): number => cpuUs.servers;
 
@@ -41,6 +32,7 @@ export function table(results: readonly RuntimeResult[]): string {
           name,
           `${Math.round(medianOf(own, speed) / 100) * 100}`,
           medianRatio(own, bare, speed).toFixed(2),
+          medianRatio(own, byContender["socket.io"] ?? [], speed).toFixed(2),
           one(serverTime),
           medianRatio(own, bare, serverTime).toFixed(2),
           one(({ cpuUs }) => cpuUs.clients),
@@ -56,6 +48,7 @@ export function table(results: readonly RuntimeResult[]): string {
     "contender",
     "deliveries/s",
     "× bare",
+    "× Socket.IO",
     "servers µs",
     "× bare",
     "clients µs",
@@ -63,22 +56,4 @@ export function table(results: readonly RuntimeResult[]): string {
     "p99 ms",
   ];
   return markdownTable(head, rows, 3);
-}
-
-export function aims(results: readonly RuntimeResult[]): string[] {
-  return results.flatMap(({ runtime, rounds }) =>
-    Object.entries(rounds).flatMap(([perTurn, { flotilla, bare, "socket.io": socketIo }]) => {
-      if (flotilla === undefined) return [];
-      const what = `${runtime}, ${perTurn} in a turn`;
-      const lineOf = (others: readonly Round[] | undefined, name: string, aim: number): string[] => {
-        if (others === undefined) return [];
-        const share = medianRatio(flotilla, others, speed);
-        return [
-          `${what}: ${share.toFixed(2)} × the speed of ${name}, aim at least ${aim}: ${met(share >= aim)}`,
-        ];
-      };
-      const bareAim = perTurn === "1" ? BARE_SHARE_AIM : BARE_SHARE_AIM_IN_TURNS;
-      return [...lineOf(bare, "the bare loop", bareAim), ...lineOf(socketIo, "Socket.IO", SOCKET_IO_AIM)];
-    })
-  );
 }

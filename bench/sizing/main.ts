@@ -14,7 +14,7 @@ import { type Runtime, RUNTIMES } from "../../test/support/runtimes.ts";
 import { type Nodes, startNodes } from "../chat/contenders.ts";
 import { Chat, sample } from "../chat/trial.ts";
 import { namesAmong } from "../support/arguments.ts";
-import { markdownTable, met } from "../support/numbers.ts";
+import { markdownTable } from "../support/numbers.ts";
 import { provenance, ranOn, writeResults, writeSection } from "../support/results.ts";
 
 const NAME = "sizing";
@@ -27,8 +27,6 @@ const PUBLICATIONS_PER_SECOND = 40;
 const JOIN_MS = 45_000;
 const SETTLE_MS = 8_000;
 const MEASURE_MS = 8_000;
-/** An idle node among 20 should use at most this percentage of a core. */
-const IDLE_AIM = { nodes: 20, percent: 1.5 };
 
 interface Size {
   readonly runtime: Runtime;
@@ -60,12 +58,6 @@ for (const runtime of namesAmong("--runtimes", values.runtimes, RUNTIMES)) {
 }
 
 const head = ["runtime", "nodes", "clients", "MB a node", "% of a core a node", "µs a delivery", "p50 ms"];
-const aims = sizes.filter(({ nodes }) => nodes === IDLE_AIM.nodes).map(({ runtime, nodes, percent }) =>
-  `- ${runtime}: an idle node among ${nodes} uses ${
-    percent.toFixed(2)
-  } % of a core, aim at most ${IDLE_AIM.percent}: ` +
-  met(percent <= IDLE_AIM.percent)
-);
 const paper = `## Sizing
 
 The nodes of the [chat race](chat.md) as separate processes on one machine, with sealed links. Without clients,
@@ -80,8 +72,6 @@ publish ${PUBLICATIONS_PER_SECOND} messages a second. Each measurement takes ${
 - *µs a delivery* is the processor time of all nodes, including what they use when idle.
 
 ${markdownTable(head, sizes.map(rowOf))}
-
-${aims.join("\n")}
 
 ${ranOn(source, RUNTIMES)}; load before ${loadBefore.toFixed(1)}`;
 console.log(`\n${paper}`);

@@ -18,7 +18,6 @@ import { makeFolder, printProfiles } from "../support/start.ts";
 import { CHUNK_BYTES, type Contender, MESSAGE_BYTES } from "./contract.ts";
 import type { Reception } from "./process.ts";
 import {
-  aims,
   latencyTable,
   type Line,
   LINES,
@@ -71,7 +70,6 @@ else for (const pair of pairs) await profile(pair, values.profile);
 async function measureAll(): Promise<void> {
   const earlier = (readResults(NAME) ?? []) as PairResult[];
   const results = new Map(earlier.map((each) => [each.pair, each]));
-  const now: PairResult[] = [];
   for (const { source, owner } of pairs) {
     const pair = source === owner ? source : `${source} > ${owner}`;
     const [loadBefore = 0] = loadavg();
@@ -79,13 +77,11 @@ async function measureAll(): Promise<void> {
     const growth = parts.includes("memory") ? await measureMemory({ source, owner }) : {};
     const result: PairResult = { pair, ...provenance(), bytes, loadBefore, ...measured, growth };
     results.set(pair, result);
-    now.push(result);
     say(`\n${throughputTable([result])}\n\n${latencyTable([result])}\n\n${memoryTable([result])}\n`);
     if (!whole) continue;
     writeResults(NAME, [...results.values()]);
     writeSection(NAME, paper([...results.values()]));
   }
-  for (const line of aims(now)) say(line);
   if (!whole) say("the results were not saved, because not everything was measured");
 }
 
@@ -190,8 +186,6 @@ ${latencyTable(results)}
 How much the resident memory of source and owner grows during a stream, in MiB, compared with the relay:
 
 ${memoryTable(results)}
-
-${aims(results).map((line) => `- ${line}`).join("\n")}
 
 ${runs.join("\n")}`;
 }

@@ -1,5 +1,5 @@
-/** Summarizes the results as tables, and compares them with the performance targets. */
-import { markdownTable, medianOf, medianRatio, met, rounded } from "../support/numbers.ts";
+/** Summarizes the results as tables. */
+import { markdownTable, medianOf, medianRatio, rounded } from "../support/numbers.ts";
 import type { Provenance } from "../support/results.ts";
 import type { Contender, Delivery } from "./contract.ts";
 import type { Reception } from "./process.ts";
@@ -61,11 +61,6 @@ export interface PairResult extends Provenance {
   readonly growth: Readonly<Record<string, Readonly<Record<"flotilla" | "relay", readonly Growth[]>>>>;
 }
 
-export const RELAY_SHARE_AIM = 0.85;
-export const SEALED_SHARE_AIM = 0.7;
-export const GROWTH_MIB_AIM = 32;
-export const P99_MS_AIM = 20;
-
 const MIB = 1_048_576;
 const speed = ({ mibPerSecond }: Round): number => mibPerSecond;
 
@@ -126,45 +121,6 @@ export function memoryTable(results: readonly PairResult[]): string {
     "difference",
   ];
   return markdownTable(head, rows, 2);
-}
-
-/** Returns one line per performance target, with the measured value and whether it meets the target. */
-export function aims(results: readonly PairResult[]): string[] {
-  return results.flatMap((
-    result,
-  ) => [...throughputAims(result), ...latencyAims(result), ...memoryAims(result)]);
-}
-
-function throughputAims({ pair, rounds }: PairResult): string[] {
-  const { relay = [], ...others } = rounds;
-  return Object.entries(others).map(([name, own]) => {
-    const isSealed = name.endsWith("sealed"), aim = isSealed ? SEALED_SHARE_AIM : RELAY_SHARE_AIM;
-    const share = medianRatio(own, isSealed ? rounds["chunks"] ?? [] : relay, speed);
-    return `${pair}: ${name} ${shown(share, 2)} × the ${
-      isSealed ? "unsealed" : "relay's"
-    } speed, aim at least ${aim}: ${met(share >= aim)}`;
-  });
-}
-
-function latencyAims({ pair, latencies }: PairResult): string[] {
-  return Object.entries(latencies).filter(([name]) => name !== "relay").map(([name, own]) => {
-    const ms = medianOf(own, ({ arrivalMsP99 }) => arrivalMsP99);
-    const what = `${pair}: p99 of small messages during a stream (${name}) ${shown(ms, 1)} ms`;
-    return `${what}, aim below ${P99_MS_AIM}: ${met(ms < P99_MS_AIM)}`;
-  });
-}
-
-function memoryAims({ pair, growth }: PairResult): string[] {
-  const one = MEMORY_CASES.filter(({ name, streams }) => streams === 1 && growth[name] !== undefined);
-  return one.flatMap(({ name }) =>
-    (["source", "owner"] as const).map((role) => {
-      const { flotilla = [], relay = [] } = growth[name] ?? {};
-      const mib = medianOf(flotilla, (each) => each[role] / MIB) -
-        medianOf(relay, (each) => each[role] / MIB);
-      const what = `${pair}: memory of the ${role} (${name}) compared with the relay's ${shown(mib, 0)} MiB`;
-      return `${what}, aim at most ${GROWTH_MIB_AIM}: ${met(mib <= GROWTH_MIB_AIM)}`;
-    })
-  );
 }
 
 function shown(value: number, digits: number): string {

@@ -3,12 +3,12 @@ import { falls, ratiosIn } from "../../bench/all/ratios.ts";
 
 const report = (own: string, peer = "1.00", p50 = "1.25") =>
   `Text.\n\n| pair | contender | messages/s | × relay | × relay's p50 |\n| --- | --- | ---: | ---: | ---: |\n` +
-  `| bun | flotilla | 500 | ${own} | ${p50} |\n| bun | relay | 900 | ${peer} | – |\n\n- an aim\n`;
+  `| bun | flotilla | 500 | ${own} | ${p50} |\n| bun | relay | 900 | ${peer} | – |\n\n- a run\n`;
 const compared = (before: string, after: string) =>
   falls(ratiosIn("messages", before), ratiosIn("messages", after));
 
 test("a comparison names a ratio that fell by more than a tenth", () => {
-  expect(compared(report("1.00"), report("0.85, missed"))).toEqual([
+  expect(compared(report("1.00"), report("0.85"))).toEqual([
     "messages: bun, flotilla, × relay: 1.00 → 0.85 (−15 %)",
   ]);
 });
