@@ -7,6 +7,12 @@ import { Outflow } from "./outflow.ts";
 
 const NO_PAIRS: readonly Pair[] = [];
 
+/** Like `PromiseWithResolvers<void>`, which users' projects lack before ES2024. */
+interface Awaiting {
+  readonly promise: Promise<void>;
+  readonly resolve: () => void;
+}
+
 /** A name that this node holds or follows. */
 export class Circle {
   readonly name: string;
@@ -19,9 +25,9 @@ export class Circle {
   /** The shard's run in which the index has taken the name; 0 while it was never sent, and -1 without an answer. */
   enteredIn = 0;
   /** Set until the index has answered, or was given up. */
-  entering: { entered?: PromiseWithResolvers<void> } | undefined = {};
+  entering: { entered?: Awaiting } | undefined = {};
   /** Resolves when a peer's claim arrives. */
-  sought: PromiseWithResolvers<void> | undefined = undefined;
+  sought: Awaiting | undefined = undefined;
 
   constructor(name: string) {
     this.name = name;

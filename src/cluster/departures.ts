@@ -100,9 +100,15 @@ export class Departures {
 
   /**
    * Tells a client that `canMove()` to move to `url`, and serves it until it has. After each failure, `nextUrl` is asked. If it has no
-   * URL, `onGiveUp` is called.
+   * URL, `onGiveUp` is called. `onClose` is called if the connection ends before it has moved.
    */
-  start(connection: LocalConnection, url: string, nextUrl: NextUrl, onGiveUp?: () => void): void {
+  start(
+    connection: LocalConnection,
+    url: string,
+    nextUrl: NextUrl,
+    onGiveUp?: () => void,
+    onClose?: () => void,
+  ): void {
     const { outbox } = connection;
     const departure: Departure = {
       connection,
@@ -110,7 +116,10 @@ export class Departures {
       nextUrl,
       onGiveUp,
       backoff: new Backoff(this.#parts.random, RETRY_MS, RETRY_MS_MAX),
-      stopWatching: outbox.whenClosed(() => this.#end(departure)),
+      stopWatching: outbox.whenClosed(() => {
+        this.#end(departure);
+        onClose?.();
+      }),
     };
     this.#bySink.set(outbox.sink, departure);
     this.#offer(departure, url);

@@ -98,6 +98,8 @@ export class Drain {
   #sent = 0;
   #refused = 0;
   #moved = 0;
+  /** The number of clients that have closed while they were moving. */
+  #closed = 0;
   #cancelled = false;
   #isGivingNotice = false;
   /** Whether the node stops after the drain. */
@@ -283,7 +285,7 @@ export class Drain {
 
   async #move({ clients, isCostly }: Batch): Promise<void> {
     const { clock } = this.#parts;
-    const [startedAt, movedBefore] = [clock.now(), this.#moved];
+    const [startedAt, movedBefore, closedBefore] = [clock.now(), this.#moved, this.#closed];
     const busy = clients.filter(({ outbox }) => outbox.openRequests > 0).length;
     const sent = clients.filter((connection) => this.#send(connection)).length;
     const wanted = Math.ceil(sent * ARRIVED_SHARE);
@@ -292,7 +294,8 @@ export class Drain {
     await this.#until(Infinity, () => {
       this.#countAnonymous();
       this.#redirectStragglers();
-      return !awaitsQueue() && (arrived() >= wanted || clock.now() - startedAt >= BATCH_MS_MAX);
+      const settled = arrived() + this.#closed - closedBefore;
+      return !awaitsQueue() && (settled >= wanted || clock.now() - startedAt >= BATCH_MS_MAX);
     });
     const ms = Math.round(clock.now() - startedAt);
     const size = clients.length;
@@ -334,7 +337,7 @@ export class Drain {
     if (this.#countMove(connection, target) && url !== undefined) {
       this.#parts.departures.start(connection, url, () => this.#nextUrl(connection), () => {
         if (!this.#cancelled) this.#send(connection);
-      });
+      }, () => this.#closed += this.#forget(connectionId) ? 1 : 0);
       return true;
     }
     this.#parts.redirects.send(connection, url, this.#deadline);
@@ -363,12 +366,7 @@ export class Drain {
    * attempt of the client no longer counts.
    */
   #countMove(connection: LocalConnection, target: string | undefined): boolean {
-    const earlier = this.#missing.get(connection.connectionId);
-    if (earlier !== undefined) {
-      this.#missing.delete(connection.connectionId);
-      this.#sent--;
-      this.#targetOf(earlier).sent--;
-    }
+    this.#forget(connection.connectionId);
     if (target === undefined || !this.#mayMove || !this.#parts.departures.canMove(connection, target)) {
       return false;
     }
@@ -383,6 +381,16 @@ export class Drain {
   #expect(connectionId: string, target: string): void {
     this.#missing.set(connectionId, target);
     this.#unfollows?.push(this.#parts.directory.follow(connectionId));
+  }
+
+  /** No longer counts a client as sent. Returns whether it was on its way. */
+  #forget(connectionId: string): boolean {
+    const target = this.#missing.get(connectionId);
+    if (target === undefined) return false;
+    this.#missing.delete(connectionId);
+    this.#sent--;
+    this.#targetOf(target).sent--;
+    return true;
   }
 
   /**

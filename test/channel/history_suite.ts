@@ -59,6 +59,20 @@ export function historySuite(storeOf) {
     socket.close();
   });
 
+  test("a listener on a busy node hears the node's next publication, although the node's clock is ahead", async () => {
+    const channel = a.channel(`room:${++count}`), heard = [], { now } = Date;
+    await channel.publish("before");
+    using undo = new DisposableStack();
+    undo.defer(() => Date.now = now);
+    Date.now = () => now() + 200;
+    undo.defer(channel.on("message", (data) => heard.push(data)));
+    const published = channel.publish("after");
+    for (const end = performance.now() + 30; performance.now() < end;);
+    await published;
+    await until("the publication", () => heard.length > 0);
+    expect(heard).toEqual(["after"]);
+  });
+
   test.each([["had messages", 2], ["was still empty", 0]])(
     "a client that left when the channel %s gets all that it has missed at another node, once",
     async (_, before) => {

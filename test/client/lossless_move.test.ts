@@ -184,6 +184,21 @@ test(
   PATIENCE_MS,
 );
 
+test("a shutdown does not wait for a client that closes during its move", async () => {
+  await using world = new MoveCluster();
+  const a = await world.start("a");
+  await world.start("b", {}, {
+    authenticate({ url }) {
+      if (!url.endsWith("user=bob")) return { userId: "ann" };
+      bob.client.close();
+      return null;
+    },
+  });
+  await connectAll(world, a.url, 2);
+  const bob = await world.connect(`${a.url}/ws?user=bob`);
+  expect(await a.cluster.shutdown()).toMatchObject({ moved: 2, refused: 0, timedOut: 0 });
+}, PATIENCE_MS);
+
 test("the old connection serves on while the new node refuses the client", async () => {
   await using world = new MoveCluster();
   let refusals = 0;

@@ -292,13 +292,14 @@ import("flotilla/client").then((client) => console.log(client.FlotillaError === 
     expect(await typeErrors(project, wrong)).toContain("Type 'number' is not assignable to type 'string'");
   }, TEST_TIMEOUT_MS);
 
-  test(
-    "the client types of the npm package compile in a browser project with `lib` set to es2022",
-    async () => {
-      const page = project.write("page.ts", `import { connect } from "flotilla/client";\nvoid connect;\n`);
+  test.each([["flotilla/client", ""], ["flotilla", "node"]])(
+    "the types of the npm package compile in a project with `lib` set to es2022: %s",
+    async (entry, types) => {
+      const page = project.write("page.ts", `import { connect } from "${entry}";\nvoid connect;\n`);
       const options = ["--strict", "--noEmit", "--module", "esnext", "--moduleResolution", "bundler"];
-      const lib = ["--target", "es2022", "--lib", "es2022,dom,dom.iterable", "--types", "", "--ignoreConfig"];
-      const ran = await runChild(programOf("tsc"), [...options, ...lib, page], {
+      const lib = ["--target", "es2022", "--lib", "es2022,dom,dom.iterable", "--ignoreConfig"];
+      const packages = ["--typeRoots", join(ROOT, "node_modules/@types"), "--types", types];
+      const ran = await runChild(programOf("tsc"), [...options, ...lib, ...packages, page], {
         cwd: project.path,
         timeoutMs: TEST_TIMEOUT_MS,
       });

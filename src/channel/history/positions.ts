@@ -61,7 +61,9 @@ export class Positions {
       const recent = await this.#store.read(this.#name, { ...END, limit, bytesMax: SLICE_BYTES });
       const older = recent.entries.findLast((entry) => entry.time < time);
       if (older === undefined && limit === 1 && recent.entries.length > 0) continue;
-      return this.#stepOf({ ...recent, start: older?.offset ?? recent.start, entries: [] });
+      // The store's clock may be behind this node's, and so make later entries seem older.
+      const start = older?.offset ?? recent.start;
+      return this.#stepOf({ ...recent, start: start < slice.start ? start : slice.start, entries: [] });
     }
   }
 

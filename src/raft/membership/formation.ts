@@ -89,6 +89,7 @@ function judgeList(scene: Scene, expects: Listed, hasWitnessProcess: boolean): V
     entryCount(a) - (hasWitnessProcess && !isResolved(a) ? 1 : 0) > entryCount(b);
   for (const [peerId, peer] of peers) {
     if (!expects.nodeIds.includes(peerId) || sameExpectation(peer.expects, expects)) continue;
+    if (hasNoList(peer)) return waits(`waiting for ${peerId} to form the cluster`);
     const mine = listOf(nodeId, scene.own), theirs = listOf(peerId, peer);
     // Two node lists may refer to the same node by different addresses. Until every address is resolved to a
     // nodeId, only a difference in length proves that the lists differ.

@@ -173,6 +173,15 @@ describe("node lists that differ", () => {
     });
   }
 
+  test("a node that lists one without a list joins it without a complaint, also if both start together", async () => {
+    const sim = new SimRaft(6), until = sim.clock.now() + 500;
+    await sim.node("a", { isDiscovering: () => sim.clock.now() < until });
+    const b = await sim.node("b", { nodes: ["a"] });
+    await sim.led();
+    expect(b.complaints).toEqual([]);
+    await sim.stop();
+  });
+
   test("a node joins an existing cluster even if its node list includes non-members", async () => {
     const sim = new SimRaft(6);
     await sim.node("a", { nodes: ["b"] });
