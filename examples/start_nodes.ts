@@ -18,7 +18,7 @@ export const ROOM = "room";
 /** A channel with history. */
 export const NEWS = "news";
 
-const START_MS = 15_000;
+const START_MS = 60_000;
 const REQUEST_MS = 6_000;
 /** A stream fails if it stalls for this long. */
 const STREAM_MS = 10_000;

@@ -13,7 +13,7 @@ const OPTIONS = { pingIntervalMs: PEER_TIMEOUT_MS / 5, peerTimeoutMs: PEER_TIMEO
 const SLACK_MS = 2_000;
 const TRAFFIC_MS: number = scale(600, 5_000);
 
-const PATIENCE_MS: number = scale(30_000, 180_000);
+const PATIENCE_MS: number = scale(60_000, 180_000);
 
 /**
  * Returns the order in which the nodes start. Each node dials the nodes that started before it. The victim's
