@@ -235,7 +235,7 @@ async function publish(cluster: ServedCluster, params: Params): Promise<object> 
 
 async function history(cluster: ServedCluster, params: Params): Promise<object> {
   const { name } = cluster.channel(params.channel ?? ""), { histories } = cluster.serving.channels;
-  const page = await readHistory(histories.positionsOf(channelAudience(name)), params, PAGE_BYTES_MAX);
+  const page = await readHistory(histories, channelAudience(name), params, PAGE_BYTES_MAX);
   if (page === undefined) throw unrecoverable(name);
   return { publications: messagesIn(page.entries).map(publicationOf), ...positionOf(page.tail) };
 }

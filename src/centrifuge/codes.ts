@@ -21,6 +21,9 @@ export const ERROR = {
 /** From 2500 on, the client subscribes again. */
 export const UNSUBSCRIBE = { byServer: 2000, insufficientState: 2500, expired: 2501 } as const;
 
+/** The close code after which a client connects again, and asks whether the subscriptions of the server recover. */
+export const INSUFFICIENT_STATE = 3010;
+
 /** An error for which the protocol has a code of its own. */
 class Refusal extends FlotillaError {
   readonly number: number;

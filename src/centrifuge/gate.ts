@@ -1,11 +1,14 @@
 /** Knows what one client was told of its subscriptions, and lets nothing pass that it could not place. */
 import { isChannel } from "../channel/audiences.ts";
+import type { From } from "../channel/history/open.ts";
+import { isEmpty } from "../channel/history/positions.ts";
 import type { Subscriber } from "../channel/history/subscriber.ts";
 import type { Timer } from "../lib/clock.ts";
 import { OrderedNameMap } from "../lib/collections/name_map.ts";
+import { countOf } from "../lib/offset.ts";
 import type { SubscriptionGate } from "../protocol/contract.ts";
-import { UNSUBSCRIBE } from "./codes.ts";
-import { epochOf, isEmpty, positionOf } from "./history.ts";
+import { INSUFFICIENT_STATE, UNSUBSCRIBE } from "./codes.ts";
+import { epochOf, positionOf } from "./history.ts";
 import type { Link } from "./link.ts";
 import { channelOf } from "./pushes.ts";
 
@@ -17,8 +20,8 @@ export interface Place {
   isOpen: boolean;
   /** The epoch that the client has, or that follows from the one it has. Undefined without a position. */
   epoch: string | undefined;
-  /** Set while the client is subscribing again for a new epoch. The history then goes on after `offset`. */
-  renewal?: { readonly offset: string; readonly tail: string; readonly isGap: boolean } | undefined;
+  /** Set while the client is subscribing again for a new epoch: where the history then goes on. */
+  renewal?: From | undefined;
   /** Ends the subscription with its token. */
   expiry?: Timer | undefined;
 }
@@ -74,10 +77,10 @@ export class Gate implements SubscriptionGate {
       return void this.open(place, undefined);
     }
     const since = this.link.serving.clock.now();
-    return feed.insist(() => feed.positions.end(since), () => this.has(place)).then((step) => {
-      if (step === undefined || !this.has(place)) return;
-      this.#announce(place, step.start, step.tail);
-      this.subscriberOf(place)?.goOnAfter(step.start, step);
+    return feed.open({ since }, () => this.has(place)).then((opened) => {
+      if (opened === undefined || !this.has(place)) return;
+      this.#announce(place, opened.start, opened.tail);
+      this.subscriberOf(place)?.begin(opened);
     });
   }
 
@@ -102,24 +105,21 @@ export class Gate implements SubscriptionGate {
   admits(audience: string, from: string, to: string): boolean {
     const place = this.#places.get(audience), epoch = place?.epoch;
     if (place === undefined || epoch === undefined) return false;
-    if (!isEmpty(epoch) && (to.startsWith(epoch) || to < epoch)) return true;
+    // Only a new history begins to count again. Any other era is found by the count alone.
+    if (!isEmpty(epoch) && (countOf(from) > 0 || from.slice(0, epoch.length) <= epoch)) return true;
     if (isEmpty(epoch) && this.subscriberOf(place)?.feed.positions.isRecent(epoch)) place.epoch = epochOf(to);
     else if (place.isServers) this.#announce(place, from, to);
-    else this.#renew(place, { offset: from, tail: to, isGap: false });
+    else this.#renew(place, { after: from });
     return place.isOpen;
   }
 
-  missed(audience: string, offset: string): void {
+  skipped(audience: string, offset: string, isGap: boolean): void {
     const place = this.#places.get(audience);
-    if (place === undefined) return;
-    if (!place.isServers) return this.#renew(place, { offset, tail: offset, isGap: true });
+    if (place === undefined || !isGap) return;
+    if (!place.isServers) return this.#renew(place, { after: offset, hasMissed: true });
+    // Only the reply to `connect` can say that such a subscription has not recovered.
     this.close(place);
-    // The feed is still passing on the page in which it has found the gap.
-    queueMicrotask(() => {
-      if (!this.has(place)) return;
-      this.#announce(place, offset, offset);
-      this.subscriberOf(place)?.goOnAfter(offset);
-    });
+    this.link.outbox.close(INSUFFICIENT_STATE, "insufficient state");
   }
 
   #announce(place: Place, offset: string, tail: string): void {

@@ -1,10 +1,10 @@
 /** Finds where a subscription begins in its history, and what its client has missed. */
+import { isLoss } from "../channel/history/open.ts";
 import type { Step } from "../channel/history/positions.ts";
 import type { Subscriber } from "../channel/history/subscriber.ts";
-import { endOf } from "../log/reading.ts";
 import { hide } from "./codes.ts";
 import type { Gate, Place } from "./gate.ts";
-import { messagesIn, positionOf, stepAt, unrecoverable } from "./history.ts";
+import { fromOf, messagesIn, positionOf, unrecoverable } from "./history.ts";
 import { channelOf, publicationOf } from "./pushes.ts";
 import type { Publication, SubscribeRequest, SubscribeResult } from "./schema.ts";
 
@@ -40,37 +40,31 @@ export class Recovery {
         begin: () => gate.open(place, undefined),
       };
     }
-    const { positions } = subscriber.feed, { histories } = gate.link.serving.channels;
-    const known = recover && renewal === undefined
-      ? await stepAt(positions, request, place.isServers).catch(hide)
-      : undefined;
-    const recovered = recover && !(renewal ?? known ?? { isGap: true }).isGap && histories.rules.isComplete;
+    const from = recover ? renewal ?? fromOf(request) : { since };
+    const opened = await gate.link.serving.channels.histories.open(place.audience, from).catch(hide);
+    const { recovered } = opened;
     if (recover && !recovered && (flag & REJECT_UNRECOVERED) !== 0) {
       throw unrecoverable(channelOf(place.audience));
     }
-    const outcome = !recover ? undefined : recovered ? "recovered" : "gap";
-    const from = (offset: string, tail: string, found?: Step, publications?: Publication[]): Beginning => ({
+    // The SDKs drop the publications of a reply that has not recovered. What is kept then follows as pushes.
+    const { step, publications, bytes } = recovered
+      ? await this.#firstPage(place, subscriber, opened)
+      : { step: opened, publications: [], bytes: 0 };
+    return {
       result: {
         recoverable: true,
         positioned: true,
         was_recovering: recover,
         recovered,
-        ...positionOf(offset, tail),
-        publications: publications ?? [],
+        ...positionOf(opened.start, step.tail),
+        publications,
       },
-      begin() {
-        gate.open(place, tail);
-        subscriber.goOnAfter(found === undefined ? offset : endOf(found), found, outcome);
+      begin: () => {
+        this.#heldBytes -= bytes;
+        gate.open(place, step.tail);
+        subscriber.begin(opened, step);
       },
-    });
-    if (recover && renewal !== undefined) return from(renewal.offset, renewal.tail);
-    if (known === undefined || !recovered) {
-      const end = await positions.end(since).catch(hide);
-      return from(end.start, end.tail, end);
-    }
-    const { step, publications, bytes } = await this.#firstPage(place, subscriber, known);
-    const { result, begin } = from(known.start, step.tail, step, publications);
-    return { result, begin: () => (this.#heldBytes -= bytes, begin()) };
+    };
   }
 
   async #firstPage(
@@ -87,9 +81,12 @@ export class Recovery {
       asSubscriber: true,
       read: async () => {
         if (this.#heldBytes + link.outbox.queuedBytes >= WAITING_BYTES_MAX) return [];
-        const step = await feed.positions.after(known.start, RECOVERED_IN_REPLY_MAX, known);
+        const step = await feed.positions.after(known.start, {
+          limit: RECOVERED_IN_REPLY_MAX,
+          watched: known,
+        });
         // The feed will find this gap, too, and report it.
-        if (step.isGap) return [];
+        if (step.isGap || isLoss(known, step)) return [];
         const messages = messagesIn(step.entries, link.client.connectionId);
         const bytes = messages.reduce((sum, { payload }) => sum + payload.byteLength, 0);
         this.#heldBytes += bytes;

@@ -163,8 +163,7 @@ export class Session implements SocketEvents {
     const audience = isInbox ? userAudience(client.identity.userId ?? "") : channelAudience(name);
     let page: Awaited<ReturnType<typeof readHistory>>;
     const read = async (): Promise<ReturnType<typeof messagesIn>> => {
-      const positions = serving.channels.histories.positionsOf(audience);
-      page = await readHistory(positions, request, CLIENT_PAGE_BYTES_MAX);
+      page = await readHistory(serving.channels.histories, audience, request, CLIENT_PAGE_BYTES_MAX);
       return messagesIn(page?.entries ?? [], client.connectionId);
     };
     const { entries } = await this.#link.call({

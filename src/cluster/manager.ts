@@ -726,7 +726,10 @@ export class ClusterManager implements Cluster, AsyncDisposable {
     this.#channels.stop();
     this.#nodeRequests.stop();
     this.#moveRequests.stop();
-    const logsStopped = directory.circles?.stop().then(() => this.#logs.stop()) ?? this.#logs.stop();
+    const parting = [directory.circles?.stop(), settings.force ? undefined : this.#logs.handOver()];
+    const logsStopped = parting.some(Boolean)
+      ? Promise.all(parting).then(() => this.#logs.stop())
+      : this.#logs.stop();
     await this.#drain.awaitSentMessages();
     await links.stop();
     raft?.stop();

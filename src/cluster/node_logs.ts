@@ -51,7 +51,7 @@ export class NodeLogs extends Logs {
 
   /** Must run before Raft and the links start. */
   constructor(
-    links: Pick<Links, "nodeId" | "register" | "greeting" | "sessions"> & {
+    links: Pick<Links, "nodeId" | "incarnation" | "register" | "greeting" | "sessions"> & {
       readonly outage?: string | undefined;
     },
     raft: RaftPart | undefined,
@@ -84,6 +84,13 @@ export class NodeLogs extends Logs {
       hasJoined: node.hasJoined,
       leads: () => raft?.isLeader === true && node.isRunning(),
     });
+    redis?.join({
+      links,
+      clock,
+      isGuest: options.guest,
+      timeoutMs: options.peerTimeoutMs,
+      usesRedis: (peer) => embedded.places.hasRedis(peer) || embedded.places.of(peer) === "redis",
+    });
     const health = new StoreHealth(moving ?? embedded, clock, options.logger);
     super({ ...logs, clock, random, store: health.store });
     links.greeting.capabilities.add(ERA_FLOOR);
@@ -109,6 +116,10 @@ export class NodeLogs extends Logs {
   override get fullness(): number | undefined {
     const shares = Object.values(this.archive.fullness);
     return shares.length === 0 ? undefined : Math.max(...shares);
+  }
+
+  override get boundaries(): Logs["boundaries"] {
+    return this.#redis?.boundaries;
   }
 
   get warnings(): string[] {
@@ -192,6 +203,11 @@ export class NodeLogs extends Logs {
   /** Called repeatedly during a shutdown. Returns whether this node can stop without losing anything. */
   leave(): boolean {
     return this.#embedded.leave() && !this.isWriting && this.#moving?.isHolding !== true;
+  }
+
+  /** See `RedisLogStore.leave`. */
+  handOver(): Promise<void> | undefined {
+    return this.#redis?.leave();
   }
 
   override async stop(): Promise<void> {

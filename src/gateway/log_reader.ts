@@ -48,13 +48,13 @@ export class LogReader {
         isDone = true;
         for await (const slice of slicesOf(store, clock, { name: this.name, after, isLive, signal })) {
           await Scheduler.of(clock).admit("delivery", this.#outbox, slice.entries.length * ENTRY_STEPS);
-          const to = endOf(slice);
+          const to = slice.end;
           isDone = this.#hasRoom &&
             this.#offer(this.#frames.entries(this.#feed, slice.start, to, slice.entries.map(publicationOf)));
           if (!isDone) break;
           after = to;
           // The next slice would be read in vain.
-          isDone = this.#hasRoom || to === slice.info?.lastOffset;
+          isDone = this.#hasRoom || endOf(slice) === slice.info?.lastOffset;
           if (!isDone) break;
         }
         if (!isDone) await this.#room();

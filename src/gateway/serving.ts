@@ -144,7 +144,16 @@ export interface Serving {
   };
   readonly logs: Pick<
     Logs,
-    "store" | "clients" | "appendBytesMax" | "log" | "list" | "page" | "writes" | "fill" | "fullness"
+    | "store"
+    | "clients"
+    | "appendBytesMax"
+    | "log"
+    | "list"
+    | "page"
+    | "writes"
+    | "fill"
+    | "fullness"
+    | "boundaries"
   >;
   readonly consumers: Pick<Consumers, "known" | "counts">;
   readonly tally: Tally;

@@ -28,3 +28,5 @@ export const QUIET_PORT = 19;
 export const PLACEMENT_PORT = 20;
 /** Only to peers with the capability in circle/peers.ts. */
 export const CIRCLES_PORT = 22;
+/** Only to peers with the capability in log/redis/peer_links.ts. */
+export const VERDICTS_PORT = 23;

@@ -98,6 +98,11 @@ export class Logs {
     return undefined;
   }
 
+  /** See `RedisLogStore.boundaries`. Undefined without a Redis. */
+  get boundaries(): Readonly<Record<"clean" | "lossy", number>> | undefined {
+    return undefined;
+  }
+
   /** Whether a `writable()` is open. */
   get isWriting(): boolean {
     return this.#writers.size > 0;
@@ -212,7 +217,7 @@ export class Logs {
   async *#read(name: string, options: LogReadOptions): AsyncGenerator<LogEntry, void> {
     checkOptions<LogReadOptions>(options, READ_RULES);
     const { live: isLive = true, signal } = options, scheduler = Scheduler.of(this.#clock);
-    const reading = { name, after: offsetIn(options.after, "after"), isLive, signal };
+    const reading = { name, after: offsetIn(options.after, "after"), isLive, signal, knowsInfo: true };
     for await (const { entries } of slicesOf(this.store, this.#clock, reading)) {
       for (const entry of entries) {
         if (signal?.aborted === true) break;

@@ -2,8 +2,9 @@ import { type Clock, sleep } from "../lib/clock.ts";
 import { CompactedError } from "../lib/compacted.ts";
 import { FlotillaError, shown } from "../lib/errors.ts";
 import { OUTAGE_MS } from "../lib/limits.ts";
-import { ZERO_OFFSET } from "../lib/offset.ts";
+import { eraOf, ZERO_OFFSET } from "../lib/offset.ts";
 import { Changes } from "./changes.ts";
+import { floorOfLog, raised, readAfter } from "./losses.ts";
 import { isPassing } from "./refusals.ts";
 import type { LogStore, Query, Slice } from "./store.ts";
 
@@ -21,6 +22,13 @@ export interface Reading {
   readonly after: string | undefined;
   readonly isLive: boolean;
   readonly signal: AbortSignal | undefined;
+  /** Whether `after` may be the `firstOffset` of `Log.info()`. That stands for the beginning, and not for a return. */
+  readonly knowsInfo?: boolean;
+}
+
+export interface ReadSlice extends Slice {
+  /** Where the reader can go on later, without being told of a loss again. */
+  readonly end: string;
 }
 
 /** Returns the position after the entries of a slice. */
@@ -43,17 +51,20 @@ export async function patiently<Result>(
   }
 }
 
-/** Yields the slices of a log that have entries. Ends and throws as `Log.read()` does. */
+/** Yields the slices of a log, which have entries unless the log is empty. Ends and throws as `Log.read()` does. */
 export async function* slicesOf(
   store: LogStore,
   clock: Clock,
   reading: Reading,
-): AsyncGenerator<Slice, void> {
+): AsyncGenerator<ReadSlice, void> {
   const { name, isLive, signal } = reading, changes = new Changes(store, name, clock);
   const refusal = (code: FlotillaError["code"], why: string): FlotillaError =>
     new FlotillaError(code, `cannot read the log ${shown(name)}: ${why}`);
   const creationDeadline = clock.now() + (isLive ? CREATION_MS : 0);
   let offset = reading.after, isFresh = true, touchedAt = -Infinity;
+  /** The reader has heard of all losses below this era. Undefined for a new one, to which no earlier loss is news. */
+  let heard = offset === undefined || offset === ZERO_OFFSET ? undefined : eraOf(offset);
+  let needsVerdict = heard !== undefined, isFirst = true;
   try {
     for (;;) {
       if (signal?.aborted === true) throw refusal("aborted", "the caller's signal has fired");
@@ -63,11 +74,25 @@ export async function* slicesOf(
         limit: SLICE_ENTRIES,
         bytesMax: SLICE_BYTES,
         isFresh,
+        needsVerdict,
       };
-      const slice = await patiently(clock, () => store.read(name, query), signal), { info } = slice;
-      if (slice.isCompacted) {
-        throw new CompactedError(name, offset ?? ZERO_OFFSET, info?.firstOffset ?? ZERO_OFFSET);
+      const slice = await patiently(clock, () => readAfter(store, name, query), signal), { info } = slice;
+      const floor = floorOfLog(slice);
+      if (isFirst && reading.knowsInfo === true && offset === info?.firstOffset) heard = undefined;
+      isFirst = false;
+      const isGap = slice.isCompacted || floor > (heard ?? floor);
+      const isLast = !isLive || (info !== undefined && info.state !== "open");
+      // Neither an alarm nor the end comes before the verdict.
+      needsVerdict = slice.isInDoubt === true && (isGap || (isLast && heard !== undefined));
+      if (needsVerdict) continue;
+      if (isGap) {
+        throw new CompactedError(
+          name,
+          offset ?? ZERO_OFFSET,
+          raised(info?.firstOffset ?? ZERO_OFFSET, floor),
+        );
       }
+      if (slice.isInDoubt !== true) heard ??= floor;
       if (info === undefined) {
         if (clock.now() >= creationDeadline) throw refusal("not-found", "it does not exist");
         await changes.next(signal, creationDeadline - clock.now());
@@ -78,9 +103,11 @@ export async function* slicesOf(
         touchedAt = clock.now();
         store.write(name, { kind: "touch" }).catch(() => {});
       }
+      // A reader of an empty log gets a position, too.
+      const isNews = slice.entries.length > 0 || offset === undefined;
       offset = endOf(slice);
       isFresh = false;
-      if (slice.entries.length > 0) yield slice;
+      if (isNews) yield { ...slice, end: raised(offset, floor) };
       if (offset !== info.lastOffset) continue;
       if (info.state === "failed") throw refusal("producer-failed", `it has failed, because ${info.failure}`);
       if (info.state === "closed" || !isLive) return;

@@ -18,7 +18,7 @@ export function withSharedReads(store: LogStore): LogStore {
       // A feed is the only reader that may lag, and its followers share each read already.
       if (query.isFresh || query.mayLag === true) return store.read(name, query);
       const key =
-        `${query.direction} ${query.offset} ${query.limit} ${query.bytesMax} ${query.isLive} ${name}`;
+        `${query.direction} ${query.offset} ${query.limit} ${query.bytesMax} ${query.isLive} ${query.needsVerdict} ${name}`;
       // After `clear()`, V8 would keep all earlier slices until its next full garbage collection.
       if (begun.size === 0) queueMicrotask(() => void (begun = new OrderedNameMap()));
       const slice = begun.get(key) ?? store.read(name, query);

@@ -221,6 +221,8 @@ export interface Query {
   readonly isLive?: boolean | undefined;
   /** Whether the result of a live query need only include the writes that `watch` has reported. */
   readonly mayLag?: boolean | undefined;
+  /** Whether the result must wait until it is not `isInDoubt`. */
+  readonly needsVerdict?: boolean | undefined;
 }
 
 export interface StoredEntry {
@@ -253,8 +255,19 @@ export interface Slice {
   readonly isCompacted: boolean;
   /** A whole number below 10^15 that is equal on all nodes, and changes whenever this log may have lost writes. */
   readonly generation: number;
-  /** No era from this one on is known to have lost its last entries. Default: each era that has ended may have. */
+  /**
+   * Entries may be lost after a position with a lower era. Later entries have at least this era: see losses.ts.
+   * Default: the era of `lastOffset`.
+   */
   readonly eraFloor?: number;
+  /** When the latest loss was, in milliseconds since the Unix epoch, if that was before the floor was raised. */
+  readonly lostAt?: number | undefined;
+  /** Only for a log that is no history: whether it was closed before the latest loss, or created after it. */
+  readonly isIntact?: boolean | undefined;
+  /** Whether the store is finding out if it has lost writes. Its watchers are told if it has. */
+  readonly isInDoubt?: boolean | undefined;
+  /** The store's time is `Clock.now()` plus this. A store without a clock of its own uses that of each writing node. */
+  readonly clockShiftMs?: number | undefined;
 }
 
 export interface ListQuery {

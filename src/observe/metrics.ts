@@ -72,6 +72,7 @@ export const METRICS: readonly Metric[] = [
   metric("streams", "Streams that are open", ({ stats }) => stats.streams.streams),
   metric("recoveries_total{result}", "Returning clients that asked a history for what they had missed", ({ tally }) => tally.recoveries),
   metric("log_writes_total{result}", "Writes of this node to logs and histories", ({ cluster }) => cluster.serving.logs.writes),
+  metric("redis_boundaries_total{result}", "Restarts, failovers and moves in Redis, counted for each of its 256 buckets of logs; a lossy one is told as a gap", ({ cluster }) => cluster.serving.logs.boundaries),
   metric("log_bytes", "Size of this node's copy of all logs and histories", ({ cluster }) => cluster.serving.logs.fill?.bytes),
   metric("log_limit_bytes", "The option logs.bytesMax, if this node has such a copy", ({ cluster }) => cluster.serving.logs.fill?.bytesMax),
   metric("log_fill_ratio", "Used share of the store's fullest limit: logs.bytesMax, logs.countMax, or maxmemory of Redis", ({ cluster }) => cluster.serving.logs.fullness),

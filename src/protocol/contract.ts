@@ -138,11 +138,8 @@ export interface SubscriptionGate {
   isOpen(audience: string): boolean;
   /** Whether the entries between these offsets are sent. Otherwise the subscriber loses its position. */
   admits(audience: string, from: string, to: string): boolean;
-  /**
-   * The subscriber has lost its position, because entries may be missing. The history goes on after `offset`, or
-   * after `earliest` for a client that also wants what is left of the entries before.
-   */
-  missed(audience: string, offset: string, earliest: string): void;
+  /** The history goes on after `offset`, without entries that lead there. With `isGap`, some may be missing. */
+  skipped(audience: string, offset: string, isGap: boolean): void;
 }
 
 export interface FeedFrames {

@@ -3,11 +3,12 @@ import { hasCode, reasonOf } from "../../lib/errors.ts";
 import type { Unsubscribe } from "../../lib/events.ts";
 import type { Logger } from "../../lib/logger.ts";
 import { Scheduler } from "../../load/scheduler.ts";
-import { endOf, RETRY_MS, SLICE_ENTRIES } from "../../log/reading.ts";
+import { RETRY_MS, SLICE_BYTES, SLICE_ENTRIES } from "../../log/reading.ts";
 import { isPassing } from "../../log/refusals.ts";
-import type { LogSettings, LogStore } from "../../log/store.ts";
+import type { LogSettings, LogStore, StoredEntry } from "../../log/store.ts";
+import { type From, type Heard, isLoss, type Opened } from "./open.ts";
 import { Page } from "./page.ts";
-import { Positions, type Step } from "./positions.ts";
+import { isEmpty, Positions, type Step } from "./positions.ts";
 import { logNameOf } from "./rules.ts";
 
 /** What the scheduler counts for decoding and encoding an entry, and for passing a page to a follower. */
@@ -15,11 +16,14 @@ const ENTRY_STEPS = 2;
 const FOLLOWER_STEPS = 3;
 /** The pause after an error that will not pass soon, in ms. */
 const FAULT_MS = 5_000;
+/** A group that lags doubles its reads up to so many slices. That is twice what one call can write to Redis. */
+const READ_SLICES_MAX = 32;
 
 /** A subscriber or a listener on this node. */
 export interface Follower {
-  /** Only `Feed` uses this. */
+  /** Only `Feed` uses these two. */
   group: Group | undefined;
+  heard: Heard | undefined;
   /**
    * Returns how many publications the follower has taken. If that is not all, it leaves the feed at that position. -1
    * refuses even a page that has only deletions.
@@ -27,16 +31,20 @@ export interface Follower {
   take(page: Page): number;
   /** The follower has left at `offset`. It must call `Feed.place()` when it has room again. */
   fellBehind(offset: string): void;
-  /** The follower's position has moved without any entries. */
-  skipped(from: string, step: Step): void;
+  /** The follower's position has moved without any entries, or the store may have lost some. */
+  skipped(from: string, step: Step, isLoss: boolean): void;
 }
+
+type Watched = Pick<Step, "tail" | "lastOffset"> & Heard;
 
 /** The followers at one position. Those that keep up share one group, and so one read and one encoding. */
 export interface Group {
   offset: string;
   readonly followers: Set<Follower>;
   /** The step that has led here. */
-  watched: Pick<Step, "tail" | "generation"> | undefined;
+  watched: Watched | undefined;
+  /** Whether a follower may not have heard of the same losses as the others. */
+  isUneven: boolean;
   isBusy: boolean;
 }
 
@@ -44,6 +52,7 @@ export interface FeedContext {
   readonly store: LogStore;
   readonly clock: Clock;
   readonly logger: Logger;
+  open(positions: Positions, from: From): Promise<Opened>;
 }
 
 /** Passes one history to its followers on this node, to each at its own pace. */
@@ -64,10 +73,7 @@ export class Feed {
     this.#context = context;
     this.audience = audience;
     this.positions = new Positions(context.store, context.clock, name, ttlMs);
-    this.#unwatch = context.store.watch(name, () => {
-      this.#changes++;
-      for (const group of [...this.#groups.values()]) void this.#pump(group, true);
-    });
+    this.#unwatch = context.store.watch(name, () => this.#changed());
   }
 
   end(): void {
@@ -75,16 +81,28 @@ export class Feed {
     this.#unwatch();
   }
 
-  /** Makes `follower` get all entries after `offset`. `found` is the step that has found the offset, if it is recent. */
-  place(follower: Follower, offset: string, found?: Step): void {
-    this.remove(follower);
-    const known = this.#groups.get(offset);
-    const watched = found && { tail: found.tail, generation: found.generation };
-    const group = follower.group = known ?? { offset, followers: new Set(), watched, isBusy: false };
-    group.followers.add(follower);
-    if (known !== undefined) return;
-    this.#groups.set(offset, group);
-    void this.#pump(group);
+  /**
+   * Tries until the store answers. Resolves with undefined if the result is no longer wanted. `failed` is called after
+   * each failure.
+   */
+  open(from: From, isWanted: () => boolean, failed?: (thrown: unknown) => void): Promise<Opened | undefined> {
+    return this.#insist(() => this.#context.open(this.positions, from), isWanted, failed);
+  }
+
+  /** Makes `follower` get all entries after a step that it has just got. */
+  begin(follower: Follower, step: Step): void {
+    const watched = follower.heard = watchedOf(step);
+    this.#enter(follower, step.end, watched);
+  }
+
+  /** Lets a follower that has fallen behind go on after `offset`. */
+  place(follower: Follower, offset: string): void {
+    this.#enter(follower, offset, undefined);
+  }
+
+  /** Must be called now and then: see `EMPTY_RENEWAL_MS`. */
+  renewEmptyPositions(): void {
+    if ([...this.#groups.keys()].some(isEmpty)) this.#changed();
   }
 
   remove(follower: Follower): void {
@@ -94,15 +112,32 @@ export class Feed {
     if (this.#groups.get(group.offset) === group) this.#groups.delete(group.offset);
   }
 
-  /**
-   * Repeats a read until the store answers. Resolves with undefined if the result is no longer wanted. `failed` is
-   * called after each failure.
-   */
-  async insist(
-    read: () => Promise<Step>,
+  #enter(follower: Follower, offset: string, watched: Watched | undefined): void {
+    this.remove(follower);
+    const known = this.#groups.get(offset);
+    const group = known ?? { offset, followers: new Set(), watched, isUneven: false, isBusy: false };
+    this.#groups.set(offset, group);
+    this.#add(follower, group);
+    if (known === undefined) void this.#pump(group);
+  }
+
+  #add(follower: Follower, group: Group): void {
+    (follower.group = group).followers.add(follower);
+    if (group.watched !== undefined && !isLoss(follower.heard as Heard, group.watched)) return;
+    group.isUneven = true;
+    void this.#pump(group);
+  }
+
+  #changed(): void {
+    this.#changes++;
+    for (const group of [...this.#groups.values()]) void this.#pump(group, true);
+  }
+
+  async #insist<Result>(
+    read: () => Promise<Result>,
     isWanted: () => boolean,
     failed?: (thrown: unknown) => void,
-  ): Promise<Step | undefined> {
+  ): Promise<Result | undefined> {
     const { clock, logger } = this.#context;
     while (isWanted() && !this.#hasEnded) {
       try {
@@ -125,19 +160,45 @@ export class Feed {
     if (group.isBusy || group.followers.size === 0) return;
     group.isBusy = true;
     const isWanted = (): boolean => group.followers.size > 0;
-    for (let changes = -1; changes !== this.#changes || group.offset !== group.watched?.tail;) {
-      changes = this.#changes;
-      const step =
-        (mayServeAtOnce ? this.positions.peekAfter(group.offset, SLICE_ENTRIES, group.watched) : undefined) ??
-          await this.insist(
-            () => this.positions.after(group.offset, SLICE_ENTRIES, group.watched, true),
+    const scheduler = Scheduler.of(this.#context.clock);
+    /** What was read and not served yet. */
+    let ahead: Step[] = [], slices = 1;
+    for (
+      let changes = -1;
+      changes !== this.#changes || group.offset !== group.watched?.tail || group.isUneven;
+    ) {
+      const { offset, watched } = group;
+      let step = ahead.shift();
+      // The followers' sockets take one slice a turn.
+      if (step !== undefined) await scheduler.nextTurn();
+      else {
+        changes = this.#changes;
+        const options = {
+          limit: slices * SLICE_ENTRIES,
+          bytesMax: slices * SLICE_BYTES,
+          isLive: true,
+          watched,
+        };
+        step = (mayServeAtOnce ? this.positions.peekAfter(offset, options) : undefined) ??
+          await this.#insist(() => this.positions.after(offset, options), isWanted);
+        // An alarm waits for the verdict, which would otherwise cause a second one.
+        if (step?.isInDoubt === true && (step.isGap || hasNewsOfLoss(group, step))) {
+          step = await this.#insist(
+            () => this.positions.after(offset, { ...options, needsVerdict: true }),
             isWanted,
           );
-      if (step === undefined) return;
-      group.watched = { tail: step.tail, generation: step.generation };
-      if (endOf(step) === group.offset && !step.isGap) continue;
-      this.#groups.delete(group.offset);
-      const scheduler = Scheduler.of(this.#context.clock), job = this.#serve(group, step);
+        }
+        if (step === undefined) return;
+        if (slices > 1) ahead = slicesOf(step);
+        slices = step.end === step.tail ? 1 : Math.min(2 * slices, READ_SLICES_MAX);
+        step = ahead.shift() ?? step;
+      }
+      const isNews = step.end !== offset || step.isGap || group.isUneven || isLoss(watched as Watched, step);
+      group.watched = watchedOf(step);
+      group.isUneven = false;
+      if (!isNews) continue;
+      this.#groups.delete(offset);
+      const job = this.#serve(group, step);
       // Most rooms are served in one part, which costs less than a place in the scheduler's queue.
       const first = scheduler.isFree ? job.next() : undefined;
       if (first !== undefined) scheduler.spend(first.value);
@@ -149,11 +210,13 @@ export class Feed {
 
   *#serve(group: Group, step: Step): Generator<number, number> {
     const { start, entries } = step, from = group.offset;
-    const page = entries.length === 0 ? undefined : new Page(this.audience, start, entries);
-    group.offset = endOf(step);
+    const page = entries.length === 0 ? undefined : new Page(this.audience, step);
+    group.offset = step.end;
     let steps = entries.length * ENTRY_STEPS;
     for (const follower of group.followers) {
-      if (start !== from || step.isGap) follower.skipped(from, step);
+      const isTold = isLoss(follower.heard as Heard, step);
+      follower.heard = group.watched;
+      if (start !== from || step.isGap || isTold) follower.skipped(from, step, isTold);
       const taken = page === undefined ? 0 : follower.take(page);
       if (page !== undefined && taken < page.publications.length && follower.group === group) {
         this.remove(follower);
@@ -172,8 +235,31 @@ export class Feed {
     const other = this.#groups.get(group.offset);
     if (other === undefined) this.#groups.set(group.offset, group);
     else {
-      for (const follower of group.followers) (follower.group = other).followers.add(follower);
+      for (const follower of group.followers) this.#add(follower, other);
     }
     return other !== undefined;
   }
+}
+
+function hasNewsOfLoss({ followers }: Group, step: Step): boolean {
+  return [...followers].some(({ heard }) => isLoss(heard as Heard, step));
+}
+
+/** Leaves out the entries, which would stay in memory. */
+function watchedOf({ tail, lastOffset, generation, eraFloor }: Step): Watched {
+  return { tail, lastOffset, generation, eraFloor };
+}
+
+/** Cuts a long step into steps of one slice each. */
+function slicesOf(step: Step): Step[] {
+  const { entries } = step, steps: Step[] = [];
+  let { start, isGap } = step, first = 0, bytes = 0;
+  for (const [at, entry] of entries.entries()) {
+    bytes += entry.bytes.byteLength;
+    if (at === first || (bytes <= SLICE_BYTES && at - first < SLICE_ENTRIES)) continue;
+    const end = (entries[at - 1] as StoredEntry).offset;
+    steps.push({ ...step, start, end, entries: entries.slice(first, at), isGap });
+    [start, isGap, first, bytes] = [end, false, at, entry.bytes.byteLength];
+  }
+  return [...steps, { ...step, start, entries: entries.slice(first), isGap }];
 }

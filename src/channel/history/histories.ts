@@ -2,8 +2,8 @@ import type { Published } from "../../protocol/values.ts";
 import type { ClientMemory } from "../../connection/client_memory.ts";
 import type { Outbox } from "../../connection/outbox.ts";
 import { type Bytes, getUint48 } from "../../lib/bytes.ts";
-import type { Clock } from "../../lib/clock.ts";
-import { NameMap, OrderedNameMap } from "../../lib/collections/name_map.ts";
+import type { Clock, Timer } from "../../lib/clock.ts";
+import { OrderedNameMap } from "../../lib/collections/name_map.ts";
 import { FlotillaError, shown } from "../../lib/errors.ts";
 import type { Unsubscribe } from "../../lib/events.ts";
 import type { Logger } from "../../lib/logger.ts";
@@ -14,8 +14,9 @@ import type { Links } from "../../link/contract.ts";
 import { isMessage } from "../../log/deletions.ts";
 import { dataOf, encodeEntry } from "../../log/entry.ts";
 import type { Logs } from "../../log/logs.ts";
+import { raised } from "../../log/losses.ts";
 import { checkPageSize, offsetIn, PAGE_BYTES_MAX } from "../../log/options.ts";
-import { endOf, SLICE_ENTRIES } from "../../log/reading.ts";
+import { SLICE_ENTRIES } from "../../log/reading.ts";
 import { checkAppendBytes, offsetOfAppend } from "../../log/refusals.ts";
 import type { LogInfo, LogSettings, ProducerMark } from "../../log/store.ts";
 import { deliveryOf } from "../../router/checks.ts";
@@ -27,8 +28,9 @@ import type { MessageListener } from "../message_listeners.ts";
 import { type EditableLogs, Eraser, type Redact } from "./eraser.ts";
 import { Feed, type Follower } from "./feed.ts";
 import { offsetOfRepeated, onceOf } from "./once.ts";
+import { type From, open, type Opened } from "./open.ts";
 import { infoOf, type Publication, publicationOf } from "./page.ts";
-import { Positions, type Step } from "./positions.ts";
+import { EMPTY_RENEWAL_MS, Positions } from "./positions.ts";
 import { HistoryRules, logNameOf, type PeerStores } from "./rules.ts";
 import { Subscriber, type SubscriberContext } from "./subscriber.ts";
 
@@ -57,11 +59,13 @@ export class Histories {
   readonly #context: HistoriesContext;
   readonly #forSubscribers: SubscriberContext;
   /** By audience. */
-  readonly #feeds = new NameMap<Feed>();
+  readonly #feeds = new OrderedNameMap<Feed>();
   readonly #subscribers = new Map<Outbox, OrderedNameMap<Subscriber>>();
 
   readonly #started = Promise.withResolvers<void>();
   #isStarted = false;
+  /** Runs while there are feeds. */
+  #renewals: Timer | undefined;
 
   /** Must run before the links start. */
   constructor(context: HistoriesContext) {
@@ -74,7 +78,6 @@ export class Histories {
       clock,
       memory,
       numbering,
-      isComplete: () => rules.isComplete,
     };
   }
 
@@ -147,16 +150,20 @@ export class Histories {
     return (await positions.before(offset, count, bytesMax, true)).entries.map(publicationOf);
   }
 
+  /** See open.ts. Rejects like `page()`. */
+  async open(audience: string, from: From): Promise<Opened> {
+    return await this.#open(this.positionsOf(audience), from);
+  }
+
   /** Resolves with up to `count` publications after an offset. Rejects like `page()`. */
-  async after(audience: string, offset: string, count: number): Promise<Step> {
-    const positions = this.positionsOf(audience);
-    for (let isGap = !this.rules.isComplete, limit = count;; limit = Math.max(count, SLICE_ENTRIES)) {
-      const step = await positions.after(offset, limit), messages = step.entries.filter(isMessage);
-      isGap ||= step.isGap;
-      offset = endOf(step);
-      if (messages.length === 0 && step.entries.length > 0) continue;
-      const tail = offset === step.tail ? messages.at(-1)?.offset ?? offset : step.tail;
-      return { ...step, entries: messages.slice(0, count), tail, isGap };
+  async after(audience: string, offset: string, count: number): Promise<Opened> {
+    for (let from: From = { after: offset, limit: count };;) {
+      const opened = await this.open(audience, from), all = opened.entries.filter(isMessage);
+      const entries = all.slice(0, count), last = all.length > count ? entries.at(-1)?.offset : undefined;
+      // The reader keeps nothing but this position.
+      const end = raised(last ?? opened.end, opened.eraFloor ?? 0);
+      if (entries.length > 0 || opened.entries.length === 0) return { ...opened, entries, end };
+      from = { after: end, limit: Math.max(count, SLICE_ENTRIES), hasMissed: opened.isGap };
     }
   }
 
@@ -203,20 +210,23 @@ export class Histories {
     let isWanted = true;
     const follower: Follower = {
       group: undefined,
+      heard: undefined,
       take({ publications }) {
         for (const each of publications) if (isWanted) listener(dataOf(each), infoOf(each));
         return publications.length;
       },
       fellBehind() {},
-      skipped: (_from, { isGap, isMereDoubt }) => {
-        if (!isGap || isMereDoubt === true) return;
+      skipped: (_from, { isGap }) => {
+        // The store logs its own losses.
+        if (!isGap) return;
         this.#context.logger.warn("a listener has missed messages that the history no longer has", {
           of: describe(audience),
         });
       },
     };
-    void feed.insist(() => this.whenStarted(() => feed.positions.end(since)), () => isWanted)
-      .then((step) => step !== undefined && isWanted && feed.place(follower, step.start, step));
+    void feed.open({ since }, () => isWanted).then((opened) =>
+      opened && isWanted && feed.begin(follower, opened)
+    );
     return () => {
       if (!isWanted) return;
       isWanted = false;
@@ -226,7 +236,7 @@ export class Histories {
   }
 
   /** Calls `read` now, or as soon as the store has started. */
-  whenStarted(read: () => Promise<Step>): Promise<Step> {
+  whenStarted<Result>(read: () => Promise<Result>): Promise<Result> {
     return this.#isStarted ? read() : this.#started.promise.then(read);
   }
 
@@ -239,8 +249,10 @@ export class Histories {
   #use(audience: string): Feed | undefined {
     const settings = this.rules.own(audience), { logs: { store }, clock, logger } = this.#context;
     if (settings === undefined) return undefined;
-    const feed = this.#feeds.get(audience) ?? new Feed({ store, clock, logger }, audience, settings);
+    const feed = this.#feeds.get(audience) ??
+      new Feed({ store, clock, logger, open: this.#open }, audience, settings);
     if (feed.users++ === 0) this.#feeds.set(audience, feed);
+    if (settings.ttlMs !== undefined) this.#renewals ??= this.#renewRegularly();
     return feed;
   }
 
@@ -248,6 +260,21 @@ export class Histories {
     if (--feed.users > 0) return;
     this.#feeds.delete(feed.audience);
     feed.end();
+    if (this.#feeds.size > 0) return;
+    this.#renewals?.cancel();
+    this.#renewals = undefined;
+  }
+
+  readonly #open = (positions: Positions, from: From): Promise<Opened> =>
+    this.whenStarted(() => open(positions, this.rules, from));
+
+  #renewRegularly(): Timer {
+    const timer = this.#context.clock.timer(EMPTY_RENEWAL_MS, () => {
+      this.#renewals = this.#renewRegularly();
+      for (const [, feed] of this.#feeds) feed.renewEmptyPositions();
+    });
+    timer.unref?.();
+    return timer;
   }
 
   /** Throws `unsupported` unless the audience has a history. */

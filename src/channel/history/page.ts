@@ -14,6 +14,7 @@ import { isMessage, TOMBSTONE } from "../../log/deletions.ts";
 import { type Content, dataOf, decodeEntry } from "../../log/entry.ts";
 import type { StoredEntry } from "../../log/store.ts";
 import { isChannel } from "../audiences.ts";
+import type { Step } from "./positions.ts";
 
 export type Publication = Content & WireEntry;
 
@@ -49,14 +50,14 @@ export class Page {
   #singleFrames: Encodings<readonly SizedFrame[]> | undefined;
 
   /** `entries` must not be empty. */
-  constructor(audience: string, from: string, entries: readonly StoredEntry[]) {
+  constructor(audience: string, { start, entries, end }: Pick<Step, "start" | "entries" | "end">) {
     this.#withNotices = entries.every(isMessage) ? undefined : entries
       .filter(({ bytes }) => bytes[0] !== TOMBSTONE)
       .map((entry) => ({ ...publicationOf(entry), isNotice: !isMessage(entry) }));
     this.publications = this.#withNotices?.filter(({ isNotice }) => !isNotice) ?? entries.map(publicationOf);
     this.#audience = audience;
-    this.from = from;
-    this.to = (entries.at(-1) as StoredEntry).offset;
+    this.from = start;
+    this.to = end;
     this.#hasExceptions = this.publications.some(({ except }) => except !== "");
   }
 

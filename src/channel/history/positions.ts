@@ -2,12 +2,16 @@
  * Finds positions in a history. A history that does not exist yet has a position, too, so that subscribing needs no
  * write. That _empty_ position has the store's generation in place of an era, and the time in place of a count. It
  * stands for the beginning, unless the store may have lost a whole history since.
+ *
+ * After a loss, the end of a history is a raised position: see ../../log/losses.ts. The positions before the end stay as
+ * they are, because SDKs compare them with the offsets of messages.
  */
 import type { Clock } from "../../lib/clock.ts";
 import { countOf, eraOf, ERAS_PER_MS, offsetOf, ZERO_OFFSET } from "../../lib/offset.ts";
 import { hasDeletions, isClearing, isMessage } from "../../log/deletions.ts";
+import { floorOf, raised, readAfter } from "../../log/losses.ts";
 import { PAGE_BYTES_MAX } from "../../log/options.ts";
-import { SLICE_BYTES, SLICE_ENTRIES } from "../../log/reading.ts";
+import { endOf, SLICE_BYTES, SLICE_ENTRIES } from "../../log/reading.ts";
 import type { LogStore, Query, Slice, StoredEntry } from "../../log/store.ts";
 
 /**
@@ -17,21 +21,36 @@ import type { LogStore, Query, Slice, StoredEntry } from "../../log/store.ts";
 const PROMPT_MS = 15;
 const END: Query = { direction: "backward", limit: 0, bytesMax: 0, isFresh: false };
 
+/** A reader that stays connected gets a newer empty position after this many milliseconds, long before its own is too old. */
+export const EMPTY_RENEWAL_MS = 21_600_000;
+
 /** What follows a position. */
 export interface Step {
-  /** The position before `entries`. */
+  /** The positions before and after `entries`. */
   readonly start: string;
+  readonly end: string;
   readonly entries: readonly StoredEntry[];
-  /** The position at the end of the history. */
+  /** The position at the end of the history, and the same before it was raised. */
   readonly tail: string;
-  /** Whether something is missing between the given position and `start`. */
+  readonly lastOffset: string;
+  /** Whether entries between the given position and `start` are gone. */
   readonly isGap: boolean;
-  /** Whether the only reason for `isGap` is that the store may have lost writes, in this generation or before. */
-  readonly isMereDoubt?: boolean;
+  /** As in `Slice`. There is no floor if the history does not exist. */
   readonly generation: number;
+  readonly eraFloor?: number | undefined;
+  readonly isInDoubt?: boolean | undefined;
 }
 
-type Watched = Pick<Step, "tail" | "generation">;
+export interface AfterOptions extends Pick<Query, "limit" | "isLive" | "needsVerdict"> {
+  /** Default `SLICE_BYTES`. */
+  readonly bytesMax?: number;
+  /** Given if the history has been watched since the offset was found: the step that has found it. */
+  readonly watched?: Pick<Step, "tail" | "lastOffset"> | undefined;
+}
+
+export function isEmpty(position: string): boolean {
+  return position.startsWith("0");
+}
 
 export class Positions {
   readonly #store: LogStore;
@@ -51,19 +70,20 @@ export class Positions {
     this.#ttlMs = ttlMs;
   }
 
-  /** Finds the end that the history had at the time `since`, by `Clock.now()`. */
-  async end(since: number): Promise<Step> {
-    const slice = await this.#store.read(this.#name, END), lateMs = this.#clock.now() - since;
+  /** Finds the end that the history had at the time `since`, by `Clock.now()`. For `needsVerdict`, see `Query`. */
+  async end(since: number, needsVerdict?: boolean): Promise<Step> {
+    const slice = await this.#store.read(this.#name, needsVerdict === true ? { ...END, needsVerdict } : END);
+    const lateMs = this.#clock.now() - since;
     if (lateMs <= PROMPT_MS || slice.info === undefined) return this.#stepOf(slice);
-    const time = this.#clock.wallTime() - lateMs;
+    const time = Math.floor(this.#timeOf(slice) - lateMs);
     // Nearly always, the newest entry is older.
     for (let limit = 1;; limit = SLICE_ENTRIES) {
       const recent = await this.#store.read(this.#name, { ...END, limit, bytesMax: SLICE_BYTES });
       const older = recent.entries.findLast((entry) => entry.time < time);
       if (older === undefined && limit === 1 && recent.entries.length > 0) continue;
-      // The store's clock may be behind this node's, and so make later entries seem older.
+      // The clock of a writing node may be behind this one's, and so make later entries seem older.
       const start = older?.offset ?? recent.start;
-      return this.#stepOf({ ...recent, start: start < slice.start ? start : slice.start, entries: [] });
+      return this.#stepOf({ ...slice, start: start < slice.start ? start : slice.start });
     }
   }
 
@@ -91,28 +111,36 @@ export class Positions {
 
   /**
    * Finds the position after entry number `count`, for a reader that knows only that and an `earlier` position: an empty
-   * one, one in the era that it has seen last, or `ZERO_OFFSET` for any. Resolves with undefined if there is none.
-   * If the entry `mayBeLater` than that era, it is found unless the store is known to have lost writes since.
+   * one, one in an era that it has seen, or `ZERO_OFFSET` for any. If the number may stand for another entry by now, the
+   * result is not sure, and is the latest position that the reader has certainly had.
    */
-  async atCount(count: number, earlier: string, mayBeLater = false): Promise<string | undefined> {
-    const isEmpty = earlier.startsWith("0");
-    if (isEmpty && count === 0) return earlier;
-    const isBehind = ({ info }: Slice): boolean =>
-      info === undefined || countOf(info.lastOffset) < count || eraOf(info.lastOffset) < eraOf(earlier);
-    let slice = await this.#store.read(this.#name, END);
+  async atCount(count: number, earlier: string): Promise<{ offset: string; isSure: boolean }> {
+    const isBehind = (slice: Slice): boolean =>
+      slice.info === undefined || countOf(slice.info.lastOffset) < count ||
+      Math.max(eraOf(slice.info.lastOffset), floorOf(slice)) < eraOf(earlier);
+    if (isEmpty(earlier) && earlier !== ZERO_OFFSET && count === 0) return { offset: earlier, isSure: true };
+    let slice = await this.#store.read(this.#name, { ...END, needsVerdict: true });
     if (isBehind(slice)) slice = await this.#store.read(this.#name, { ...END, isFresh: true });
-    const { info, generation } = slice;
-    if (info === undefined || isBehind(slice)) return undefined;
-    const mayBeAnother = eraOf(earlier) !== generation || info.createdAt - countOf(earlier) >= this.#ttlMs;
-    if (isEmpty && earlier !== ZERO_OFFSET && mayBeAnother) return undefined;
-    let era = eraOf(info.lastOffset);
-    while (era !== eraOf(info.firstOffset)) {
-      const { start } = await this.#store.read(this.#name, { ...END, offset: offsetOf(era, 0) });
-      if (countOf(start) < count || eraOf(start) >= era) break;
-      era = eraOf(start);
+    const { info, generation, lostAt } = slice;
+    if (info === undefined) return { offset: ZERO_OFFSET, isSure: earlier === ZERO_OFFSET && count === 0 };
+    const isAnother = isEmpty(earlier)
+      ? earlier !== ZERO_OFFSET && info.createdAt - countOf(earlier) >= this.#ttlMs
+      : eraOf(earlier) < info.createdAt * ERAS_PER_MS;
+    if (isAnother) return { offset: ZERO_OFFSET, isSure: false };
+    const isLost = isEmpty(earlier)
+      ? earlier !== ZERO_OFFSET && eraOf(earlier) !== generation
+      : eraOf(earlier) < floorOf(slice);
+    const isSure = !isLost && !isBehind(slice);
+    const endBefore = async (era: number): Promise<string> =>
+      (await this.#store.read(this.#name, { ...END, offset: offsetOf(era, 0) })).start || ZERO_OFFSET;
+    const eraOfLoss = lostAt === undefined ? floorOf(slice) : lostAt * ERAS_PER_MS;
+    let end = isSure ? info.lastOffset : await endBefore(isLost ? eraOfLoss : eraOf(earlier) + 1);
+    while (countOf(end) > count && eraOf(end) !== eraOf(info.firstOffset)) {
+      const before = await endBefore(eraOf(end));
+      if (countOf(before) < count || eraOf(before) >= eraOf(end)) break;
+      end = before;
     }
-    const isUnbroken = eraOf(earlier) >= Math.max(slice.eraFloor ?? Infinity, info.createdAt * ERAS_PER_MS);
-    return offsetOf(isEmpty || (mayBeLater && isUnbroken) ? era : Math.min(era, eraOf(earlier)), count);
+    return { offset: offsetOf(eraOf(end), Math.min(count, countOf(end))), isSure };
   }
 
   /** Whether `atCount()` can find the entries of a history that begins now by this empty position. */
@@ -147,78 +175,72 @@ export class Positions {
     }
   }
 
-  /**
-   * Reads up to `limit` entries after `offset`. `watched` is given if the history has been watched since the offset was
-   * found: it is the step that has found it. For `isLive`, see `Query`.
-   */
-  async after(
-    offset: string,
-    limit: number,
-    watched?: Watched,
-    isLive = false,
-  ): Promise<Step> {
-    const slice = await this.#store.read(this.#name, forward(offset, limit, isLive)), { info } = slice;
+  /** Reads the entries after a position. */
+  async after(offset: string, options: AfterOptions): Promise<Step> {
+    const slice = await readAfter(this.#store, this.#name, forward(offset, options)), { info } = slice;
     if (offset === ZERO_OFFSET) return this.#stepOf(slice);
     if (slice.isCompacted && info !== undefined && hasDeletions(info) && slice.start === info.firstOffset) {
       // Whatever the reader has missed before a history was cleared is deleted, and no gap.
       const first = slice.entries[0] ??
-        (await this.#store.read(this.#name, { ...forward(offset, 1, false), bytesMax: 0 })).entries[0];
-      if (first !== undefined && isClearing(first)) {
-        return await this.after(slice.start, limit, watched, isLive);
-      }
+        (await this.#store.read(this.#name, forward(slice.start, { limit: 1, bytesMax: 0 }))).entries[0];
+      if (first !== undefined && isClearing(first)) return await this.after(slice.start, options);
     }
-    return this.#stepAfter(offset, limit, watched, slice);
+    return this.#stepAfter(offset, options, slice);
   }
 
   /** Like `after()` for a live reader, if the store has the entries at hand, and none are missing. */
-  peekAfter(offset: string, limit: number, watched: Watched | undefined): Step | undefined {
+  peekAfter(offset: string, options: AfterOptions): Step | undefined {
     if (offset === ZERO_OFFSET) return undefined;
-    const slice = this.#store.peek?.(this.#name, forward(offset, limit, true));
-    return slice === undefined || slice.isCompacted
-      ? undefined
-      : this.#stepAfter(offset, limit, watched, slice);
+    const slice = this.#store.peek?.(this.#name, forward(offset, options));
+    return slice === undefined || slice.isCompacted ? undefined : this.#stepAfter(offset, options, slice);
   }
 
-  #stepAfter(offset: string, limit: number, watched: Watched | undefined, slice: Slice): Step {
-    const { info } = slice;
-    if (!offset.startsWith("0")) {
-      // An acknowledged publication may have been lost after the offset, although nobody here has seen it.
-      const reached = (limit === 0 ? info?.lastOffset : slice.entries.at(-1)?.offset) ?? offset;
-      const era = eraOf(offset);
-      const mayHaveLost = (eraOf(reached) !== era && era < (slice.eraFloor ?? Infinity)) ||
-        (watched ?? slice).generation !== slice.generation;
+  #stepAfter(offset: string, { watched }: AfterOptions, slice: Slice): Step {
+    const { info, isCompacted } = slice;
+    if (!isEmpty(offset)) {
       const hasExpired = info === undefined && watched?.tail === offset;
-      const isGap = slice.isCompacted && !hasExpired;
-      return isGap || !mayHaveLost
-        ? this.#stepOf(slice, isGap)
-        : { ...this.#stepOf(slice, true), isMereDoubt: true };
+      // A raised position stays raised.
+      return this.#stepOf(slice, isCompacted && !hasExpired, isCompacted ? undefined : offset);
     }
+    const ageMs = (info?.createdAt ?? this.#timeOf(slice)) - countOf(offset);
     // An earlier history may have been written and deleted since.
-    const ageMs = watched === undefined ? (info?.createdAt ?? this.#clock.wallTime()) - countOf(offset) : 0;
-    const isGap = slice.isCompacted || ageMs >= this.#ttlMs;
-    if (!isGap && eraOf(offset) !== slice.generation) {
-      return { ...this.#stepOf(slice, true), isMereDoubt: true };
-    }
-    const isSame = info === undefined && !isGap && watched !== undefined;
-    return isSame ? { ...this.#stepOf(slice), start: offset, tail: offset } : this.#stepOf(slice, isGap);
+    const step = this.#stepOf(slice, isCompacted || (watched === undefined && ageMs >= this.#ttlMs));
+    const isSame = info === undefined && !step.isGap && watched !== undefined &&
+      eraOf(offset) === slice.generation && ageMs < EMPTY_RENEWAL_MS;
+    return isSame ? { ...step, start: offset, end: offset, tail: offset, lastOffset: offset } : step;
   }
 
-  #stepOf({ info, start, entries, generation }: Slice, isGap = false): Step {
-    if (info !== undefined) return { start, entries, tail: info.lastOffset, isGap, generation };
-    const empty = offsetOf(generation, Math.floor(this.#clock.wallTime()));
-    return { start: empty, entries, tail: empty, isGap, generation };
+  #stepOf(slice: Slice, isGap = false, from: string = slice.start): Step {
+    const { info, entries, generation, isInDoubt } = slice, eraFloor = info && floorOf(slice);
+    const lastOffset = info?.lastOffset ?? offsetOf(generation, Math.floor(this.#timeOf(slice)));
+    const tail = raised(lastOffset, eraFloor ?? 0),
+      isAtEnd = info === undefined || endOf(slice) === lastOffset;
+    const start = isAtEnd && entries.length === 0 ? tail : from;
+    const end = isAtEnd ? tail : entries.at(-1)?.offset ?? start;
+    return { start, end, entries, tail, lastOffset, isGap, generation, eraFloor, isInDoubt };
+  }
+
+  /** Returns the store's time. */
+  #timeOf({ clockShiftMs }: Slice): number {
+    return clockShiftMs === undefined ? this.#clock.wallTime() : this.#clock.now() + clockShiftMs;
   }
 }
 
-function forward(offset: string, limit: number, isLive: boolean): Query {
-  if (offset.startsWith("0")) offset = ZERO_OFFSET;
+function forward(
+  offset: string,
+  { limit, bytesMax = SLICE_BYTES, isLive = false, needsVerdict, watched }: AfterOptions,
+): Query {
+  // Only the offset of an entry finds what lingers, or what the store has at hand.
+  if (offset === watched?.tail) offset = watched.lastOffset;
+  if (isEmpty(offset)) offset = ZERO_OFFSET;
   return {
     direction: "forward",
     offset,
     limit,
-    bytesMax: SLICE_BYTES,
+    bytesMax,
     isFresh: false,
     isLive,
     mayLag: isLive,
+    needsVerdict,
   };
 }

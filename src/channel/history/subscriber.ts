@@ -3,11 +3,11 @@ import { MESSAGE_MEMORY_BYTES, type Outbox } from "../../connection/outbox.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { FlotillaError } from "../../lib/errors.ts";
 import { OUTAGE_MS } from "../../lib/limits.ts";
-import { countOf } from "../../lib/offset.ts";
 import { withoutDetails } from "../../log/refusals.ts";
 import { type Frame, sizeOf } from "../../protocol/contract.ts";
 import type { Position } from "../../protocol/values.ts";
 import type { Feed, Follower, Group } from "./feed.ts";
+import type { From, Heard, Opened } from "./open.ts";
 import type { Numbering, Page } from "./page.ts";
 import type { Step } from "./positions.ts";
 
@@ -22,8 +22,6 @@ export interface SubscriberContext {
   readonly memory: Pick<ClientMemory, "makeRoom">;
   readonly numbering: Numbering;
   readonly recoveries: { recovered: number; gap: number };
-  /** See `HistoryRules.isComplete`. */
-  isComplete(): boolean;
 }
 
 /**
@@ -32,6 +30,7 @@ export interface SubscriberContext {
  */
 export class Subscriber implements Follower {
   group: Group | undefined = undefined;
+  heard: Heard | undefined = undefined;
   readonly feed: Feed;
   /** Resolves when the subscriber has a position, or when the first attempt to find one has failed. */
   started: Promise<void> | undefined;
@@ -40,8 +39,6 @@ export class Subscriber implements Follower {
   readonly #outbox: Outbox;
   /** Changes whenever a pending search for a position is outdated. */
   #search = 0;
-  /** The generation in which the client has begun, or has been told of a gap. Earlier losses are no news to it. */
-  #undoubted: number | undefined;
   #inFlight = 0;
   /** The position at which the subscriber waits for room. */
   #behindAt: string | undefined;
@@ -52,32 +49,22 @@ export class Subscriber implements Follower {
     this.#connectionId = connectionId;
     this.#outbox = outbox;
     if (outbox.protocol.gate !== undefined) return;
-    const since = context.clock.now();
-    this.started = new Promise<void>((resolve) =>
-      void this.#seek(() => feed.positions.end(since), 0, true, resolve)
-    )
+    // An SDK that has this very position takes it for a recovery.
+    const from = { since: context.clock.now(), mayResume: outbox.protocol.histories !== undefined };
+    this.started = new Promise<void>((resolve) => void this.#seek(from, 0, resolve))
       .then(() => this.started = undefined);
   }
 
   /** Goes on after `offset`, or else with the last `count` entries. */
   resume(offset: string, count: number, token: number): void {
-    const { positions } = this.feed;
-    void this.#seek(
-      () => offset === "" ? positions.last(count) : positions.after(offset, 0),
-      token,
-      offset === "",
-    );
+    void this.#seek(offset === "" ? { last: count } : { after: offset }, token);
   }
 
-  /**
-   * For a connection with a `SubscriptionGate`. `found` is the step that has found `offset`, if it is recent. `outcome` is
-   * that of a recovery, if the client has asked for one.
-   */
-  goOnAfter(offset: string, found?: Step, outcome?: "recovered" | "gap"): void {
-    if (outcome !== undefined) this.#context.recoveries[outcome]++;
-    if (found !== undefined) this.#undoubted = outcome === "recovered" ? undefined : found.generation;
+  /** Goes on where the history was `opened`, or after a `later` step that the client has got already. */
+  begin(opened: Opened, later: Step = opened): void {
+    if (opened.isReturning) this.#context.recoveries[opened.recovered ? "recovered" : "gap"]++;
     this.#behindAt = undefined;
-    this.feed.place(this, offset, found);
+    this.feed.begin(this, later);
   }
 
   end(): void {
@@ -110,25 +97,14 @@ export class Subscriber implements Follower {
     if (this.#inFlight === 0) this.#context.clock.timer(ROOM_MS, () => this.#goOn());
   }
 
-  skipped(from: string, step: Step): void {
-    const { start, tail, generation } = step;
-    const isGap = step.isGap && !(step.isMereDoubt === true && generation === this.#undoubted);
-    if (isGap) this.#undoubted = generation;
+  skipped(from: string, { start, tail, isGap }: Step, isLoss: boolean): void {
     const { histories, publication, gate } = this.#outbox.protocol;
-    if (gate !== undefined) {
-      if (!isGap) return;
-      this.end();
-      // A client that has fallen behind would not catch up with what is left. That of a new history is all news.
-      gate.missed(
-        this.feed.audience,
-        step.isMereDoubt === true || countOf(start) === 0 ? start : tail,
-        start,
-      );
-    } else if (histories !== undefined) this.#tell({ from, to: start, tail, token: 0, isGap });
-    else if (publication !== undefined && isGap && step.isMereDoubt !== true) this.#outbox.overrun();
+    if (gate !== undefined) gate.skipped(this.feed.audience, start, isGap || isLoss);
+    else if (histories !== undefined) this.#tell({ from, to: start, tail, token: 0, isGap: isGap || isLoss });
+    else if (publication !== undefined && isGap) this.#outbox.overrun();
   }
 
-  async #seek(find: () => Promise<Step>, token: number, isNew: boolean, settled?: () => void): Promise<void> {
+  async #seek(from: From, token: number, settled?: () => void): Promise<void> {
     this.end();
     const search = this.#search, isWanted = (): boolean => this.#search === search;
     const { clock } = this.#context, deadline = clock.now() + OUTAGE_MS;
@@ -136,15 +112,11 @@ export class Subscriber implements Follower {
       settled?.();
       if (isWanted() && clock.now() >= deadline) this.#tellOutage(thrown);
     };
-    const step = await this.feed.insist(find, isWanted, failed), { sink } = this.#outbox;
+    const opened = await this.feed.open(from, isWanted, failed), { sink } = this.#outbox;
     const begin = (): void => {
-      if (step === undefined || !isWanted()) return;
-      // A client that resumes in the last era learns of a loss only with the first entry of the next.
-      this.#undoubted = isNew || step.isGap ? step.generation : undefined;
-      const isGap = step.isGap || !this.#context.isComplete();
-      if (!isNew) this.#context.recoveries[isGap ? "gap" : "recovered"]++;
-      this.#tell({ from: "", to: step.start, tail: step.tail, token, isGap });
-      this.feed.place(this, step.start, step);
+      if (opened === undefined || !isWanted()) return;
+      this.#tell({ from: "", to: opened.start, tail: opened.tail, token, isGap: opened.isMissing });
+      this.begin(opened);
     };
     if (sink.whenIntroduced === undefined) begin();
     else sink.whenIntroduced(begin);

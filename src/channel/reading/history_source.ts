@@ -2,8 +2,9 @@ import { CompactedError } from "../../lib/compacted.ts";
 import { hasCode } from "../../lib/errors.ts";
 import type { Unsubscribe } from "../../lib/events.ts";
 import { dataOf } from "../../log/entry.ts";
+import { raised } from "../../log/losses.ts";
 import type { Feed, Follower, Group } from "../history/feed.ts";
-import type { Histories } from "../history/histories.ts";
+import type { Heard } from "../history/open.ts";
 import { infoOf, type Page } from "../history/page.ts";
 import type { Step } from "../history/positions.ts";
 import { logNameOf } from "../history/rules.ts";
@@ -15,6 +16,7 @@ const READ_AHEAD_BYTES = 262_144;
 /** One reader's place in a history. A slow reader leaves the feed, and returns when it has caught up. */
 export class HistorySource implements Source, Follower {
   group: Group | undefined = undefined;
+  heard: Heard | undefined = undefined;
   readonly #feed: Feed;
   readonly #release: Unsubscribe;
   readonly #sink: Sink;
@@ -28,17 +30,13 @@ export class HistorySource implements Source, Follower {
   }
 
   /** Begins after an offset, or else at the end that the history has at the time `now`, by `Clock.now()`. */
-  async begin(after: string | undefined, now: number, store: Pick<Histories, "whenStarted">): Promise<void> {
-    const { positions } = this.#feed;
+  async begin(after: string | undefined, now: number): Promise<void> {
     let fault: unknown;
-    const step = await this.#feed.insist(
-      () => store.whenStarted(() => after === undefined ? positions.end(now) : positions.after(after, 0)),
-      () => this.#isWanted,
-      (thrown) => fault = thrown,
-    );
-    if (step === undefined) return this.#sink.end(hasCode(fault, "not-running") ? fault : undefined);
-    if (after !== undefined) this.skipped(after, step);
-    if (this.#isWanted) this.#feed.place(this, step.start, step);
+    const from = after === undefined ? { since: now } : { after };
+    const opened = await this.#feed.open(from, () => this.#isWanted, (thrown) => fault = thrown);
+    if (opened === undefined) return this.#sink.end(hasCode(fault, "not-running") ? fault : undefined);
+    if (after !== undefined) this.skipped(after, opened, false);
+    if (this.#isWanted) this.#feed.begin(this, opened);
   }
 
   take({ publications }: Page): number {
@@ -51,10 +49,9 @@ export class HistorySource implements Source, Follower {
     this.#behindAt = offset;
   }
 
-  /** A mere doubt is no error, as for `Log.read()`: it would come again for each reader that resumes at this offset. */
-  skipped(from: string, { isGap, isMereDoubt, start }: Step): void {
-    if (!isGap || isMereDoubt === true) return;
-    this.#sink.end(new CompactedError(logNameOf(this.#feed.audience), from, start));
+  skipped(from: string, { isGap, start, eraFloor = 0 }: Step, isLoss: boolean): void {
+    if (!isGap && !isLoss) return;
+    this.#sink.end(new CompactedError(logNameOf(this.#feed.audience), from, raised(start, eraFloor)));
   }
 
   drained(): void {

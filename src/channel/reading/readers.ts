@@ -65,7 +65,7 @@ export class Readers {
     const borrowed = this.#histories.borrow(audience);
     if (borrowed === undefined) return undefined;
     const source = new HistorySource(borrowed.feed, borrowed.release, sink);
-    void source.begin(after, this.#clock.now(), this.#histories);
+    void source.begin(after, this.#clock.now());
     return source;
   }
 

@@ -267,7 +267,7 @@ export const WRITTEN: Codec<Written> = record<Omit<Written, "deleted" | "isCrowd
   producer: optional(record<LatestAppend>({ ...MARK, offset: TEXT, firstChecksum: optional(NUMBER) })),
 });
 
-export const QUERY: Codec<Query> = record<Omit<Query, "mayLag">>({
+export const QUERY: Codec<Query> = record<Omit<Query, "mayLag" | "needsVerdict">>({
   direction: oneOf("direction", ["forward", "backward"]),
   offset: optional(TEXT),
   limit: NUMBER,
@@ -276,7 +276,8 @@ export const QUERY: Codec<Query> = record<Omit<Query, "mayLag">>({
   isLive: optional(FLAG),
 });
 
-const FIRST_SLICE = record<Omit<Slice, "eraFloor">>({
+type OnlyInRedis = "lostAt" | "isIntact" | "isInDoubt" | "clockShiftMs";
+const FIRST_SLICE = record<Omit<Slice, "eraFloor" | OnlyInRedis>>({
   info: optional(record<LogInfo>({
     ...SETTINGS_FIELDS,
     state: STATE,

@@ -155,7 +155,9 @@ export class MovingStore extends Switch implements LogStore {
 /** Until a bucket may have lost writes, it has the generation of the embedded store. So readers see no break. */
 function continuing(redis: RedisLogStore, { generations, generation, eraFloor }: Marker): Side {
   const continued = (name: string, slice: Slice): Slice =>
-    slice.generation === generations[bucketOf(name)] ? { ...slice, generation, eraFloor } : slice;
+    slice.generation === generations[bucketOf(name)]
+      ? { ...slice, generation, eraFloor, lostAt: undefined, isIntact: undefined }
+      : slice;
   return {
     archive: redis.archive,
     write: (name, write) => redis.write(name, write),

@@ -12,8 +12,8 @@ export interface Space {
   /**
    * Lua that defines `steps.KIND(step)` for the `kind` in each step's fields. No answer may be nil or false. It can use
    * `now`, `whole()`, `isOutOfMemory`, `call.generation` and `call.publish`. The bytes of a step follow `step.at` in
-   * `newBytes`, and what it adds to `readParts` and counts in `readBytes` comes back through `Reply.take()`. The key
-   * `stamp` is taken.
+   * `newBytes`, and what it adds to `readParts` and counts in `readBytes` comes back through `Reply.take()`. The keys
+   * `stamp` and `boundaries:1` are taken.
    */
   readonly lua: string;
 }

@@ -9,6 +9,7 @@ import {
   type Board,
   type Census,
   type CensusQuery,
+  eventsName,
   NOT_ENROLLED,
   type Pending,
   type PendingQuery,
@@ -42,11 +43,13 @@ export class RedisBacklogs implements BacklogViews {
   readonly #clusterName: string;
   readonly #boardPrefix: string;
   readonly #run: RunInBucket;
+  readonly #runAfterVerdict: RunInBucket;
   readonly #runAtBoard: RunStep;
   /** By name. */
   readonly #watches = new Map<string, { readonly listeners: Set<() => void>; readonly end: Unsubscribe }>();
 
-  constructor(access: RedisAccess, clusterName: string, run: RunInBucket) {
+  constructor(access: RedisAccess, clusterName: string, run: RunInBucket, runAfterVerdict: RunInBucket) {
+    this.#runAfterVerdict = runAfterVerdict;
     this.#access = access;
     this.#clusterName = clusterName;
     this.#boardPrefix = `${clusterPrefix(clusterName)}{consumers}:`;
@@ -69,9 +72,14 @@ export class RedisBacklogs implements BacklogViews {
   census({ shard, withHolders }: CensusQuery): Promise<Census> {
     const step = viewStep(
       { kind: "census", withHolders },
-      (answer, { generation }) => ({ generation, backlogs: [], holders: [], ...answer as Partial<Census> }),
+      (answer, { verdict: { generation } }) => ({
+        generation,
+        backlogs: [],
+        holders: [],
+        ...answer as Partial<Census>,
+      }),
     );
-    return this.#run(shard, { ...step, ownKey: CLAIMS_KEY });
+    return this.#runAfterVerdict(shard, { ...step, ownKey: CLAIMS_KEY });
   }
 
   async write(name: string, write: BacklogWrite): Promise<Written> {
@@ -112,6 +120,11 @@ export class RedisBacklogs implements BacklogViews {
       this.#watches.delete(name);
       watch.end();
     };
+  }
+
+  /** Tells the watchers of a shard, because its generation has changed. */
+  announce(shard: number): void {
+    this.#watches.get(eventsName(shard))?.listeners.forEach((listener) => listener());
   }
 
   /** Repeats a step that deletes only a part each time. */

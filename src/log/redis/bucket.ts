@@ -49,10 +49,10 @@ interface Waiting {
 
 export class Bucket {
   readonly prefix: string;
+  readonly continuity: Continuity;
   readonly #options: BucketOptions;
   readonly #spaceScript: string | undefined;
   readonly #keys: readonly string[];
-  readonly #continuity: Continuity;
   readonly #queue = new Deque<Waiting>();
   #isSending = false;
   #calls = 0;
@@ -62,7 +62,7 @@ export class Bucket {
   constructor(prefix: string, options: BucketOptions, space?: Space) {
     this.#spaceScript = space && scriptOf(space.lua);
     this.#keys = bucketKeys(prefix).concat(space?.keys.map((key) => prefix + key) ?? []);
-    this.#continuity = new Continuity(this.#keys[0] as string);
+    this.continuity = new Continuity(this.#keys[0] as string);
     this.prefix = prefix;
     this.#options = options;
   }
@@ -114,21 +114,29 @@ export class Bucket {
 
   /** Settles the steps of `call`, or puts them back into the queue. Returns whether the script has run. */
   async #send(master: Master, call: readonly Waiting[]): Promise<boolean> {
-    let expected = this.#continuity.expectation(master), result: ScriptResult;
+    const { clock } = this.#options, sentAt = clock.now();
+    let expected = this.continuity.expectation(master), result: ScriptResult;
     try {
-      expected ??= await master.link.watch(this.#continuity.inquire(master));
+      expected ??= await master.link.watch(this.continuity.inquire(master));
       result = await master.link.watch(this.#runScript(master, call, expected));
     } catch (thrown) {
       this.#failed(master, call, whyFailed(thrown), expected !== undefined);
       return false;
     }
-    const { answers, bytes, generation, isOutOfMemory } = result;
-    this.#continuity.answered(master, expected, result);
+    const { answers, bytes, generation, isOutOfMemory, verdict } = result;
+    master.serverClock.sample(result.time, sentAt, clock.now());
+    this.continuity.answered(master, expected, result);
     this.#mustFence = false;
     if (isOutOfMemory) master.fullAt = this.#options.clock.now();
     if (result.hasFoundEviction) this.#options.evicted();
     let at = 0;
-    const reply: Reply = { generation, isOutOfMemory, take: (length) => bytes.subarray(at, at += length) };
+    const reply: Reply = {
+      generation,
+      verdict,
+      clockShiftMs: master.serverClock.shiftMs,
+      isOutOfMemory,
+      take: (length) => bytes.subarray(at, at += length),
+    };
     for (const [index, answer] of answers.entries()) {
       const { step, resolve, reject } = call[index] as Waiting;
       if (answer === "restoring") reject(failure(step, "unavailable", RESTORING));
@@ -171,8 +179,10 @@ export class Bucket {
       isSpace: this.#spaceScript !== undefined || undefined,
       isWrite: call.some(({ step }) => step.isWrite),
       serverId: expected.serverId,
-      epoch: expected.epoch,
-      writes: expected.writes,
+      run: expected.runId,
+      isOriginal: expected.isOriginal || undefined,
+      seen: expected.seen,
+      doubted: expected.doubted,
       marker: expected.marker,
       knownMarker: expected.knownMarker,
       steadyMs: Math.floor(clock.now() - master.steadySince),

@@ -18,6 +18,17 @@ export interface ScriptResult {
   readonly writes: number;
   readonly isOutOfMemory: boolean;
   readonly hasFoundEviction: boolean;
+  /** When the script ran, in milliseconds since the Unix epoch. */
+  readonly time: number;
+  readonly verdict: Verdict;
+}
+
+/** What a bucket has recorded of its boundaries. The fields are those of `Slice`. */
+export interface Verdict {
+  readonly generation: number;
+  readonly eraFloor: number;
+  readonly lostAt: number;
+  readonly isInDoubt: boolean;
 }
 
 /** Dragonfly returns some numbers as text. */
@@ -32,10 +43,11 @@ export async function runScript(
 ): Promise<ScriptResult> {
   if (!hashes.has(script)) hashes.set(script, createHash("sha1").update(script).digest("hex"));
   const words = [`${keys.length}`, ...keys, JSON.stringify(call), Buffer.concat(entries)];
-  const [json, bytes, generation, epoch, writes, isFull, hasEvicted] = await client.sendCommand<Returned>(
-    ["EVALSHA", hashes.get(script) as string, ...words],
-    OPTIONS,
-  )
+  const [json, bytes, generation, epoch, writes, isFull, hasEvicted, time, ...verdict] = await client
+    .sendCommand<Returned>(
+      ["EVALSHA", hashes.get(script) as string, ...words],
+      OPTIONS,
+    )
     .catch((thrown) => {
       if (!reasonOf(thrown).startsWith("NOSCRIPT")) throw thrown;
       return client.sendCommand<Returned>(["EVAL", script, ...words], OPTIONS);
@@ -48,5 +60,12 @@ export async function runScript(
     writes: Number(writes),
     isOutOfMemory: isFull === 1,
     hasFoundEviction: hasEvicted === 1,
+    time: Number(time),
+    verdict: {
+      generation: Number(verdict[0]),
+      eraFloor: Number(verdict[1]),
+      lostAt: Number(verdict[2]),
+      isInDoubt: verdict[3] === 1,
+    },
   };
 }

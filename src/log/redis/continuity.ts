@@ -1,37 +1,54 @@
-/** What one node knows about a bucket's stamp. From that, the script tells whether Redis may have lost writes. */
+/** What one node knows about a bucket's stamp. From that, the script tells whether Redis has lost writes. */
 import type { ScriptResult } from "./call_tcp.ts";
 import type { Master } from "./masters.ts";
 import { READ_STAMP } from "./script_start.ts";
 
-/** No stamp has so many writes, so expecting them ends its epoch. */
-const DOUBT = Number.MAX_SAFE_INTEGER;
-
-/** The script begins a new generation if the stamp is behind `epoch` and `writes`. */
-export interface Expectation {
-  readonly serverId: number | undefined;
-  readonly epoch?: number | undefined;
-  readonly writes?: number;
+/** What a call tells the script. */
+export interface Expectation extends Partial<Pick<Master, "serverId" | "runId" | "isOriginal">> {
+  /** Epochs, each followed by the highest count of writes that was seen in it. */
+  readonly seen: readonly number[];
+  /** The script ends this epoch and any earlier one. */
+  readonly doubted?: number | undefined;
   /** Replaces the stamp's marker. */
   readonly marker?: string;
   /** For a stamp that has none, because Redis was emptied. */
   readonly knownMarker?: string | undefined;
 }
 
+export type BucketState = Pick<ScriptResult, "epoch" | "verdict">;
+
 export class Continuity {
+  /** As of the latest answer. */
+  state: BucketState | undefined;
+  /** Called when the epoch or the verdict has changed, before the steps of that call are settled. */
+  changed: (state: BucketState, before: BucketState | undefined) => void = () => {};
   readonly #stampKey: string;
   /** The connection of the latest answer. */
   #master: Master | undefined;
-  #seen: Expectation | undefined;
+  #knownMarker: string | undefined;
+  /** By epoch: the counts of writes that this node has seen or inherited. The script compares each earlier one once. */
+  readonly #seen = new Map<number, number>();
 
   constructor(stampKey: string) {
     this.#stampKey = stampKey;
   }
 
+  /** See `Expectation.seen`. */
+  get seen(): number[] {
+    const seen: number[] = [];
+    for (const [epoch, writes] of this.#seen) seen.push(epoch, writes);
+    return seen;
+  }
+
+  note(epoch: number, writes: number): void {
+    this.#seen.set(epoch, Math.max(writes, this.#seen.get(epoch) ?? 0));
+  }
+
   /** Returns undefined if `inquire()` must find it out. */
   expectation(master: Master): Expectation | undefined {
-    const { serverId } = master;
-    if (serverId === undefined) return master === this.#master ? this.#seen : undefined;
-    return serverId === this.#seen?.serverId ? this.#seen : { serverId };
+    const { serverId, runId, isOriginal } = master, { seen } = this;
+    if (serverId !== undefined) return { serverId, runId, isOriginal, seen };
+    return master === this.#master ? { seen, knownMarker: this.#knownMarker } : undefined;
   }
 
   /** For the first call on a connection to a server without an id. Changes no key. */
@@ -39,17 +56,22 @@ export class Continuity {
     const [stored, marker] = await client
       .sendCommand<[number, string]>(["EVAL", READ_STAMP, "1", this.#stampKey]);
     // A lost connection is a doubt even if the marker is there: some providers keep their scripts through a failover.
-    const doubt = { serverId: undefined, epoch: this.#seen?.epoch, writes: DOUBT };
-    if (await markers.has(marker)) return { ...doubt, knownMarker: marker };
-    return { ...doubt, epoch: Math.max(Number(stored), doubt.epoch ?? 0), marker: await markers.own() };
+    const doubted = this.state?.epoch, { seen } = this;
+    if (await markers.has(marker)) return { seen, doubted, knownMarker: marker };
+    return { seen, doubted: Math.max(Number(stored), doubted ?? 0), marker: await markers.own() };
   }
 
-  answered(
-    master: Master,
-    { serverId, marker, knownMarker = marker }: Expectation,
-    { epoch, writes }: ScriptResult,
-  ): void {
+  answered(master: Master, expected: Expectation, { epoch, writes, verdict }: ScriptResult): void {
+    const { seen } = expected, before = this.state;
     this.#master = master;
-    this.#seen = { serverId, epoch, writes, knownMarker };
+    this.#knownMarker = expected.knownMarker ?? expected.marker;
+    for (let at = 0; at < seen.length; at += 2) {
+      const compared = seen[at] as number;
+      if (compared !== epoch && this.#seen.get(compared) === seen[at + 1]) this.#seen.delete(compared);
+    }
+    this.note(epoch, writes);
+    const isSame = before?.epoch === epoch && before.verdict.generation === verdict.generation &&
+      before.verdict.isInDoubt === verdict.isInDoubt;
+    if (!isSame) this.changed(this.state = { epoch, verdict }, before);
   }
 }

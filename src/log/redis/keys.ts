@@ -8,6 +8,9 @@ export const TIME_BYTES = 6;
 export const BACKLOGS_KEY = "backlogs";
 export const CLAIMS_KEY = "claims";
 
+/** The number is the version of the format. */
+const BOUNDARIES_KEY = "boundaries:1";
+
 /** Returns the key of a history's `once` keys, without the bucket's prefix. The number is the version of the format. */
 export function onceKey(name: string): string {
   return `once:1:${name}`;
@@ -24,7 +27,9 @@ export function bucketPrefix(clusterName: string, bucket: number): string {
 
 /** Returns the keys of a bucket, in the order in which the script expects them. */
 export function bucketKeys(prefix: string): string[] {
-  return ["stamp", "names", "expiries", "stops", "histories", "restore"].map((key) => prefix + key);
+  return ["stamp", "names", "expiries", "stops", "histories", "restore", BOUNDARIES_KEY].map((key) =>
+    prefix + key
+  );
 }
 
 /** Returns the keys of a log, in the order in which the script expects them. */

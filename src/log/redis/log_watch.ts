@@ -3,12 +3,16 @@
  * passed, so each announcement says when the next one is due, and the watch then looks at the log.
  */
 import type { Clock, Timer } from "../../lib/clock.ts";
+import type { Standing } from "./tails.ts";
 
 /** How long to wait after a look at the log has failed, in milliseconds. */
 const LOOK_AGAIN_MS = 500;
 
 export class LogWatch {
   readonly listeners: Set<() => void> = new Set();
+  readonly bucket: number;
+  /** As of the latest read. */
+  standing: Standing | undefined;
   readonly #clock: Clock;
   readonly #dueInMs: () => Promise<number>;
   #timer: Timer | undefined;
@@ -17,7 +21,8 @@ export class LogWatch {
   #isTelling = false;
 
   /** `dueInMs` reads in how many milliseconds the log expires or fails; -1 if never. */
-  constructor(clock: Clock, dueInMs: () => Promise<number>) {
+  constructor(clock: Clock, bucket: number, dueInMs: () => Promise<number>) {
+    this.bucket = bucket;
     this.#clock = clock;
     this.#dueInMs = dueInMs;
   }

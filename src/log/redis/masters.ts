@@ -5,6 +5,7 @@ import { type RedisClient, type RedisServer, unlessForbidden } from "../../net/r
 import { LINGER_BYTES_MAX } from "../store.ts";
 import { Markers } from "./markers.ts";
 import { Pipeline } from "./pipeline.ts";
+import { ServerClock } from "./server_clock.ts";
 import { ServerLink } from "./server_link.ts";
 import { RETRY_MS, type Surroundings, type Topology } from "./topology.ts";
 
@@ -25,11 +26,16 @@ export interface Master {
   readonly isCluster: boolean;
   readonly pipeline: Pipeline;
   readonly markers: Markers;
+  readonly serverClock: ServerClock;
   /**
    * Changes when the server has restarted or was promoted, after which it may lack the latest writes. Undefined if the
    * server does not tell.
    */
   serverId: number | undefined;
+  /** Names the server's process. */
+  runId: number | undefined;
+  /** Whether the server's data continue no other server's, as they do after a promotion. */
+  isOriginal: boolean;
   /** When a call last found the server out of memory, by `Clock.now()`. */
   fullAt: number;
   /** Whether the server has refused a call as a replica. Its address may lead to the new master by now. */
@@ -105,6 +111,7 @@ export class Masters {
             isCluster,
             pipeline: new Pipeline(clock),
             markers: new Markers(client, version, this.#random),
+            serverClock: new ServerClock(),
             fullAt: -Infinity,
             isDemoted: false,
             steadySince: clock.now(),
@@ -128,7 +135,8 @@ async function helloOf(client: RedisClient): Promise<string> {
   return `redis_version:${fact("version")}\nrole:${fact("role")}`;
 }
 
-interface Facts extends Pick<Master, "serverId" | "objection" | "fullness" | "lingerBytes"> {
+interface Facts
+  extends Pick<Master, "serverId" | "runId" | "isOriginal" | "objection" | "fullness" | "lingerBytes"> {
   readonly isReplica: boolean;
   /** NaN if unknown. */
   readonly version: number;
@@ -149,7 +157,9 @@ function factsIn(info: string, isCluster: boolean): Facts {
   return {
     isReplica: /^(slave|replica)$/.test(fact("role") ?? ""),
     version,
-    serverId: Number.parseInt(id.slice(0, ID_DIGITS), 16) || undefined,
+    serverId: numberOf(id),
+    runId: numberOf(fact("run_id") ?? ""),
+    isOriginal: /^0+$/.test(fact("master_replid2") ?? ""),
     objection,
     lingerBytes: fact("maxmemory") === "0" ? undefined : Math.min(
       Math.max(LINGER_SHARE * (Number(fact("maxmemory")) || 0), LINGER_BYTES_MIN),
@@ -157,4 +167,8 @@ function factsIn(info: string, isCluster: boolean): Facts {
     ),
     fullness: Number(fact("used_memory") ?? 0) / (Number(fact("maxmemory")) || Infinity),
   };
+}
+
+function numberOf(id: string): number | undefined {
+  return Number.parseInt(id.slice(0, ID_DIGITS), 16) || undefined;
 }

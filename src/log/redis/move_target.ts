@@ -5,8 +5,9 @@ import type { StoredEvent } from "../backlogs.ts";
 import type { RedisAccess, RunStep } from "./access.ts";
 import { imageFields } from "./archive_steps.ts";
 import { backlogStep, storedForm } from "./backlogs.ts";
+import type { RunInBucket } from "./backlogs.ts";
 import { bucketOf, bucketPrefix, BUCKETS, onceKey } from "./keys.ts";
-import { idOfOffset, offsetOfId, plainStep, type Step } from "./steps.ts";
+import { idOfOffset, offsetOfId, plainStep } from "./steps.ts";
 
 const MARKER_FORMAT = 1;
 const MARKER_LUA = `
@@ -73,14 +74,17 @@ type Answer = "foreign" | "changed" | "full" | [
 ];
 
 export class MoveTarget {
-  readonly #run: <Result>(bucket: number, step: Step<Result>) => Promise<Result>;
+  readonly #run: RunInBucket;
+  readonly #runAfterVerdict: RunInBucket;
   readonly #runAtMarker: RunStep;
 
   constructor(
     access: RedisAccess,
     clusterName: string,
-    run: <Result>(bucket: number, step: Step<Result>) => Promise<Result>,
+    run: RunInBucket,
+    runAfterVerdict: RunInBucket,
   ) {
+    this.#runAfterVerdict = runAfterVerdict;
     const logs = bucketPrefix(clusterName, 0);
     this.#run = run;
     this.#runAtMarker = access.open({
@@ -121,8 +125,8 @@ export class MoveTarget {
   }
 
   generations(): Promise<number[]> {
-    const step = plainStep(undefined, { kind: "holding" }, (_, { generation }) => generation);
-    return Promise.all(Array.from({ length: BUCKETS }, (_, bucket) => this.#run(bucket, step)));
+    const step = plainStep(undefined, { kind: "holding" }, (_, { verdict }) => verdict.generation);
+    return Promise.all(Array.from({ length: BUCKETS }, (_, bucket) => this.#runAfterVerdict(bucket, step)));
   }
 
   /** Resolves with undefined if Redis has a log of this name that is no copy of this move. */

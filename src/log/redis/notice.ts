@@ -20,7 +20,7 @@ export const NOTICES: string = `
 -- Adds the entries of an append to the log's next notice, before they are stored. Returns false if it cannot have them.
 local function carry(log, step)
   local head = log.head
-  if log.name or log.isNews or log.isNew or head.generation ~= call.generation or head.isStopRequested or
+  if log.name or log.isNews or log.isNew or isEraOver(head) or head.isStopRequested or
     step.closes or step.holdMs or #step.sizes == 0 then return false end
   local notice, at = log.notice or { '', head = head, start = idOf(head.era, head.count), bytes = 0 }, step.at
   notice.bytes = notice.bytes + step.bytes + ${LENGTH_BYTES} * #step.sizes

@@ -22,6 +22,7 @@ import { ARCHIVE } from "./script_archive.ts";
 import { BACKLOG_STEPS, RECORDING } from "./script_backlogs.ts";
 import { EDITS } from "./script_edits.ts";
 import { FINISH, START } from "./script_start.ts";
+import { VERDICTS } from "./script_verdict.ts";
 
 /** The version of a head. A history gets the second with its first deletion, so that older nodes refuse to read it. */
 const FORMAT = 1;
@@ -41,6 +42,8 @@ local function newEra(after)
   latestEra = math.max(latestEra, after) + 1
   return latestEra
 end
+
+local function isEraOver(head) return head.generation ~= call.generation or head.era < boundaries.eraFloor end
 
 local function nameOf(log) return log.key:sub(#NAMES - #'names' + #'head:' + 1) end
 
@@ -179,7 +182,7 @@ local logs = {}
 local function logAt(index)
   local log, isFirstUse = logs[index], not logs[index]
   if isFirstUse then
-    local at = 5 * index + 2
+    local at = 5 * index + 3
     local packed = redis.call('GET', KEYS[at])
     local head = packed and cmsgpack.unpack(packed) or {}
     -- A table that gets its fields one by one is copied several times.
@@ -281,7 +284,7 @@ local function begin(log, step)
 end
 
 local function renewEra(head)
-  if head.generation ~= call.generation then head.generation, head.era = call.generation, newEra(head.era) end
+  if isEraOver(head) then head.generation, head.era = call.generation, newEra(head.era) end
 end
 
 local function addEntries(log, step)
@@ -331,7 +334,7 @@ function steps.append(log, step)
   if step.producer then remember(log, step.producer, known) end
   if step.once then rememberOnce(KEYS[step.own], step.once, now, idOf(head.era, head.count)) end
   if step.holdMs then head.holdMs, head.heldAt = step.holdMs, now end
-  if step.closes then head.isClosed, head.failure = true, step.failure end
+  if step.closes then head.isClosed, head.failure, head.closedAt = true, step.failure, now end
   head.order = step.order or head.order
   touch(log)
   return written('done', head)
@@ -401,6 +404,10 @@ function steps.read(log, step)
   local answer = { isStopRequested = isStopRequested(log), dueInMs = dueInMs(head), evicted = head.evicted or log.evicted }
   if not head.settings then return answer end
   answer.isCut = log.name and not head.settings.retain and head.isCut or nil
+  if log.name then
+    answer.isIntact = head.createdAt >= boundaries.lostAt or
+      head.isClosed and (head.closedAt or head.lastTime) < boundaries.lostAt or false
+  end
   trim(log)
   local last, found, bytes = idOf(head.era, head.count), {}, 0
   local function take(id, value)
@@ -478,14 +485,14 @@ saveBacklogs()
 ${FINISH}`;
 
 export const SCRIPT: string = START + LOGS + NOTICES + RECORDING + APPENDS + WRITES + READS + EDITS +
-  ARCHIVE + BACKLOG_STEPS + RUN;
+  VERDICTS + ARCHIVE + BACKLOG_STEPS + RUN;
 /** Redis creates all functions of a script anew for each call, so the most frequent calls get a shorter one. */
 export const APPEND_SCRIPT: string = START + LOGS + NOTICES + RECORDING + APPENDS + RUN;
 
 /** Returns the script of a `Space`. */
 export function scriptOf(lua: string): string {
   return `${START}
-local steps, OWN = {}, { unpack(KEYS, 7) }
+local steps, OWN = {}, { unpack(KEYS, 8) }
 ${lua}
 local answers = {}
 for index, step in ipairs(call.steps) do

@@ -49,7 +49,14 @@ end
 
 function steps.holding() return not hold and 'free' or hold.isClaimed and 'claimed' or 'held' end
 function steps.hold(_, step) return setHold(step.token, hold and hold.isClaimed) end
-function steps.claim(_, step) return isIntact(step) and setHold(step.token, true) or 'fenced' end
+
+-- A backup lacks what was written after it.
+function steps.claim(_, step)
+  if not isIntact(step) then return 'fenced' end
+  recordLoss(math.max(now, epoch))
+  saveBoundaries()
+  return setHold(step.token, true)
+end
 
 function steps.release(_, step)
   if hold and not holds(step) then return 'fenced' end

@@ -1,12 +1,14 @@
 /**
- * How each script begins: it refuses a call that must not run, and finds the generation of its bucket. The bucket's
- * _stamp_ has all that this takes: see "Losses" in README.md.
+ * How each script begins: it refuses a call that must not run, and finds out whether its bucket has passed a _boundary_,
+ * at which writes may have been lost. See "Losses" in README.md.
  */
 import { ERAS_PER_MS } from "../../lib/offset.ts";
 
 const STAMP_FORMAT = 1;
 /** How long a call that was given up is kept from running late, in milliseconds. */
 const FENCE_MS = 600_000;
+/** Of how many earlier epochs a bucket remembers the count of writes. */
+const ENDS_MAX = 8;
 /** How Redis, Dragonfly and Upstash say that they are full. */
 const OUT_OF_MEMORY: readonly string[] = ["OOM", "Out of memory", "capacity quota exceeded"];
 
@@ -20,7 +22,7 @@ return { epoch, marker or '' }
 
 export const START: string = `
 local call, newBytes = cjson.decode(ARGV[1]), ARGV[2]
-local STAMP, NAMES, EXPIRIES, STOPS, HISTORIES, RESTORE = unpack(KEYS, 1, 6)
+local STAMP, NAMES, EXPIRIES, STOPS, HISTORIES, RESTORE, BOUNDARIES = unpack(KEYS, 1, 7)
 local clock = redis.call('TIME')
 local now = clock[1] * 1000 + math.floor(clock[2] / 1000)
 local latestEra = now * ${ERAS_PER_MS} + clock[2] % 1000
@@ -30,18 +32,25 @@ local function whole(number) return string.format('%d', math.floor(number)) end
 local function idOf(era, count) return string.format('%d-%d', era, count) end
 local function earlier(a, b) return a and b and math.min(a, b) or a or b end
 
-if not (redis.acl_check_cmd and redis.acl_check_cmd(call.publish, KEYS[7] or STAMP, '')) then
+if not (redis.acl_check_cmd and redis.acl_check_cmd(call.publish, KEYS[8] or STAMP, '')) then
   local sent = redis.pcall(call.publish, STAMP, '')
   if type(sent) == 'table' then
     return redis.error_reply('NOPERM this user may not run ' .. call.publish .. ' on the channels of logs')
   end
 end
 
-local hold, isOutOfMemory, hasFoundEviction, stampEpoch, stampWrites
+local packed, hold, boundaries = unpack(redis.call('MGET', STAMP, RESTORE, BOUNDARIES))
+local format, generation, epoch, writes, serverId, marker, fences
+if packed then format, generation, epoch, writes, serverId, marker, fences = cmsgpack.unpack(packed) end
+boundaries = packed and boundaries and cmsgpack.unpack(boundaries)
+local isOutOfMemory, hasFoundEviction
+
+local function saveStamp()
+  return redis.pcall('SET', STAMP, cmsgpack.pack(${STAMP_FORMAT}, generation, epoch, writes, call.serverId or serverId or false,
+    call.marker or marker or call.knownMarker or false, fences or false))
+end
+
 do
-  local packed, format, generation, epoch, writes, serverId, marker, fences
-  packed, hold = unpack(redis.call('MGET', STAMP, RESTORE))
-  if packed then format, generation, epoch, writes, serverId, marker, fences = cmsgpack.unpack(packed) end
   if packed and format > ${STAMP_FORMAT} then
     return redis.error_reply('NEWER a newer release has stored these data; upgrade this node')
   end
@@ -59,25 +68,69 @@ do
     fences[call.store] = { call.number, now + ${FENCE_MS} }
   end
 
-  local isNew = not packed or call.serverId and call.serverId ~= serverId
-  local hasLost = call.epoch and (isNew or epoch < call.epoch or epoch == call.epoch and writes < call.writes or
-    epoch > call.epoch and generation == call.serverId)
-  if isNew or hasLost then
-    epoch, writes, isChanged = math.max(now, (epoch or 0) + 1, (call.epoch or 0) + 1), 0, true
-    -- Release 0.3 takes the server's id for the generation of every log.
-    generation = not hasLost and not call.isSpace and call.serverId or epoch * 100 + clock[2] % 100
+  local isNoted = false
+  -- An older release has begun this epoch, and has left no verdict.
+  if packed and not (boundaries and boundaries.epoch == epoch) then
+    local eraFloor = math.max(epoch * ${ERAS_PER_MS}, boundaries and boundaries.eraFloor or 0)
+    boundaries, isNoted = { epoch = epoch, generation = generation, eraFloor = eraFloor, lostAt = epoch, ends = {} }, true
   end
-  local counted = call.isWrite and writes + 1 or writes
+
+  -- Compares what the caller has seen with what the bucket has: pairs of an epoch and its count of writes.
+  local isAhead, isRolledBack, oldestSeen, newestSeen = false, false, math.huge, call.doubted or 0
+  for at = 1, call.seen and #call.seen or 0, 2 do
+    local seenEpoch, seenWrites = call.seen[at], call.seen[at + 1]
+    oldestSeen, newestSeen = math.min(oldestSeen, seenEpoch), math.max(newestSeen, seenEpoch)
+    if not packed or seenEpoch > epoch or seenEpoch == epoch and seenWrites > writes then
+      isAhead, isRolledBack = true, true
+    elseif seenEpoch < epoch then
+      local found = boundaries.ends[whole(seenEpoch)]
+      if found and seenWrites > found or not found and seenEpoch >= boundaries.lostAt then
+        -- The next node with this pair brings no news.
+        isAhead, isNoted, boundaries.ends[whole(seenEpoch)] = true, true, seenWrites
+      end
+    end
+  end
+
+  -- A server also takes a new replication id when it gets its first replica, or sends a backup.
+  local isNewId = call.serverId and call.serverId ~= serverId
+  local isNewServer = isNewId and not (packed and call.isOriginal and call.run == boundaries.run)
+  local isBoundary = not packed or isNewServer or isRolledBack or epoch <= (call.doubted or 0) or
+    isAhead and not boundaries.doubt
+  if isBoundary then
+    local endedEpoch, endedWrites = epoch, writes
+    epoch, writes = math.max(now, (epoch or 0) + 1, newestSeen + 1), 0
+    -- Release 0.3 takes the server's id for the generation of every log.
+    generation = isNewServer and not isAhead and not call.isSpace and call.serverId or epoch * 100 + clock[2] % 100
+    if not packed or call.isSpace then
+      -- Without a stamp, there are no logs either, so no offset needs a floor. A space does not wait for a verdict.
+      boundaries = { generation = generation, eraFloor = 0, lostAt = (isAhead or call.isSpace) and epoch or 0, ends = {} }
+    else
+      local doubt, epochs = boundaries.doubt or { since = endedEpoch, nodes = {} }, {}
+      for node in pairs(doubt.nodes) do doubt.nodes[node] = false end
+      boundaries.doubt, boundaries.ends[whole(endedEpoch)] = doubt, endedWrites
+      for each in pairs(boundaries.ends) do epochs[#epochs + 1] = tonumber(each) end
+      table.sort(epochs)
+      for at = 1, #epochs - ${ENDS_MAX} do boundaries.ends[whole(epochs[at])] = nil end
+    end
+    boundaries.epoch, isNoted = epoch, true
+  end
+  if call.run and call.run ~= boundaries.run then boundaries.run, isNoted = call.run, true end
+
+  local doubt = boundaries.doubt
+  local isWitness = doubt and oldestSeen <= doubt.since
+  if doubt and (isAhead or isWitness) then
+    -- The verdict must wait for the caller's report, which names the nodes that it knows.
+    doubt.isLossy, doubt.hasWitness = doubt.isLossy or isAhead, doubt.hasWitness or isWitness
+    doubt.nodes[call.store], isNoted = doubt.nodes[call.store] or false, true
+  end
+  -- What a doubt has gathered counts as a write, so that its loss is noticed, too.
+  local uncounted = writes
+  if call.isWrite or doubt and isNoted then writes = writes + 1 end
+  isChanged = isChanged or isNoted or isNewId
 
   -- This write also shows whether Redis is out of memory, or takes no writes at all.
   local probe
-  if isChanged then
-    packed = cmsgpack.pack(${STAMP_FORMAT}, generation, epoch, counted, call.serverId or serverId or false,
-      call.marker or marker or call.knownMarker or false, fences or false)
-    probe = redis.pcall('SET', STAMP, packed)
-  else
-    probe = redis.pcall('SET', STAMP, '', 'NX')
-  end
+  if isChanged then probe = saveStamp() else probe = redis.pcall('SET', STAMP, '', 'NX') end
   isOutOfMemory = type(probe) == 'table' and probe.err ~= nil
   if isOutOfMemory then
     if not (${OUT_OF_MEMORY.map((words) => `probe.err:find('${words}')`).join(" or ")}) then
@@ -85,18 +138,20 @@ do
     end
     -- After any write that needs no memory, Redis lets a script finish. Other servers do not.
     redis.pcall('PERSIST', STAMP)
-    probe = isChanged and redis.pcall('SET', STAMP, packed)
+    probe = isChanged and saveStamp()
     if type(probe) == 'table' and probe.err then
-      if isNew or hasLost or call.fences then return redis.error_reply('OOM ' .. probe.err) end
-      counted = writes
+      if isBoundary or isAhead or call.fences then return redis.error_reply('OOM ' .. probe.err) end
+      writes, isNoted = uncounted, false
     end
   end
-  call.generation, stampEpoch, stampWrites = generation, epoch, counted
+  if isNoted then redis.call('SET', BOUNDARIES, cmsgpack.pack(boundaries)) end
+  call.generation, latestEra = generation, math.max(latestEra, boundaries.eraFloor)
 end
 `;
 
 /** Returns `answers`, as `ScriptResult` describes. cjson would round the long numbers. */
 export const FINISH = `
-return { cjson.encode(answers), table.concat(readParts), call.generation, stampEpoch, stampWrites,
-  isOutOfMemory and 1 or 0, hasFoundEviction and 1 or 0 }
+return { cjson.encode(answers), table.concat(readParts), call.generation, epoch, writes,
+  isOutOfMemory and 1 or 0, hasFoundEviction and 1 or 0, now,
+  boundaries.generation, boundaries.eraFloor, boundaries.lostAt, boundaries.doubt and 1 or 0 }
 `;

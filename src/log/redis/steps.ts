@@ -18,11 +18,16 @@ import {
   type Write,
   type Written,
 } from "../store.ts";
+import type { Verdict } from "./call_tcp.ts";
 import { onceKey, TIME_BYTES } from "./keys.ts";
 
 /** What the script has returned for all steps of a call, besides their answers. */
 export interface Reply {
+  /** That of the stamp, which changes at each boundary. */
   readonly generation: number;
+  readonly verdict: Verdict;
+  /** As in `Slice`. */
+  readonly clockShiftMs: number;
   readonly isOutOfMemory: boolean;
   /** Returns the next `length` bytes of the entries that were read. */
   take(length: number): Uint8Array;
@@ -53,6 +58,8 @@ export interface Step<Result = unknown> {
 /** A slice, and in how many milliseconds its log expires or fails without a write; -1 if never. */
 export interface DueSlice extends Slice {
   readonly dueInMs: number;
+  /** The `generation` that the log's notices have until the next boundary. */
+  readonly noticeGeneration: number;
 }
 
 type WriteAnswer = [outcome: Written["outcome"], id: string, isClosed: boolean, producerJson?: string];
@@ -80,6 +87,7 @@ interface ReadAnswer {
   readonly evicted?: number;
   /** Whether Redis has evicted the beginning of a log that should keep all entries. */
   readonly isCut?: true;
+  readonly isIntact?: boolean;
   readonly log?: LogAnswer;
   readonly start?: string;
   /** The id and the length of each entry, in the direction of the query. */
@@ -154,7 +162,7 @@ export function readStep(
       if (isBackward) entries.reverse();
       const start = offsetOfId(startId), info = log === undefined ? undefined : decodeInfo(log);
       const continues = offset === ZERO_OFFSET ? start === "" || countOf(start) === 0 : offset === start;
-      const { isCut = false, evicted = 0 } = answer as ReadAnswer;
+      const { isCut = false, evicted = 0, isIntact } = answer as ReadAnswer, { verdict } = reply;
       const isCompacted = !isBackward && (offset === undefined ? isCut : !continues);
       return {
         info,
@@ -162,7 +170,13 @@ export function readStep(
         entries,
         start,
         isCompacted,
-        generation: reply.generation + evicted,
+        generation: verdict.generation + evicted,
+        eraFloor: verdict.eraFloor,
+        lostAt: verdict.lostAt,
+        isInDoubt: verdict.isInDoubt,
+        isIntact,
+        clockShiftMs: reply.clockShiftMs,
+        noticeGeneration: reply.generation + evicted,
         dueInMs,
       };
     },

@@ -13,7 +13,7 @@ import { isBacklogWrite } from "../backlogs.ts";
 import type { Edit, ListQuery, LogStore, Query, Slice, Write, Written } from "../store.ts";
 import type { RedisAccess, RunStep, Space } from "./access.ts";
 import { RedisArchive } from "./archive.ts";
-import { RedisBacklogs } from "./backlogs.ts";
+import { RedisBacklogs, type RunInBucket } from "./backlogs.ts";
 import { Bucket, type BucketOptions, failure } from "./bucket.ts";
 import { Canaries } from "./canaries.ts";
 import { Checkup } from "./checkup.ts";
@@ -22,8 +22,10 @@ import { LogWatch } from "./log_watch.ts";
 import { Masters } from "./masters.ts";
 import { MoveTarget } from "./move_target.ts";
 import { decodeNotice } from "./notice.ts";
+import { PeerLinks, type PeerLinksContext } from "./peer_links.ts";
 import {
   compareNames,
+  type DueSlice,
   editStep,
   listStep,
   plainStep,
@@ -33,14 +35,19 @@ import {
   writeStep,
 } from "./steps.ts";
 import { type Subscription, Subscriptions } from "./subscriptions.ts";
-import { Tails } from "./tails.ts";
+import { standingOf, Tails } from "./tails.ts";
 import { Tenants } from "./tenants.ts";
 import { type Surroundings, Topology } from "./topology.ts";
+import { type Peers, Verdicts } from "./verdicts.ts";
+import { Writers } from "./writers.ts";
 
 /** How many bytes of calls may wait for Redis. Each call counts with its entries and `STEP_BYTES`. */
 const REDIS_WAITING_BYTES_MAX = 64 * 1_024 * 1_024;
 const STEP_BYTES = 512;
 const STORE_ID_BYTES = 8;
+/** How long a node without peers waits at its end for Redis to remove its lease, in milliseconds. */
+const QUIT_MS = 500;
+const NO_PEERS: Peers = { isGuest: false, timeoutMs: 5_000, hasOlder: () => false, ask() {} };
 const PROBE: Step = plainStep(undefined, { kind: "probe" }, () => {});
 const ONLY_INFO: Query = { direction: "forward", limit: 0, bytesMax: 0, isFresh: true };
 
@@ -73,6 +80,12 @@ export class RedisLogStore implements LogStore, RedisAccess {
   readonly #tails: Tails;
   readonly #backlogs: RedisBacklogs;
   readonly #database: number;
+  readonly #tenants: Tenants;
+  readonly #started = Promise.withResolvers<Verdicts>();
+  #writers: Writers;
+  #peers: PeerLinks | undefined;
+  /** Undefined until the store has started. */
+  #verdicts: Verdicts | undefined;
   /** By the name of the log. */
   readonly #watches = new Map<string, LogWatch>();
   /** Empty until the store has started. */
@@ -86,6 +99,8 @@ export class RedisLogStore implements LogStore, RedisAccess {
     checkBrokerTls(redisTls, "redisTls");
     const parsed = parseRedisUrl(url, option, `"embedded", ${REDIS_FORMS}`);
     const { signal } = this.#life, tenants = new Tenants(this, options.clusterName, options.secret);
+    this.#tenants = tenants;
+    this.#writers = new Writers(hex(random.bytes(STORE_ID_BYTES)), tenants.run);
     const probe = (): Promise<void> => this.#probe();
     const canaries = new Canaries(this, options.clusterName);
     this.#checkup = new Checkup({
@@ -104,12 +119,14 @@ export class RedisLogStore implements LogStore, RedisAccess {
     this.#topology = new Topology(new RedisConnector(parsed, redisTls, clock), random, this.#surroundings);
     this.#subscriptions = new Subscriptions(this.#topology, this.#surroundings);
     this.#masters = new Masters(this.#topology, random, this.#surroundings);
-    this.moveTarget = new MoveTarget(this, options.clusterName, (bucket, step) => this.#run(bucket, step));
-    this.#backlogs = new RedisBacklogs(this, options.clusterName, (bucket, step) => this.#run(bucket, step));
+    const run: RunInBucket = (bucket, step) => this.#run(bucket, step);
+    const runAfterVerdict: RunInBucket = (bucket, step) => this.#runAfterVerdict(bucket, step);
+    this.moveTarget = new MoveTarget(this, options.clusterName, run, runAfterVerdict);
+    this.#backlogs = new RedisBacklogs(this, options.clusterName, run, runAfterVerdict);
     this.archive = new RedisArchive({
       clusterName: options.clusterName,
       backlogs: this.#backlogs,
-      run: (bucket, step) => this.#run(bucket, step),
+      run,
       list: (query, ofHistories) => this.list(query, ofHistories),
       wipe: (name, goal) => this.#wipe(name, goal),
       masterOf: (bucket) => this.#topology.masterOf(bucketPrefix(options.clusterName, bucket))?.address,
@@ -127,8 +144,28 @@ export class RedisLogStore implements LogStore, RedisAccess {
     return this.#checkup.warnings;
   }
 
+  /** How many boundaries of buckets this node has seen, by their verdict. */
+  get boundaries(): Verdicts["counts"] | undefined {
+    return this.#verdicts?.counts;
+  }
+
+  /** Lets the verdicts count on this node's peers. Must run before the store and the links start. */
+  join(context: PeerLinksContext): void {
+    this.#writers = new Writers(context.links.incarnation, this.#tenants.run);
+    this.#peers = new PeerLinks(context, this.#writers, this.#started.promise);
+  }
+
+  /** Leaves what this node has seen with its peers, so that no verdict waits for it. It must not write afterwards. */
+  async leave(): Promise<void> {
+    const verdicts = this.#verdicts, { promise, resolve } = Promise.withResolvers<void>();
+    if (verdicts === undefined || this.#peers?.handOver(verdicts.handover) === true) return;
+    const late = this.#options.clock.timer(QUIT_MS, resolve);
+    await Promise.race([this.#writers.quit().catch(() => {}), promise]);
+    late.cancel();
+  }
+
   async start(): Promise<void> {
-    const { redisTls, clusterName, bytesMax, random } = this.#options;
+    const { redisTls, clusterName, bytesMax, clock, logger } = this.#options;
     const [{ runScript }] = await Promise.all([
       import("./call_tcp.ts"),
       loadRedis(),
@@ -141,7 +178,7 @@ export class RedisLogStore implements LogStore, RedisAccess {
       masters: this.#masters,
       runScript,
       database: this.#database,
-      storeId: hex(random.bytes(STORE_ID_BYTES)),
+      storeId: this.#writers.id,
       bytesMax: Math.min(bytesMax, Number.MAX_SAFE_INTEGER),
       trouble: () => this.#checkup.trouble,
       evicted: () => this.#checkup.evicted(),
@@ -150,6 +187,16 @@ export class RedisLogStore implements LogStore, RedisAccess {
       { length: BUCKETS },
       (_, index) => new Bucket(bucketPrefix(clusterName, index), shared),
     );
+    this.#verdicts = new Verdicts({
+      buckets: this.#buckets,
+      writers: this.#writers,
+      peers: this.#peers ?? NO_PEERS,
+      clock,
+      logger,
+      signal: this.#life.signal,
+      settled: (bucket, isLossy) => this.#settled(bucket, isLossy),
+    });
+    this.#started.resolve(this.#verdicts);
     this.#topology.connect();
     this.#checkup.start();
   }
@@ -169,15 +216,14 @@ export class RedisLogStore implements LogStore, RedisAccess {
 
   /** Every read that asks the master is fresh. */
   async read(name: string, query: Query): Promise<Slice> {
-    const announced = query.mayLag === true ? this.#tails.take(name, query) : undefined;
-    if (announced !== undefined) return announced;
-    const slice = await this.#run(bucketOf(name), readStep(name, query));
-    this.#tails.compare(name, slice);
-    return slice;
+    return (query.mayLag === true ? this.peek(name, query) : undefined) ?? await this.#read(name, query);
   }
 
   peek(name: string, query: Query): Slice | undefined {
-    return this.#tails.take(name, query);
+    const standing = this.#watches.get(name)?.standing;
+    return standing === undefined || query.needsVerdict === true
+      ? undefined
+      : this.#tails.take(name, query, standing);
   }
 
   async list({ prefix, after, limit }: ListQuery, ofHistories = false): Promise<string[]> {
@@ -207,11 +253,11 @@ export class RedisLogStore implements LogStore, RedisAccess {
     const bucket = bucketOf(name), prefix = bucketPrefix(this.#options.clusterName, bucket);
     const channel = channelOf(prefix, name), isNew = !this.#watches.has(name);
     const dueInMs = async (): Promise<number> => {
-      const slice = await this.#run(bucket, readStep(name, ONLY_INFO));
+      const slice = await this.#read(name, ONLY_INFO);
       this.#tails.drop(name);
       return slice.dueInMs;
     };
-    const watch = this.#watches.get(name) ?? new LogWatch(this.#options.clock, dueInMs);
+    const watch = this.#watches.get(name) ?? new LogWatch(this.#options.clock, bucket, dueInMs);
     if (isNew) {
       this.#watches.set(name, watch);
       const received = (message: Uint8Array): void => {
@@ -234,8 +280,12 @@ export class RedisLogStore implements LogStore, RedisAccess {
 
   open(space: Space): RunStep {
     let bucket: Bucket | undefined;
-    return (step) =>
-      this.#runIn(bucket ??= this.#shared && new Bucket(space.prefix, this.#shared, space), step);
+    const create = (shared: BucketOptions): Bucket => {
+      const created = new Bucket(space.prefix, shared, space);
+      created.continuity.changed = (_, before) => before && this.#verdicts?.survey();
+      return created;
+    };
+    return (step) => this.#runIn(bucket ??= this.#shared && create(this.#shared), step);
   }
 
   subscribe(subscription: Subscription): Unsubscribe {
@@ -244,6 +294,37 @@ export class RedisLogStore implements LogStore, RedisAccess {
       received: (message) => subscription.received(fromUtf8(message)),
     });
     return () => this.#subscriptions.remove(subscription.channel);
+  }
+
+  async #read(name: string, query: Query): Promise<DueSlice> {
+    const step = readStep(name, query), bucket = bucketOf(name);
+    const slice =
+      await (query.needsVerdict === true ? this.#runAfterVerdict(bucket, step) : this.#run(bucket, step));
+    const watch = this.#watches.get(name);
+    if (watch !== undefined) watch.standing = standingOf(slice);
+    this.#tails.compare(name, slice);
+    return slice;
+  }
+
+  /** Repeats a step that changes nothing, until it has run while its bucket was not in doubt. */
+  async #runAfterVerdict<Result>(bucket: number, step: Step<Result>): Promise<Result> {
+    for (let isInDoubt = false;; await this.#verdicts?.of(bucket)) {
+      const decode: Step<Result>["decode"] = (answer, reply) => {
+        isInDoubt = reply.verdict.isInDoubt;
+        return step.decode(answer, reply);
+      };
+      const result = await this.#run(bucket, { ...step, decode });
+      if (!isInDoubt) return result;
+    }
+  }
+
+  #settled(bucket: number, isLossy: boolean): void {
+    for (const watch of this.#watches.values()) {
+      if (watch.bucket !== bucket) continue;
+      watch.standing = undefined;
+      if (isLossy) watch.announced(-1);
+    }
+    if (isLossy) this.#backlogs.announce(bucket);
   }
 
   async #edit(name: string, edit: Edit): Promise<Written> {
@@ -277,12 +358,14 @@ export class RedisLogStore implements LogStore, RedisAccess {
     }
   }
 
-  /** Runs the script once on each master. */
+  /** Runs the script once on each master, and renews this node's lease. */
   async #probe(): Promise<void> {
     const byMaster = new Map(
       this.#buckets.map((bucket) => [this.#topology.masterOf(bucket.prefix)?.address, bucket]),
     );
-    await Promise.all(Array.from(byMaster.values(), (bucket) => bucket.run(PROBE)));
+    const renewed = this.#writers.renew(this.#peers?.isGuest === true);
+    await Promise.all([renewed, ...Array.from(byMaster.values(), (bucket) => bucket.run(PROBE))]);
+    if (this.#writers.vanished.length > 0) this.#verdicts?.survey();
     if (this.#subscriptions.isFailing) throw failure(PROBE, "unavailable", this.#checkup.trouble);
   }
 }

@@ -5,12 +5,19 @@
 import type { Clock } from "../../lib/clock.ts";
 import type { Query, Slice, StoredEntry } from "../store.ts";
 import type { Notice } from "./notice.ts";
+import type { DueSlice } from "./steps.ts";
 
 /** All tails are dropped when they have this many bytes, and this often, in milliseconds. */
 const TAILS_BYTES_MAX = 8 * 1_048_576;
 const TAILS_MS = 1_000;
 /** What a tail, a notice and an entry each count besides their content. */
 const OBJECT_BYTES = 256;
+
+/** What a notice does not say about its history. */
+export type Standing = Pick<
+  DueSlice,
+  "noticeGeneration" | "generation" | "eraFloor" | "lostAt" | "isInDoubt" | "clockShiftMs"
+>;
 
 interface Tail extends Pick<Notice, "generation"> {
   info: Notice["info"];
@@ -48,11 +55,12 @@ export class Tails {
     }).unref?.();
   }
 
-  /** Answers a forward query, if the tail continues at its offset. */
-  take(name: string, { offset, limit, bytesMax }: Query): Slice | undefined {
+  /** Answers a forward query, if the tail continues at its offset, and no boundary has passed since `standing` was read. */
+  take(name: string, { offset, limit, bytesMax }: Query, standing: Standing): Slice | undefined {
     const tail = this.#tails.get(name);
-    if (tail === undefined || offset === undefined) return undefined;
-    const { unread, info, generation } = tail,
+    if (tail?.generation !== standing.noticeGeneration || offset === undefined) return undefined;
+    const { unread, info } = tail,
+      { generation, eraFloor = 0, lostAt, isInDoubt, clockShiftMs } = standing,
       entries: StoredEntry[] = [],
       isAtEnd = offset === info.lastOffset;
     let at = isAtEnd ? unread.length : unread.findIndex(({ start }) => start === offset);
@@ -62,11 +70,22 @@ export class Tails {
     }
     if (entries.length === 0 && !isAtEnd) return undefined;
     for (const notice of unread.splice(0, at)) this.#bytes -= sizeOf(notice);
-    return { info, isStopRequested: false, entries, start: offset, isCompacted: false, generation };
+    return {
+      info,
+      isStopRequested: false,
+      entries,
+      start: offset,
+      isCompacted: false,
+      generation,
+      eraFloor,
+      lostAt,
+      isInDoubt,
+      clockShiftMs,
+    };
   }
 
   /** Drops a tail if Redis has answered with a later state, in which its entries may be erased. */
-  compare(name: string, { info, generation }: Slice): void {
+  compare(name: string, { info, noticeGeneration: generation }: DueSlice): void {
     const tail = this.#tails.get(name);
     if (info === undefined || tail?.generation !== generation || tail.info.lastOffset < info.lastOffset) {
       this.drop(name);
@@ -81,6 +100,11 @@ export class Tails {
     this.#tails = new Map();
     this.#bytes = 0;
   }
+}
+
+/** Leaves out the entries, which would stay in memory. */
+export function standingOf({ info: _info, entries: _entries, ...standing }: DueSlice): Standing {
+  return standing;
 }
 
 function sizeOf({ bytes, entries }: Notice): number {

@@ -8,6 +8,7 @@ import { type Secret, secretsOf } from "../../lib/secret.ts";
 import type { RedisAccess, RunStep } from "./access.ts";
 import { clusterPrefix } from "./keys.ts";
 import { plainStep } from "./steps.ts";
+import { WRITERS_KEY, WRITERS_LUA } from "./writers.ts";
 
 /** A cluster is forgotten this many milliseconds after its last node has stopped. */
 const TENANT_MS = 60_000;
@@ -30,7 +31,8 @@ end
 
 export class Tenants {
   hasStrangers = false;
-  readonly #run: RunStep;
+  /** Also runs the steps of `Writers`, so that a checkup takes one call for both. */
+  readonly run: RunStep;
   readonly #clusterName: string;
   readonly #secret: Secret | undefined;
   #fingerprints: readonly string[] | undefined;
@@ -38,7 +40,8 @@ export class Tenants {
   #since: number | undefined;
 
   constructor(access: Pick<RedisAccess, "open">, clusterName: string, secret: Secret | undefined) {
-    this.#run = access.open({ prefix: `${clusterPrefix(clusterName)}{tenants}:`, keys: [KEY], lua: LUA });
+    const prefix = `${clusterPrefix(clusterName)}{tenants}:`;
+    this.run = access.open({ prefix, keys: [KEY, WRITERS_KEY], lua: LUA + WRITERS_LUA });
     this.#clusterName = clusterName;
     this.#secret = secret;
   }
@@ -51,7 +54,7 @@ export class Tenants {
     );
     const fields = { kind: "attend", fingerprints: own.join(" "), since: this.#since };
     const step = plainStep(undefined, fields, (answer) => answer as [number, ...string[]]);
-    const [now, ...running] = await this.#run(step);
+    const [now, ...running] = await this.run(step);
     this.#since ??= now;
     this.hasStrangers = running.some((other) => !own.some((fingerprint) => other.includes(fingerprint)));
   }

@@ -8,7 +8,6 @@ import { FlotillaError } from "../../lib/errors.ts";
 import { ZERO_OFFSET } from "../../lib/offset.ts";
 import { dataOf } from "../../log/entry.ts";
 import { offsetIn, PAGE_ENTRIES_MAX } from "../../log/options.ts";
-import { endOf } from "../../log/reading.ts";
 import { isPassing } from "../../log/refusals.ts";
 import type { HttpContext } from "../upgrade.ts";
 import { wholeNumber } from "./input.ts";
@@ -58,8 +57,8 @@ async function getHistory(c: HttpContext, cluster: ServedCluster, audience: stri
     offsetIn(after || undefined, "after") ?? ZERO_OFFSET,
     count("limit", limit),
   );
-  const offset = endOf(step), messages = step.entries.map(publicationOf).map(jsonOf);
-  return Response.json({ messages, recovered: !step.isGap, offset, more: offset !== step.tail });
+  const { end: offset, recovered } = step, messages = step.entries.map(publicationOf).map(jsonOf);
+  return Response.json({ messages, recovered, offset, more: offset !== step.tail });
 }
 
 function jsonOf(publication: Publication): object {

@@ -14,8 +14,6 @@ export class EventsGate implements SubscriptionGate {
   client: Client | undefined;
   readonly #serving: Serving;
   readonly #cursor: Cursor;
-  /** The histories in which the client is between a gap and its new position. */
-  #interrupted: Set<string> | undefined;
 
   constructor(serving: Serving, cursor: Cursor) {
     this.#serving = serving;
@@ -42,19 +40,14 @@ export class EventsGate implements SubscriptionGate {
     return true;
   }
 
-  admits(audience: string): boolean {
-    return this.#interrupted?.has(audience) !== true;
+  admits(): boolean {
+    return true;
   }
 
-  missed(audience: string, _offset: string, earliest: string): void {
-    const subscriber = this.#subscriberOf(audience),
-      interrupted = (this.#interrupted ??= new Set()).add(audience);
-    this.#tell(audience, earliest, true);
-    // The feed is still passing on the page in which it has found the gap.
-    queueMicrotask(() => {
-      interrupted.delete(audience);
-      if (this.#subscriberOf(audience) === subscriber) subscriber?.goOnAfter(earliest);
-    });
+  skipped(audience: string, offset: string, isGap: boolean): void {
+    this.#outbox?.sendFrame(
+      withPositions(audience, [[isGap ? notice("gap", sourceOf(audience)) : "", offset]]),
+    );
   }
 
   get #outbox(): Outbox | undefined {
@@ -75,23 +68,12 @@ export class EventsGate implements SubscriptionGate {
       return void this.#outbox?.close(CLOSE.unauthorized, reason);
     }
     const isWanted = (): boolean => this.#subscriberOf(audience) === subscriber;
-    const step = await feed.insist(
-      () => known === undefined ? feed.positions.end(since) : feed.positions.after(known, 0),
-      isWanted,
-    );
-    if (step === undefined || !isWanted()) return undefined;
-    const isNew = known === undefined && !this.#cursor.isBroken;
-    const isGap = !isNew &&
-      (known === undefined || step.isGap || !this.#serving.channels.histories.rules.isComplete);
-    this.#tell(audience, step.start, isGap);
-    subscriber.goOnAfter(step.start, step, isNew ? undefined : isGap ? "gap" : "recovered");
-    return !isNew && !isGap;
-  }
-
-  #tell(audience: string, offset: string, isGap: boolean): void {
-    this.#outbox?.sendFrame(
-      withPositions(audience, [[isGap ? notice("gap", sourceOf(audience)) : "", offset]]),
-    );
+    const from = known === undefined ? { since, hasMissed: this.#cursor.isBroken } : { after: known };
+    const opened = await feed.open(from, isWanted);
+    if (opened === undefined || !isWanted()) return undefined;
+    this.skipped(audience, opened.start, opened.isReturning && !opened.recovered);
+    subscriber.begin(opened);
+    return opened.recovered;
   }
 
   /** Resolves with true when the client will get the publications of all nodes. */

@@ -2,7 +2,9 @@
 import type { Serving } from "../../gateway/serving.ts";
 import { OrderedNameMap } from "../../lib/collections/name_map.ts";
 import { FlotillaError, shown } from "../../lib/errors.ts";
+import { eraOf, ZERO_OFFSET } from "../../lib/offset.ts";
 import { Scheduler } from "../../load/scheduler.ts";
+import { floorOfLog, raised, readAfter } from "../../log/losses.ts";
 import { endOf, SLICE_BYTES, SLICE_ENTRIES } from "../../log/reading.ts";
 import type { LogInfo, Query, Slice, StoredEntry } from "../../log/store.ts";
 
@@ -44,7 +46,14 @@ export class Pages {
       bytesMax: SLICE_BYTES,
       isFresh,
     };
-    const page = pageOf(name, await this.#serving.logs.store.read(name, offset === "now" ? TAIL : query));
+    const { store } = this.#serving.logs,
+      isReturning = offset !== undefined && offset !== "now" && offset !== ZERO_OFFSET;
+    let slice = await (offset === "now" ? store.read(name, TAIL) : readAfter(store, name, query));
+    // Neither an alarm nor the last page comes before the verdict.
+    if (isReturning && slice.isInDoubt === true && (slice.isCompacted || slice.info?.state !== "open")) {
+      slice = await readAfter(store, name, { ...query, needsVerdict: true });
+    }
+    const page = pageOf(name, slice, isReturning && eraOf(offset) < floorOfLog(slice));
     this.#touch(name, page.info);
     // A node's own copy answers without any I/O, so many readers would block the node.
     const scheduler = Scheduler.of(this.#serving.clock);
@@ -81,17 +90,20 @@ export class Pages {
   }
 }
 
-function pageOf(name: string, slice: Slice): Page {
-  const { info, entries, start, isStopRequested } = slice, end = endOf(slice);
+function pageOf(name: string, slice: Slice, isLoss = false): Page {
+  const { info, entries, start, isStopRequested } = slice,
+    floor = floorOfLog(slice),
+    end = raised(endOf(slice), floor);
   if (info === undefined) {
     throw new FlotillaError("not-found", `cannot read the log ${shown(name)}: it does not exist`);
   }
-  if (slice.isCompacted) {
-    const why =
-      `it cannot continue at this offset; what it has begins after ${info.firstOffset}, or read from -1`;
+  if (slice.isCompacted || isLoss) {
+    const why = `it cannot continue at this offset; what it has begins after ${
+      raised(info.firstOffset, floor)
+    }, or read from -1`;
     throw new FlotillaError("compacted", `cannot read the log ${shown(name)}: ${why}`);
   }
-  const isUpToDate = end === info.lastOffset;
+  const isUpToDate = endOf(slice) === info.lastOffset;
   return {
     info,
     entries,

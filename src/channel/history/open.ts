@@ -1,0 +1,69 @@
+/** Decides where a reader goes on in a history, and whether something is missing. Protocols only translate the answer. */
+import { eraOf, ZERO_OFFSET } from "../../lib/offset.ts";
+import { isEmpty, type Positions, type Step } from "./positions.ts";
+import type { HistoryRules } from "./rules.ts";
+
+/** Where a reader begins. */
+export type From =
+  & (
+    /** At the end that the history had at this time, by `Clock.now()`. If it `mayResume`, it compares that with its own position. */
+    | { readonly since: number; readonly mayResume?: boolean }
+    /** With so many of the newest messages. */
+    | { readonly last: number }
+    /** Also reads up to `limit` entries. */
+    | { readonly after: string; readonly limit?: number }
+    /** See `Positions.atCount()`. */
+    | { readonly count: number; readonly earlier: string }
+  )
+  & {
+    /** Whether the reader is known to have missed something. */
+    readonly hasMissed?: boolean | undefined;
+  };
+
+export interface Opened extends Step {
+  /** Whether entries after the reader's position were dropped or may be lost. */
+  readonly isGap: boolean;
+  /** Like `isGap`, but also true while other nodes publish without history. No position is beyond that. */
+  readonly isMissing: boolean;
+  /** Whether the history has had the reader's position, even if it has dropped it since. */
+  readonly isKnown: boolean;
+  /** Whether the reader has been here before. */
+  readonly isReturning: boolean;
+  /** Whether it has, and nothing is missing. */
+  readonly recovered: boolean;
+}
+
+/** What a reader has heard of the losses in its store. */
+export type Heard = Pick<Step, "generation" | "eraFloor">;
+
+/** Whether the store may have lost writes since. A history that does not exist has only a generation. */
+export function isLoss(heard: Heard, { generation, eraFloor = 0 }: Heard): boolean {
+  return generation !== heard.generation || eraFloor > (heard.eraFloor ?? Infinity);
+}
+
+/** A returning reader waits while the store is finding out whether it has lost writes. Rejects like `LogStore.read()`. */
+export async function open(
+  positions: Positions,
+  rules: Pick<HistoryRules, "isComplete">,
+  from: From,
+): Promise<Opened> {
+  const { hasMissed = false } = from, isReturning = "after" in from || "count" in from || hasMissed;
+  const { step, isSure = true } = await find(positions, from), isKnown = isSure && !hasMissed;
+  const isGap = step.isGap || !isKnown, isMissing = isGap || !rules.isComplete;
+  return { ...step, isGap, isMissing, isKnown, isReturning, recovered: isReturning && !isMissing };
+}
+
+async function find(positions: Positions, from: From): Promise<{ step: Step; isSure?: boolean }> {
+  if ("since" in from) return { step: await positions.end(from.since, from.mayResume) };
+  if ("last" in from) return { step: await positions.last(from.last) };
+  if ("after" in from) return { step: await resume(positions, from.after, from.after, from.limit) };
+  const { offset, isSure } = await positions.atCount(from.count, from.earlier);
+  return { step: await resume(positions, from.earlier, offset), isSure };
+}
+
+/** `position` is what the reader has kept, and says which losses it has heard of. */
+async function resume(positions: Positions, position: string, offset: string, limit = 0): Promise<Step> {
+  const step = await positions.after(offset, { limit, needsVerdict: true }), era = eraOf(position);
+  const heard = isEmpty(position) ? { generation: era } : { generation: step.generation, eraFloor: era };
+  return position !== ZERO_OFFSET && isLoss(heard, step) ? { ...step, isGap: true } : step;
+}
