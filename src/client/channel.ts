@@ -143,6 +143,8 @@ export class Channel implements ClientChannel {
    */
   #lastChange: Pick<Change, "next"> = {};
   readonly #reloads: Reloads;
+  /** Whether the history has had a gap since the last `subscribed`. It outlasts any number of connections. */
+  #hasGap = false;
 
   constructor(
     name: string,
@@ -163,9 +165,12 @@ export class Channel implements ClientChannel {
     this.follower = new Follower(`c${String(name)}`, this.#ask, settings.clock, {
       entry: ({ data, ...info }) => void this.#events.emit("message", { data, info }),
       deleted: (deletion) => void this.#events.emit("deleted", deletion),
+      gap: () => void (this.#hasGap = true),
       caughtUp: () => {
         this.#endCatchingUp(true);
-        if (!this.follower.isRecovered) this.#mayHaveMissed(false);
+        // A subscription that the server has made hears of a gap, too.
+        if (this.#hasGap && !this.#wanted) this.#subscribed();
+        else if (this.#hasGap || !this.follower.isRecovered) this.#mayHaveMissed(false);
       },
       // A subscription that has once succeeded waits for as long as it takes.
       stalled: (error) => {
@@ -235,6 +240,7 @@ export class Channel implements ClientChannel {
     const offset = offsetIn(after, "after");
     checkNumber("subscribe", "last", last, 0);
     if (offset !== undefined || last > 0) {
+      this.#hasGap = false;
       this.follower.seek(offset, offset === undefined ? Math.min(last, LAST_MAX) : 0);
     }
   }
@@ -468,12 +474,14 @@ export class Channel implements ClientChannel {
   }
 
   /** A history misses no publications, but the client must still load the members again. */
-  #mayHaveMissed(recovered: boolean = this.follower.hasCaughtUp): void {
+  #mayHaveMissed(recovered: boolean = this.follower.offset !== undefined): void {
     this.#misses++;
     if (this.#wanted !== undefined && !this.#isSubscribing) this.#subscribed(recovered);
   }
 
   #subscribed(recovered = false): void {
+    recovered &&= !this.#hasGap;
+    this.#hasGap = false;
     this.#reloads.subscribed(() => this.#events.emit("subscribed", { recovered }));
   }
 

@@ -79,7 +79,7 @@ export class Inbox {
     if (heard.every(({ isFollowing }) => isFollowing)) return;
     const from = heard.map(({ offset }) => offset).sort()[0];
     for (const reader of this.#readers) {
-      if (!reader.isFollowing) reader.recovered = true;
+      if (!reader.isFollowing) reader.recovered ??= true;
       Object.assign(reader, { isFollowing: heard.includes(reader), isAhead: reader.offset !== from });
     }
     follower.seek(from);
@@ -97,7 +97,8 @@ export class Inbox {
     for (const reader of this.#readers) {
       const offset = this.#passes(reader, follower.offset) ? follower.offset : reader.offset,
         { suffix } = reader;
-      if (suffix === undefined || offset === reader.saved) continue;
+      // The next page must find a gap again if this one has not heard of it.
+      if (suffix === undefined || offset === reader.saved || reader.recovered === false) continue;
       reader.saved = offset as string;
       this.#save(suffix, offset as string);
     }

@@ -96,8 +96,10 @@ interface Loaded {
 export interface ChannelState extends Loaded {
   /** Oldest first. */
   readonly messages: readonly ChannelMessage[];
-  /** Whether the list may lack messages from a time without a connection. */
+  /** Whether the list may lack messages from a time without a connection. It stays true until `clearGap()`. */
   readonly hasGap: boolean;
+  /** Call it when the page has dealt with the gap, so that `hasGap` can report the next one. */
+  readonly clearGap: () => void;
   /** False once the oldest message of the history is known to be in the list. */
   readonly hasEarlier: boolean;
   /** Puts earlier messages in front of the list. Needs the action `history`. */

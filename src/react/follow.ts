@@ -28,6 +28,7 @@ export const NO_MESSAGES: ChannelState = {
   error: null,
   messages: [],
   hasGap: false,
+  clearGap() {},
   hasEarlier: false,
   loadEarlier: () => Promise.resolve(),
 };
@@ -104,6 +105,7 @@ export function followChannel(
           hasEarlier: messages[0]?.offset !== undefined &&
             (messages.length >= Math.min(last, keep) ||
               messages.reduce((sum, { data }) => sum + data.length, 0) > FULL_PAGE),
+          clearGap: () => update({ hasGap: false }),
           loadEarlier: () => loading ??= loadEarlier().finally(() => loading = undefined),
         });
       },
