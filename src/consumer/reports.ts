@@ -5,7 +5,6 @@
 import { sleep } from "../lib/clock.ts";
 import { Deque } from "../lib/collections/deque.ts";
 import { OrderedNameMap } from "../lib/collections/name_map.ts";
-import { hasCode } from "../lib/errors.ts";
 import { decodeEvent, encodeEvent, homeOf, KINDS } from "../log/events.ts";
 import { RETRY_MS } from "../log/reading.ts";
 import { type Context, randomId } from "./context.ts";
@@ -109,12 +108,12 @@ export class Reports {
     this.#isSending = false;
   }
 
-  /** A repeated event has the same id. A store that is `unsupported` has no consumers. */
+  /** A repeated event has the same id. Any refusal may pass, even `unsupported`: an operator can mend Redis's policy. */
   async #insist(channel: string, entries: readonly Uint8Array[]): Promise<void> {
     const { store, clock } = this.#context, name = homeOf({ kind: KINDS.passed, channel, text: "" });
     const write = (): Promise<boolean> =>
       store.write(name, { kind: "tell", holder: "", entries })
-        .then(({ outcome }) => outcome === "done", (thrown) => hasCode(thrown, "unsupported"));
+        .then(({ outcome }) => outcome === "done", () => false);
     while (!await write() && !this.#hasStopped) await sleep(clock, RETRY_MS);
   }
 }

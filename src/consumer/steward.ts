@@ -47,6 +47,8 @@ export class Steward {
   #countAt = 0;
   #fullCountAt = 0;
   #hadOlderPeers = false;
+  /** Whether a shard has changed its generation under this steward. The note of the generations may be lost with it. */
+  #hasSeenLoss = false;
   #isBusy = false;
 
   constructor(context: StewardContext, roster: Roster) {
@@ -107,6 +109,7 @@ export class Steward {
           this.#counts[shard] = census;
           if (census.backlogs.some(({ events, dropped }) => events + dropped > 0)) this.#due.add(shard);
           hasChanged ||= census.generation !== before?.generation;
+          this.#hasSeenLoss ||= before !== undefined && census.generation !== before.generation;
         }),
       );
     }
@@ -171,7 +174,8 @@ export class Steward {
     const context = this.#context, checksum = new Checksum(), hasOlderPeers = context.hasOlderPeers();
     checksum.update(utf8(this.#counts.map(({ generation }) => generation).join()));
     const generation = `${this.shards} ${checksum.value}`, known = notes.get("generation");
-    hasLost ||= (known !== generation && known.startsWith(`${this.shards} `)) ||
+    hasLost ||=
+      (known === "" ? this.#hasSeenLoss : known !== generation && known.startsWith(`${this.shards} `)) ||
       (hasOlderPeers && !this.#hadOlderPeers);
     const changes = known === generation ? [] : [notes.change("generation", generation)];
     if (hasLost) {
@@ -180,6 +184,7 @@ export class Steward {
       changes.push(notes.change("loss", id));
     }
     this.#hadOlderPeers = hasOlderPeers;
+    this.#hasSeenLoss = false;
     if (changes.length > 0) await context.store.write(BOARD, { kind: "post", notes: changes });
   }
 
