@@ -1,7 +1,15 @@
 /** How other data in the same Redis share the connections of the log store, its order of calls and its generations. */
 import type { Unsubscribe } from "../../lib/events.ts";
 import type { Step } from "./steps.ts";
-import type { Subscription } from "./subscriptions.ts";
+
+export interface Subscription<Message = string> {
+  readonly channel: string;
+  /** The prefix of the channel's bucket. */
+  readonly prefix: string;
+  /** Called after each subscription. Messages before it may have been missed. */
+  subscribed(): void;
+  received(message: Message): void;
+}
 
 /** A group of keys in one hash slot, with a script of its own. */
 export interface Space {

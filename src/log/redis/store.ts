@@ -11,7 +11,7 @@ import { RedisConnector } from "../../net/redis/redis_connector.ts";
 import { parseRedisUrl, REDIS_FORMS } from "../../net/redis/redis_url.ts";
 import { isBacklogWrite } from "../backlogs.ts";
 import type { Edit, ListQuery, LogStore, Query, Slice, Write, Written } from "../store.ts";
-import type { RedisAccess, RunStep, Space } from "./access.ts";
+import type { RedisAccess, RunStep, Space, Subscription } from "./access.ts";
 import { RedisArchive } from "./archive.ts";
 import { RedisBacklogs } from "./backlogs.ts";
 import { Bucket, type BucketOptions, failure } from "./bucket.ts";
@@ -32,7 +32,7 @@ import {
   wipeStep,
   writeStep,
 } from "./steps.ts";
-import { type Subscription, Subscriptions } from "./subscriptions.ts";
+import { Subscriptions } from "./subscriptions.ts";
 import { Tails } from "./tails.ts";
 import { Tenants } from "./tenants.ts";
 import { type Surroundings, Topology } from "./topology.ts";

@@ -3,17 +3,9 @@ import type { Timer } from "../../lib/clock.ts";
 import { reasonOf } from "../../lib/errors.ts";
 import { onAbort } from "../../lib/on_abort.ts";
 import type { RedisServer } from "../../net/redis/redis.ts";
+import type { Subscription } from "./access.ts";
 import { ServerLink } from "./server_link.ts";
 import { RETRY_MS, type Surroundings, type Topology } from "./topology.ts";
-
-export interface Subscription<Message = string> {
-  readonly channel: string;
-  /** The prefix of the channel's bucket. */
-  readonly prefix: string;
-  /** Called after each subscription. Messages before it may have been missed. */
-  subscribed(): void;
-  received(message: Message): void;
-}
 
 interface Subscriber {
   readonly link: ServerLink;
