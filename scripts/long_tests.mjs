@@ -1,20 +1,19 @@
+/** Ends the title of each `longTest`, so that the runner can select these tests by name. */
+export const LONG_MARK = "(longTest)";
+
 /**
- * The test files that take too long for a whole `npm test`. They run completely in `npm run verify -- long`, and in
- * `npm test -- --only TEXT`.
+ * The test files that take too long for a whole `npm test`.
  *
  * Each file has a list of the examples that `npm test` still runs. An example is a part of a test's full name
- * (`outer > inner`).
+ * (`outer > inner`). `npm test -- --long` runs the file's other tests.
  */
 export const LONG_TESTS = {
-  // --- `npm run check` runs these. ---
+  // --- `npm run check` also runs these. ---
   "test/house/imports.test.ts": [],
   "test/house/source.test.ts": [],
 
   // --- Installing and starting ---
-  "test/house/getting.mixed.test.ts": [
-    "delivers a message between two nodes",
-    "in an empty project on node",
-  ],
+  "test/house/getting.mixed.test.ts": [],
   "test/house/without_npm.mixed.test.ts": [],
   "test/processes/start.mixed.test.ts": ["npm start exits with code 0 when all checks"],
   "test/processes/by_hand.mixed.test.ts": [],

@@ -1,5 +1,4 @@
 /** `npm run verify -- release`: runs each scenario at the short length that scenarios.mjs describes. */
-import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import process from "node:process";
 import { root } from "./install.mjs";
@@ -7,7 +6,7 @@ import { LONG_TESTS } from "./long_tests.mjs";
 import { brokersFor, installNeeded } from "./needs.mjs";
 import { resume } from "./release_progress.mjs";
 import { sayFile, sumUp } from "./report.mjs";
-import { runFiles, runsOnOne, runtimesFor } from "./runner.mjs";
+import { hasLongTests, runFiles, runsOnOne, runtimesFor } from "./runner.mjs";
 import { startSharedBrokers } from "./shared_brokers.mjs";
 
 const STATE = join(root, "bench/results/verify/release.json");
@@ -17,10 +16,8 @@ const RUNTIMES = ["deno", "node", "bun"];
 /** Returns the settings of all files that have some. */
 const settingsIn = (scenarios) => Object.assign({}, ...Object.values(scenarios).map(({ short }) => short));
 
-/** Whether `file` runs more than in `npm test` or `npm run verify -- long`, and so needs more time and quiet. */
-const isHeavy = (file, settings) =>
-  file in settings || file.endsWith(".verify.ts") ||
-  readFileSync(join(root, file), "utf8").includes('/support/long_test.ts"');
+/** Whether `file` has a `longTest` or runs more than in `npm test`, and so needs more time and quiet. */
+const isHeavy = (file, settings) => file in settings || file.endsWith(".verify.ts") || hasLongTests(file);
 
 /** Returns the plan for `resume()`. It leaves out the files that would run just as in `npm test`. */
 export function planOf(scenarios, env) {

@@ -13,6 +13,7 @@ import { dirname, join, resolve } from "node:path";
 import process from "node:process";
 import { root, runtimes } from "./install.mjs";
 import { readJunit } from "./junit.mjs";
+import { LONG_MARK } from "./long_tests.mjs";
 
 /**
  * How many test processes a pool runs at once. A full test run uses one pool. A reduced run (the default)
@@ -98,6 +99,10 @@ export function testFiles() {
  */
 export const isMixed = (file) => /\.(mixed\.test|verify)\.ts$/.test(file);
 
+/** Whether a test file has a `longTest`. */
+export const hasLongTests = (file) =>
+  readFileSync(resolve(root, file), "utf8").includes('/support/long_test.ts"');
+
 /**
  * The test files whose subject differs between the runtimes: sockets, HTTP servers, TLS, DNS, timers and codecs.
  * `npm test` runs these on all three runtimes, and each other file on one. `npm run verify -- runtimes` runs the
@@ -131,15 +136,26 @@ export function runtimesFor(file, names, { everywhere, examples }) {
   return [names[sum % names.length]];
 }
 
-/** Bun joins the parts of a test's name with a space, not with ` > `. */
-function bunPatternFor(examples) {
-  return examples.map((text) => text.replaceAll(" > ", " ").replace(/[\\^$.*+?()[\]{}|]/g, "\\$&")).join("|");
+/** Bun matches a pattern against a name whose parts are joined with a space, not with ` > `. */
+const joinedAsInBun = (name) => name.replaceAll(" > ", " ");
+const anyOf = (texts) =>
+  texts.map((text) => joinedAsInBun(text).replace(/[\\^$.*+?()[\]{}|]/g, "\\$&")).join("|");
+
+/**
+ * Returns the regular expression for the names of the tests to run, or undefined to run all tests. Without `long`,
+ * it selects the `examples`. With `long`, it selects each `longTest` and all tests that are not `examples`. If
+ * `examples` is undefined, every ordinary test counts as an example.
+ */
+function patternFor(examples, long) {
+  if (!long) return examples && anyOf(examples);
+  if (examples === undefined) return anyOf([LONG_MARK]);
+  return examples.length === 0 ? undefined : `${anyOf([LONG_MARK])}|^(?![^]*(?:${anyOf(examples)}))`;
 }
 
-function commandFor(runtime, files, junitFile, examples) {
+function commandFor(runtime, files, junitFile, pattern) {
   if (runtime === "bun") {
     const report = ["--reporter=junit", `--reporter-outfile=${junitFile}`];
-    const filter = examples === undefined ? [] : [`--test-name-pattern=${bunPatternFor(examples)}`];
+    const filter = pattern === undefined ? [] : [`--test-name-pattern=${pattern}`];
     return ["test", `--timeout=${TEST_TIMEOUT_MS}`, ...report, ...filter, `./${files[0]}`];
   }
   const flags = {
@@ -189,15 +205,15 @@ function complaints(output) {
  * `{ file, runtime, ms, tests: [{ name, outcome, ms, error? }], problem: string | undefined, output }`.
  * `problem` describes a failure outside the tests, such as a hang, a crash, or a file without tests.
  */
-async function runProcess({ files, runtime }, { full, envFor, examples }) {
+async function runProcess({ files, runtime }, { full, long, envFor, examples }) {
   const env = await envFor(files);
-  const wanted = examples[files[0]];
+  const pattern = patternFor(examples[files[0]], long);
   const folder = mkdtempSync(join(tmpdir(), "flotilla-test-"));
   const groupsFolder = join(folder, "groups");
   mkdirSync(groupsFolder);
   const limitMs = (isMixed(files[0]) ? MIXED_TIMEOUT_MS : FILE_TIMEOUT_MS)[full ? "full" : "reduced"];
   const startedAt = Date.now();
-  const args = commandFor(runtime, files, join(folder, "junit.xml"), wanted);
+  const args = commandFor(runtime, files, join(folder, "junit.xml"), pattern);
   const child = spawn(runtimes[runtime].command, args, {
     cwd: root,
     detached: true,
@@ -210,8 +226,8 @@ async function runProcess({ files, runtime }, { full, envFor, examples }) {
       FLOTILLA_TEST_RESULTS: join(folder, "results.jsonl"),
       FLOTILLA_TEST_GROUPS: groupsFolder,
       FLOTILLA_TEST_TIMEOUT_MS: String(TEST_TIMEOUT_MS),
-      FLOTILLA_TEST_EXAMPLES: JSON.stringify(wanted ?? null),
-      FLOTILLA_FULL: full ? "1" : "0",
+      FLOTILLA_TEST_PATTERN: pattern ?? "",
+      FLOTILLA_FULL: full ? "1" : long ? "short" : "0",
       ...env,
     },
   });
@@ -253,9 +269,10 @@ async function runProcess({ files, runtime }, { full, envFor, examples }) {
   let ending = `exited with ${ended.code ?? ended.signal}`;
   if (timedOut) ending = `was killed after ${limitMs / 1000} s`;
   if (ended.error) ending = `did not start: ${ended.error.message}`;
-  // Bun lists the tests that are no examples as skipped.
+  // Bun lists the tests that do not match the pattern as skipped.
   const isLeftOut = ({ name, outcome }) =>
-    outcome === "skipped" && wanted?.every((text) => !name.includes(text));
+    outcome === "skipped" && !new RegExp(pattern ?? "").test(joinedAsInBun(name));
+  const wanted = long ? undefined : examples[files[0]];
   return ran.map(({ startedAt, tests: listed, running }, index) => {
     const next = ran[index + 1], tests = listed.filter((test) => !isLeftOut(test));
     const failed = tests.some((each) => each.outcome === "failed");
@@ -298,17 +315,20 @@ const guessedMs = (file) => statSync(resolve(root, file)).size / 3;
  * - `full`: tests run their full number of rounds. Also, files that start runtimes themselves run last and
  *   one at a time, so that other tests do not distort their measurements.
  * - `examples`: for some files, parts of the names of the only tests to run. Each such file has its own process.
+ * - `long`: runs the tests that a run without this option leaves out: each `longTest`, and the tests of a file in
+ *   `examples` that are not its examples.
  * - `envFor(files)`: returns additional environment variables for the process that runs `files`. May be
  *   async.
  */
 export async function runFiles(files, names, options = {}) {
-  const { full = false, everywhere = false, examples = {}, envFor = () => ({}), onFile = () => {} } = options;
+  const { full = false, long = false, everywhere = false, examples = {} } = options;
+  const { envFor = () => ({}), onFile = () => {} } = options;
   const results = [];
   const units = names.flatMap((runtime) => {
     const own = files.filter((file) =>
       !isMixed(file) && runtimesFor(file, names, { everywhere, examples }).includes(runtime)
     );
-    const max = full || runtime === "bun" ? 1 : FILES_PER_PROCESS_MAX;
+    const max = full || long || runtime === "bun" ? 1 : FILES_PER_PROCESS_MAX;
     const alone = split(own.filter((file) => file in examples), 1);
     const together = split(own.filter((file) => !(file in examples)), max);
     return [...alone, ...together].map((files) => ({ files, runtime }));
@@ -316,14 +336,16 @@ export async function runFiles(files, names, options = {}) {
   // Starts the longest processes first. Otherwise one of them could be left running at the end while the other
   // CPUs are idle.
   const durations = readDurations();
-  const msOf = ({ files }) => files.reduce((sum, file) => sum + (durations[file] ?? guessedMs(file)), 0);
+  const keyOf = (file) => long ? `${file} ${LONG_MARK}` : file;
+  const msOf = ({ files }) =>
+    files.reduce((sum, file) => sum + (durations[keyOf(file)] ?? guessedMs(file)), 0);
   const longestFirst = (a, b) => msOf(b) - msOf(a);
   units.sort(longestFirst);
   /** Runs files until all `queues` are empty. Prefers the first queue. */
   const drain = async (...queues) => {
     const take = () => queues.find((queue) => queue.length > 0)?.shift();
     for (let next = take(); next !== undefined; next = take()) {
-      const ran = await runProcess(next, { full, envFor, examples });
+      const ran = await runProcess(next, { full, long, envFor, examples });
       results.push(...ran);
       for (const result of ran) onFile(result);
       const remaining = next.files.slice(ran.length);
@@ -337,7 +359,7 @@ export async function runFiles(files, names, options = {}) {
     await drain(mixed);
   } else {
     await Promise.all(jobs.flatMap(() => [drain(mixed, units), drain(units, mixed)]));
-    for (const { file, ms } of results) durations[file] = ms;
+    for (const { file, ms } of results) durations[keyOf(file)] = ms;
     mkdirSync(dirname(DURATIONS), { recursive: true });
     writeFileSync(DURATIONS, JSON.stringify(durations));
   }

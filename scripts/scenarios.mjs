@@ -1,7 +1,6 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { root } from "./install.mjs";
-import { LONG_TESTS } from "./long_tests.mjs";
 import { runsOnOne, testFiles } from "./runner.mjs";
 
 /**
@@ -22,13 +21,6 @@ export const scenarios = {
     claim: "Each test that npm test runs on one runtime passes on all three.",
     files: testFiles().filter(runsOnOne),
     reduced: true,
-  },
-  long: {
-    claim:
-      "The long tests of processes, browsers and brokers, of which npm test runs only examples, all pass.",
-    files: Object.keys(LONG_TESTS),
-    reduced: true,
-    onOneRuntime: true,
   },
   house: {
     claim: "Imports follow the layers, and the library can be used from a URL, from a clone and from npm.",

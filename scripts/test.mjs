@@ -1,7 +1,9 @@
 /**
- * `npm test` runs the tests on Bun, Deno and Node, except most of those in long_tests.mjs. The last line is
- * `N passed, N failed`, the sum over the three runtimes.
- *   --only TEXT          only files whose path contains TEXT (may be repeated), each completely and on every runtime
+ * `npm test` runs the tests on Bun, Deno and Node, except the long tests: each `longTest`, and most tests of the
+ * files in long_tests.mjs. The last line is `N passed, N failed`, the sum over the three runtimes.
+ *   --long               the long tests, and no others
+ *   --only TEXT          only files whose path contains TEXT (may be repeated); without --long, all their tests
+ *                        except each `longTest`, on every runtime
  *   --runtime NAME       bun, deno or node only (may be repeated)
  *   --without-brokers    skip what needs Redis or RabbitMQ; skips are counted
  *   --without-browser    skip what needs a browser; skips are counted
@@ -12,7 +14,7 @@ import { install, run, runtimes } from "./install.mjs";
 import { LONG_TESTS } from "./long_tests.mjs";
 import { brokersFor, installNeeded, leftOut, withoutEnv, withoutOptions } from "./needs.mjs";
 import { sayFile, sumUp } from "./report.mjs";
-import { isMixed, runFiles, stopOnSignals, testFiles } from "./runner.mjs";
+import { hasLongTests, isMixed, runFiles, runtimesFor, stopOnSignals, testFiles } from "./runner.mjs";
 import { startSharedBrokers } from "./shared_brokers.mjs";
 
 stopOnSignals();
@@ -20,6 +22,7 @@ stopOnSignals();
 await run(async () => {
   const { values } = parseArgs({
     options: {
+      long: { type: "boolean", default: false },
       only: { type: "string", multiple: true, default: [] },
       runtime: { type: "string", multiple: true, default: Object.keys(runtimes) },
       ...withoutOptions,
@@ -27,14 +30,16 @@ await run(async () => {
   });
   const unknown = values.runtime.find((name) => !(name in runtimes));
   if (unknown !== undefined) throw new Error(`--runtime ${unknown}: must be bun, deno or node`);
-  const isWhole = values.only.length === 0;
-  const wanted = (file) =>
-    isWhole ? LONG_TESTS[file]?.length !== 0 : values.only.some((text) => file.includes(text));
-  const files = testFiles().filter(wanted).filter((file) =>
-    !isMixed(file) || values.runtime.includes("node")
-  );
+  const { long, only } = values;
+  const ignoresExamples = only.length > 0 && !long;
+  const examples = ignoresExamples ? {} : LONG_TESTS;
+  const files = testFiles()
+    .filter((file) => only.length === 0 || only.some((text) => file.includes(text)))
+    .filter((file) => long ? file in examples || hasLongTests(file) : examples[file]?.length !== 0)
+    .filter((file) => !isMixed(file) || values.runtime.includes("node"));
   if (files.length === 0) {
-    throw new Error(`--only ${values.only.join(" ")}: no path of a test file contains that`);
+    const kind = long ? "file with long tests" : "test file";
+    throw new Error(`--only ${only.join(" ")}: no path of a ${kind} contains that`);
   }
   const versions = install();
   const without = leftOut(values);
@@ -50,13 +55,18 @@ await run(async () => {
     return { ...withoutEnv(without), ...found };
   };
   const results = await runFiles(files, values.runtime, {
-    everywhere: !isWhole,
-    examples: isWhole ? LONG_TESTS : {},
+    long,
+    everywhere: ignoresExamples,
+    examples,
     envFor,
     onFile: sayFile,
   });
   await (await brokers).stop();
-  const expected = files.some((file) => !isMixed(file)) ? values.runtime : ["node"];
+  const expected = [
+    ...new Set(
+      files.flatMap((file) => runtimesFor(file, values.runtime, { everywhere: ignoresExamples, examples })),
+    ),
+  ];
   const { passed, failed, skipped } = sumUp(results, values.runtime, expected);
   if (skipped > 0) process.stdout.write(`${skipped} skipped\n`);
   process.stdout.write(`${passed} passed, ${failed} failed\n`);

@@ -6,7 +6,8 @@
  * loading all modules again for each file.
  *
  * If FLOTILLA_TEST_RESULTS is set, appends a line of JSON to that file when a test starts and when it ends.
- * If FLOTILLA_TEST_EXAMPLES is set to a JSON array of texts, leaves out the tests whose full name contains none of them.
+ * If FLOTILLA_TEST_PATTERN is set, runs only the tests that match this regular expression, as Bun's
+ * `--test-name-pattern` does.
  */
 import { Buffer } from "node:buffer";
 import { appendFileSync } from "node:fs";
@@ -26,7 +27,7 @@ expect.addEqualityTesters([(a, b) => {
   return bytes && Buffer.compare(a, b) === 0 ? true : undefined;
 }]);
 
-const examples = JSON.parse(process.env.FLOTILLA_TEST_EXAMPLES ?? "null");
+const pattern = new RegExp(process.env.FLOTILLA_TEST_PATTERN ?? "");
 const resultsFile = process.env.FLOTILLA_TEST_RESULTS;
 const record = (line) => {
   if (resultsFile) appendFileSync(resultsFile, JSON.stringify(line) + "\n");
@@ -120,7 +121,7 @@ function addTest(name, fn, options, skip) {
   const scope = current;
   const path = chainOf(scope).reverse().slice(1).map((each) => each.name);
   const full = [...path, name].join(" > ");
-  if (examples?.every((text) => !full.includes(text))) return;
+  if (!pattern.test(full.replaceAll(" > ", " "))) return;
   const timeoutMs = (typeof options === "number" ? options : options?.timeout) ?? TEST_TIMEOUT_MS;
   if (skip || scope.skip) {
     record({ event: "end", name: full, outcome: "skipped", ms: 0 });
