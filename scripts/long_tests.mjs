@@ -69,6 +69,8 @@ export const LONG_TESTS = {
     "in the embedded store > a ",
     "in the embedded store > erasing",
     "in Redis > a visit is heard",
+    "a messageId survives a restart",
+    "a user with tabs on two nodes comes online once",
   ],
   "test/consumer/model.test.ts": ["on the embedded store"],
   "test/consumer/redis.test.ts": [],
@@ -92,6 +94,7 @@ export const LONG_TESTS = {
     "a token of 60 kB",
     "newer than the token in the frame",
     "what one user has",
+    "ends the client of another user at once",
   ],
   "test/cluster/truthful_health.test.ts": [
     "have another secret",
