@@ -131,9 +131,7 @@ export const LONG_TESTS = {
   "test/log/scrub.test.ts": ["erased texts leave all files"],
 
   // --- Random faults in virtual time ---
-  "test/log/simulation.test.ts": [],
   "test/operations/operations.test.ts": ["each kind of an operator's steps"],
-  "test/raft/node/linearizable.test.ts": [],
   "test/raft/node/upheaval.test.ts": [],
   "test/raft/node/witness_lost_log.test.ts": [],
 
