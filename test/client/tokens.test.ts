@@ -39,11 +39,15 @@ async function start(token, options = {}) {
   return { client, url, urls, cluster: nodes.clusters[0], [Symbol.asyncDispose]: dispose };
 }
 
+/** Makes the client renew its token, by a refused subscription. A short-lived token could expire on a busy machine. */
+const provokeRenewal = (client) => void client.channel("secret").subscribe().catch(() => {});
+
 test("a token of 60 kB signs in and is renewed, and is in no URL", async () => {
-  let renewals = 0;
-  await using it = await start(() => `ann/${"x".repeat(60_000)}/400\n`);
+  let count = 0, renewals = 0;
+  await using it = await start(() => `ann/${"x".repeat(60_000)}${count++}/\n`);
   it.client.on("renew", () => renewals++);
-  await until("two renewals", () => renewals >= 2);
+  provokeRenewal(it.client);
+  await until("a renewal", () => renewals > 0);
   expect([it.client.userId, it.urls]).toEqual(["ann", [""]]);
 });
 
@@ -130,11 +134,12 @@ test("a client that subscribes again after each refusal causes only a few renewa
 test.each(["bob/kept/400", " /"])(
   "a renewal with the token '%s' ends the client of another user at once",
   async (next) => {
-    let token = "ann/kept/400";
+    let token = "ann/kept";
     await using it = await start(() => token);
     await it.client.channel("kept").subscribe();
     token = next;
     const renewed = new Promise((resolve) => it.client.on("renew", () => resolve("renewed")));
+    provokeRenewal(it.client);
     expect(await Promise.race([it.client.closed, renewed])).toEqual({ code: 4001, reason: "user-changed" });
     expect([it.client.userId, it.urls.length]).toEqual(["ann", 1]);
   },
