@@ -28,8 +28,8 @@ const FILES_PER_PROCESS_MAX = 8;
  */
 export const TEST_TIMEOUT_MS = 20_000;
 /**
- * A test file that starts no test for this long counts as hung: its processes are killed, and it fails. Bun reports
- * no progress, so there the limit applies to the whole file.
+ * A test file that starts no test for this long counts as hung: its processes are killed, and it fails. Bun only
+ * reports the end of a test, so there the limit counts from that report.
  */
 const FILE_TIMEOUT_MS = { reduced: 180_000, full: 3_000_000 };
 /** The timeout for a test file that starts its own processes. The slowest takes an hour in a full run. */
@@ -238,11 +238,15 @@ async function runProcess({ files, runtime }, { full, long, envFor, examples }) 
   }
   const kill = () => killTest(child.pid, groupsFolder);
   if (child.pid !== undefined) killers.add(kill);
+  let bunTestEndedAt;
+  child.stderr.on("data", (text) => {
+    if (runtime === "bun" && /^\((pass|fail)\) /m.test(text)) bunTestEndedAt = Date.now();
+  });
   let timedOut = false;
   let timer;
   const killAtLimit = () => {
     const file = readFiles(runtime, folder, startedAt).at(-1);
-    const begunAt = file?.lastTestAt ?? file?.startedAt ?? startedAt;
+    const begunAt = bunTestEndedAt ?? file?.lastTestAt ?? file?.startedAt ?? startedAt;
     const leftMs = begunAt + limitMs - Date.now();
     timedOut = leftMs <= 0;
     if (timedOut) kill();
