@@ -1,20 +1,19 @@
+/** Ends the title of each `longTest`, so that the runner can select these tests by name. */
+export const LONG_MARK = "(longTest)";
+
 /**
- * The test files that take too long for a whole `npm test`. They run completely in `npm run verify -- long`, and in
- * `npm test -- --only TEXT`.
+ * The test files that take too long for a whole `npm test`.
  *
  * Each file has a list of the examples that `npm test` still runs. An example is a part of a test's full name
- * (`outer > inner`).
+ * (`outer > inner`). `npm test -- --long` runs the file's other tests.
  */
 export const LONG_TESTS = {
-  // --- `npm run check` runs these. ---
+  // --- `npm run check` also runs these. ---
   "test/house/imports.test.ts": [],
   "test/house/source.test.ts": [],
 
   // --- Installing and starting ---
-  "test/house/getting.mixed.test.ts": [
-    "delivers a message between two nodes",
-    "in an empty project on node",
-  ],
+  "test/house/getting.mixed.test.ts": [],
   "test/house/without_npm.mixed.test.ts": [],
   "test/processes/start.mixed.test.ts": ["npm start exits with code 0 when all checks"],
   "test/processes/by_hand.mixed.test.ts": [],
@@ -70,6 +69,8 @@ export const LONG_TESTS = {
     "in the embedded store > a ",
     "in the embedded store > erasing",
     "in Redis > a visit is heard",
+    "a messageId survives a restart",
+    "a user with tabs on two nodes comes online once",
   ],
   "test/consumer/model.test.ts": ["on the embedded store"],
   "test/consumer/redis.test.ts": [],
@@ -93,6 +94,7 @@ export const LONG_TESTS = {
     "a token of 60 kB",
     "newer than the token in the frame",
     "what one user has",
+    "ends the client of another user at once",
   ],
   "test/cluster/truthful_health.test.ts": [
     "have another secret",
@@ -129,9 +131,7 @@ export const LONG_TESTS = {
   "test/log/scrub.test.ts": ["erased texts leave all files"],
 
   // --- Random faults in virtual time ---
-  "test/log/simulation.test.ts": [],
   "test/operations/operations.test.ts": ["each kind of an operator's steps"],
-  "test/raft/node/linearizable.test.ts": [],
   "test/raft/node/upheaval.test.ts": [],
   "test/raft/node/witness_lost_log.test.ts": [],
 
