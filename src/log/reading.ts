@@ -92,7 +92,7 @@ export async function* slicesOf(
           raised(info?.firstOffset ?? ZERO_OFFSET, floor),
         );
       }
-      if (slice.isInDoubt !== true) heard ??= floor;
+      if (info !== undefined && slice.isInDoubt !== true) heard ??= floor;
       if (info === undefined) {
         if (clock.now() >= creationDeadline) throw refusal("not-found", "it does not exist");
         await changes.next(signal, creationDeadline - clock.now());

@@ -196,11 +196,8 @@ describe.skipIf(withoutBrokers)("in Redis", () => suite(someRedis));
 test("an SDK that does not know deletions gets only the messages of a page, and its new position", () => {
   const [from, ...offsets] = [0, 1, 2, 3].map((count) => offsetOf(7, count));
   const contents = [Uint8Array.of(TOMBSTONE), encodeEntry("stays"), noticeOf([offsets[0]])];
-  const page = new Page(
-    "croom",
-    from,
-    contents.map((bytes, at) => ({ offset: offsets[at], time: 1, bytes })),
-  );
+  const entries = contents.map((bytes, at) => ({ offset: offsets[at], time: 1, bytes }));
+  const page = new Page("croom", { start: from, entries, end: offsets[2] });
   expect(decodeFeedFrame(page.frameFor("c", sdkProtocol(["history", "deleted"]).histories)).entries.length)
     .toBe(2);
   expect(decodeFeedFrame(page.frameFor("c", sdkProtocol(["history"]).histories))).toMatchObject({

@@ -74,8 +74,13 @@ test("a tRPC subscription resumes across the restart of its node, and reports a 
     .toEqual(numbers(0, 5));
   await publishAll(room, numbers(5, 20));
   await using late = await open(all.clusters[0], {}, resume);
-  await late.ended;
-  expect(errorsOf(late)).toEqual(["PRECONDITION_FAILED"]);
+  const events = () => late.of("message").map(({ data }) => JSON.parse(data));
+  await until("all that is kept", () => events().at(-1)?.text === "19");
+  expect([events()[0], events().filter(({ gap }) => gap).length, errorsOf(late)]).toEqual([
+    { gap: true },
+    1,
+    [],
+  ]);
 }, 30_000);
 
 test("a Yoga subscription resumes on another node, and ends with its client or its node", async () => {

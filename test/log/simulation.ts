@@ -11,6 +11,7 @@ import { FlotillaError } from "../../src/lib/errors.ts";
 import { countOf, eraOf } from "../../src/lib/offset.ts";
 import { randomBelow, seededRandom } from "../../src/lib/random.ts";
 import { ClusterLinks } from "../../src/link/links.ts";
+import { ERA_FLOOR } from "../../src/link/capabilities.ts";
 import { EmbeddedLogStore } from "../../src/log/embedded/store.ts";
 import { Logs } from "../../src/log/logs.ts";
 import { isPassing } from "../../src/log/refusals.ts";
@@ -57,6 +58,7 @@ class Node {
     });
     if (raft === undefined) links.register(5, {});
     const capacity = { bytesMax: 2 ** 30, headBytesMax: 2 ** 30 };
+    links.greeting.capabilities.add(ERA_FLOOR);
     const store = new EmbeddedLogStore({ links, raft, clock, random, capacity, timeoutMs: 5_000 });
     const logs = new Logs({ store, clock, random, clients: false, appendBytesMax: 2 ** 20 });
     await world.settle(Promise.all([store.start(), raft?.start()]));

@@ -130,9 +130,13 @@ export class Positions {
     const isLost = isEmpty(earlier)
       ? earlier !== ZERO_OFFSET && eraOf(earlier) !== generation
       : eraOf(earlier) < floorOf(slice);
-    const isSure = !isLost && !isBehind(slice);
     const endBefore = async (era: number): Promise<string> =>
       (await this.#store.read(this.#name, { ...END, offset: offsetOf(era, 0) })).start || ZERO_OFFSET;
+    // Nodes whose folders were put back cannot tell what they have lost, but they lack the era.
+    const lacksEra = async (era: number): Promise<boolean> =>
+      era > Math.max(eraOf(info.firstOffset), floorOf(slice)) && era !== eraOf(info.lastOffset) &&
+      eraOf(await endBefore(era + 1)) !== era;
+    const isSure = !isLost && !isBehind(slice) && !await lacksEra(eraOf(earlier));
     const eraOfLoss = lostAt === undefined ? floorOf(slice) : lostAt * ERAS_PER_MS;
     let end = isSure ? info.lastOffset : await endBefore(isLost ? eraOfLoss : eraOf(earlier) + 1);
     while (countOf(end) > count && eraOf(end) !== eraOf(info.firstOffset)) {

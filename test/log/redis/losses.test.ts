@@ -15,8 +15,10 @@ import {
   withoutBrokers,
 } from "../../support/redis.ts";
 import { until } from "../../support/until.ts";
-import { append, read, TEXT, textsOf } from "../store_suite.ts";
+import { append, read as readNow, TEXT, textsOf } from "../store_suite.ts";
 import { openRedisStores } from "./stores.ts";
+
+const read = (store, name, query = {}) => readNow(store, name, { ...query, needsVerdict: true });
 
 describe.skipIf(withoutBrokers)("losses in Redis", () => {
   let redis: Redis, folder: string;
@@ -53,8 +55,8 @@ describe.skipIf(withoutBrokers)("losses in Redis", () => {
   test("without INFO, deploys keep the generation and the era, and a restart between two of them changes both", async () => {
     const deploy = async () => {
       await using stores = await open("deploys");
-      const { offset } = await append(stores.a, "log", ["x"]);
-      return [eraOf(offset), (await read(stores.b, "log")).generation];
+      const { generation } = await read(stores.b, "log");
+      return [eraOf((await append(stores.a, "log", ["x"])).offset), generation];
     };
     const first = await deploy();
     await ask("SAVE");
@@ -73,14 +75,13 @@ describe.skipIf(withoutBrokers)("losses in Redis", () => {
     expect((await read(stores.b, "log")).generation).toBe(generation);
   });
 
-  test("without INFO, lost connections change the generation once for all nodes", async () => {
+  test("without INFO, lost connections begin a new era, and are no loss", async () => {
     await using stores = await open("connections");
-    const generations =
-      async () => [(await read(stores.a, "log")).generation, (await read(stores.b, "log")).generation];
-    const [before] = await generations();
+    const { a, b } = stores, before = await append(a, "log", ["x"]), { generation } = await read(b, "log");
     await ask("CLIENT", "KILL", "USER", "app");
-    const [a, b] = await generations();
-    expect([a === before, b, await generations()]).toEqual([false, a, [a, a]]);
+    const after = await Promise.all([a, b].map(async (store) => (await read(store, "log")).generation));
+    expect(after).toEqual([generation, generation]);
+    expect(eraOf((await append(a, "log", ["y"])).offset)).toBeGreaterThan(eraOf(before.offset));
   });
 
   test("nodes with and without INFO agree on the generation", async () => {

@@ -59,10 +59,9 @@ describe.skipIf(withoutBrokers)("notices in Redis", () => {
     const { a, b } = stores, settings = { ...TEXT, ttlMs: 60_000, retain: { entries: 3 } };
     const first = await append(a, NAME, ["0"], { settings }), told = await watching(b);
     const second = await told(() => append(a, NAME, ["1", "2 ü", "3"]));
-    expect({ ...await follow(b, first.offset), dueInMs: 0 }).toEqual({
-      ...await read(a, NAME, { offset: first.offset }),
-      dueInMs: 0,
-    });
+    const own = { dueInMs: 0, noticeGeneration: 0, clockShiftMs: 0 };
+    expect({ ...await follow(b, first.offset), ...own })
+      .toEqual({ ...await read(a, NAME, { offset: first.offset }), ...own });
     const { offset } = await told(() => append(a, NAME, ["secret"]));
     await told(() => a.write(NAME, { kind: "erase", offsets: [offset] }));
     const texts = textsOf(await follow(b, second.offset));

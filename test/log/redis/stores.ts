@@ -19,6 +19,7 @@ export async function openRedisStores(
   };
   const a = new RedisLogStore(all), b = new RedisLogStore(all);
   await Promise.all([a.start(), b.start()]);
-  const close = async (): Promise<void> => void await Promise.all([a.stop(), b.stop()]);
+  const close = async (): Promise<void> =>
+    void await Promise.all([a, b].map((store) => store.leave().then(() => store.stop())));
   return { a, b, close, [Symbol.asyncDispose]: close };
 }

@@ -1,0 +1,267 @@
+/** Which restarts of Redis are told as a gap, to whom, and how often. The judge in test/alarms tries them together. */
+import { describe, expect, test } from "bun:test";
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { createCluster, silentLogger } from "../../../mod.ts";
+import { systemClock } from "../../../src/lib/clock.ts";
+import { RIGHTS, sign, startSite } from "../../centrifuge/site.ts";
+import { runChild } from "../../support/child.ts";
+import { failureOf, record } from "../../support/log_nodes.ts";
+import { askRedis, startRedis, withoutBrokers } from "../../support/redis.ts";
+import { until } from "../../support/until.ts";
+
+const WAIT_MS = 30_000;
+const HISTORY = { history: { entries: 100 } };
+
+/** Nodes that reach each other without Redis. */
+async function start(count, options = {}) {
+  await using held = new AsyncDisposableStack();
+  const folder = mkdtempSync(join(tmpdir(), "redis-")), logged = [];
+  held.defer(() => rmSync(folder, { recursive: true, force: true }));
+  const redis = held.use(await startRedis(undefined, ["--dir", folder, "--repl-diskless-sync-delay", "0"]));
+  const note = (text) => void (text.startsWith("Redis has restarted") && logged.push(text));
+  const site = held.use(
+    await startSite(count, {
+      engine: redis.url,
+      transportType: "ws",
+      bootstrapExpect: undefined,
+      channels: { "*": HISTORY },
+      users: HISTORY,
+      logs: { clients: true },
+      logger: { ...silentLogger, info: note, warn: note },
+      ...options,
+    }),
+  );
+  const ask = (...words) => askRedis(redis.url, ...words);
+  await until(
+    "the visits to all buckets",
+    async () => (await ask("KEYS", "*:logs:{[0-9]*:stamp")).length === 256,
+    WAIT_MS,
+  );
+  const kept = held.move(), running = () => site.clusters.filter((cluster) => cluster.running);
+  return Object.assign({ site, redis, ask, logged, folder }, {
+    stopRedis: () => ask("SHUTDOWN", "SAVE").catch(() => {}),
+    startRedis: () => redis.server.restart(),
+    /** Resolves with whether a reader at `offset` is told that nothing is missing. */
+    async recovers(offset, name = "room") {
+      let opened;
+      const open = () => running()[0].serving.channels.histories.open(`c${name}`, { after: offset });
+      await until("Redis to answer", async () => opened = await open().catch(() => undefined), WAIT_MS);
+      return opened.recovered;
+    },
+    /** Loses what `write` writes. */
+    async lose(write) {
+      await ask("SAVE");
+      await write();
+      await redis.server.restart();
+    },
+    [Symbol.asyncDispose]: () => kept.disposeAsync(),
+  });
+}
+
+describe.skipIf(withoutBrokers)("verdicts about Redis", () => {
+  test(
+    "a loss is told once, only in its bucket, also in a history that nobody has written to since",
+    async () => {
+      await using world = await start(2);
+      const { site } = world, [a, b] = site.clusters;
+      const { client, leave, comeBack } = await site.traveller(site.nodes[0], {
+        token: await sign({ sub: "ann", channels: RIGHTS }),
+      });
+      const rooms = ["room", "other"].map((name) => record(client.channel(name)));
+      for (const { channel } of rooms) await channel.subscribe().then(() => channel.publish("kept"));
+      await until("the messages", () => rooms.every(({ data }) => data.length === 1));
+      for (const round of [1, 2]) {
+        await leave();
+        if (round === 1) await world.lose(() => b.channel("room").publish("lost"));
+        comeBack();
+        await until("the return", () => rooms.every(({ recovered }) => recovered.length > round), WAIT_MS);
+      }
+      expect(rooms.map(({ recovered }) => recovered.slice(1))).toEqual([[false, true], [true, true]]);
+      await until("both nodes' logs", () => world.logged.length === 2, WAIT_MS);
+      expect(world.logged.every((text) => text.includes("may have lost writes"))).toBe(true);
+      expect(a.serving.logs.boundaries).toEqual({ clean: 255, lossy: 1 });
+    },
+    60_000,
+  );
+
+  test.each(["a", "no"])(
+    "a node that stops while Redis is away leaves what it has seen, which shows %s loss",
+    async (way) => {
+      const isLossy = way === "a";
+      await using world = await start(2);
+      const [, b] = world.site.clusters, { offset } = await b.channel("room").publish("kept");
+      await world.ask("SAVE");
+      if (isLossy) await b.channel("room").publish("lost");
+      await world.ask("SHUTDOWN", "NOSAVE").catch(() => {});
+      await b.shutdown({ deadlineMs: 5_000 });
+      await world.startRedis();
+      expect(await world.recovers(offset)).toBe(!isLossy);
+    },
+    60_000,
+  );
+
+  test("a guest that has left has told the nodes of its write", async () => {
+    await using world = await start(1);
+    const { site } = world, [a] = site.clusters, { offset } = await a.channel("room").publish("kept");
+    const other = await a.channel("other").publish("kept");
+    await world.lose(async () => {
+      await using guest = createCluster({
+        ...site.options,
+        dev: true,
+        guest: true,
+        nodes: [site.nodes[0].url],
+      });
+      await guest.start();
+      await guest.channel("room").publish("lost");
+    });
+    expect([await world.recovers(offset), await world.recovers(other.offset, "other")]).toEqual([
+      false,
+      true,
+    ]);
+  }, 60_000);
+
+  test("a node that vanishes while Redis is away may have seen more", async () => {
+    await using world = await start(2, { peerTimeoutMs: 3_000 });
+    const [, b] = world.site.clusters, { offset } = await b.channel("room").publish("kept");
+    await world.stopRedis();
+    await b.shutdown({ force: true });
+    await world.startRedis();
+    expect(await world.recovers(offset)).toBe(false);
+  }, 60_000);
+
+  test("a node that has vanished is not awaited once a peer has read all stamps again", async () => {
+    await using world = await start(2);
+    const [, b] = world.site.clusters, { offset } = await b.channel("room").publish("kept");
+    const other = await b.channel("other").publish("kept");
+    await b.channel("room").publish("lost");
+    await b.shutdown({ force: true });
+    const [leases] = await world.ask("KEYS", "*:writers:1");
+    await until("its lease to be removed", async () => await world.ask("HLEN", leases) === 1, WAIT_MS);
+    // A snapshot from before the write would still have the lease.
+    const stamp = (await world.ask("KEYS", "*:head:/channels/room"))[0].replace(/head:.*/, "stamp");
+    await world.ask("EVAL", BEHIND, "1", stamp);
+    await world.stopRedis();
+    await world.startRedis();
+    expect([await world.recovers(offset), await world.recovers(other.offset, "other")]).toEqual([
+      false,
+      true,
+    ]);
+  }, 60_000);
+
+  test("a restart that no node has outlived is a gap, and a restart of the nodes alone is none", async () => {
+    await using world = await start(1);
+    const { site } = world, { offset } = await site.clusters[0].channel("room").publish("kept");
+    await site.clusters[0].shutdown();
+    const { cluster } = await site.add("b");
+    expect(await world.recovers(offset)).toBe(true);
+    await cluster.shutdown();
+    await world.stopRedis();
+    await world.startRedis();
+    await site.add("c");
+    expect(await world.recovers(offset)).toBe(false);
+  }, 60_000);
+
+  test("a backup of Redis begins no era, and the shared state does not jump", async () => {
+    await using world = await start(1);
+    const [a] = world.site.clusters,
+      idOf = async () => /master_replid:(\w+)/.exec(await world.ask("INFO"))[1];
+    const write =
+      async () => [(await a.channel("room").publish("x")).offset.slice(0, 16), await a.state.set("key", "x")];
+    const [era, revision] = await write(), before = await idOf();
+    await runChild("redis-cli", [
+      "-p",
+      new URL(world.redis.url).port,
+      "--rdb",
+      join(world.folder, "copy.rdb"),
+    ]);
+    const id = await idOf(),
+      stamp = (await world.ask("KEYS", "*:head:/channels/room"))[0].replace(/head:.*/, "stamp");
+    await until("the stamp to have the new id", async () => {
+      await a.channel("room").history({ last: 1 });
+      return await world.ask("EVAL", SERVER_ID, "1", stamp) === parseInt(id.slice(0, 12), 16);
+    }, WAIT_MS);
+    expect([id === before, await write(), world.logged]).toEqual([false, [era, revision + 1], []]);
+  }, 60_000);
+
+  test(
+    "Centrifugo's clients stay subscribed through a clean restart, and get 3010 for a loss in their inbox",
+    async () => {
+      await using world = await start(1);
+      const { site } = world, [a] = site.clusters, ann = await site.visitor("json", site.nodes[0]).connect();
+      const room = await ann.join("room");
+      const say = async (text) => {
+        await until(
+          "Redis",
+          () => a.channel("room").history({ last: 1 }).then(() => true, () => false),
+          WAIT_MS,
+        );
+        await Promise.all([a.channel("room").publish(text), a.user("ann").publish(text)]);
+        await until(text, () => room.data.includes(text) && ann.seen.data.includes(text), WAIT_MS);
+      };
+      await say("one");
+      await world.stopRedis();
+      await world.startRedis();
+      await say("two");
+      await until("the verdicts", () => world.logged.length > 0, WAIT_MS);
+      expect([room.subscribed.length, ann.seen.subscribed.length]).toEqual([1, 1]);
+      ann.client.disconnect();
+      await ann.connect();
+      await room.has(2, "subscribed");
+      await world.lose(() => say("lost"));
+      await until("the reconnect", () => ann.seen.subscribed.length === 3, WAIT_MS);
+      await say("three");
+      expect([ann.seen.connecting.at(-1).code, ann.seen.subscribed.map(({ recovered }) => recovered)])
+        .toEqual([3010, [false, true, false]]);
+      expect([room.subscribed[1].recovered, room.subscribed.some((each, at) => at > 1 && !each.recovered)])
+        .toEqual([true, true]);
+      expect([room.data, ann.seen.data]).toEqual(Array(2).fill(["one", "two", "lost", "three"]));
+    },
+    60_000,
+  );
+
+  test(
+    "after a loss, a log's returning reader is told once, and a new reader and a finished log are not",
+    async () => {
+      await using world = await start(1);
+      const [a] = world.site.clusters, log = a.log("log"), finished = a.log("finished");
+      const read = async (of, after) =>
+        (await Array.fromAsync(of.read({ after, live: false }))).map(({ data }) => data);
+      const { offset } = await log.append("kept"), first = await finished.append("one");
+      await finished.append("two");
+      await finished.close();
+      await world.lose(() => Promise.all([log.append("lost"), finished.create().catch(() => {})]));
+      const error = await failureOf(read(log, offset)), { firstOffset } = await log.info();
+      await log.append("new");
+      const all = ["kept", "new"];
+      expect([error.code, await read(log, error.firstOffset), await read(log), await read(log, firstOffset)])
+        .toEqual(["compacted", all, all, all]);
+      expect(await read(finished, first.offset)).toEqual(["two"]);
+    },
+    60_000,
+  );
+
+  test("a listener on a busy node whose clock is wrong begins at the time of Redis", async () => {
+    for (const skewMs of [-5_000, 5_000]) {
+      await using world = await start(1, { clock: { ...systemClock, wallTime: () => Date.now() + skewMs } });
+      const room = world.site.clusters[0].channel("room"), heard = [];
+      const block = (ms) => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
+      await room.publish("earlier");
+      await until(
+        "a later millisecond",
+        async () => Date.now() > (await room.history({ last: 1 }))[0].time + 200,
+      );
+      room.on("message", (text) => heard.push(text));
+      block(50);
+      await room.publish("later");
+      await until("the message", () => heard.includes("later"));
+      expect(heard).toEqual(["later"]);
+    }
+  }, 60_000);
+});
+
+const SERVER_ID = "local _, _, _, _, id = cmsgpack.unpack(redis.call('GET', KEYS[1])) return id";
+/** Takes the last write from a stamp. */
+const BEHIND = `local a, b, c, writes, d, e, f = cmsgpack.unpack(redis.call('GET', KEYS[1]))
+redis.call('SET', KEYS[1], cmsgpack.pack(a, b, c, writes - 1, d, e, f))`;
