@@ -6,6 +6,7 @@ import {
   runtimeTlsRemedy,
 } from "../../src/net/broker_tls.ts";
 import { systemClock } from "../../src/lib/clock.ts";
+import { systemRandom } from "../../src/lib/random.ts";
 import { invalidUrl, parseConnectionString } from "../../src/net/connection_string.ts";
 import { awaitDns } from "../../src/net/dns.ts";
 import { loadRedis, redisRemedy } from "../../src/net/redis/redis.ts";
@@ -58,7 +59,7 @@ export function redisBroker(text: string, tls?: BrokerTls): Broker {
 }
 
 function overTcp(url: RedisUrl, tls: BrokerTls | undefined): Broker {
-  const connector = new RedisConnector(url, tls, systemClock);
+  const connector = new RedisConnector(url, tls, systemClock, systemRandom);
   return {
     ...DEFAULT_LIMITS,
     address: url.shown,

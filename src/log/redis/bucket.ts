@@ -96,7 +96,8 @@ export class Bucket {
     const pipeline = this.#spaceScript === undefined ? master.pipeline : undefined;
     await (pipeline?.enter() ?? sleep(this.#options.clock, 0));
     try {
-      return master.client.isReady && await this.#send(master, this.#nextCall());
+      return master.client.isReady && !this.#options.topology.isHeld &&
+        await this.#send(master, this.#nextCall());
     } finally {
       pipeline?.leave();
     }

@@ -36,6 +36,8 @@ export interface CheckupOptions {
   readonly canaries: Canaries;
   /** Rejects unless all masters serve this node. */
   probe(): Promise<unknown>;
+  /** Returns the warnings of the connections. */
+  warnings(): readonly string[];
 }
 
 export class Checkup {
@@ -63,8 +65,9 @@ export class Checkup {
   }
 
   get warnings(): string[] {
-    const { clock, tenants } = this.#options;
+    const { clock, tenants, warnings } = this.#options;
     return [
+      warnings(),
       tenants.hasStrangers ? STRANGERS : [],
       clock.now() < this.#evictedAt + REMEMBER_MS ? EVICTION : [],
     ]

@@ -66,6 +66,7 @@ export class Masters {
 
   /** Returns the master of `key` if it is connected. Otherwise starts to connect. */
   ready(key: string): Master | undefined {
+    if (this.#topology.isHeld) return undefined;
     const server = this.#topology.masterOf(key);
     const known = server && this.#known.get(server.address);
     if (known?.master?.client.isReady === true) return known.master;
@@ -83,7 +84,7 @@ export class Masters {
     let mayHaveInfo = true;
     /** Does not change while the connection lasts. */
     let aboutServer: Promise<string> | undefined;
-    const link: ServerLink = new ServerLink(server, this.#surroundings, async (client) => {
+    const link: ServerLink = new ServerLink(server, this.#topology.ofMaster, async (client) => {
       const sections = mayHaveInfo
         ? [aboutServer ??= infoOf(client, "server"), infoOf(client, "memory"), infoOf(client, "replication")]
         : [];
@@ -112,6 +113,7 @@ export class Masters {
         facts,
       );
     });
+    onAbort(link.signal, () => known.master && this.#topology.lost(server));
     onAbort(link.signal, () => Object.assign(known, { master: undefined, retryAt: clock.now() + RETRY_MS }));
   }
 }

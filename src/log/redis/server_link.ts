@@ -7,10 +7,11 @@ import { childOf } from "../../net/first_success.ts";
 import {
   CONNECT_MS_MAX,
   openRedisClient,
+  REDIS_SILENCE_MS,
   type RedisClient,
   type RedisServer,
 } from "../../net/redis/redis.ts";
-import { REDIS_SILENCE_MS, type Surroundings } from "./topology.ts";
+import type { Surroundings } from "./topology.ts";
 
 /** How often an open connection is checked, in milliseconds. */
 const CHECK_MS = 1_000;

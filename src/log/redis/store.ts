@@ -97,11 +97,16 @@ export class RedisLogStore implements LogStore, RedisAccess {
       tenants,
       canaries,
       probe,
+      warnings: () => this.#topology.warnings,
     });
     this.#surroundings = { clock, signal, complain: (...reason) => this.#checkup.complain(...reason) };
     this.#tails = new Tails(clock);
     this.#database = parsed.database;
-    this.#topology = new Topology(new RedisConnector(parsed, redisTls, clock), random, this.#surroundings);
+    this.#topology = new Topology(
+      new RedisConnector(parsed, redisTls, clock, random),
+      random,
+      this.#surroundings,
+    );
     this.#subscriptions = new Subscriptions(this.#topology, this.#surroundings);
     this.#masters = new Masters(this.#topology, random, this.#surroundings);
     this.moveTarget = new MoveTarget(this, options.clusterName, (bucket, step) => this.#run(bucket, step));

@@ -2,7 +2,8 @@
 import type { Timer } from "../../lib/clock.ts";
 import { reasonOf } from "../../lib/errors.ts";
 import { onAbort } from "../../lib/on_abort.ts";
-import type { RedisServer } from "../../net/redis/redis.ts";
+import type { RedisClient, RedisServer } from "../../net/redis/redis.ts";
+import { checkedFacts } from "../../net/redis/redis_connector.ts";
 import { ServerLink } from "./server_link.ts";
 import { RETRY_MS, type Surroundings, type Topology } from "./topology.ts";
 
@@ -17,6 +18,8 @@ export interface Subscription<Message = string> {
 
 interface Subscriber {
   readonly link: ServerLink;
+  /** Rejects for a replica, which would accept subscriptions and answer PING, but may receive nothing. */
+  readonly client: Promise<RedisClient>;
   readonly isSharded: boolean;
   /** The prefixes of all buckets that were subscribed here. */
   readonly prefixes: Set<string>;
@@ -96,7 +99,7 @@ export class Subscriptions {
     prefixes.add(prefix);
     const stopListening = onAbort(link.signal, release);
     try {
-      const client = await link.client;
+      const client = await subscriber.client;
       link.signal.throwIfAborted();
       await (isSharded
         ? client.sSubscribe(channel, received, true)
@@ -117,14 +120,15 @@ export class Subscriptions {
 
   #open(server: RedisServer): Subscriber {
     const { address } = server, prefixes = new Set<string>();
-    const link: ServerLink = new ServerLink(server, this.#surroundings, async (client) => {
+    const link: ServerLink = new ServerLink(server, this.#topology.ofMaster, async (client) => {
       // node-redis does not always notice that Redis has ended a subscription because its slot has moved.
       if ([...prefixes].some((prefix) => this.#topology.masterOf(prefix)?.address !== address)) link.end();
       else await client.ping();
     });
     link.client.then((client) => client.on("sharded-channel-moved", () => link.end()), () => {});
     onAbort(link.signal, () => this.#subscribers.delete(address));
-    const subscriber = { link, isSharded: this.#topology.isCluster, prefixes };
+    const client = link.client.then((client) => link.watch(checkedFacts(client)).then(() => client));
+    const subscriber = { link, client, isSharded: this.#topology.isCluster, prefixes };
     this.#subscribers.set(address, subscriber);
     return subscriber;
   }

@@ -1,19 +1,17 @@
 /** Knows which server is the master of a key, through failovers and moves of slots. */
 import { Backoff } from "../../lib/backoff.ts";
 import type { Clock } from "../../lib/clock.ts";
-import { reasonOf } from "../../lib/errors.ts";
-import { onAbort } from "../../lib/on_abort.ts";
 import type { Random } from "../../lib/random.ts";
-import { AnswerWatch } from "../../net/answer_watch.ts";
-import { childOf } from "../../net/first_success.ts";
-import { CONNECT_MS_MAX, type RedisServer } from "../../net/redis/redis.ts";
+import type { Attempt } from "../../net/redis/reconnect.ts";
+import type { RedisServer } from "../../net/redis/redis.ts";
 import type { RedisConnection, RedisConnector } from "../../net/redis/redis_connector.ts";
 
 /** How long to wait before a failed attempt is repeated, in milliseconds. The wait for a connection grows. */
 export const RETRY_MS = 100;
 const RECONNECT_MS_MAX = 500;
-/** A server is given up after this many milliseconds without an answer. */
-export const REDIS_SILENCE_MS = 3_000;
+const DEAF =
+  "a planned failover of Redis would lose writes, because a sentinel does not let this node listen: allow the " +
+  "sentinel_username the command SUBSCRIBE and all channels";
 
 /** What all parts of one store share. */
 export interface Surroundings {
@@ -29,8 +27,7 @@ export class Topology {
   readonly #surroundings: Surroundings;
   readonly #backoff: Backoff;
   #connection: RedisConnection | undefined;
-  /** Ends the connection if its server does not say who has the slots. */
-  #answers: AnswerWatch | undefined;
+  #attempt: Attempt | undefined;
   #nextRefreshAt = -Infinity;
 
   constructor(connector: RedisConnector, random: Random, surroundings: Surroundings) {
@@ -43,50 +40,56 @@ export class Topology {
     return this.#connection?.shards !== undefined;
   }
 
+  /** Whether calls must wait, because the sentinels are replacing the master, which would then drop their writes. */
+  get isHeld(): boolean {
+    return this.#connector.failovers?.isUnderWay === true;
+  }
+
+  get warnings(): string[] {
+    return this.#connector.failovers?.isRefused === true ? [DEAF] : [];
+  }
+
+  /**
+   * The surroundings for a connection to a server that `masterOf()` has just named. Their signal aborts when another
+   * server may have become the master, even at the same address. In a Redis Cluster, `masterOf()` tells that for each key.
+   */
+  get ofMaster(): Surroundings {
+    const signal = this.isCluster ? undefined : this.#attempt?.signal;
+    return signal === undefined ? this.#surroundings : { ...this.#surroundings, signal };
+  }
+
   /** Returns undefined while the master of `key` is not known. */
   masterOf(key: string): RedisServer | undefined {
     const connection = this.#connection;
-    return connection?.shards === undefined ? connection?.server : connection.shards.masterOf(key);
+    // If the connection to one server of a Redis Cluster is lost, the other masters are still there.
+    if (connection?.shards !== undefined) return connection.shards.masterOf(key);
+    return this.#attempt?.signal.aborted === false ? connection?.server : undefined;
   }
 
   /** Asks a Redis Cluster again who has the slots, because a master has failed or refused a key. */
   doubt(): void {
-    const shards = this.#connection?.shards, now = this.#surroundings.clock.now();
-    if (shards === undefined || now < this.#nextRefreshAt) return;
+    const now = this.#surroundings.clock.now();
+    if (!this.isCluster || now < this.#nextRefreshAt) return;
     this.#nextRefreshAt = now + RETRY_MS;
-    // A lost connection is reported by itself.
-    this.#answers?.watch(shards.refresh()).catch(() => {});
+    void this.#connection?.check();
+  }
+
+  /** Reports that a connection to `server` has ended. Its successor may reach another server, so all others end, too. */
+  lost(server: RedisServer): void {
+    if (!this.isCluster && server === this.#connection?.server) this.#attempt?.end();
   }
 
   /** Connects, and again whenever the connection is lost. */
   connect(): void {
-    const { clock, signal, complain } = this.#surroundings;
-    const life = childOf(signal);
-    const fail = (thrown: unknown): void => {
-      if (life.signal.aborted) return;
-      life.abort();
-      complain(reasonOf(thrown));
-      // The other masters of a Redis Cluster are still there.
-      if (!this.isCluster) this.#connection = undefined;
-      const retry = clock.timer(this.#backoff.next(), () => {
-        forget();
-        this.connect();
-      });
-      const forget = onAbort(signal, () => retry.cancel());
-    };
-    const late = clock.timer(CONNECT_MS_MAX, () => fail(`no answer within ${CONNECT_MS_MAX} ms`));
-    onAbort(life.signal, () => late.cancel());
-    this.#connector.connect(1, fail, life.signal).then((connection) => {
-      if (life.signal.aborted) return;
-      late.cancel();
-      this.#backoff.reset();
-      this.#connection = connection;
-      this.#answers = new AnswerWatch(
-        clock,
-        REDIS_SILENCE_MS,
-        () => fail("a server does not answer"),
-        life.signal,
-      );
-    }, fail);
+    const { signal, complain } = this.#surroundings;
+    this.#connector.follow({
+      backoff: this.#backoff,
+      signal,
+      failed: complain,
+      opened: (connection, attempt) => {
+        this.#connection = connection;
+        this.#attempt = attempt;
+      },
+    });
   }
 }

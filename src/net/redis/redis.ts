@@ -23,6 +23,8 @@ export interface RedisServer {
  * is down, the system asks the second after 5 s (resolv.conf(5)).
  */
 export const CONNECT_MS_MAX = 7_000;
+/** A server is given up after this many milliseconds without an answer. */
+export const REDIS_SILENCE_MS = 3_000;
 
 /**
  * Loads node-redis. Rejects with `unsupported` if it is not installed, or older than version 5. package.json allows

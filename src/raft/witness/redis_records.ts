@@ -11,13 +11,15 @@
  * - 2: the run is `v2:` and the hash of a marker script.
  */
 import type { BrokerTls } from "../../net/broker_tls.ts";
+import { Backoff } from "../../lib/backoff.ts";
 import { hex, utf8 } from "../../lib/bytes.ts";
-import type { Clock, Timer } from "../../lib/clock.ts";
+import type { Clock } from "../../lib/clock.ts";
 import { derivedNameKey } from "../../lib/derived_bits.ts";
 import { FlotillaError, reasonOf } from "../../lib/errors.ts";
 import type { Logger } from "../../lib/logger.ts";
 import { type Random, systemRandom } from "../../lib/random.ts";
-import { CONNECT_MS_MAX, type RedisClient, redisRemedy } from "../../net/redis/redis.ts";
+import type { Attempt } from "../../net/redis/reconnect.ts";
+import { type RedisClient, redisRemedy } from "../../net/redis/redis.ts";
 import { type RedisConnection, RedisConnector } from "../../net/redis/redis_connector.ts";
 import { currentRun, isCurrentRun } from "../../net/redis/redis_run.ts";
 import { parseRedisUrl } from "../../net/redis/redis_url.ts";
@@ -70,28 +72,22 @@ interface Place {
 
 export class RedisRecords implements Records {
   readonly #options: RedisRecordsOptions;
-  readonly #connector: RedisConnector;
+  readonly #life = new AbortController();
   /** The keys from which the names of records are derived: those of format 0, and last the current one. */
   readonly #nameKeys: Promise<readonly CryptoKey[]>;
   /** The places of the valid records that this node has read, by `clusterId` and `raftId`. */
   readonly #places = new Map<string, Place>();
   /** The run in which this node last tried to create a record. */
   #lastRun: string | undefined;
-  #connection: RedisConnection | undefined;
-  /** Aborts the current connection, or the attempt to open it. */
-  #attempt = new AbortController();
-  /** Starts the next attempt, or ends the current one if it takes too long. */
-  #timer: Timer | undefined;
-  #reconnectMs = RECONNECT_MS_MIN;
+  #latest: { readonly connection: RedisConnection; readonly attempt: Attempt } | undefined;
   /** Failures before this time are not logged. */
   #quietUntil = -Infinity;
-  #closed = false;
 
   /** Connects at once, and again whenever the connection is lost. Throws `invalid-option` for an invalid URL. */
   constructor(options: RedisRecordsOptions) {
-    const { url, redisTls, clusterName, secret, clock } = options;
+    const { url, redisTls, clusterName, secret, clock, random = systemRandom, logger } = options;
     this.#options = options;
-    this.#connector = new RedisConnector(parseRedisUrl(url, "witness"), redisTls, clock);
+    const connector = new RedisConnector(parseRedisUrl(url, "witness"), redisTls, clock, random);
     // The current names are derived without the cluster's secret, so that nodes still find the records after the
     // secret is rotated.
     const secrets = [...new Set([...secretsOf(secret), ""])];
@@ -99,7 +95,16 @@ export class RedisRecords implements Records {
       secrets.map((each) => derivedNameKey(clusterName, each, "names of records")),
     );
     this.#nameKeys.catch(() => {});
-    this.#open();
+    connector.follow({
+      backoff: new Backoff(random, RECONNECT_MS_MIN, RECONNECT_MS_MAX),
+      signal: this.#life.signal,
+      failed: (reason) => this.#complain(reason),
+      opened: (connection, attempt) => {
+        this.#latest = { connection, attempt };
+        this.#quietUntil = -Infinity;
+        logger.info("connected to the Redis server used as witness", {});
+      },
+    });
   }
 
   async create(clusterId: string, raftId: RaftId, content: string): Promise<boolean> {
@@ -160,8 +165,7 @@ export class RedisRecords implements Records {
   }
 
   close(): void {
-    this.#closed = true;
-    this.#drop();
+    this.#life.abort();
   }
 
   /**
@@ -203,17 +207,17 @@ export class RedisRecords implements Records {
     key: string,
     work: (client: RedisClient, connection: RedisConnection) => Promise<Result>,
   ): Promise<Result> {
-    const connection = this.#connection;
-    if (connection === undefined) {
+    if (this.#latest?.attempt.signal.aborted !== false) {
       throw new FlotillaError(
         "not-running",
         "cannot access the witness's record: Redis is not connected",
       );
     }
+    const { connection, attempt } = this.#latest;
     const { promise: late, reject } = Promise.withResolvers<never>();
     const timer = this.#options.clock.timer(COMMAND_MS_MAX, () => {
       // The connection may be broken.
-      if (connection === this.#connection) this.#reconnect();
+      attempt.end();
       reject(
         new FlotillaError(
           "timeout",
@@ -231,41 +235,10 @@ export class RedisRecords implements Records {
     }
   }
 
-  #open(): void {
-    const { clock, logger } = this.#options;
-    const { signal } = this.#attempt = new AbortController();
-    const fail = (thrown: unknown): void => {
-      if (signal.aborted) return;
-      this.#complain(thrown);
-      this.#reconnect();
-    };
-    this.#timer = clock.timer(CONNECT_MS_MAX, () => fail(`no answer within ${CONNECT_MS_MAX} ms`));
-    this.#connector.connect(1, fail, signal).then((connection) => {
-      if (signal.aborted) return;
-      this.#connection = connection;
-      this.#timer?.cancel();
-      this.#reconnectMs = RECONNECT_MS_MIN;
-      this.#quietUntil = -Infinity;
-      logger.info("connected to the Redis server used as witness", {});
-    }, fail);
-  }
-
-  #reconnect(): void {
-    this.#drop();
-    this.#timer = this.#options.clock.timer(this.#reconnectMs, () => this.#open());
-    this.#reconnectMs = Math.min(2 * this.#reconnectMs, RECONNECT_MS_MAX);
-  }
-
-  #drop(): void {
-    this.#timer?.cancel();
-    this.#attempt.abort();
-    this.#connection = undefined;
-  }
-
   #complain(thrown: unknown): void {
     const reason = reasonOf(thrown);
     const now = this.#options.clock.now();
-    if (this.#closed || now < this.#quietUntil) return;
+    if (this.#life.signal.aborted || now < this.#quietUntil) return;
     this.#quietUntil = now + QUIET_MS;
     const remedy = redisRemedy(reason, "witness");
     const fields = remedy === undefined ? { reason } : { reason, remedy };
