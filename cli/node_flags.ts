@@ -29,6 +29,7 @@ export interface NodeSettings {
   readonly clusterName?: string;
   readonly secret?: readonly string[];
   readonly redis?: string;
+  readonly redisReplicas?: number;
   readonly rabbitmq?: string;
   readonly dataDir?: string;
   readonly history?: readonly HistorySetting[];
@@ -201,6 +202,11 @@ const FLAGS: readonly { readonly [Name in keyof Required<NodeSettings>]: Flag<Na
       help: "shared secret of all nodes; to change it: the one to use, and one to accept",
     },
     { name: "redis", kind: url, help: "Redis server: redis://, rediss:// or https://:TOKEN@host" },
+    {
+      name: "redisReplicas",
+      kind: { ...count, must: "a whole number from 0 to 100", read: whole(0, 100) },
+      help: "with --engine or --logs: replicas that must have each write (default: 0)",
+    },
     {
       name: "rabbitmq",
       kind: url,

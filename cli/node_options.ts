@@ -44,6 +44,7 @@ export const OPTION_PATHS: {
   clusterName: "cluster.clusterName",
   secret: "cluster.secret",
   redis: "cluster.redisConnectionString",
+  redisReplicas: "cluster.redisReplicas",
   rabbitmq: "cluster.rabbitMQConnectionString",
   dataDir: "cluster.dataDir",
   inbox: "cluster.users.history.entries",

@@ -319,6 +319,11 @@ export const scenarios = {
       "test/transports/brokers/hybrid_faults.test.ts",
     ],
   },
+  "redis-replicas": {
+    claim:
+      "With redisReplicas: 1, twenty kills of a master whose replica lags lose no acknowledged message. Without the option, they lose some.",
+    files: ["test/log/redis/master_kills.test.ts"],
+  },
   "socket.io": {
     claim: "The adapter for Socket.IO passes the tests that Socket.IO has for adapters, on three nodes.",
     files: ["test/socket_io/upstream.verify.ts"],

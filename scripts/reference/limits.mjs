@@ -215,6 +215,8 @@ export const LIMITS = {
   "Logs in Redis": [
     ["waiting for Redis or a new master", time(constant("REDIS_WAIT_MS_MAX")), "`unavailable`"],
     ["waiting for an answer of Redis", time(constant("REDIS_SILENCE_MS")), "a write gets `timeout`; a read is repeated"],
+    ["holding calls in a [planned failover](redis.md#failovers), after a sentinel's latest announcement", time(constant("FAILOVER_HOLD_MS_MAX")), "calls go to the former master again"],
+    ["one `WAIT` for [`redisReplicas`](redis.md#waiting-for-replicas); a write may first wait for the previous one", time(constant("REPLICAS_WAIT_MS_MAX")), "`timeout`"],
     ["calls that wait for Redis", bytes(constant("REDIS_WAITING_BYTES_MAX")), "`backpressure`"],
     ["new entries that reach the other nodes without a read", bytes(constant("NOTICE_BYTES_MAX", "redis/notice.ts")), "each node reads them from Redis"],
     ["calls that wait for the end of a [move](data.md#moving-to-redis)", `${bytes(constant("WAITING_BYTES_MAX", "move/switch.ts"))}; \`proposalTimeoutMs\` and ${time(constant("JOIN_MS_MAX"))}`, "`backpressure`; `unavailable`"],

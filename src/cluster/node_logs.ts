@@ -207,12 +207,13 @@ export function logStoreOf(
   options: ResolvedOptions,
 ): RedisLogStore | undefined {
   if (store === "embedded") return undefined;
-  const { redisTls, clusterName, secret, clock, random, logger } = options;
+  const { redisTls, redisReplicas, clusterName, secret, clock, random, logger } = options;
   const option = store === options.engine ? "engine" : "logs.store";
   return new RedisLogStore({
     url: store,
     option,
     redisTls,
+    redisReplicas,
     clusterName,
     secret,
     bytesMax,

@@ -114,6 +114,12 @@ export interface ClusterOptions extends DeprecatedClusterOptions {
    */
   readonly redisTls?: BrokerTls | undefined;
   /**
+   * How many replicas of Redis must have a write before it is acknowledged, with `engine` or a `logs.store` in Redis.
+   * Applies to logs, histories and the shared state, but not to leases. With too few replicas, writes reject with
+   * `timeout`. Default 0: a sudden failover can lose the latest writes.
+   */
+  readonly redisReplicas?: number | undefined;
+  /**
    * The URL of RabbitMQ for `rabbitmq` and `hybrid`: `amqp://` or
    * `amqps://user:password@host:port/virtualHost`, or the `ws://` or `wss://` URL of a relay to RabbitMQ
    * (with `?vhost=` for a virtual host). Default none.
@@ -360,6 +366,7 @@ const DEFAULTS: Omit<ResolvedOptions, "nodeId"> = {
   redisConnectionString: undefined,
   rabbitMQConnectionString: undefined,
   redisTls: undefined,
+  redisReplicas: 0,
   rabbitMQTls: undefined,
   channelName: "/cluster",
   nodes: [],
@@ -434,6 +441,7 @@ const RULES: OptionRules<CurrentOptions> = {
   redisConnectionString: [text, "a URL"],
   rabbitMQConnectionString: [text, "a URL"],
   redisTls: BROKER_TLS_RULE,
+  redisReplicas: [whole(0, 100), "a whole number from 0 to 100"],
   rabbitMQTls: BROKER_TLS_RULE,
   channelName: [(value) => typeof value === "string" && /^\/[\w\-./~]*$/.test(value), "a URL path"],
   nodes: [
@@ -541,6 +549,12 @@ export function resolveOptions(written: ClusterOptions): ResolvedOptions {
     if (history !== undefined) retentionOf(history, "history");
   }
   checkRedisOptions(resolved);
+  if (resolved.redisReplicas > 0 && (resolved.logs.store ?? "embedded") === "embedded") {
+    throw new FlotillaError(
+      "invalid-option",
+      "redisReplicas has no effect, because no data are kept in Redis: set engine or logs.store, or leave it out",
+    );
+  }
   // Trimming would cut this node off from the running ones, or from its files.
   for (const option of ["secret", "clusterName", "nodeId", "dataDir"] as const) {
     if ([resolved[option] ?? []].flat().every((value) => value === value.trim())) continue;

@@ -63,6 +63,9 @@ export class RemoteState {
   readonly #space: Space;
   readonly #run: RunStep;
   readonly #caller: string;
+  /** Counts the steps. `#headStep` is the one that `head` is from. */
+  #steps = 0;
+  #headStep = 0;
 
   /** `caller` identifies this process. */
   constructor(access: RedisAccess, clusterName: string, caller: string) {
@@ -109,7 +112,7 @@ export class RemoteState {
   }
 
   async #step<Fields>(fields: object, action: string = READ, value?: Uint8Array): Promise<Fields & Page> {
-    const { revision: seenRevision = 0, token: seenToken = 0 } = this.head ?? {};
+    const { revision: seenRevision = 0, token: seenToken = 0 } = this.head ?? {}, step = ++this.#steps;
     const { head: packed, ...answer } = await this.#run({
       name: undefined,
       action,
@@ -129,14 +132,18 @@ export class RemoteState {
       throw new FlotillaError("unsupported", `cannot use the shared state in Redis: ${why}`);
     }
     const [id, era, revision, token, isRestoring] = packed, before = this.head;
-    const head = this.head = {
+    const head = {
       id,
       era: Number(era),
       revision: Number(revision),
       token: Number(token),
       isRestoring,
     };
-    this.onHead(head, before);
+    // A write that has waited for replicas resolves after later steps.
+    if (step > this.#headStep) {
+      this.#headStep = step;
+      this.onHead(this.head = head, before);
+    }
     return { ...answer, head } as Page as Fields & Page;
   }
 }

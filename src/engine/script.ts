@@ -27,6 +27,8 @@ const HEIR_MS = 1_000;
 /** About how much one step reads or sweeps. */
 const PAGE_ITEMS = 1_000;
 const PAGE_BYTES = 1_048_576;
+/** Leases are left out, so that a missing replica does not end them. */
+const MAP_WRITES = ["set", "delete", "compare-and-set", "begin-restore", "restore-key", "end-restore"];
 
 const HEAD = `
 local DATA, ENDS = OWN[1], OWN[2]
@@ -237,5 +239,10 @@ end)
 /** Returns the keys and the script of a cluster's state. The first key is also the name of its channel. */
 export function stateSpace(clusterName: string): Space {
   const prefix = `${clusterPrefix(clusterName)}{state}:`;
-  return { prefix, keys: ["data", "ends"], lua: HEAD + COMMANDS + READS + LEADER };
+  return {
+    prefix,
+    keys: ["data", "ends"],
+    lua: HEAD + COMMANDS + READS + LEADER,
+    replicatedKinds: MAP_WRITES,
+  };
 }

@@ -8,15 +8,18 @@ export interface RedisAddress extends AsyncDisposable {
   target: string;
   /** How long the server's bytes take, in milliseconds. Those on their way are lost when the server closes. */
   delayMs: number;
-  /** Gets each chunk from a client. If it returns true, the connection carries no more bytes, but stays open. */
-  swallows(chunk: string): boolean;
+  /** While true, what the server sends is dropped. */
+  isDropping: boolean;
+  /** Gets each chunk from a client. If it returns true, that connection's bytes wait for `release()`. */
+  holds(chunk: string): boolean;
+  release(): void;
 }
 
 export async function startRedisAddress(target: string): Promise<RedisAddress> {
-  const sockets = new Set<net.Socket>();
+  const sockets = new Set<net.Socket>(), held = new Map<net.Socket, Uint8Array[]>();
   const server = net.createServer({ noDelay: true }, (near) => {
     const far = net.connect({ port: Number(new URL(address.target).port), host: "127.0.0.1", noDelay: true });
-    let isDeaf = false, sent: Promise<unknown> = Promise.resolve();
+    let sent: Promise<unknown> = Promise.resolve();
     for (const [one, other] of [[near, far], [far, near]] as const) {
       sockets.add(one);
       one.on("error", () => {}).on("close", () => {
@@ -25,12 +28,13 @@ export async function startRedisAddress(target: string): Promise<RedisAddress> {
       });
     }
     near.on("data", (data) => {
-      isDeaf ||= address.swallows(data.toString("latin1"));
-      if (!isDeaf) far.write(data);
+      if (!held.has(far) && address.holds(data.toString("latin1"))) held.set(far, []);
+      if (held.get(far)?.push(data) === undefined) far.write(data);
     });
     far.on("data", (data) => {
+      if (address.isDropping) return;
       const due = address.delayMs > 0 && new Promise((resolve) => setTimeout(resolve, address.delayMs));
-      sent = Promise.all([sent, due]).then(() => isDeaf || near.destroyed || near.write(data));
+      sent = Promise.all([sent, due]).then(() => near.destroyed || near.write(data));
     });
   });
   await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
@@ -40,7 +44,13 @@ export async function startRedisAddress(target: string): Promise<RedisAddress> {
     port,
     target,
     delayMs: 0,
-    swallows: () => false,
+    isDropping: false,
+    holds: () => false,
+    release() {
+      address.holds = () => false;
+      for (const [far, chunks] of held) for (const chunk of chunks) far.write(chunk);
+      held.clear();
+    },
     async [Symbol.asyncDispose]() {
       for (const socket of sockets) socket.destroy();
       await new Promise((resolve) => server.close(resolve));

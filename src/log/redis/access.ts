@@ -16,6 +16,8 @@ export interface Space {
    * `stamp` is taken.
    */
   readonly lua: string;
+  /** The kinds of steps that wait for the replicas, with the option `redisReplicas`. Default: none. */
+  readonly replicatedKinds?: readonly string[];
 }
 
 /** Runs steps in the order of the calls. Rejects like the calls of `LogStore`. */

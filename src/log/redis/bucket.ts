@@ -51,6 +51,7 @@ export class Bucket {
   readonly prefix: string;
   readonly #options: BucketOptions;
   readonly #spaceScript: string | undefined;
+  readonly #replicatedKinds: readonly unknown[];
   readonly #keys: readonly string[];
   readonly #continuity: Continuity;
   readonly #queue = new Deque<Waiting>();
@@ -61,6 +62,7 @@ export class Bucket {
 
   constructor(prefix: string, options: BucketOptions, space?: Space) {
     this.#spaceScript = space && scriptOf(space.lua);
+    this.#replicatedKinds = space?.replicatedKinds ?? [];
     this.#keys = bucketKeys(prefix).concat(space?.keys.map((key) => prefix + key) ?? []);
     this.#continuity = new Continuity(this.#keys[0] as string);
     this.prefix = prefix;
@@ -133,11 +135,22 @@ export class Bucket {
     for (const [index, answer] of answers.entries()) {
       const { step, resolve, reject } = call[index] as Waiting;
       if (answer === "restoring") reject(failure(step, "unavailable", RESTORING));
-      else if (answer !== false) resolve(step.decode(answer, reply));
+      else if (answer !== false) resolve(this.#replicated(master, step, step.decode(answer, reply)));
       else reject(failure(step, "unsupported", "a newer release has stored it; upgrade this node"));
     }
     this.#putBack(call.slice(answers.length));
     return true;
+  }
+
+  /** Returns `result`, or a promise for it if the step must wait for replicas. Later calls do not wait for that. */
+  #replicated({ replicas }: Master, step: Step, result: unknown): unknown {
+    if (replicas === undefined || !step.isWrite) return result;
+    const isOfKind = "kind" in step.fields && this.#replicatedKinds.includes(step.fields.kind);
+    if (step.name === undefined && !isOfKind) return result;
+    return replicas.confirm(this.prefix).then((reason) => {
+      if (reason === undefined) return result;
+      throw failure(step, "timeout", `${reason}; the write may have taken effect`);
+    });
   }
 
   #runScript(master: Master, call: readonly Waiting[], expected: Expectation): Promise<ScriptResult> {

@@ -5,6 +5,7 @@ import { type RedisClient, type RedisServer, unlessForbidden } from "../../net/r
 import { LINGER_BYTES_MAX } from "../store.ts";
 import { Markers } from "./markers.ts";
 import { Pipeline } from "./pipeline.ts";
+import { Replicas } from "./replicas.ts";
 import { ServerLink } from "./server_link.ts";
 import { RETRY_MS, type Surroundings, type Topology } from "./topology.ts";
 
@@ -25,6 +26,8 @@ export interface Master {
   readonly isCluster: boolean;
   readonly pipeline: Pipeline;
   readonly markers: Markers;
+  /** Undefined if writes wait for no replica. */
+  readonly replicas: Replicas | undefined;
   /**
    * Changes when the server has restarted or was promoted, after which it may lack the latest writes. Undefined if the
    * server does not tell.
@@ -48,10 +51,13 @@ export class Masters {
   readonly #topology: Topology;
   readonly #random: Random;
   readonly #surroundings: Surroundings;
+  readonly #replicas: number;
   /** By address. `master` is set while the server can be used. There is no new attempt before `retryAt`. */
   readonly #known = new Map<string, { master: Master | undefined; retryAt: number }>();
 
-  constructor(topology: Topology, random: Random, surroundings: Surroundings) {
+  /** `replicas` is the option `redisReplicas`. */
+  constructor(topology: Topology, random: Random, surroundings: Surroundings, replicas: number) {
+    this.#replicas = replicas;
     this.#random = random;
     this.#topology = topology;
     this.#surroundings = surroundings;
@@ -62,6 +68,10 @@ export class Masters {
     const since = this.#surroundings.clock.now() - FULL_MS;
     const masters = [...this.#known.values()].flatMap(({ master }) => master ?? []);
     return Math.max(0, ...masters.map(({ fullness, fullAt }) => Math.max(fullness, fullAt > since ? 1 : 0)));
+  }
+
+  get warnings(): string[] {
+    return [...new Set([...this.#known.values()].flatMap(({ master }) => master?.replicas?.warning ?? []))];
   }
 
   /** Returns the master of `key` if it is connected. Otherwise starts to connect. */
@@ -106,12 +116,16 @@ export class Masters {
             isCluster,
             pipeline: new Pipeline(clock),
             markers: new Markers(client, version, this.#random),
+            replicas: this.#replicas === 0
+              ? undefined
+              : new Replicas({ wanted: this.#replicas, server, link, clock, random: this.#random }),
             fullAt: -Infinity,
             isDemoted: false,
             steadySince: clock.now(),
           },
         facts,
       );
+      known.master.replicas?.count(info);
     });
     onAbort(link.signal, () => known.master && this.#topology.lost(server));
     onAbort(link.signal, () => Object.assign(known, { master: undefined, retryAt: clock.now() + RETRY_MS }));

@@ -48,6 +48,8 @@ export interface RedisLogStoreOptions {
   /** The URL of one server, of servers of a Redis Cluster, or of sentinels. */
   readonly url: string;
   readonly redisTls?: BrokerTls | undefined;
+  /** How many replicas must have a write before it is acknowledged. Default 0. */
+  readonly redisReplicas?: number | undefined;
   /** The name of the option that has the URL, for errors. Default `logs.store`. */
   readonly option?: string;
   readonly clusterName: string;
@@ -97,7 +99,7 @@ export class RedisLogStore implements LogStore, RedisAccess {
       tenants,
       canaries,
       probe,
-      warnings: () => this.#topology.warnings,
+      warnings: () => [...this.#topology.warnings, ...this.#masters.warnings],
     });
     this.#surroundings = { clock, signal, complain: (...reason) => this.#checkup.complain(...reason) };
     this.#tails = new Tails(clock);
@@ -108,7 +110,7 @@ export class RedisLogStore implements LogStore, RedisAccess {
       this.#surroundings,
     );
     this.#subscriptions = new Subscriptions(this.#topology, this.#surroundings);
-    this.#masters = new Masters(this.#topology, random, this.#surroundings);
+    this.#masters = new Masters(this.#topology, random, this.#surroundings, options.redisReplicas ?? 0);
     this.moveTarget = new MoveTarget(this, options.clusterName, (bucket, step) => this.#run(bucket, step));
     this.#backlogs = new RedisBacklogs(this, options.clusterName, (bucket, step) => this.#run(bucket, step));
     this.archive = new RedisArchive({

@@ -9,9 +9,9 @@ import type { RedisConnection, RedisConnector } from "../../net/redis/redis_conn
 /** How long to wait before a failed attempt is repeated, in milliseconds. The wait for a connection grows. */
 export const RETRY_MS = 100;
 const RECONNECT_MS_MAX = 500;
-const DEAF =
-  "a planned failover of Redis would lose writes, because a sentinel does not let this node listen: allow the " +
-  "sentinel_username the command SUBSCRIBE and all channels";
+const SENTINEL_REFUSES =
+  "a planned failover of Redis could lose writes, because a sentinel does not let this node listen: check that " +
+  "each sentinel accepts the login, and allows it SUBSCRIBE and all channels";
 
 /** What all parts of one store share. */
 export interface Surroundings {
@@ -46,7 +46,7 @@ export class Topology {
   }
 
   get warnings(): string[] {
-    return this.#connector.failovers?.isRefused === true ? [DEAF] : [];
+    return this.#connector.failovers?.isRefused === true ? [SENTINEL_REFUSES] : [];
   }
 
   /**

@@ -102,7 +102,7 @@ export class RedisFailovers {
       open: (attempt) => this.#subscribe(sentinel, listening, attempt),
       opened: () => this.#refusing.delete(sentinel),
       // A sentinel that is away starts no failover.
-      failed: (reason) => reason.startsWith("NOPERM") && this.#refusing.add(sentinel),
+      failed: (reason) => /^(NOPERM|NOAUTH|WRONGPASS)/.test(reason) && this.#refusing.add(sentinel),
     });
   }
 

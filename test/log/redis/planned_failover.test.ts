@@ -9,6 +9,10 @@ import { FAILOVER_MS_MAX, keepAppending } from "./failover.ts";
 import { collect, portOf, untilReplicated } from "./replicated.ts";
 import { openRedisStores } from "./stores.ts";
 
+/** What the guide asks for a user of the sentinels. */
+const GUIDE_RULES = ["on", ">p", "allchannels", "+subscribe", "+ping"]
+  .concat(["get-master-addr-by-name", "master", "sentinels"].map((name) => `+sentinel|${name}`));
+
 /** Busy processes must not cause a failover of their own. */
 async function startSentinels(held: AsyncDisposableStack) {
   const group = held.use(await startRedisSentinels()), [master, replica] = group.servers;
@@ -47,8 +51,13 @@ describe.skipIf(withoutBrokers)("a planned failover with Sentinel", () => {
     "loses no message, key, lease or peer, even if the URL does not list the acting sentinel",
     async () => {
       await using held = new AsyncDisposableStack();
-      const { url, sentinels: [listed, acting], masterOf, replica } = await startSentinels(held);
-      const engine = url.replace(/\/\/[^/]+/, `//127.0.0.1:${portOf(listed)}`);
+      const { sentinels: [listed, acting, third], masterOf, replica } = await startSentinels(held);
+      for (const sentinel of [listed, acting, third]) {
+        await askRedis(sentinel.url, "ACL", "SETUSER", "u", ...GUIDE_RULES);
+      }
+      const engine = `redis+sentinel://127.0.0.1:${
+        portOf(listed)
+      }/main?sentinel_username=u&sentinel_password=p`;
       const site = held.use(new Site(engine, { channels: { room: { history: { entries: 10_000 } } } }));
       const nodes = await site.ready(2), events: unknown[] = [], sent: string[] = [];
       const heard = collect(nodes[1].channel("room"));
@@ -60,7 +69,7 @@ describe.skipIf(withoutBrokers)("a planned failover with Sentinel", () => {
         for (const event of ["leaderchange", "nodedown"]) node.on(event, () => events.push(event));
       }
       // Each node has a store and a transport.
-      await untilHeard(acting, 4).catch(() => {});
+      await untilHeard(acting, 4);
       let isOver = false;
       const writers = nodes.flatMap((node, at) =>
         [(text) => node.channel("room").publish(text), (text) => node.state.set(text, text)].map(

@@ -34,6 +34,11 @@ export async function untilReplicated(master: Redis, replica: Redis): Promise<vo
   await until("the replica to be current", hasIt, FAILOVER_MS_MAX);
 }
 
+/** Whether a client of `master` is in a WAIT. */
+export async function isWaiting(master: Redis): Promise<boolean> {
+  return /blocked_clients:[1-9]/.test(String(await askRedis(master.url, "INFO", "clients")));
+}
+
 /** Returns a list that gets the messages of `channel` until its node stops. */
 export function collect(channel: Channel): unknown[] {
   const heard: unknown[] = [];
