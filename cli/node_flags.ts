@@ -205,7 +205,7 @@ const FLAGS: readonly { readonly [Name in keyof Required<NodeSettings>]: Flag<Na
     {
       name: "redisReplicas",
       kind: { ...count, must: "a whole number from 0 to 100", read: whole(0, 100) },
-      help: "with --engine or --logs: replicas that must have each write (default: 0)",
+      help: "replicas of Redis that must have each write (default: 0)",
     },
     {
       name: "rabbitmq",

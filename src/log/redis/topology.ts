@@ -3,7 +3,7 @@ import { Backoff } from "../../lib/backoff.ts";
 import type { Clock } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
 import type { Attempt } from "../../net/redis/reconnect.ts";
-import type { RedisServer } from "../../net/redis/redis.ts";
+import { REDIS_SILENCE_MS, type RedisServer } from "../../net/redis/redis.ts";
 import type { RedisConnection, RedisConnector } from "../../net/redis/redis_connector.ts";
 
 /** How long to wait before a failed attempt is repeated, in milliseconds. The wait for a connection grows. */
@@ -90,6 +90,6 @@ export class Topology {
         this.#connection = connection;
         this.#attempt = attempt;
       },
-    });
+    }, REDIS_SILENCE_MS);
   }
 }

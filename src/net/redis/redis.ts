@@ -25,6 +25,7 @@ export interface RedisServer {
 export const CONNECT_MS_MAX = 7_000;
 /** A server is given up after this many milliseconds without an answer. */
 export const REDIS_SILENCE_MS = 3_000;
+export const REFUSED = "Redis refused the connection: it is in protected mode or has too many clients";
 
 /**
  * Loads node-redis. Rejects with `unsupported` if it is not installed, or older than version 5. package.json allows
@@ -121,9 +122,7 @@ export function unlessForbidden<Result>(command: Promise<Result>): Promise<Resul
 /** Returns the reason of an error of node-redis, without the arguments of the command. */
 export function whyFailed(error: unknown): string {
   // node-redis throws a TypeError if Redis answers before it has got a command.
-  if (error instanceof TypeError) {
-    return "Redis refused the connection: it is in protected mode or has too many clients";
-  }
+  if (error instanceof TypeError) return REFUSED;
   // A server that does not know AUTH repeats the command's arguments.
   return reasonOf(error).replace(/,? with args beginning with.*/s, "");
 }

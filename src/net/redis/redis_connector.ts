@@ -14,7 +14,7 @@ import { firstSuccess } from "../first_success.ts";
 import { onAbort } from "../../lib/on_abort.ts";
 import type { Random } from "../../lib/random.ts";
 import { keepConnected, type ReconnectOptions } from "./reconnect.ts";
-import { openRedisClient, REDIS_SILENCE_MS, type RedisClient, type RedisServer } from "./redis.ts";
+import { openRedisClient, type RedisClient, type RedisServer, REFUSED } from "./redis.ts";
 import { RedisFailovers } from "./redis_failovers.ts";
 import { RedisSentinels } from "./redis_sentinels.ts";
 import { RedisShards } from "./redis_shards.ts";
@@ -59,15 +59,18 @@ export class RedisConnector {
       new RedisFailovers({ masterName: sentinel.masterName, addresses, sentinelAt, clock, random });
   }
 
-  /** Keeps a connection with one client to the current master, and also gives up a server that falls silent. */
-  follow(options: Omit<ReconnectOptions<RedisConnection>, "clock" | "open">): void {
+  /** Keeps a connection with one client to the current master. With `silenceMs`, gives up a server that falls silent. */
+  follow(options: Omit<ReconnectOptions<RedisConnection>, "clock" | "open">, silenceMs?: number): void {
     const clock = this.#clock;
     keepConnected({
       ...options,
       clock,
       open: ({ end, signal }) => {
-        const silent = (): void => end(`no answer for ${REDIS_SILENCE_MS} ms`);
-        return this.connect(1, end, signal, new AnswerWatch(clock, REDIS_SILENCE_MS, silent, signal));
+        const silent = (): void => end(`no answer for ${silenceMs} ms`);
+        const answers = silenceMs === undefined
+          ? undefined
+          : new AnswerWatch(clock, silenceMs, silent, signal);
+        return this.connect(1, end, signal, answers);
       },
     });
   }
@@ -170,6 +173,10 @@ export async function checkedFacts(client: RedisClient): Promise<ServerFacts> {
   const answer: unknown = await client.sendCommand(["HELLO"]).catch((thrown) => {
     if (reasonOf(thrown).startsWith("NOAUTH")) {
       throw new FlotillaError("unauthorized", "NOAUTH Redis needs a password");
+    }
+    // Redis says this unasked, just before it closes the connection.
+    if (/^(DENIED|ERR max number of clients)/.test(reasonOf(thrown))) {
+      throw new FlotillaError("node-lost", REFUSED);
     }
   });
   const words = Array.isArray(answer) ? answer.map(String) : [];
