@@ -1,5 +1,6 @@
 /** Failovers in which the former master stays up, and keeps its connections open. */
 import { describe, expect, test } from "bun:test";
+import type { LogStore } from "../../../src/log/store.ts";
 import { Site } from "../../engine/site.ts";
 import { codeOf } from "../../support/code_of.ts";
 import { freePort } from "../../support/free_port.ts";
@@ -37,6 +38,10 @@ function listen(node, names: readonly string[]) {
     }, PATIENCE_MS);
 }
 
+/** A write that is on its way when its connection ends gets `timeout`. */
+const insist = (store: LogStore, name: string, text: string): Promise<void> =>
+  until("a master", async () => await codeOf(append(store, name, [text])) === "resolved", PATIENCE_MS);
+
 const clientsOf = async ({ url }: Redis): Promise<number> =>
   String(await askRedis(url, "CLIENT", "LIST")).trim().split("\n").length - 1;
 
@@ -49,7 +54,7 @@ describe.skipIf(withoutBrokers)("a failover behind one address", () => {
     await append(a, "log", ["first"]);
     await seesFirst();
     await failOver();
-    await append(a, "log", ["last"]);
+    await insist(a, "log", "last");
     await seesLast();
   }, 2 * FAILOVER_MS_MAX);
 
@@ -78,8 +83,7 @@ describe.skipIf(withoutBrokers)("a failover behind one address", () => {
     address.target = silent.url;
     const { a, b } = held.use(await openRedisStores(address.url));
     const [seesOne, seesTwo, seesThree] = ["1", "2", "3"].map((text) => watchFor(b, "log", text));
-    const write = (text: string) =>
-      until("a master", async () => await codeOf(append(a, "log", [text])) === "resolved", PATIENCE_MS);
+    const write = (text: string) => insist(a, "log", text);
     await write("1").then(seesOne);
     address.target = first.url;
     silent.server.pause();
@@ -109,7 +113,7 @@ describe.skipIf(withoutBrokers)("a failover behind one address", () => {
 });
 
 describe.skipIf(withoutBrokers)("CLUSTER FAILOVER", () => {
-  test("loses no append, and watchers and nodes follow the new master", async () => {
+  test("loses no acknowledged append, and watchers and nodes follow the new master", async () => {
     await using held = new AsyncDisposableStack();
     const group = held.use(await startPatientRedisCluster()), name = "chat";
     const { a, b } = held.use(await openRedisStores(group.url, { clusterName: CLUSTER_NAME }));
@@ -124,11 +128,12 @@ describe.skipIf(withoutBrokers)("CLUSTER FAILOVER", () => {
       await until("a promotion", async () => (await askRedis(url, "ROLE"))[0] === "master", FAILOVER_MS_MAX);
     }
     const codes = await appending.end();
-    await append(a, name, ["end"]);
+    await insist(a, name, "end");
     await seesEnd();
     expect(portOf(await group.masterOf(keyOf(name)))).not.toBe(portOf(former));
-    expect(new Set(codes)).toEqual(new Set(["resolved"]));
-    expect(textsOf(await read(b, name))).toEqual(["first", ...codes.map((_, at) => `${at}`), "end"]);
+    const acknowledged = codes.flatMap((code, at) => code === "resolved" ? [`${at}`] : []);
+    expect(acknowledged.length).toBeGreaterThan(0);
+    expect(textsOf(await read(b, name)).filter((text) => acknowledged.includes(text))).toEqual(acknowledged);
     await hears(one, "after");
     for (const { url } of group.servers.slice(0, 3)) {
       const isLeft = async () => (await askRedis(url, "PUBSUB", "SHARDCHANNELS") as unknown[]).length === 0;

@@ -2,35 +2,16 @@
 import { describe, expect, test } from "bun:test";
 import { Site, textOf } from "../../engine/site.ts";
 import { codeOf } from "../../support/code_of.ts";
-import { askRedis, type Redis, startRedisSentinels, withoutBrokers } from "../../support/redis.ts";
+import { askRedis, type Redis, withoutBrokers } from "../../support/redis.ts";
 import { until } from "../../support/until.ts";
 import { append, read, textsOf } from "../store_suite.ts";
 import { FAILOVER_MS_MAX, keepAppending } from "./failover.ts";
-import { collect, portOf, untilReplicated } from "./replicated.ts";
+import { collect, portOf, startSentinels } from "./replicated.ts";
 import { openRedisStores } from "./stores.ts";
 
 /** What the guide asks for a user of the sentinels. */
 const GUIDE_RULES = ["on", ">p", "allchannels", "+subscribe", "+ping"]
   .concat(["get-master-addr-by-name", "master", "sentinels"].map((name) => `+sentinel|${name}`));
-
-/** Busy processes must not cause a failover of their own. */
-async function startSentinels(held: AsyncDisposableStack) {
-  const group = held.use(await startRedisSentinels()), [master, replica] = group.servers;
-  for (const { url } of group.sentinels) {
-    await askRedis(
-      url,
-      "SENTINEL",
-      "SET",
-      "main",
-      "down-after-milliseconds",
-      "20000",
-      "failover-timeout",
-      "20000",
-    );
-  }
-  await untilReplicated(master, replica);
-  return { ...group, master, replica };
-}
 
 const failOver = ({ url }: Redis): Promise<void> =>
   until(

@@ -10,14 +10,13 @@ import {
   askRedis,
   guideUser,
   startPatientRedisCluster,
-  startRedisSentinels,
   withoutBrokers,
 } from "../../support/redis.ts";
 import { startRedisAddress } from "../../support/redis_address.ts";
 import { until } from "../../support/until.ts";
 import { append, read, textsOf } from "../store_suite.ts";
 import { CLUSTER_NAME, FAILOVER_MS_MAX, keyOf } from "./failover.ts";
-import { portOf, replicate, startServer, untilReplicated } from "./replicated.ts";
+import { portOf, replicate, startSentinels, startServer, untilReplicated } from "./replicated.ts";
 import { openRedisStores } from "./stores.ts";
 
 const url = "redis://127.0.0.1:1";
@@ -143,11 +142,14 @@ describe.skipIf(withoutBrokers)("with redisReplicas", () => {
   }, FAILOVER_MS_MAX);
 
   test.each([
-    ["with Sentinel", startRedisSentinels],
-    ["in a Redis Cluster", startPatientRedisCluster],
+    ["with Sentinel", startSentinels],
+    ["in a Redis Cluster", async (held: AsyncDisposableStack) => held.use(await startPatientRedisCluster())],
   ])("%s, a write waits for the replica of its own master", async (_where, start) => {
-    await using group = await start();
-    await using stores = await openRedisStores(group.url, { clusterName: CLUSTER_NAME, redisReplicas: 1 });
+    await using held = new AsyncDisposableStack();
+    const group = await start(held);
+    const stores = held.use(
+      await openRedisStores(group.url, { clusterName: CLUSTER_NAME, redisReplicas: 1 }),
+    );
     const { a } = stores, names = Array.from({ length: 12 }, (_, at) => `log${at}`);
     const codes = () => Promise.all(names.map((name) => codeOf(append(a, name, ["text"]))));
     const allResolve = async () => (await codes()).every((code) => code === "resolved");

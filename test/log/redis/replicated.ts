@@ -3,9 +3,10 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { Channel } from "../../../mod.ts";
-import { askRedis, type Redis, startRedis } from "../../support/redis.ts";
+import { askRedis, type Redis, startRedis, startRedisSentinels } from "../../support/redis.ts";
 import { until } from "../../support/until.ts";
-import { FAILOVER_MS_MAX } from "./failover.ts";
+
+const SYNC_MS_MAX = 30_000;
 
 export const portOf = ({ url }: { readonly url: string }): string => new URL(url).port;
 
@@ -31,7 +32,26 @@ export async function untilReplicated(master: Redis, replica: Redis): Promise<vo
   const value = crypto.randomUUID();
   await askRedis(master.url, "SET", "replicated", value);
   const hasIt = async () => await askRedis(replica.url, "GET", "replicated").catch(() => "") === value;
-  await until("the replica to be current", hasIt, FAILOVER_MS_MAX);
+  await until("the replica to be current", hasIt, SYNC_MS_MAX);
+}
+
+/** Starts sentinels among which busy processes cause no failover. */
+export async function startSentinels(held: AsyncDisposableStack) {
+  const group = held.use(await startRedisSentinels()), [master, replica] = group.servers;
+  for (const { url } of group.sentinels) {
+    await askRedis(
+      url,
+      "SENTINEL",
+      "SET",
+      "main",
+      "down-after-milliseconds",
+      "20000",
+      "failover-timeout",
+      "20000",
+    );
+  }
+  await untilReplicated(master, replica);
+  return { ...group, master, replica };
 }
 
 /** Whether a client of `master` is in a WAIT. */
