@@ -24,6 +24,8 @@ export interface Space {
    * `stamp` and `boundaries:1` are taken.
    */
   readonly lua: string;
+  /** The kinds of steps that wait for the replicas, with the option `redisReplicas`. Default: none. */
+  readonly replicatedKinds?: readonly string[];
 }
 
 /** Runs steps in the order of the calls. Rejects like the calls of `LogStore`. */

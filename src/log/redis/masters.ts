@@ -5,6 +5,7 @@ import { type RedisClient, type RedisServer, unlessForbidden } from "../../net/r
 import { LINGER_BYTES_MAX } from "../store.ts";
 import { Markers } from "./markers.ts";
 import { Pipeline } from "./pipeline.ts";
+import { Replicas } from "./replicas.ts";
 import { ServerClock } from "./server_clock.ts";
 import { ServerLink } from "./server_link.ts";
 import { RETRY_MS, type Surroundings, type Topology } from "./topology.ts";
@@ -27,6 +28,8 @@ export interface Master {
   readonly pipeline: Pipeline;
   readonly markers: Markers;
   readonly serverClock: ServerClock;
+  /** Undefined if writes wait for no replica. */
+  readonly replicas: Replicas | undefined;
   /**
    * Changes when the server has restarted or was promoted, after which it may lack the latest writes. Undefined if the
    * server does not tell.
@@ -54,10 +57,13 @@ export class Masters {
   readonly #topology: Topology;
   readonly #random: Random;
   readonly #surroundings: Surroundings;
+  readonly #replicas: number;
   /** By address. `master` is set while the server can be used. There is no new attempt before `retryAt`. */
   readonly #known = new Map<string, { master: Master | undefined; retryAt: number }>();
 
-  constructor(topology: Topology, random: Random, surroundings: Surroundings) {
+  /** `replicas` is the option `redisReplicas`. */
+  constructor(topology: Topology, random: Random, surroundings: Surroundings, replicas: number) {
+    this.#replicas = replicas;
     this.#random = random;
     this.#topology = topology;
     this.#surroundings = surroundings;
@@ -70,8 +76,13 @@ export class Masters {
     return Math.max(0, ...masters.map(({ fullness, fullAt }) => Math.max(fullness, fullAt > since ? 1 : 0)));
   }
 
+  get warnings(): string[] {
+    return [...new Set([...this.#known.values()].flatMap(({ master }) => master?.replicas?.warning ?? []))];
+  }
+
   /** Returns the master of `key` if it is connected. Otherwise starts to connect. */
   ready(key: string): Master | undefined {
+    if (this.#topology.isHeld) return undefined;
     const server = this.#topology.masterOf(key);
     const known = server && this.#known.get(server.address);
     if (known?.master?.client.isReady === true) return known.master;
@@ -89,7 +100,7 @@ export class Masters {
     let mayHaveInfo = true;
     /** Does not change while the connection lasts. */
     let aboutServer: Promise<string> | undefined;
-    const link: ServerLink = new ServerLink(server, this.#surroundings, async (client) => {
+    const link: ServerLink = new ServerLink(server, this.#topology.ofMaster, async (client) => {
       const sections = mayHaveInfo
         ? [aboutServer ??= infoOf(client, "server"), infoOf(client, "memory"), infoOf(client, "replication")]
         : [];
@@ -112,13 +123,18 @@ export class Masters {
             pipeline: new Pipeline(clock),
             markers: new Markers(client, version, this.#random),
             serverClock: new ServerClock(),
+            replicas: this.#replicas === 0
+              ? undefined
+              : new Replicas({ wanted: this.#replicas, server, link, clock, random: this.#random }),
             fullAt: -Infinity,
             isDemoted: false,
             steadySince: clock.now(),
           },
         facts,
       );
+      known.master.replicas?.count(info);
     });
+    onAbort(link.signal, () => known.master && this.#topology.lost(server));
     onAbort(link.signal, () => Object.assign(known, { master: undefined, retryAt: clock.now() + RETRY_MS }));
   }
 }

@@ -55,6 +55,8 @@ export interface RedisLogStoreOptions {
   /** The URL of one server, of servers of a Redis Cluster, or of sentinels. */
   readonly url: string;
   readonly redisTls?: BrokerTls | undefined;
+  /** How many replicas must have a write before it is acknowledged. Default 0. */
+  readonly redisReplicas?: number | undefined;
   /** The name of the option that has the URL, for errors. Default `logs.store`. */
   readonly option?: string;
   readonly clusterName: string;
@@ -112,13 +114,18 @@ export class RedisLogStore implements LogStore, RedisAccess {
       tenants,
       canaries,
       probe,
+      warnings: () => [...this.#topology.warnings, ...this.#masters.warnings],
     });
     this.#surroundings = { clock, signal, complain: (...reason) => this.#checkup.complain(...reason) };
     this.#tails = new Tails(clock);
     this.#database = parsed.database;
-    this.#topology = new Topology(new RedisConnector(parsed, redisTls, clock), random, this.#surroundings);
+    this.#topology = new Topology(
+      new RedisConnector(parsed, redisTls, clock, random),
+      random,
+      this.#surroundings,
+    );
     this.#subscriptions = new Subscriptions(this.#topology, this.#surroundings);
-    this.#masters = new Masters(this.#topology, random, this.#surroundings);
+    this.#masters = new Masters(this.#topology, random, this.#surroundings, options.redisReplicas ?? 0);
     const run: RunInBucket = (bucket, step) => this.#run(bucket, step);
     const runAfterVerdict: RunInBucket = (bucket, step) => this.#runAfterVerdict(bucket, step);
     this.moveTarget = new MoveTarget(this, options.clusterName, run, runAfterVerdict);
