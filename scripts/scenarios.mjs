@@ -311,6 +311,14 @@ export const scenarios = {
       "test/transports/brokers/hybrid_faults.test.ts",
     ],
   },
+  alarms: {
+    claim:
+      "Through deploys, crashes and the life of a real Redis, each kind of reader hears of a gap if something is " +
+      "missing, and no graceful step causes one. It runs for ten minutes on each of four stores.",
+    files: ["test/alarms/alarms.verify.ts"],
+    onOneRuntime: true,
+    short: { "test/alarms/alarms.verify.ts": { env: { ALARMS_SECONDS: "1" } } },
+  },
   "redis-replicas": {
     claim:
       "With redisReplicas: 1, twenty kills of a master whose replica lags lose no acknowledged message. Without the option, they lose some.",

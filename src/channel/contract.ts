@@ -119,7 +119,7 @@ export interface Channel {
    * fires or this node stops. Throws `invalid-option`, or `unsupported` for `after` without `history`.
    *
    * With `history`, it yields the kept messages in order and once, at the reader's pace, and waits while the store is
-   * out of service. It rejects with a `CompactedError` if the history no longer has the next message, and with
+   * out of service. It rejects with a `CompactedError` if the next message was dropped or may be lost, and with
    * `not-running` before `start()`. Without
    * `history`, it gets what `on("message")` gets, and rejects with `backpressure` if the reader falls 8 MiB behind.
    *

@@ -115,7 +115,7 @@ const ROOMS: readonly Room[] = [
     may: ["lib", "load", "link", "log", "raft contract"],
     because: "keeps logs in Raft, which it knows only by its contract",
   },
-  { room: "log redis", may: ["lib", "load", "log"], because: "keeps logs in Redis" },
+  { room: "log redis", may: ["lib", "load", "link", "log"], because: "keeps logs in Redis" },
   {
     room: "log move",
     may: ["lib", "load", "link", "log", "log embedded", "log redis"],

@@ -118,6 +118,8 @@ test("the list is bounded, pages back to the beginning, and tells of a gap", asy
   seen.status.client.reconnect();
   await until("the gap", () => seen.plain.hasGap);
   expect(seen.room.hasGap).toBe(false);
+  seen.plain.clearGap();
+  await until("the gap to be cleared", () => !seen.plain.hasGap);
 });
 
 test("a component can publish as it mounts, and listen without rendering", async () => {

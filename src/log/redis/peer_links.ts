@@ -88,7 +88,7 @@ export class PeerLinks implements Peers, LinkService {
     // Keeps the order with a handover.
     void this.#verdicts.then((verdicts) => {
       if ([...this.#sessions].some(({ incarnation }) => incarnation === session.incarnation)) return;
-      this.#writers.lost(session.incarnation);
+      this.#writers.unlinked(session.incarnation);
       if (!this.#writers.hasLeft(session.incarnation)) verdicts.survey();
     });
   }

@@ -313,16 +313,9 @@ export class RedisLogStore implements LogStore, RedisAccess {
     return slice;
   }
 
-  /** Repeats a step that changes nothing, until it has run while its bucket was not in doubt. */
-  async #runAfterVerdict<Result>(bucket: number, step: Step<Result>): Promise<Result> {
-    for (let isInDoubt = false;; await this.#verdicts?.of(bucket)) {
-      const decode: Step<Result>["decode"] = (answer, reply) => {
-        isInDoubt = reply.verdict.isInDoubt;
-        return step.decode(answer, reply);
-      };
-      const result = await this.#run(bucket, { ...step, decode });
-      if (!isInDoubt) return result;
-    }
+  #runAfterVerdict<Result>(bucket: number, step: Step<Result>): Promise<Result> {
+    const run: RunStep = (step) => this.#run(bucket, step);
+    return this.#verdicts?.after(bucket, step, run) ?? run(step);
   }
 
   #settled(bucket: number, isLossy: boolean): void {

@@ -2,9 +2,10 @@
 import type { Clock, Timer } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
 import { onAbort } from "../../lib/on_abort.ts";
-import type { Bucket } from "./bucket.ts";
+import type { RunStep } from "./access.ts";
+import { type Bucket, failure } from "./bucket.ts";
 import type { BucketState } from "./continuity.ts";
-import { plainStep } from "./steps.ts";
+import { plainStep, type Step } from "./steps.ts";
 import type { Writers } from "./writers.ts";
 
 /** The first and the longest pause between two reports to a bucket, in ms. */
@@ -13,6 +14,9 @@ const PAUSE_MS = { first: 25, max: 400 };
 const RETRY_MS = 500;
 /** The least time between two visits to all buckets, and the wait for further verdicts before they are logged, in ms. */
 const GATHER_MS = 1_000;
+/** A read waits for a verdict so many times as long as that waits for a silent node. */
+const WAITS_MAX = 3;
+const IN_DOUBT = Symbol();
 
 /** This node's place among the others. */
 export interface Peers {
@@ -80,12 +84,26 @@ export class Verdicts {
     if (!peers.isGuest) this.survey();
   }
 
-  /** Resolves when a bucket's doubt has ended, or after the time that a silent node has. */
-  async of(bucket: number): Promise<void> {
-    const { clock, peers } = this.#context, { promise, resolve } = Promise.withResolvers<void>();
-    const late = clock.timer(peers.timeoutMs, resolve);
-    await Promise.race([this.#doubts.get(bucket)?.ended.promise, promise]);
-    late.cancel();
+  /** Repeats a step that changes nothing, until it has run while its bucket was not in doubt. */
+  async after<Result>(bucket: number, step: Step<Result>, run: RunStep): Promise<Result> {
+    const { clock, peers } = this.#context, deadline = clock.now() + WAITS_MAX * peers.timeoutMs;
+    const decode: Step<Result | typeof IN_DOUBT>["decode"] = (answer, reply) => {
+      const result = step.decode(answer, reply);
+      return reply.verdict.isInDoubt ? IN_DOUBT : result;
+    };
+    do {
+      const result = await run({ ...step, decode });
+      if (result !== IN_DOUBT) return result;
+      const { promise, resolve } = Promise.withResolvers<void>();
+      const late = clock.timer(Math.max(Math.ceil(deadline - clock.now()), 0), resolve);
+      await Promise.race([this.#doubts.get(bucket)?.ended.promise, promise]);
+      late.cancel();
+    } while (clock.now() < deadline);
+    throw failure(
+      step,
+      "unavailable",
+      "the nodes have not found out yet whether it has lost writes; try again later",
+    );
   }
 
   /** Visits all buckets soon. */

@@ -63,9 +63,13 @@ export class Writers {
     this.#linked.add(id);
   }
 
-  /** The node is gone, or out of this node's sight. */
-  lost(id: string): void {
+  unlinked(id: string): void {
     this.#linked.delete(id);
+    this.lost(id);
+  }
+
+  /** The node is gone, or out of sight. */
+  lost(id: string): void {
     this.#leased.delete(id);
     if (!this.#left.has(id)) this.#vanished.add(id);
   }

@@ -46,6 +46,12 @@ describe.skipIf(withoutBrokers)("losses in Redis", () => {
       logs: { store: asGuideUser(redis.url) },
       channels: { "*": { history: { ageMs: 600_000 } } },
     });
+  async function restore(fixture) {
+    const dumps = JSON.parse(readFileSync(new URL(`fixtures/${fixture}.json`, import.meta.url), "utf8"));
+    for (const [key, dump] of Object.entries<string>(dumps)) {
+      await askRedis(redis.url, "RESTORE", key, "0", Buffer.from(dump, "base64"));
+    }
+  }
   async function evictAll(): Promise<void> {
     await ask("CONFIG", "SET", "maxmemory", "1");
     await until("the evictions", async () => String(await ask("INFO", "keyspace")).includes("expires=0"));
@@ -115,15 +121,22 @@ describe.skipIf(withoutBrokers)("losses in Redis", () => {
   );
 
   test("a stamp of format 1 opens, and loses its old fence", async () => {
-    const dumps = JSON.parse(readFileSync(new URL("fixtures/stamp-1.json", import.meta.url), "utf8"));
-    for (const [key, dump] of Object.entries<string>(dumps)) {
-      await askRedis(redis.url, "RESTORE", key, "0", Buffer.from(dump, "base64"));
-    }
+    await restore("stamp-1");
     const stamps = async () => String(await ask("MGET", ...await keysLike("flotilla:stamp-1:*:stamp")));
     expect(await stamps()).toContain("departed");
     await using stores = await open("stamp-1");
     expect(textsOf(await read(stores.a, "log"))).toEqual(["kept"]);
     expect(await stamps()).not.toContain("departed");
+  });
+
+  test("boundaries of format 1 open with their verdict, and the next one awaits the writers of format 1", async () => {
+    await restore("boundaries-1");
+    await using stores = await open("boundaries-1", redis.url);
+    const slice = await readNow(stores.a, "log");
+    expect([textsOf(slice), slice.generation, slice.eraFloor, slice.isInDoubt])
+      .toEqual([["kept"], 179903696062697, 1842213847681822, true]);
+    const [leases] = await keysLike("flotilla:boundaries-1:*:writers:1");
+    await until("the leases of the new stores", async () => await ask("HLEN", leases) === 4);
   });
 
   test("a log that lacks any of its keys begins a new era, and tells a reader who has missed entries", async () => {
