@@ -1,33 +1,14 @@
 import { expect, test } from "bun:test";
-import { PLAIN } from "../../src/protocol/plain/protocol.ts";
 import { LogNodes } from "../support/log_nodes.ts";
 import { SimClock } from "../support/sim_clock.ts";
 import { serveNode } from "../support/served_node.ts";
 import { until } from "../support/until.ts";
+import { dial, PLAIN_CLIENT } from "./clients.ts";
 import { protocolSuite } from "./suite.ts";
 
-function dial(url) {
-  const socket = new WebSocket(url, ["flotilla.plain", "flotilla.token"]), messages = [];
-  socket.binaryType = "arraybuffer";
-  socket.onmessage = ({ data }) => messages.push(typeof data === "string" ? data : new Uint8Array(data));
-  const closed = new Promise((resolve) => socket.onclose = ({ code, reason }) => resolve({ code, reason }));
-  return { socket, messages, closed, opened: new Promise((resolve) => socket.onopen = resolve) };
-}
-
-protocolSuite(PLAIN, async (url, { token, channel }) => {
-  const { socket, messages, closed, opened } = dial(channel ? `${url}?channel=${channel}` : url);
-  await opened;
-  socket.send(token);
-  await until("an answer", () => messages.length > 0 || socket.readyState > 1);
-  if (messages.length === 0) throw new Error("refused", { cause: await closed });
-  expect(JSON.parse(messages.shift())).toEqual({ userId: token });
-  return {
-    send: (data) => socket.send(data),
-    close: () => socket.close(),
-    messages,
-    publications: messages,
-    closed,
-  };
+protocolSuite(PLAIN_CLIENT, {
+  noPositions: { reason: "each message is the application's, so none can carry a position or an alarm" },
+  noReceipt: { reason: "it names its channels in its URL, and only its token is confirmed" },
 });
 
 test("messages behind the token wait until it is accepted, and are dropped if it is not", async () => {
