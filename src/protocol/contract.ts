@@ -128,7 +128,7 @@ export interface HistoryFrames extends Pick<FeedFrames, "entries">, Partial<Omit
 
 /**
  * Belongs to one connection whose client must get nothing of a subscription before it was told of it. An `audience` is
- * a channel or a user. The subscriber of a history has no position until it is given one with `goOnAfter()`.
+ * a channel or a user. The subscriber of a history has no position until it is given one with `begin()`.
  */
 export interface SubscriptionGate {
   /** Resolves when the client has been told, unless it has asked for the subscription itself. Never rejects. */
