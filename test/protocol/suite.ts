@@ -206,18 +206,18 @@ export function protocolSuite(kind, exceptions = {}) {
   });
 
   test("any bytes are a command, or else malformed", () => {
-    const random = seededRandom(firstSeed(1));
+    const random = seededRandom(firstSeed(1)), outcomes = new Set();
     for (let round = 0; round < 20_000; round++) {
       const frame = new Uint8Array(random.bytes(round % 60)).map((byte) => byte % 40);
       if (round % 2 === 0 && frame.length > 0) frame[0] = 32;
-      let command;
       try {
-        command = decode(frame);
+        outcomes.add(typeof decode(frame) === "object" ? "command" : "nothing");
       } catch (thrown) {
-        expect(thrown instanceof FlotillaError && thrown.code).toBe("malformed");
-        continue;
+        if (!(thrown instanceof FlotillaError)) throw thrown;
+        outcomes.add(thrown.code);
       }
-      expect(typeof command).toBe(readOnly ? "no command" : "object");
     }
+    const allowed = readOnly ? ["malformed"] : ["command", "malformed"];
+    expect([...outcomes].filter((outcome) => !allowed.includes(outcome))).toEqual([]);
   });
 }
