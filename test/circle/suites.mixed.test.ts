@@ -1,8 +1,8 @@
 /** Runs the suites of outcomes, order, moves, presence and consumers again, on nodes with an index in memory. */
 import { expect, test } from "bun:test";
 import { runChild } from "../support/child.ts";
+import { longTest } from "../support/long_test.ts";
 import { programOf, ROOT } from "../support/runtimes.ts";
-import { full } from "../support/scale.ts";
 
 const SUITE_MS = 600_000;
 const QUICK = [
@@ -35,7 +35,10 @@ const FURTHER = [
   "http_clients/transport",
 ];
 
-test.each(full ? [...QUICK, ...FURTHER] : QUICK)("%s passes with an index", async (suite) => {
+test.each(QUICK)("%s passes with an index", passes, SUITE_MS);
+longTest.each(FURTHER)("%s passes with an index", passes, SUITE_MS);
+
+async function passes(suite: string): Promise<void> {
   const { code, output } = await runChild(programOf("bun"), [
     "test",
     "--timeout=60000",
@@ -46,4 +49,4 @@ test.each(full ? [...QUICK, ...FURTHER] : QUICK)("%s passes with an index", asyn
     timeoutMs: SUITE_MS,
   });
   expect(code === 0 ? "" : output.replaceAll(/^\(pass\).*\n/gm, "")).toBe("");
-}, SUITE_MS);
+}

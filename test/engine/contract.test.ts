@@ -11,7 +11,6 @@ import {
   startRedisSentinels,
   withoutBrokers,
 } from "../support/redis.ts";
-import { scale } from "../support/scale.ts";
 import { until } from "../support/until.ts";
 import { failureOf, SECRET, Site, textOf, WAIT_MS } from "./site.ts";
 
@@ -23,13 +22,13 @@ const rented = (start) => async () => {
 };
 const PLACES = [
   ["Raft", someRedis, { raft: true, bootstrapExpect: 3 }],
-  ["a rented Redis", rented((args) => startRedis(undefined, args)), {}],
+  ["a single rented Redis", rented((args) => startRedis(undefined, args)), {}],
   ["Redis", someRedis, {}],
   ["a rented Redis Cluster", rented(startRedisCluster), {}],
   ["Redis with sentinels", startRedisSentinels, {}],
 ];
 
-for (const [place, start, options] of PLACES.slice(0, scale(2, PLACES.length))) {
+for (const [place, start, options] of PLACES) {
   describe.skipIf(withoutBrokers)(`the shared state in ${place}`, () => {
     const held = new AsyncDisposableStack();
     let site, a, b, c;

@@ -2,7 +2,7 @@
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { MESHES } from "../../support/meshes.ts";
 import { withoutBrokers } from "../../support/redis.ts";
-import { scale, share } from "../../support/scale.ts";
+import { scale } from "../../support/scale.ts";
 import { until } from "../../support/until.ts";
 import { BACK_MS, LeavingFleet, type LeavingNode, PATIENCE_MS, PLAIN_SHARE } from "./leaving_fleet.ts";
 
@@ -47,7 +47,7 @@ const CASES: readonly Case[] = [
   },
 ];
 
-for (const mesh of share(MESHES, 0, MESHES.length)) {
+for (const mesh of MESHES) {
   describe.skipIf(mesh.isBroker && withoutBrokers)(`over ${mesh.name}`, () => {
     let fleet: LeavingFleet;
     beforeAll(async () => {
@@ -55,7 +55,7 @@ for (const mesh of share(MESHES, 0, MESHES.length)) {
     }, PATIENCE_MS);
     afterAll(() => fleet[Symbol.asyncDispose]());
 
-    for (const { name, leaves, killsLeaving, midway } of share(CASES, 0, 2)) {
+    for (const { name, leaves, killsLeaving, midway } of CASES) {
       test(`when ${name}, all clients reconnect and all restarted nodes work`, async () => {
         await fleet.connect(CLIENTS, PLAIN_SHARE);
         const leader = await fleet.leader();

@@ -11,7 +11,7 @@ import { HEADER_BYTES } from "../../../transports/brokers/keys.ts";
 import type { WaySettings } from "../../support/broker_ways.ts";
 import type { RabbitMq } from "../../support/rabbitmq.ts";
 import { type Redis, startRedis } from "../../support/redis.ts";
-import { full, scale } from "../../support/scale.ts";
+import { scale } from "../../support/scale.ts";
 import { until } from "../../support/until.ts";
 import { BrokerCluster, type BrokerNode, clientOf } from "./broker_cluster.ts";
 import { type Recorded, type Spy, spyOnRabbitMq, spyOnRedis } from "./broker_spies.ts";
@@ -58,20 +58,17 @@ export function survivesAttacks(rabbitMq: () => RabbitMq): void {
       }),
       spies: () => [spyOnRedis(redis), spyOnRabbitMq(rabbitMq())],
     },
-  ];
-  // `npm test` runs only the `hybrid` case, which covers both Redis and RabbitMQ. A full run also tests each
-  // broker alone.
-  if (full) {
-    places.push({
+    {
       name: "redis",
       settings: () => ({ transportType: "redis", redisConnectionString: redis.url }),
       spies: () => [spyOnRedis(redis)],
-    }, {
+    },
+    {
       name: "rabbitmq",
       settings: () => ({ transportType: "rabbitmq", rabbitMQConnectionString: rabbitMq().url }),
       spies: () => [spyOnRabbitMq(rabbitMq())],
-    });
-  }
+    },
+  ];
 
   for (const place of places) {
     describe(`of a cluster over ${place.name}`, () => attacks(place));

@@ -1,12 +1,8 @@
-/**
- * Tests hybrid clusters during Redis and RabbitMQ outages, in real time. `npm test` shares one RabbitMQ
- * server among tests, so it simulates an outage by interrupting a relay in front of that server.
- */
+/** Tests hybrid clusters during Redis and RabbitMQ outages, in real time. */
 import { afterAll, beforeAll, describe } from "bun:test";
 import { type AmqpRelay, startAmqpRelay } from "../../support/amqp_relay.ts";
-import { someRabbitMq, startRabbitMq } from "../../support/rabbitmq.ts";
+import { startRabbitMq } from "../../support/rabbitmq.ts";
 import { type Redis, startRedis, withoutBrokers } from "../../support/redis.ts";
-import { full } from "../../support/scale.ts";
 import { type Fault, survivesElections, survivesFaults } from "./broker_faults.ts";
 
 const START_MS = 120_000;
@@ -16,11 +12,9 @@ describe.skipIf(withoutBrokers)("Redis and RabbitMQ", () => {
   let redis: Redis, relay: AmqpRelay, restartRabbitMq: () => Promise<void>;
   beforeAll(async () => {
     redis = held.use(await startRedis());
-    if (full) {
-      const rabbitMq = held.use(await startRabbitMq());
-      restartRabbitMq = () => rabbitMq.server.restart();
-      relay = held.use(await startAmqpRelay(rabbitMq.url));
-    } else relay = held.use(await startAmqpRelay(held.use(await someRabbitMq()).url));
+    const rabbitMq = held.use(await startRabbitMq());
+    restartRabbitMq = () => rabbitMq.server.restart();
+    relay = held.use(await startAmqpRelay(rabbitMq.url));
   }, START_MS);
   afterAll(() => held.disposeAsync(), START_MS);
 
@@ -43,10 +37,8 @@ describe.skipIf(withoutBrokers)("Redis and RabbitMQ", () => {
       },
     },
   ]);
-  if (full) {
-    const killed: Fault = { what: "for packets is killed and started again", harm: () => restartRabbitMq() };
-    survivesFaults("hybrid", hybrid, [killed]);
-    survivesElections("hybrid", hybrid, killed);
-    survivesFaults("rabbitmq by a WebSocket", overRelay, [{ what: "is cut off", harm: () => relay.cut() }]);
-  }
+  const killed: Fault = { what: "for packets is killed and started again", harm: () => restartRabbitMq() };
+  survivesFaults("hybrid", hybrid, [killed]);
+  survivesElections("hybrid", hybrid, killed);
+  survivesFaults("rabbitmq by a WebSocket", overRelay, [{ what: "is cut off", harm: () => relay.cut() }]);
 });

@@ -9,7 +9,6 @@ import { survivesAttacks } from "./broker_attacks.ts";
 import { type Fault, survivesElections, survivesFaults } from "./broker_faults.ts";
 import { type RabbitMq, startRabbitMq } from "../../support/rabbitmq.ts";
 import { withoutBrokers } from "../../support/redis.ts";
-import { full } from "../../support/scale.ts";
 import { until } from "../../support/until.ts";
 
 const START_MS = 120_000;
@@ -28,8 +27,7 @@ describe.skipIf(withoutBrokers)("RabbitMQ", () => {
   const evaluate = (erlang: string) => async () => void await rabbitMq.evaluate(erlang);
   const killed: Fault = { what: "is killed and started again", harm: () => rabbitMq.server.restart() };
   survivesFaults("rabbitmq", overTcp, [
-    // RabbitMQ takes ten seconds to restart, so `npm test` skips this fault.
-    ...(full ? [killed] : []),
+    killed,
     {
       what: "hangs until every node has noticed it",
       async harm(cluster) {
@@ -61,9 +59,7 @@ describe.skipIf(withoutBrokers)("RabbitMQ", () => {
       },
     },
   ]);
-  // This test runs only with FLOTILLA_FULL=1, because RabbitMQ restarts a hundred times more slowly than
-  // Redis. `npm test` covers the same scenario with Redis.
-  if (full) survivesElections("rabbitmq", overTcp, killed);
+  survivesElections("rabbitmq", overTcp, killed);
 
   const deleteExchange = evaluate(
     'rabbit_exchange:delete(rabbit_misc:r(<<"/">>, exchange, <<"flotilla">>), false, <<"a test">>)',
