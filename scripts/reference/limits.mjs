@@ -214,6 +214,7 @@ export const LIMITS = {
   ],
   "Logs in Redis": [
     ["waiting for Redis or a new master", time(constant("REDIS_WAIT_MS_MAX")), "`unavailable`"],
+    ["after a restart or failover, waiting for all nodes to say what they have seen", "`peerTimeoutMs`", "readers are told of a gap"],
     ["waiting for an answer of Redis", time(constant("REDIS_SILENCE_MS")), "a write gets `timeout`; a read is repeated"],
     ["holding calls in a [planned failover](redis.md#failovers), after a sentinel's latest announcement", time(constant("FAILOVER_HOLD_MS_MAX")), "calls go to the former master again"],
     ["one `WAIT` for [`redisReplicas`](redis.md#waiting-for-replicas); a write may first wait for the previous one", time(constant("REPLICAS_WAIT_MS_MAX")), "`timeout`"],

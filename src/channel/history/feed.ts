@@ -8,7 +8,7 @@ import { isPassing } from "../../log/refusals.ts";
 import type { LogSettings, LogStore, StoredEntry } from "../../log/store.ts";
 import { type From, type Heard, isLoss, type Opened } from "./open.ts";
 import { Page } from "./page.ts";
-import { isEmpty, Positions, type Step } from "./positions.ts";
+import { type AfterOptions, isEmpty, Positions, type Step } from "./positions.ts";
 import { logNameOf } from "./rules.ts";
 
 /** What the scheduler counts for decoding and encoding an entry, and for passing a page to a follower. */
@@ -168,9 +168,8 @@ export class Feed {
       changes !== this.#changes || group.offset !== group.watched?.tail || group.isUneven;
     ) {
       const { offset, watched } = group;
-      let step = ahead.shift();
       // The followers' sockets take one slice a turn.
-      if (step !== undefined) await scheduler.nextTurn();
+      if (ahead.length > 0) await scheduler.nextTurn();
       else {
         changes = this.#changes;
         const options = {
@@ -179,20 +178,16 @@ export class Feed {
           isLive: true,
           watched,
         };
-        step = (mayServeAtOnce ? this.positions.peekAfter(offset, options) : undefined) ??
-          await this.#insist(() => this.positions.after(offset, options), isWanted);
-        // An alarm waits for the verdict, which would otherwise cause a second one.
-        if (step?.isInDoubt === true && (step.isGap || hasNewsOfLoss(group, step))) {
-          step = await this.#insist(
-            () => this.positions.after(offset, { ...options, needsVerdict: true }),
-            isWanted,
-          );
-        }
-        if (step === undefined) return;
-        if (slices > 1) ahead = slicesOf(step);
-        slices = step.end === step.tail ? 1 : Math.min(2 * slices, READ_SLICES_MAX);
-        step = ahead.shift() ?? step;
+        const peeked = mayServeAtOnce ? this.positions.peekAfter(offset, options) : undefined;
+        const read = peeked !== undefined && peeked.isInDoubt !== true
+          ? peeked
+          : await this.#insist(() => this.#read(group, options), isWanted);
+        if (read === undefined) return;
+        ahead = slices > 1 ? slicesOf(read) : [read];
+        slices = read.end === read.tail ? 1 : Math.min(2 * slices, READ_SLICES_MAX);
       }
+      if (!isWanted()) return;
+      const step = ahead.shift() as Step;
       const isNews = step.end !== offset || step.isGap || group.isUneven || isLoss(watched as Watched, step);
       group.watched = watchedOf(step);
       group.isUneven = false;
@@ -206,6 +201,14 @@ export class Feed {
       if (!isWanted() || this.#merges(group)) return;
     }
     group.isBusy = false;
+  }
+
+  /** An alarm waits for the store's verdict, which would otherwise cause a second one. */
+  async #read({ offset, followers }: Group, options: AfterOptions): Promise<Step> {
+    const step = await this.positions.after(offset, options);
+    const mustWait = step.isInDoubt === true &&
+      (step.isGap || [...followers].some(({ heard }) => isLoss(heard as Heard, step)));
+    return mustWait ? await this.positions.after(offset, { ...options, needsVerdict: true }) : step;
   }
 
   *#serve(group: Group, step: Step): Generator<number, number> {
@@ -239,10 +242,6 @@ export class Feed {
     }
     return other !== undefined;
   }
-}
-
-function hasNewsOfLoss({ followers }: Group, step: Step): boolean {
-  return [...followers].some(({ heard }) => isLoss(heard as Heard, step));
 }
 
 /** Leaves out the entries, which would stay in memory. */
