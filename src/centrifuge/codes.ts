@@ -1,5 +1,5 @@
 /** Translates errors and close codes into those of the protocol, on which its SDKs decide whether to try again. */
-import { type ErrorCode, FlotillaError } from "../lib/errors.ts";
+import { type ErrorCode, FlotillaError, hasCode, reasonOf } from "../lib/errors.ts";
 import { withoutDetails } from "../log/refusals.ts";
 import { CLOSE, EXPIRED } from "../net/close_codes.ts";
 import { isJson } from "./json_scanner.ts";
@@ -57,9 +57,10 @@ export function failureOf(thrown: unknown): Failure {
   return { code: code === "backpressure" ? ERROR.tooManyRequests : ERROR.internal, message, temporary: true };
 }
 
-/** For `catch` after a read of a store. */
+/** For `catch` after a read of a store. An operator can mend what that refuses, so the client must try again. */
 export function hide(thrown: unknown): never {
-  throw withoutDetails(thrown);
+  const hidden = withoutDetails(thrown);
+  throw hasCode(hidden, "unsupported") ? new FlotillaError("unavailable", reasonOf(hidden)) : hidden;
 }
 
 /** The SDKs do not return after a code from 3500 to 3999, or from 4500 on. */

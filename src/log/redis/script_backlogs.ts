@@ -53,7 +53,10 @@ end
 
 -- Without a prefix, the event gets the time and a new id.
 local function enqueue(backlog, event, prefix)
-  if backlog.generation ~= call.generation then backlog.generation, backlog.era = call.generation, newEra(backlog.era) end
+  -- If acknowledgements were lost, the consumer takes the backlog for empty, and waits to be told.
+  if backlog.generation ~= call.generation then
+    backlog.generation, backlog.era, hasFirstEvent = call.generation, newEra(backlog.era), true
+  end
   hasFirstEvent, isRegistryChanged = hasFirstEvent or backlog.first == backlog.last, true
   backlog.last, backlog.events, backlog.bytes = backlog.last + 1, backlog.events + 1, backlog.bytes + #event + ${EVENT_BYTES}
   prefix = prefix or struct.pack('>I${TIME_BYTES}', now) .. string.format('%016d_%03d_%019d', backlog.era, registry.bucket, backlog.last)

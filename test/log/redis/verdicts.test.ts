@@ -242,6 +242,47 @@ describe.skipIf(withoutBrokers)("verdicts about Redis", () => {
     60_000,
   );
 
+  test(
+    "a consumer gets the next event at once, although Redis has lost the acknowledgement of the last",
+    async () => {
+      await using world = await start(1);
+      const [a] = world.site.clusters, room = a.channel("room"), got = [];
+      await a.consume("backend", { events: ["message"] }, async (events) => {
+        if (got.length === 0) await world.ask("SAVE");
+        got.push(...events.map(({ type, data }) => data ?? type));
+      }).ready;
+      await room.publish("first");
+      await until(
+        "the acknowledgement",
+        async () => got.length > 0 && (await a.consumers())[0].backlog.events === 0,
+      );
+      await world.startRedis();
+      await until("the gap", () => got.includes("gap"), WAIT_MS);
+      await room.publish("second");
+      await until("the next event", () => got.includes("second"), 10_000);
+    },
+    60_000,
+  );
+
+  test(
+    "a client of Centrifugo that subscribes while Redis has a wrong policy is subscribed afterwards",
+    async () => {
+      await using world = await start(1);
+      const { site } = world, ann = await site.visitor("json", site.nodes[0]).connect();
+      await world.ask("CONFIG", "SET", "maxmemory", "1gb", "maxmemory-policy", "allkeys-lru");
+      await until(
+        "the refusal",
+        () => failureOf(site.clusters[0].channel("room").history({ last: 1 })),
+        WAIT_MS,
+      );
+      const room = ann.follow("room");
+      await until("an answer", () => room.error.length + room.unsubscribed.length > 0);
+      await world.ask("CONFIG", "SET", "maxmemory-policy", "noeviction");
+      await room.has(1, "subscribed");
+    },
+    60_000,
+  );
+
   test("a listener on a busy node whose clock is wrong begins at the time of Redis", async () => {
     for (const skewMs of [-5_000, 5_000]) {
       await using world = await start(1, { clock: { ...systemClock, wallTime: () => Date.now() + skewMs } });
