@@ -95,7 +95,8 @@ async function oneAddress(held, folder, random) {
       },
       async plannedFailover(traffic) {
         const former = master, replica = await startReplica();
-        await ask(former, "FAILOVER", "TO", "127.0.0.1", portOf(replica));
+        const begins = () => says(former, "OK", "FAILOVER", "TO", "127.0.0.1", portOf(replica));
+        await until("the failover to begin", begins, STEP_MS);
         await leads(replica);
         master = replica;
         await traffic();

@@ -99,7 +99,9 @@ async function environmentFor(folder: string, port: number): Promise<Record<stri
     RABBITMQ_ENABLED_PLUGINS_FILE: plugins,
     RABBITMQ_CONFIG_FILE: config,
     RABBITMQ_CONF_ENV_FILE: "/dev/null",
-    RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS: "-kernel inet_dist_use_interface {127,0,0,1} -noinput",
+    // Schedulers that spin while they wait for each other hardly get on when the machine is busy.
+    RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS: "-kernel inet_dist_use_interface {127,0,0,1} -noinput " +
+      "+S 1:1 +sbwt none +sbwtdcpu none +sbwtdio none",
     // Makes the start script `exec` the Erlang VM, so that signals reach the VM.
     RUNNING_UNDER_SYSTEMD: "1",
     ERL_EPMD_ADDRESS: "127.0.0.1",
