@@ -10,6 +10,7 @@ import { type Card, CONSUMER, LEASE, Notes, STEWARD } from "./notes.ts";
 import { checkConsumerName, HANDLER_MS_DEFAULT, termsOf } from "./options.ts";
 import { OwnConsumer, type OwnContext } from "./own_consumer.ts";
 import { Redaction } from "./redaction.ts";
+import { reinstateLost } from "./reinstate.ts";
 import { Reports } from "./reports.ts";
 import { Roster } from "./roster.ts";
 import type { Runner } from "./runner.ts";
@@ -57,6 +58,7 @@ export class Consumers {
   readonly #own = new Map<string, OwnConsumer>();
   #steward: Steward | undefined;
   #claimsVersion = "";
+  #reviewed = new Notes();
   #state: "new" | "running" | "stopped" = "new";
   #leftAt = Infinity;
 
@@ -213,6 +215,8 @@ export class Consumers {
   #review(): void {
     const roster = this.#roster, { notes } = roster;
     if (this.#state !== "running") return;
+    void reinstateLost(this.#context, this.#reviewed, notes);
+    this.#reviewed = notes;
     if (notes.claimsVersion !== this.#claimsVersion) this.#renewClaims(false);
     this.#claims.resume();
     this.#reviewReports();

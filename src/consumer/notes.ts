@@ -28,13 +28,15 @@ export type Sizes = Readonly<Record<string, ConsumerInfo["backlog"]>>;
 
 export class Notes {
   readonly shards: number;
+  /** See `Board.generation`. */
+  readonly generation: number | undefined;
   /** By name. */
   readonly consumers: ReadonlyMap<string, Registration>;
   /** By the id of the node's run. */
   readonly cards: ReadonlyMap<string, Card>;
   readonly #values: ReadonlyMap<string, string>;
 
-  constructor({ shards, notes }: Board = { shards: 1, notes: [] }) {
+  constructor({ shards, notes, generation }: Board = { shards: 1, notes: [] }) {
     const sorted = notes.toSorted((a, b) => a.key < b.key ? -1 : 1);
     const parsed = <Value>(prefix: string): Map<string, Value> =>
       new Map(
@@ -42,6 +44,7 @@ export class Notes {
           .map(({ key, value }) => [key.slice(prefix.length), JSON.parse(value) as Value]),
       );
     this.shards = shards;
+    this.generation = generation;
     this.consumers = parsed(CONSUMER);
     this.cards = parsed(NODE);
     this.#values = new Map(sorted.map(({ key, value }) => [key, value]));

@@ -2,7 +2,7 @@ import { FlotillaError, shown } from "./errors.ts";
 
 /** The error `compacted` of a log's reader. */
 export class CompactedError extends FlotillaError {
-  /** Pass it as `after` to read all that the log still has. */
+  /** Pass it as `after` to go on with all that the log still has for this reader. */
   readonly firstOffset: string;
 
   constructor(log: string, after: string, firstOffset: string) {

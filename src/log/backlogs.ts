@@ -71,6 +71,8 @@ export function isBacklogWrite(write: { readonly kind: string }): write is Backl
 }
 
 export interface Board {
+  /** Changes whenever the board may have lost writes, if it can do so while its nodes run. */
+  readonly generation?: number;
   readonly shards: number;
   readonly notes: readonly { readonly key: string; readonly value: string }[];
 }

@@ -2,7 +2,7 @@ import { type Clock, sleep } from "../lib/clock.ts";
 import { CompactedError } from "../lib/compacted.ts";
 import { FlotillaError, shown } from "../lib/errors.ts";
 import { OUTAGE_MS } from "../lib/limits.ts";
-import { eraOf, ZERO_OFFSET } from "../lib/offset.ts";
+import { countOf, eraOf, ZERO_OFFSET } from "../lib/offset.ts";
 import { Changes } from "./changes.ts";
 import { floorOfLog, raised, readAfter } from "./losses.ts";
 import { isPassing } from "./refusals.ts";
@@ -22,7 +22,7 @@ export interface Reading {
   readonly after: string | undefined;
   readonly isLive: boolean;
   readonly signal: AbortSignal | undefined;
-  /** Whether `after` may be the `firstOffset` of `Log.info()`. That stands for the beginning, and not for a return. */
+  /** Whether `after` may be the `firstOffset` of `Log.info()`. Before the very first entry, that is no return. */
   readonly knowsInfo?: boolean;
 }
 
@@ -78,7 +78,10 @@ export async function* slicesOf(
       };
       const slice = await patiently(clock, () => readAfter(store, name, query), signal), { info } = slice;
       const floor = floorOfLog(slice);
-      if (isFirst && reading.knowsInfo === true && offset === info?.firstOffset) heard = undefined;
+      if (
+        isFirst && reading.knowsInfo === true && offset === info?.firstOffset &&
+        countOf(offset as string) === 0
+      ) heard = undefined;
       isFirst = false;
       const isGap = slice.isCompacted || floor > (heard ?? floor);
       const isLast = !isLive || (info !== undefined && info.state !== "open");
@@ -86,11 +89,9 @@ export async function* slicesOf(
       needsVerdict = slice.isInDoubt === true && (isGap || (isLast && heard !== undefined));
       if (needsVerdict) continue;
       if (isGap) {
-        throw new CompactedError(
-          name,
-          offset ?? ZERO_OFFSET,
-          raised(info?.firstOffset ?? ZERO_OFFSET, floor),
-        );
+        // A reader that has lost nothing of its own goes on where it is. At the beginning, it would soon be told again.
+        const next = (slice.isCompacted ? info?.firstOffset : offset) ?? ZERO_OFFSET;
+        throw new CompactedError(name, offset ?? ZERO_OFFSET, raised(next, floor));
       }
       if (info !== undefined && slice.isInDoubt !== true) heard ??= floor;
       if (info === undefined) {

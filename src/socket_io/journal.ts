@@ -9,7 +9,9 @@ import { hex } from "../lib/bytes.ts";
 import { sleep } from "../lib/clock.ts";
 import { decodeCbor } from "../lib/codec/cbor.ts";
 import { Deque } from "../lib/collections/deque.ts";
+import type { CompactedError } from "../lib/compacted.ts";
 import { hasCode, reasonOf } from "../lib/errors.ts";
+import { countOf, ZERO_OFFSET } from "../lib/offset.ts";
 import type { Log, LogEntry, LogOptions } from "../log/contract.ts";
 import type { Cursor, Stamp } from "./cursor.ts";
 import { bytesOf, type Entry, type Item, JournalWriter } from "./journal_writer.ts";
@@ -218,21 +220,28 @@ export class Journal<Target extends { readonly flags: { readonly local?: boolean
 
   async #follow(signal: AbortSignal): Promise<void> {
     const { clock } = this.#serving;
+    /** Where the log goes on after a gap. Clients from before it cannot recover. */
+    let afterGap: string | undefined;
     for (let pauseMs = POLL_MS; !signal.aborted; pauseMs = Math.min(2 * pauseMs, RETRY_MS)) {
       try {
         await this.#log.create(this.#options);
         const { firstOffset = "", lastOffset = "" } = await this.#log.info() ?? {};
         const from = this.position ?? "", isKept = firstOffset <= from && from <= lastOffset;
         if (signal.aborted) return;
-        if (!isKept) this.#restart(firstOffset, lastOffset);
-        for await (const entry of this.#log.read({ after: isKept ? from : firstOffset, signal })) {
+        const after = isKept ? from : afterGap ?? firstOffset;
+        afterGap = undefined;
+        if (!isKept) this.#restart(after, lastOffset);
+        for await (const entry of this.#log.read({ after, signal })) {
           await this.#read(entry, !isKept && entry.offset <= lastOffset);
           if (!signal.aborted && (isKept || entry.offset >= lastOffset)) this.#reach(entry.offset);
         }
       } catch (thrown) {
         if (hasCode(thrown, "unavailable") || hasCode(thrown, "unsupported")) this.#endOpening();
-        if (hasCode(thrown, "compacted")) this.position = undefined;
-        else if (!signal.aborted && !hasCode(thrown, "not-found")) this.warn(thrown);
+        if (hasCode(thrown, "compacted")) {
+          const { firstOffset } = thrown as CompactedError;
+          this.position = undefined;
+          afterGap = firstOffset === ZERO_OFFSET ? undefined : firstOffset;
+        } else if (!signal.aborted && !hasCode(thrown, "not-found")) this.warn(thrown);
       }
       await new Promise<void>((resolve) => clock.timer(pauseMs, resolve).unref?.());
     }
@@ -244,7 +253,7 @@ export class Journal<Target extends { readonly flags: { readonly local?: boolean
     this.#floor = firstOffset;
     this.position = undefined;
     this.#opening?.readsFrom(firstOffset);
-    if (firstOffset === lastOffset) this.#reach(lastOffset);
+    if (countOf(firstOffset) === countOf(lastOffset)) this.#reach(firstOffset);
   }
 
   #reach(position: string): void {

@@ -167,7 +167,7 @@ async function server({ record, line, signal, site }) {
   void readLog(record(LOG, { keepsOffsets: true, mayRepeat: true }), signal, read);
 }
 
-/** After `compacted`, goes on where the error says. For a log, that is its beginning. */
+/** After `compacted`, goes on where the error says. For a log whose tail was lost, that is its beginning. */
 function readLog({ got, told }, signal, read, after) {
   return repeat(signal, async () => {
     try {

@@ -1,6 +1,7 @@
 /** A gap stays until the application has heard it, and time alone causes none. */
 import { describe, expect, test } from "bun:test";
 import { EMPTY_RENEWAL_MS } from "../../src/channel/history/positions.ts";
+import { HistoryRules } from "../../src/channel/history/rules.ts";
 import { systemClock } from "../../src/lib/clock.ts";
 import { Line } from "../alarms/line.ts";
 import { LogNodes, numbers, record } from "../support/log_nodes.ts";
@@ -79,6 +80,23 @@ test("a client that has been connected to an empty history for days recovers", a
   comeBack();
   await until("the return", () => seen.recovered.length === 2);
   expect(seen.recovered).toEqual([false, true]);
+});
+
+test("a publication is not also sent as a copy to a peer whose greeting is still on its way", async () => {
+  const greeting = { capabilities: new Set(), settings: new Map() },
+    links = { nodeId: "a", greeting, register() {} };
+  const options = { channels: { room: SHORT }, users: {} };
+  const rules = new HistoryRules(links, systemClock, options, { isApart: () => false });
+  const session = { nodeId: "b", capabilities: new Set() };
+  rules.up(session);
+  const known = rules.greetings();
+  rules.greeted(Object.assign(session, greeting));
+  await known;
+  expect([known === undefined, rules.follows("b", "croom"), rules.greetings()]).toEqual([
+    false,
+    true,
+    undefined,
+  ]);
 });
 
 describe.skipIf(withoutBrokers)("with Redis", () => {

@@ -132,6 +132,8 @@ export class Histories {
     const offset = written.outcome === "done" ? written.offset : offsetOfAppend(written, action(), producer);
     if (offset === undefined) return { connections: 0, unknown: 0 };
     if (copy === undefined || written.outcome !== "done") return { connections: 0, unknown: 0, offset };
+    // A peer that follows the history would get the message twice.
+    await this.rules.greetings();
     return { ...await sendCopies(copy, (nodeId) => !this.rules.follows(nodeId, audience)), offset };
   }
 

@@ -1,4 +1,4 @@
-import type { Clock } from "../../lib/clock.ts";
+import { type Clock, sleep } from "../../lib/clock.ts";
 import type { Links, LinkService, Session } from "../../link/contract.ts";
 import { HISTORY_PORT } from "../../link/ports.ts";
 import { USERS_PREFIX } from "../../log/archive.ts";
@@ -15,6 +15,7 @@ const SETTING = "history";
 const EMPTY_MS = 86_400_000;
 /** A peer that has not greeted after so many milliseconds is of a release without greetings. */
 const GREETING_MS = 500;
+const GREETING_POLL_MS = 5;
 /** For so long after a peer that publishes without history has gone, a returning client may have missed such a publication. */
 const INCOMPLETE_MS = 60_000;
 
@@ -42,7 +43,7 @@ export class HistoryRules implements LinkService {
   readonly own: Rule;
   readonly hasAny: boolean;
   readonly #links: Pick<Links, "nodeId" | "greeting">;
-  readonly #clock: Pick<Clock, "now">;
+  readonly #clock: Clock;
   readonly #stores: PeerStores;
   readonly #text: string | undefined;
   /** The peers whose histories differ from this node's, by nodeId. */
@@ -50,11 +51,12 @@ export class HistoryRules implements LinkService {
   /** The peers that publish without history, or in another store, and when their sessions began. */
   readonly #lacking = new Map<Session, number>();
   #incompleteUntil = -Infinity;
+  #greetings: Promise<void> | undefined;
 
   /** Must run before the links start. */
   constructor(
     links: Pick<Links, "nodeId" | "greeting" | "register">,
-    clock: Pick<Clock, "now">,
+    clock: Clock,
     { channels, users }: Pick<ChannelsOptions, "channels" | "users">,
     stores: PeerStores,
   ) {
@@ -105,6 +107,19 @@ export class HistoryRules implements LinkService {
       }
     }
     return settings;
+  }
+
+  /** Resolves when `follows()` knows the peers that have just connected. Returns undefined if it does already. */
+  greetings(): Promise<void> | undefined {
+    const isPending = (): boolean =>
+      [...this.#lacking].some(([{ settings }, since]) =>
+        !settings && this.#clock.now() - since <= GREETING_MS
+      );
+    const wait = async (): Promise<void> => {
+      while (isPending()) await sleep(this.#clock, GREETING_POLL_MS);
+      this.#greetings = undefined;
+    };
+    return this.#greetings ??= isPending() ? wait() : undefined;
   }
 
   /** Whether the subscribers on a node get what this node appends to an audience's history. */

@@ -26,7 +26,10 @@ export const BOARD_TOPIC: Topic<boolean, Board> = {
   number: 24,
   action,
   argument: FLAG,
-  result: record<Board>({ shards: NUMBER, notes: list(record({ key: TEXT, value: TEXT })) }),
+  result: record<Omit<Board, "generation">>({
+    shards: NUMBER,
+    notes: list(record({ key: TEXT, value: TEXT })),
+  }),
 };
 export const PENDING: Topic<PendingQuery, Pending> = {
   number: 25,

@@ -58,10 +58,10 @@ export class RedisBacklogs implements BacklogViews {
   }
 
   board(): Promise<Board> {
-    return this.#runAtBoard(viewStep({ kind: "board" }, (answer) => {
+    return this.#runAtBoard(viewStep({ kind: "board" }, (answer, { generation }) => {
       const words = answer === 0 ? [] : answer as string[];
       const notes = words.flatMap((key, at) => at % 2 === 0 ? { key, value: words[at + 1] as string } : []);
-      return { shards: BUCKETS, notes };
+      return { generation, shards: BUCKETS, notes };
     }));
   }
 

@@ -99,11 +99,13 @@ do
   if isBoundary then
     local endedEpoch, endedWrites = epoch, writes
     epoch, writes = math.max(now, (epoch or 0) + 1, newestSeen + 1), 0
+    local unique = epoch * 100 + clock[2] % 100
     -- Release 0.3 takes the server's id for the generation of every log.
-    generation = isNewServer and not isAhead and not call.isSpace and call.serverId or epoch * 100 + clock[2] % 100
+    generation = isNewServer and not isAhead and not call.isSpace and call.serverId or unique
     if not packed or call.isSpace then
       -- Without a stamp, there are no logs either, so no offset needs a floor. A space does not wait for a verdict.
-      boundaries = { generation = generation, eraFloor = 0, lostAt = (isAhead or call.isSpace) and epoch or 0, ends = {} }
+      -- The server's id would not do as the generation, because it is the same after FLUSHALL.
+      boundaries = { generation = unique, eraFloor = 0, lostAt = (isAhead or call.isSpace) and epoch or 0, ends = {} }
     else
       local doubt, epochs = boundaries.doubt or { since = endedEpoch, nodes = {} }, {}
       for node in pairs(doubt.nodes) do doubt.nodes[node] = false end

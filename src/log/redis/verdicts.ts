@@ -168,8 +168,9 @@ export class Verdicts {
         (peers.hasOlder() || clock.now() >= doubt.since + peers.timeoutMs);
       const fields = {
         kind: "report",
-        from: [writers.id, ...missing.filter((id) => writers.hasLeft(id))],
-        awaited: writers.awaited,
+        // A report that settled a doubt before this node knew of it would go uncounted.
+        from: doubt === undefined ? [] : [writers.id, ...missing.filter((id) => writers.hasLeft(id))],
+        awaited: [writers.id, ...writers.awaited],
         givesUp: hasWaited ? doubt.epoch : undefined,
       };
       visit.isDue = false;
@@ -178,6 +179,7 @@ export class Verdicts {
       if (answer === 0) continue;
       visit.isDue = true;
       missing = answer as string[];
+      if (doubt === undefined) continue;
       if (pauseMs > PAUSE_MS.first) peers.ask(missing, bucket);
       await this.#pause(pauseMs);
       pauseMs = Math.min(2 * pauseMs, PAUSE_MS.max);

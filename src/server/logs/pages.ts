@@ -98,9 +98,9 @@ function pageOf(name: string, slice: Slice, isLoss = false): Page {
     throw new FlotillaError("not-found", `cannot read the log ${shown(name)}: it does not exist`);
   }
   if (slice.isCompacted || isLoss) {
-    const why = `it cannot continue at this offset; what it has begins after ${
-      raised(info.firstOffset, floor)
-    }, or read from -1`;
+    const next = raised(slice.isCompacted ? info.firstOffset : start, floor);
+    const why =
+      `entries after this offset were dropped or may be lost; continue after ${next}, or read from -1`;
     throw new FlotillaError("compacted", `cannot read the log ${shown(name)}: ${why}`);
   }
   const isUpToDate = endOf(slice) === info.lastOffset;

@@ -1,10 +1,14 @@
 /** Which restarts of Redis are told as a gap, to whom, and how often. The judge in test/alarms tries them together. */
 import { describe, expect, test } from "bun:test";
 import { mkdtempSync, rmSync } from "node:fs";
+import { createServer } from "node:http";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { Server } from "socket.io";
+import { io as connectIo } from "socket.io-client";
 import { createCluster, silentLogger } from "../../../mod.ts";
 import { systemClock } from "../../../src/lib/clock.ts";
+import { createAdapter } from "../../../src/socket_io/mod.ts";
 import { RIGHTS, sign, startSite } from "../../centrifuge/site.ts";
 import { runChild } from "../../support/child.ts";
 import { failureOf, record } from "../../support/log_nodes.ts";
@@ -161,6 +165,48 @@ describe.skipIf(withoutBrokers)("verdicts about Redis", () => {
     await world.startRedis();
     await site.add("c");
     expect(await world.recovers(offset)).toBe(false);
+    await until(
+      "all buckets to be counted",
+      () => site.clusters[2].serving.logs.boundaries.lossy === 256,
+      WAIT_MS,
+    );
+  }, 60_000);
+
+  test(
+    "a Redis that was emptied while no node ran is a gap for a reader that had got nothing yet",
+    async () => {
+      await using world = await start(1);
+      const { site } = world, [a] = site.clusters;
+      const { end } = await a.serving.channels.histories.open("croom", { last: 1 });
+      await a.channel("room").publish("lost");
+      await a.shutdown();
+      await world.ask("FLUSHALL");
+      await site.add("b");
+      expect(await world.recovers(end)).toBe(false);
+    },
+    60_000,
+  );
+
+  test("a consumer that is down while Redis is emptied gets a gap, and the later events", async () => {
+    await using world = await start(1);
+    const [a] = world.site.clusters, room = a.channel("room"), got = [];
+    const consume = () =>
+      a.consume(
+        "backend",
+        { events: ["message"] },
+        (events) => void got.push(...events.map(({ type, data }) => data ?? type)),
+      );
+    const first = consume();
+    await first.ready;
+    await room.publish("handled");
+    await until("the first event", () => got.length > 0);
+    await first.stop();
+    await room.publish("lost");
+    await world.ask("FLUSHALL");
+    await until("the registration", async () => (await a.consumers()).length > 0, WAIT_MS);
+    await room.publish("later");
+    consume();
+    await until("the gap and the later event", () => got.includes("gap") && got.includes("later"), WAIT_MS);
   }, 60_000);
 
   test("a backup of Redis begins no era, and the shared state does not jump", async () => {
@@ -233,10 +279,10 @@ describe.skipIf(withoutBrokers)("verdicts about Redis", () => {
       await finished.close();
       await world.lose(() => Promise.all([log.append("lost"), finished.create().catch(() => {})]));
       const error = await failureOf(read(log, offset)), { firstOffset } = await log.info();
+      expect([error.code, await read(log, error.firstOffset)]).toEqual(["compacted", []]);
       await log.append("new");
-      const all = ["kept", "new"];
-      expect([error.code, await read(log, error.firstOffset), await read(log), await read(log, firstOffset)])
-        .toEqual(["compacted", all, all, all]);
+      expect([await read(log, error.firstOffset), await read(log), await read(log, firstOffset)])
+        .toEqual([["new"], ["kept", "new"], ["kept", "new"]]);
       expect(await read(finished, first.offset)).toEqual(["two"]);
     },
     60_000,
@@ -279,6 +325,62 @@ describe.skipIf(withoutBrokers)("verdicts about Redis", () => {
       await until("an answer", () => room.error.length + room.unsubscribed.length > 0);
       await world.ask("CONFIG", "SET", "maxmemory-policy", "noeviction");
       await room.has(1, "subscribed");
+    },
+    60_000,
+  );
+
+  test("a log's reader hears of a loss even if all that it has read was dropped since", async () => {
+    await using world = await start(1);
+    const log = world.site.clusters[0].log("log");
+    await log.create({ retain: { entries: 1 } });
+    const { offset } = await log.append("read");
+    await world.lose(() => log.append("lost"));
+    await until("Redis", () => log.info().then(() => true, () => false), WAIT_MS);
+    await log.append("new");
+    expect((await failureOf(Array.fromAsync(log.read({ after: offset, live: false })))).code).toBe(
+      "compacted",
+    );
+  }, 60_000);
+
+  test(
+    "a client of Socket.IO that has missed a lost event does not recover, and a later one does",
+    async () => {
+      await using world = await start(1);
+      const http = createServer(), [cluster] = world.site.clusters;
+      const io = new Server(http, { adapter: createAdapter(cluster), connectionStateRecovery: {} });
+      await new Promise((resolve) => http.listen(0, "127.0.0.1", resolve));
+      const client = connectIo(`http://127.0.0.1:${http.address().port}`, {
+        transports: ["websocket"],
+        reconnection: false,
+      });
+      await using _end = { [Symbol.asyncDispose]: () => (client.close(), io.close()) };
+      const [name] = (await until("the journal", async () =>
+        (await cluster.logs()).length > 0),
+        await cluster.logs());
+      const end = async () => (await cluster.log(name).info().catch(() => undefined))?.lastOffset ?? "";
+      const emit = async (event) => {
+        const before = await end();
+        io.emit(event);
+        await until("the event to be stored", async () => await end() > before, WAIT_MS);
+      };
+      let offset = "";
+      client.on("hello", (given) => offset = given);
+      const recoversAfter = async (absence) => {
+        const stored = (await emit("other"), await end());
+        await until("an offset", () => (io.emit("hello"), offset > stored), WAIT_MS);
+        client.io.engine.close();
+        await until("the disconnect", () => io.of("/").sockets.size === 0);
+        await emit("other");
+        await absence();
+        await new Promise((resolve) => client.connect().once("connect", resolve));
+        return client.recovered;
+      };
+      const loss = async () => {
+        await world.lose(() => emit("lost"));
+        await until("the verdicts", () => world.logged.length > 0, WAIT_MS);
+        await emit("later");
+      };
+      expect([await recoversAfter(loss), await recoversAfter(() => emit("kept"))]).toEqual([false, true]);
     },
     60_000,
   );
