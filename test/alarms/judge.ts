@@ -37,7 +37,11 @@ export class Judge {
         if (record.has.has(id)) record.repeated.push(id);
         record.has.add(id);
       },
-      told: () => void record.alarms.push(this.#messages.length),
+      told: () => {
+        // A node that has reported too late can cause a second verdict.
+        if (record.keepsOffsets && record.excuses > 0) record.lossAt = this.#messages.length;
+        record.alarms.push(this.#messages.length);
+      },
     };
     this.records.push(record);
     return record;

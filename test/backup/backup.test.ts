@@ -73,7 +73,7 @@ function suite(from, to) {
     await expectSample(all.clusters[0]);
   });
 
-  test("offsets in the backup stay valid, later ones are a gap, and none is used again", async () => {
+  test("offsets in the backup stay valid, each returning client is told of a gap, and no offset is used again", async () => {
     await using all = await start(to);
     const [target] = all.clusters,
       [first] = await source.channel("room:1").history(),
@@ -88,7 +88,7 @@ function suite(from, to) {
       early = resume(first.offset);
       await until("the client to wait", async () => (await target.channel("room:1").members()).length === 1);
     }));
-    expect(await early).toMatchObject({ data: ["last"], recovered: [true] });
+    expect(await early).toMatchObject({ data: ["last"], recovered: [false] });
     expect((await target.channel("room:1").publish("new")).offset > lost).toBe(true);
     expect(await resume(lost)).toMatchObject({ data: ["new"], recovered: [false] });
     await using third = await start(from);

@@ -69,9 +69,13 @@ describe.skipIf(withoutBrokers)("consumers and the faults of Redis", () => {
       isGroup: true,
     });
     const backend = await site.consume(EVENTS), users = numbers(0, 40);
+    const master = await redis.masterOf("{0}");
+    // Its replica gets none of the claims.
+    await askRedis(master.url, "ACL", "SETUSER", "default", "-psync", "-sync");
+    await askRedis(master.url, "CLIENT", "KILL", "TYPE", "replica");
     const clients = users.map((userId, at) => site.connect(site.running[at % 2], userId));
     await backend.heard(40);
-    await redis.kill(await redis.masterOf("{0}"));
+    await redis.kill(master);
     for (const client of clients.slice(20)) client.close();
     await site.until("a gap", () => backend.of("gap").length > 0);
     await Promise.all(users.map((name) => site.any.channel(`room:${name}`).publish(name)));

@@ -1,5 +1,7 @@
 /** How other data in the same Redis share the connections of the log store, its order of calls and its generations. */
+import type { Clock } from "../../lib/clock.ts";
 import type { Unsubscribe } from "../../lib/events.ts";
+import type { Links, Session } from "../../link/contract.ts";
 import type { Step } from "./steps.ts";
 
 export interface Subscription<Message = string> {
@@ -34,4 +36,15 @@ export type RunStep = <Result>(step: Step<Result>) => Promise<Result>;
 export interface RedisAccess {
   open(space: Space): RunStep;
   subscribe(subscription: Subscription): Unsubscribe;
+}
+
+/** What the store needs of its node. It is here, because the package's types must not reach those of node-redis. */
+export interface PeerLinksContext {
+  readonly links: Pick<Links, "incarnation" | "greeting" | "register" | "sessions">;
+  readonly clock: Clock;
+  readonly isGuest: boolean;
+  /** How long a verdict waits for the report of a silent node, in ms. */
+  readonly timeoutMs: number;
+  /** Whether a peer has a Redis for its logs, whatever its release. */
+  usesRedis(session: Session): boolean;
 }

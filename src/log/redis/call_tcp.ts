@@ -3,6 +3,7 @@ import { Buffer } from "node:buffer";
 import { createHash } from "node:crypto";
 import { reasonOf } from "../../lib/errors.ts";
 import type { RedisClient } from "../../net/redis/redis.ts";
+import type { Verdict } from "./steps.ts";
 
 const hashes = new Map<string, string>();
 /** 36 is the type of strings in Redis's protocol. The connection has its own limit for silence. */
@@ -21,14 +22,6 @@ export interface ScriptResult {
   /** When the script ran, in milliseconds since the Unix epoch. */
   readonly time: number;
   readonly verdict: Verdict;
-}
-
-/** What a bucket has recorded of its boundaries. The fields are those of `Slice`. */
-export interface Verdict {
-  readonly generation: number;
-  readonly eraFloor: number;
-  readonly lostAt: number;
-  readonly isInDoubt: boolean;
 }
 
 /** Dragonfly returns some numbers as text. */

@@ -1,17 +1,10 @@
 /** What the nodes tell each other about the verdicts of their Redis. */
 import type { Bytes } from "../../lib/bytes.ts";
-import type { Clock } from "../../lib/clock.ts";
 import { decodeCbor, encodeCbor } from "../../lib/codec/cbor.ts";
 import { asList } from "../../lib/codec/shape.ts";
-import {
-  CONTROL,
-  type Lane,
-  type Links,
-  type LinkService,
-  MESSAGES,
-  type Session,
-} from "../../link/contract.ts";
+import { CONTROL, type Lane, type LinkService, MESSAGES, type Session } from "../../link/contract.ts";
 import { VERDICTS_PORT } from "../../link/ports.ts";
+import type { PeerLinksContext } from "./access.ts";
 import type { Handover, Peers, Verdicts } from "./verdicts.ts";
 import type { Writers } from "./writers.ts";
 
@@ -21,13 +14,6 @@ const CAPABILITY = "redis-verdicts";
 const [VISIT, HANDOVER] = [0, 1];
 /** Requests to visit are collected for this many milliseconds. */
 const COLLECT_MS = 10;
-
-export interface PeerLinksContext extends Pick<Peers, "isGuest" | "timeoutMs"> {
-  readonly links: Pick<Links, "incarnation" | "greeting" | "register" | "sessions">;
-  readonly clock: Clock;
-  /** Whether a peer has a Redis for its logs, whatever its release. */
-  usesRedis(session: Session): boolean;
-}
 
 export class PeerLinks implements Peers, LinkService {
   readonly isGuest: boolean;

@@ -18,8 +18,15 @@ import {
   type Write,
   type Written,
 } from "../store.ts";
-import type { Verdict } from "./call_tcp.ts";
 import { onceKey, TIME_BYTES } from "./keys.ts";
+
+/** What a bucket has recorded of its boundaries. The fields are those of `Slice`. */
+export interface Verdict {
+  readonly generation: number;
+  readonly eraFloor: number;
+  readonly lostAt: number;
+  readonly isInDoubt: boolean;
+}
 
 /** What the script has returned for all steps of a call, besides their answers. */
 export interface Reply {

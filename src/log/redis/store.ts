@@ -11,7 +11,7 @@ import { RedisConnector } from "../../net/redis/redis_connector.ts";
 import { parseRedisUrl, REDIS_FORMS } from "../../net/redis/redis_url.ts";
 import { isBacklogWrite } from "../backlogs.ts";
 import type { Edit, ListQuery, LogStore, Query, Slice, Write, Written } from "../store.ts";
-import type { RedisAccess, RunStep, Space, Subscription } from "./access.ts";
+import type { PeerLinksContext, RedisAccess, RunStep, Space, Subscription } from "./access.ts";
 import { RedisArchive } from "./archive.ts";
 import { RedisBacklogs, type RunInBucket } from "./backlogs.ts";
 import { Bucket, type BucketOptions, failure } from "./bucket.ts";
@@ -22,7 +22,7 @@ import { LogWatch } from "./log_watch.ts";
 import { Masters } from "./masters.ts";
 import { MoveTarget } from "./move_target.ts";
 import { decodeNotice } from "./notice.ts";
-import { PeerLinks, type PeerLinksContext } from "./peer_links.ts";
+import { PeerLinks } from "./peer_links.ts";
 import {
   compareNames,
   type DueSlice,
@@ -152,7 +152,7 @@ export class RedisLogStore implements LogStore, RedisAccess {
   }
 
   /** How many boundaries of buckets this node has seen, by their verdict. */
-  get boundaries(): Verdicts["counts"] | undefined {
+  get boundaries(): Readonly<Record<"clean" | "lossy", number>> | undefined {
     return this.#verdicts?.counts;
   }
 

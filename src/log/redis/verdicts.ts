@@ -2,7 +2,7 @@
 import type { Clock, Timer } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
 import { onAbort } from "../../lib/on_abort.ts";
-import type { RunStep } from "./access.ts";
+import type { PeerLinksContext, RunStep } from "./access.ts";
 import { type Bucket, failure } from "./bucket.ts";
 import type { BucketState } from "./continuity.ts";
 import { plainStep, type Step } from "./steps.ts";
@@ -19,10 +19,7 @@ const WAITS_MAX = 3;
 const IN_DOUBT = Symbol();
 
 /** This node's place among the others. */
-export interface Peers {
-  readonly isGuest: boolean;
-  /** How long a verdict waits for the report of a silent node, in ms. */
-  readonly timeoutMs: number;
+export interface Peers extends Pick<PeerLinksContext, "isGuest" | "timeoutMs"> {
   /** Whether a connected node uses this Redis, but is of a release that does not report. */
   hasOlder(): boolean;
   /** Asks those of `ids` that are connected to visit a bucket. */

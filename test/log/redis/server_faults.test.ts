@@ -36,7 +36,7 @@ describe.skipIf(withoutBrokers)("logs on one Redis server", () => {
     expect(eraOf((await append(a, "log", ["new"])).offset)).toBeGreaterThan(eraOf(lost.offset));
     await seesNew();
     for (const [{ offset }, isCompacted] of [[kept, false], [lost, true]] as const) {
-      const slice = await read(b, "log", { offset });
+      const slice = await read(b, "log", { offset, needsVerdict: true });
       expect([slice.isCompacted, slice.start, textsOf(slice)]).toEqual([isCompacted, kept.offset, ["new"]]);
       expect(slice.generation).not.toBe(generation);
     }
@@ -48,6 +48,9 @@ describe.skipIf(withoutBrokers)("logs on one Redis server", () => {
       await using world = await start();
       const { a, b, redis } = world, holdMs = 1_500;
       await Promise.all([append(a, "held", [], { holdMs }), read(b, "held"), append(a, "log", ["first"])]);
+      // A call that waits behind a store's first visit to all buckets is not sent.
+      await until("the visits", async () => (await world.ask("KEYS", "*:stamp") as string[]).length > 256);
+      await Promise.all([a, b].map((store) => store.list({ prefix: "", after: "", limit: 1 })));
       redis.server.pause();
       const calls = [append(a, "log", ["sent"]), read(b, "log")].map(codeOf);
       expect(await calls[0]).toBe("timeout");
@@ -143,7 +146,8 @@ describe.skipIf(withoutBrokers)("logs on one Redis server", () => {
     await append(a, "expired", ["a"], { producer, settings: { ...TEXT, ttlMs: 50 } });
     await until("the keys to expire", async () => (await ask("KEYS", "*:expired") as string[]).length === 0);
     expect(await a.list({ prefix: "", after: "", limit: 10 })).toEqual([]);
-    expect((await ask("KEYS", "*:logs:*") as string[]).filter((key) => !key.endsWith(":stamp"))).toEqual([]);
+    expect((await ask("KEYS", "*:logs:*") as string[]).filter((key) => !/:(stamp|boundaries:1)$/.test(key)))
+      .toEqual([]);
   });
 
   test("refuses calls when too many bytes wait", async () => {
