@@ -29,13 +29,13 @@ test("a client that has waited in an empty room for months still recovers, and o
   ann.client.disconnect();
   await room.publish("2");
   await Promise.all([ann.connect(), bob.connect()]);
-  await Promise.all([waiting.has(2), away.has(2, "subscribed")]);
+  await Promise.all([waiting.has(2), away.has(2)]);
   expect([waiting.data, waiting.subscribed.map(({ recovered }) => recovered)]).toEqual([[1, 2], [
     false,
     true,
     true,
   ]]);
-  expect([away.data, away.subscribed[1].recovered]).toEqual([[], false]);
+  expect([away.data, away.subscribed[1].recovered]).toEqual([[1, 2], false]);
 });
 
 test("a client that starts afresh reads its inbox, and nobody else's", async () => {

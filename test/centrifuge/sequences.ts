@@ -77,7 +77,7 @@ export function sequences(storeOf) {
     TEST_MS,
   );
 
-  test("a client that has missed too much is told so, and goes on with what is new", async () => {
+  test("a client that has missed too much is told so, and gets all that is kept", async () => {
     await using site = await start(1);
     const ann = await site.visitor("json", site.nodes[0]).connect(), seen = await ann.join("short");
     const room = site.clusters[0].channel("short");
@@ -89,7 +89,7 @@ export function sequences(storeOf) {
       await publishAll(room, [missed.at(-1) + 1]);
       await until("the new one", () => seen.data.at(-1) === missed.at(-1) + 1);
     }
-    expect([seen.data, recoveries(seen)]).toEqual([[4, 5, 6], [false, true]]);
+    expect([seen.data, recoveries(seen)]).toEqual([[2, 3, 4, 5, 6], [false, true]]);
   }, TEST_MS);
 
   test(
@@ -129,8 +129,8 @@ export function sequences(storeOf) {
     await expire(site.clusters[0], "brief");
     await publishAll(room, [2, 3, 4]);
     await ann.connect();
-    await seen.has(2, "subscribed");
-    expect([seen.data, recoveries(seen)]).toEqual([[1], [false]]);
+    await seen.has(4);
+    expect([seen.data, recoveries(seen)]).toEqual([[1, 2, 3, 4], [false]]);
   }, TEST_MS);
 
   test.each(ENCODINGS)(

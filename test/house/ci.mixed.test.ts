@@ -10,7 +10,7 @@ import { emptyFolder } from "../support/getting.ts";
 import { ROOT, RUNTIMES } from "../support/runtimes.ts";
 
 const SAMPLE = `import { describe, test } from "bun:test";
-import { longTest } from ${JSON.stringify(join(ROOT, "test/support/long_test.ts"))};
+import { longTest } from ${JSON.stringify(join(ROOT, "test/support", "long_test.ts"))};
 describe("suite", () => {
   test("one (a+b)", () => {});
   test("two", () => {});
