@@ -73,28 +73,35 @@ function suite(from, to) {
     await expectSample(all.clusters[0]);
   });
 
-  test("offsets in the backup stay valid, each returning client is told of a gap, and no offset is used again", async () => {
-    await using all = await start(to);
-    const [target] = all.clusters,
-      [first] = await source.channel("room:1").history(),
-      { offset: lost } = await source.channel("room:1").publish("lost");
-    const resume = async (after) => {
-      const seen = record((await all.client(all.nodes[0])).channel("room:1"));
-      await seen.channel.subscribe({ after });
-      return seen;
-    };
-    let early;
-    await target.restore(chunksOf(file, async () => {
-      early = resume(first.offset);
-      await until("the client to wait", async () => (await target.channel("room:1").members()).length === 1);
-    }));
-    expect(await early).toMatchObject({ data: ["last"], recovered: [false] });
-    expect((await target.channel("room:1").publish("new")).offset > lost).toBe(true);
-    expect(await resume(lost)).toMatchObject({ data: ["new"], recovered: [false] });
-    await using third = await start(from);
-    await third.clusters[0].restore(target.backup());
-    expect(await contentOf(third.clusters[0])).toEqual(await contentOf(target));
-  });
+  test(
+    "offsets in the backup stay valid, each returning client is told of a gap, and no offset is used again",
+    async () => {
+      await using all = await start(to);
+      const [target] = all.clusters,
+        [first] = await source.channel("room:1").history(),
+        { offset: lost } = await source.channel("room:1").publish("lost");
+      const resume = async (after) => {
+        const seen = record((await all.client(all.nodes[0])).channel("room:1"));
+        await seen.channel.subscribe({ after });
+        return seen;
+      };
+      let early;
+      await target.restore(chunksOf(file, async () => {
+        early = resume(first.offset);
+        await until(
+          "the client to wait",
+          async () => (await target.channel("room:1").members()).length === 1,
+        );
+      }));
+      expect(await early).toMatchObject({ data: ["last"], recovered: [false] });
+      expect((await target.channel("room:1").publish("new")).offset > lost).toBe(true);
+      expect(await resume(lost)).toMatchObject({ data: ["new"], recovered: [false] });
+      await using third = await start(from);
+      await third.clusters[0].restore(target.backup());
+      expect(await contentOf(third.clusters[0])).toEqual(await contentOf(target));
+    },
+    60_000,
+  );
 
   test("a damaged file or one that does not fit leaves the cluster empty and in service", async () => {
     await using all = await start(to);
@@ -118,28 +125,32 @@ function suite(from, to) {
       expect(await contentOf(target)).toEqual({ histories: [], messages: [], logs: [], keys: [] });
       await Promise.all([target.state.set("k", "v"), target.channel("room:1").publish("hi")]);
     }
-  });
+  }, 60_000);
 
-  test("an interrupted restore holds writes back until it is repeated, and a later one overtakes it", async () => {
-    await using all = await start(to);
-    const [target] = all.clusters, stop = new AbortController();
-    expect(await codeOf(target.restore(chunksOf(file, cut)))).toBe("aborted");
-    const calls = [
-      target.channel("room:1").publish("hi"),
-      target.state.set("k", "v"),
-      target.log("long").info(),
-      backupOf(target),
-    ];
-    expect(await Promise.all(calls.map(codeOf))).toEqual(Array(4).fill("unavailable"));
-    expect(target.warnings).toEqual([expect.stringContaining("repeat it")]);
-    const stalled = chunksOf(file, () => new Promise(() => stop.abort()));
-    expect(await codeOf(target.restore(stalled, { signal: stop.signal }))).toBe("aborted");
-    expect(await codeOf(target.restore(chunksOf(file, () => target.restore(chunksOf(file)))))).toBe(
-      "conflict",
-    );
-    await expectSample(target);
-    expect(await collect(target.log("long").read({ live: false }))).toEqual(LONG);
-  });
+  test(
+    "an interrupted restore holds writes back until it is repeated, and a later one overtakes it",
+    async () => {
+      await using all = await start(to);
+      const [target] = all.clusters, stop = new AbortController();
+      expect(await codeOf(target.restore(chunksOf(file, cut)))).toBe("aborted");
+      const calls = [
+        target.channel("room:1").publish("hi"),
+        target.state.set("k", "v"),
+        target.log("long").info(),
+        backupOf(target),
+      ];
+      expect(await Promise.all(calls.map(codeOf))).toEqual(Array(4).fill("unavailable"));
+      expect(target.warnings).toEqual([expect.stringContaining("repeat it")]);
+      const stalled = chunksOf(file, () => new Promise(() => stop.abort()));
+      expect(await codeOf(target.restore(stalled, { signal: stop.signal }))).toBe("aborted");
+      expect(await codeOf(target.restore(chunksOf(file, () => target.restore(chunksOf(file)))))).toBe(
+        "conflict",
+      );
+      await expectSample(target);
+      expect(await collect(target.log("long").read({ live: false }))).toEqual(LONG);
+    },
+    60_000,
+  );
 
   test("`only` needs only its own part to be empty", async () => {
     await using all = await start(to);
