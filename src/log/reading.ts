@@ -78,10 +78,8 @@ export async function* slicesOf(
       };
       const slice = await patiently(clock, () => readAfter(store, name, query), signal), { info } = slice;
       const floor = floorOfLog(slice);
-      if (
-        isFirst && reading.knowsInfo === true && offset === info?.firstOffset &&
-        countOf(offset as string) === 0
-      ) heard = undefined;
+      const isAtBeginning = info !== undefined && offset === info.firstOffset && countOf(offset) === 0;
+      if (isFirst && isAtBeginning && reading.knowsInfo === true) heard = undefined;
       isFirst = false;
       const isGap = slice.isCompacted || floor > (heard ?? floor);
       const isLast = !isLive || (info !== undefined && info.state !== "open");

@@ -38,8 +38,7 @@ export class Judge {
         record.has.add(id);
       },
       told: () => {
-        // A node that has reported too late can cause a second verdict.
-        if (record.keepsOffsets && record.excuses > 0) record.lossAt = this.#messages.length;
+        if (record.lossAt !== undefined) record.excuses ||= 1;
         record.alarms.push(this.#messages.length);
       },
     };
@@ -68,8 +67,8 @@ export class Judge {
 
   /** Closes the account of a reader that is owed nothing. Says what was wrong, if anything. */
   check(record) {
-    const { name, alarms, repeated, excuses, lossAt } = record, missed = this.#missing(record).length;
-    const isExcused = excuses > 0 || lossAt !== undefined;
+    const { name, alarms, repeated, excuses } = record, missed = this.#missing(record).length;
+    const isExcused = excuses > 0;
     this.counts.missed += missed;
     this.counts.alarms += alarms.length;
     Object.assign(record, { alarms: [], repeated: [], checkedTo: this.#messages.length });

@@ -34,7 +34,7 @@ const OF_THE_COMMAND = ["commander", "fastest-levenshtein", "jsonc-parser"];
 
 describe("packages", () => {
   test("the library and the changelog have the version of package.json", () => {
-    expect([VERSION, /^## (\S+)/m.exec(textOf("CHANGELOG.md"))?.[1]]).toEqual([
+    expect([VERSION, /^## (\d\S+)/m.exec(textOf("CHANGELOG.md"))?.[1]]).toEqual([
       manifest.version,
       manifest.version,
     ]);

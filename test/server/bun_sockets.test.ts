@@ -1,5 +1,6 @@
 /** Tests sending and batching on Bun's sockets. The sockets are fakes, so these tests run on all runtimes. */
 import { beforeEach, describe, expect, test } from "bun:test";
+import { systemClock } from "../../src/lib/clock.ts";
 import type { Socket } from "../../src/net/socket.ts";
 import { bunSockets, type BunWebSocket, upgradeRequest } from "../../src/sockets/bun_sockets.ts";
 import { BATCH_BYTES_MAX } from "../../src/sockets/corks.ts";
@@ -82,9 +83,9 @@ function openSocket(isNode: boolean): void {
 
 beforeEach(() => openSocket(false));
 
-/** Resolves in the next turn of the event loop. */
+/** Resolves in a later turn of the event loop. On a busy machine, a timeout alone can fire before the turn has ended. */
 function nextTurn(): Promise<void> {
-  return new Promise((resolve) => setTimeout(resolve, 0));
+  return new Promise((resolve) => systemClock.timer(0, () => setTimeout(resolve, 0)));
 }
 
 describe("the messages of one turn of the event loop", () => {
