@@ -139,7 +139,7 @@ export const LONG_TESTS = {
   // --- Brokers that fail. `npm test` runs redis_faults.test.ts. ---
   "test/log/redis/cluster_faults.test.ts": [],
   "test/log/redis/new_master.test.ts": ["all leave the former master"],
-  "test/log/redis/planned_failover.test.ts": ["loses no acknowledged append"],
+  "test/log/redis/planned_failover.test.ts": ["loses no message, key"],
   "test/log/redis/replicas.test.ts": ["writes and their retries get timeout", "has a flag and a variable"],
   "test/log/redis/verdicts.test.ts": ["a loss is told once", "a backup of Redis"],
   "test/log/redis/providers.test.ts": [],
