@@ -97,6 +97,7 @@ export class LinkSession implements Session {
   cutLanes: readonly Lane[] = [];
   capabilities: ReadonlySet<string> = NO_CAPABILITIES;
   settings: ReadonlyMap<string, string> | undefined = undefined;
+  hasNoGreeting = false;
   /** Whether neither node watches the other (quiet_links.ts). */
   isQuiet = false;
   /** Whether both nodes know acknowledgements that have waited. */
@@ -408,7 +409,10 @@ export class LinkSession implements Session {
       this.capabilities = greeting.capabilities;
       this.settings = greeting.settings;
       if (!this.#node.greeted(this, greeting) && this.#live) this.#link.end("fault");
-    } else this.#node.services.at(port).frame?.(this, lane, frame);
+    } else {
+      if (lane === CONTROL && this.settings === undefined) this.hasNoGreeting = true;
+      this.#node.services.at(port).frame?.(this, lane, frame);
+    }
   }
 
   /** Decides when to acknowledge the packet that `receive()` has handled. */

@@ -82,20 +82,29 @@ test("a client that has been connected to an empty history for days recovers", a
   expect(seen.recovered).toEqual([false, true]);
 });
 
-test("a publication is not also sent as a copy to a peer whose greeting is still on its way", async () => {
+test("a peer whose greeting is late causes no alarm and gets no copies, unlike one of a release without greetings", async () => {
+  let skippedMs = 0;
+  const clock = { ...systemClock, now: () => systemClock.now() + skippedMs };
   const greeting = { capabilities: new Set(), settings: new Map() },
     links = { nodeId: "a", greeting, register() {} };
-  const options = { channels: { room: SHORT }, users: {} };
-  const rules = new HistoryRules(links, systemClock, options, { isApart: () => false });
-  const session = { nodeId: "b", capabilities: new Set() };
-  rules.up(session);
-  const known = rules.greetings();
-  rules.greeted(Object.assign(session, greeting));
+  const rules = new HistoryRules(links, clock, { channels: { room: SHORT }, users: {} }, {
+    isApart: () => false,
+  });
+  const [late, lost, older] = ["b", "c", "d"].map((nodeId) => ({ nodeId, capabilities: new Set() }));
+  for (const session of [late, lost]) rules.up(session);
+  skippedMs += 2_000;
+  const known = rules.greetings(), wasComplete = rules.isComplete;
+  rules.down(lost);
+  rules.greeted(Object.assign(late, greeting));
   await known;
-  expect([known === undefined, rules.follows("b", "croom"), rules.greetings()]).toEqual([
+  expect([wasComplete, known === undefined, rules.isComplete, rules.follows("b", "croom")])
+    .toEqual([true, false, true, true]);
+  rules.up(Object.assign(older, { hasNoGreeting: true }));
+  skippedMs += 2_000;
+  expect([rules.isComplete, rules.greetings(), rules.follows("d", "croom")]).toEqual([
     false,
-    true,
     undefined,
+    false,
   ]);
 });
 

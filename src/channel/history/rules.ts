@@ -13,7 +13,7 @@ const CAPABILITY = "history";
 const SETTING = "history";
 /** A history with `ageMs` is deleted so much later than its last entry, in ms. Until then, its offsets stay valid. */
 const EMPTY_MS = 86_400_000;
-/** A peer that has not greeted after so many milliseconds is of a release without greetings. */
+/** A peer that has just connected has so many milliseconds to say where its logs are. */
 const GREETING_MS = 500;
 const GREETING_POLL_MS = 5;
 /** For so long after a peer that publishes without history has gone, a returning client may have missed such a publication. */
@@ -79,7 +79,7 @@ export class HistoryRules implements LinkService {
   /** Whether every publication in an audience with history has lately gone into that history. */
   get isComplete(): boolean {
     const now = this.#clock.now();
-    for (const since of this.#lacking.values()) if (now - since > GREETING_MS) return false;
+    for (const session of this.#lacking.keys()) if (this.#isLacking(session)) return false;
     return now >= this.#incompleteUntil;
   }
 
@@ -111,10 +111,7 @@ export class HistoryRules implements LinkService {
 
   /** Resolves when `follows()` knows the peers that have just connected. Returns undefined if it does already. */
   greetings(): Promise<void> | undefined {
-    const isPending = (): boolean =>
-      [...this.#lacking].some(([{ settings }, since]) =>
-        !settings && this.#clock.now() - since <= GREETING_MS
-      );
+    const isPending = (): boolean => ![...this.#lacking.keys()].every(isKnown);
     const wait = async (): Promise<void> => {
       while (isPending()) await sleep(this.#clock, GREETING_POLL_MS);
       this.#greetings = undefined;
@@ -147,11 +144,19 @@ export class HistoryRules implements LinkService {
   }
 
   down(session: Session): void {
-    const now = this.#clock.now();
-    if (now - (this.#lacking.get(session) ?? now) > GREETING_MS) this.#incompleteUntil = now + INCOMPLETE_MS;
+    if (this.#isLacking(session)) this.#incompleteUntil = this.#clock.now() + INCOMPLETE_MS;
     this.#lacking.delete(session);
     this.#differing.delete(session.nodeId);
   }
+
+  #isLacking(session: Session): boolean {
+    return isKnown(session) && this.#clock.now() - (this.#lacking.get(session) ?? Infinity) > GREETING_MS;
+  }
+}
+
+/** On a busy node, a greeting can be seconds late. */
+function isKnown({ settings, hasNoGreeting }: Session): boolean {
+  return settings !== undefined || hasNoGreeting === true;
 }
 
 /** Returns the name of the log that has an audience's history. Applications cannot use such a name. */
