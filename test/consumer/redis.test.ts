@@ -69,12 +69,18 @@ describe.skipIf(withoutBrokers)("consumers and the faults of Redis", () => {
       isGroup: true,
     });
     const backend = await site.consume(EVENTS), users = numbers(0, 40);
-    const master = await redis.masterOf("{0}");
-    // Its replica gets none of the claims.
-    await askRedis(master.url, "ACL", "SETUSER", "default", "-psync", "-sync");
-    await askRedis(master.url, "CLIENT", "KILL", "TYPE", "replica");
     const clients = users.map((userId, at) => site.connect(site.running[at % 2], userId));
     await backend.heard(40);
+    const master = await redis.masterOf("{0}");
+    let goal;
+    await until("the replica to have the claims", async () => {
+      const info = String(await askRedis(master.url, "INFO", "replication"));
+      return /,offset=(\d+)/.exec(info)?.[1] >= (goal ??= Number(/master_repl_offset:(\d+)/.exec(info)[1]));
+    }, 20_000);
+    // The replica misses the next writes, so that the failover loses something.
+    await askRedis(master.url, "ACL", "SETUSER", "default", "-psync", "-sync");
+    await askRedis(master.url, "CLIENT", "KILL", "TYPE", "replica");
+    await Promise.all(users.map((name) => site.any.log(name).append("lost")));
     await redis.kill(master);
     for (const client of clients.slice(20)) client.close();
     await site.until("a gap", () => backend.of("gap").length > 0);

@@ -92,8 +92,11 @@ do
   end
 
   -- A server also takes a new replication id when it gets its first replica, or sends a backup.
+  -- Some nodes then still bring the id with which it was promoted.
   local isNewId = call.serverId and call.serverId ~= serverId
-  local isNewServer = isNewId and not (packed and call.isOriginal and call.run == boundaries.run)
+  local isSameData = packed and call.run and call.run == boundaries.run and
+    (call.isOriginal or call.serverId == boundaries.promotedId)
+  local isNewServer = isNewId and not isSameData
   local isBoundary = not packed or isNewServer or isRolledBack or epoch <= (call.doubted or 0) or
     isAhead and not boundaries.doubt
   if isBoundary then
@@ -116,7 +119,10 @@ do
     end
     boundaries.epoch, isNoted = epoch, true
   end
-  if call.run and call.run ~= boundaries.run then boundaries.run, isNoted = call.run, true end
+  local promotedId = not call.isOriginal and call.serverId or boundaries.promotedId
+  if call.run and (call.run ~= boundaries.run or promotedId ~= boundaries.promotedId) then
+    boundaries.run, boundaries.promotedId, isNoted = call.run, promotedId, true
+  end
 
   local doubt = boundaries.doubt
   local isWitness = doubt and oldestSeen <= doubt.since

@@ -48,8 +48,8 @@ export interface VerdictsContext {
 
 interface Doubt {
   readonly epoch: number;
-  /** When this node has learned of it, by `Clock.now()`. */
-  readonly since: number;
+  /** Since when this node has waited for the others while Redis answered, by `Clock.now()`. */
+  since: number;
   readonly ended: PromiseWithResolvers<void>;
 }
 
@@ -170,6 +170,7 @@ export class Verdicts {
         awaited: [writers.id, ...writers.awaited],
         givesUp: hasWaited ? doubt.epoch : undefined,
       };
+      const sentAt = clock.now();
       visit.isDue = false;
       const answer = await (buckets[bucket] as Bucket).run(plainStep(undefined, fields, (ids) => ids))
         .catch(() => this.#pause(RETRY_MS).then(() => missing));
@@ -177,6 +178,8 @@ export class Verdicts {
       visit.isDue = true;
       missing = answer as string[];
       if (doubt === undefined) continue;
+      // The others could not report either while Redis was away.
+      if (clock.now() - sentAt >= RETRY_MS) doubt.since += clock.now() - sentAt;
       if (pauseMs > PAUSE_MS.first) peers.ask(missing, bucket);
       await this.#pause(pauseMs);
       pauseMs = Math.min(2 * pauseMs, PAUSE_MS.max);

@@ -385,15 +385,47 @@ describe.skipIf(withoutBrokers)("verdicts about Redis", () => {
     60_000,
   );
 
+  test("nodes that learn at different times of a new replication id begin no era", async () => {
+    await using world = await start(2);
+    const [a, b] = world.site.clusters, eras = new Set(), { offset } = await a.channel("room").publish("x");
+    // With a replication backlog, the restarted server has a second id, as a promoted replica does.
+    await runChild("redis-cli", [
+      "-p",
+      new URL(world.redis.url).port,
+      "--rdb",
+      join(world.folder, "copy.rdb"),
+    ]);
+    await world.stopRedis();
+    await world.startRedis();
+    await world.recovers(offset);
+    const stamp = (await world.ask("KEYS", "*:head:/channels/room"))[0].replace(/head:.*/, "stamp");
+    for (const cluster of [a, b, a]) {
+      await world.ask("EVAL", OTHER_ID, "1", stamp);
+      await until("a publication", () =>
+        cluster.channel("room").publish("x").then((sent) =>
+          eras.add(sent.offset.slice(0, 16)), () =>
+          false));
+    }
+    expect(eras.size).toBe(1);
+  }, 60_000);
+
   test("a listener on a busy node whose clock is wrong begins at the time of Redis", async () => {
     for (const skewMs of [-5_000, 5_000]) {
-      await using world = await start(1, { clock: { ...systemClock, wallTime: () => Date.now() + skewMs } });
+      await using world = await start(1, {
+        clock: {
+          ...systemClock,
+          wallTime: () =>
+            Date.now() + skewMs,
+        },
+      });
       const room = world.site.clusters[0].channel("room"), heard = [];
-      const block = (ms) => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
+      const block = (ms) =>
+        Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
       await room.publish("earlier");
       await until(
         "a later millisecond",
-        async () => Date.now() > (await room.history({ last: 1 }))[0].time + 200,
+        async () =>
+          Date.now() > (await room.history({ last: 1 }))[0].time + 200,
       );
       room.on("message", (text) => heard.push(text));
       block(50);
@@ -408,3 +440,6 @@ const SERVER_ID = "local _, _, _, _, id = cmsgpack.unpack(redis.call('GET', KEYS
 /** Takes the last write from a stamp. */
 const BEHIND = `local a, b, c, writes, d, e, f = cmsgpack.unpack(redis.call('GET', KEYS[1]))
 redis.call('SET', KEYS[1], cmsgpack.pack(a, b, c, writes - 1, d, e, f))`;
+/** Gives a stamp another replication id, as a node does that has heard of it first. */
+const OTHER_ID = `local a, b, c, d, id, e, f = cmsgpack.unpack(redis.call('GET', KEYS[1]))
+redis.call('SET', KEYS[1], cmsgpack.pack(a, b, c, d, id + 1, e, f))`;
