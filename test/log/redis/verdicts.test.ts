@@ -11,6 +11,7 @@ import { systemClock } from "../../../src/lib/clock.ts";
 import { createAdapter } from "../../../src/socket_io/mod.ts";
 import { RIGHTS, sign, startSite } from "../../centrifuge/site.ts";
 import { runChild } from "../../support/child.ts";
+import { freePort } from "../../support/free_port.ts";
 import { failureOf, record } from "../../support/log_nodes.ts";
 import { askRedis, startRedis, withoutBrokers } from "../../support/redis.ts";
 import { until } from "../../support/until.ts";
@@ -385,28 +386,19 @@ describe.skipIf(withoutBrokers)("verdicts about Redis", () => {
     60_000,
   );
 
-  test("nodes that learn at different times of a new replication id begin no era", async () => {
+  test("nodes that learn at different times of a new replication id find no boundary", async () => {
     await using world = await start(2);
-    const [a, b] = world.site.clusters, eras = new Set(), { offset } = await a.channel("room").publish("x");
-    // With a replication backlog, the restarted server has a second id, as a promoted replica does.
-    await runChild("redis-cli", [
-      "-p",
-      new URL(world.redis.url).port,
-      "--rdb",
-      join(world.folder, "copy.rdb"),
-    ]);
-    await world.stopRedis();
-    await world.startRedis();
-    await world.recovers(offset);
+    const [a] = world.site.clusters, { offset } = await a.channel("room").publish("x");
+    // Gives the server a second id, as a promotion does.
+    await world.ask("REPLICAOF", "127.0.0.1", `${await freePort()}`);
+    await world.ask("REPLICAOF", "NO", "ONE");
+    await until("the verdicts", () => a.serving.logs.boundaries.clean === 256, WAIT_MS);
     const stamp = (await world.ask("KEYS", "*:head:/channels/room"))[0].replace(/head:.*/, "stamp");
-    for (const cluster of [a, b, a]) {
-      await world.ask("EVAL", OTHER_ID, "1", stamp);
-      await until("a publication", () =>
-        cluster.channel("room").publish("x").then((sent) =>
-          eras.add(sent.offset.slice(0, 16)), () =>
-          false));
-    }
-    expect(eras.size).toBe(1);
+    await world.ask("EVAL", OTHER_ID, "1", stamp);
+    expect([await world.recovers(offset), a.serving.logs.boundaries]).toEqual([true, {
+      clean: 256,
+      lossy: 0,
+    }]);
   }, 60_000);
 
   test("a listener on a busy node whose clock is wrong begins at the time of Redis", async () => {
@@ -414,18 +406,15 @@ describe.skipIf(withoutBrokers)("verdicts about Redis", () => {
       await using world = await start(1, {
         clock: {
           ...systemClock,
-          wallTime: () =>
-            Date.now() + skewMs,
+          wallTime: () => Date.now() + skewMs,
         },
       });
       const room = world.site.clusters[0].channel("room"), heard = [];
-      const block = (ms) =>
-        Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
+      const block = (ms) => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
       await room.publish("earlier");
       await until(
         "a later millisecond",
-        async () =>
-          Date.now() > (await room.history({ last: 1 }))[0].time + 200,
+        async () => Date.now() > (await room.history({ last: 1 }))[0].time + 200,
       );
       room.on("message", (text) => heard.push(text));
       block(50);
