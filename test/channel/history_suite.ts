@@ -62,6 +62,8 @@ export function historySuite(storeOf) {
   test("a listener on a busy node hears the node's next publication, although the node's clock is ahead", async () => {
     const channel = a.channel(`room:${++count}`), heard = [], { now } = Date;
     await channel.publish("before");
+    // The time of Redis has whole milliseconds, so the same one could count as later.
+    await new Promise((resolve) => setTimeout(resolve, 20));
     using undo = new DisposableStack();
     undo.defer(() => Date.now = now);
     Date.now = () => now() + 200;
