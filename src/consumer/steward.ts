@@ -203,7 +203,7 @@ export class Steward {
       const share = shareOf(parts, limit);
       await Promise.all(
         parts.map((part, shard) =>
-          part > share && store.write(QUIETLY, { kind: "trim", shard, consumer, bytesMax: share })
+          part > share && store.write(QUIETLY, { kind: "shed", shard, consumer, bytesMax: share })
         ),
       );
     }

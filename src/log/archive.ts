@@ -4,13 +4,21 @@ import { Scheduler } from "../load/scheduler.ts";
 import type { BacklogViews } from "./backlogs.ts";
 import type { Fullness } from "./fullness.ts";
 import { patiently } from "./reading.ts";
-import type { LatestAppend, ListQuery, LogInfo, LogSettings, Retention, StoredEntry } from "./store.ts";
+import {
+  INTERNAL_PREFIX,
+  type LatestAppend,
+  type ListQuery,
+  type LogInfo,
+  type LogSettings,
+  type Retention,
+  type StoredEntry,
+} from "./store.ts";
 
 /** The prefixes of a survey of all that applications have stored. */
 export const CHANNELS_PREFIX = "/channels/";
 export const USERS_PREFIX = "/users/";
 export const HISTORY_PREFIXES: readonly string[] = [CHANNELS_PREFIX, USERS_PREFIX];
-export const ALL_PREFIXES: readonly string[] = ["", ...HISTORY_PREFIXES];
+export const ALL_PREFIXES: readonly string[] = ["", INTERNAL_PREFIX, ...HISTORY_PREFIXES];
 /** The lowest `Unreached.withinMs`. In Redis, only what a history has dropped in the last seconds outlasts an erasure. */
 export const ERASED_WITHIN_MS = 60_000;
 const SURVEY_LOGS = 1_000;

@@ -60,11 +60,11 @@ export type BacklogWrite =
   /** Deletes the events up to a cursor. They do not count as dropped. */
   | OfBacklog & { readonly kind: "ack"; readonly cursor: string }
   /** Drops some of the oldest events while the backlog is larger. */
-  | OfBacklog & { readonly kind: "trim"; readonly bytesMax: number }
+  | OfBacklog & { readonly kind: "shed"; readonly bytesMax: number }
   /** Erases single events. The outcome is `done`, or `gap` if a cursor was ignored. */
   | OfBacklog & { readonly kind: "redact"; readonly cursors: readonly string[] };
 
-const WRITE_KINDS: ReadonlySet<string> = new Set(["post", "enrol", "tell", "sweep", "ack", "trim", "redact"]);
+const WRITE_KINDS: ReadonlySet<string> = new Set(["post", "enrol", "tell", "sweep", "ack", "shed", "redact"]);
 
 export function isBacklogWrite(write: { readonly kind: string }): write is BacklogWrite {
   return write.kind !== "append" && WRITE_KINDS.has(write.kind);

@@ -124,6 +124,12 @@ export interface Log {
   info(): Promise<LogInfo | undefined>;
   /** Ends the log, as failed if `failure` gives a reason for its readers. Does nothing if it has ended. Rejects with `not-found`. */
   close(options?: { readonly failure?: string | undefined }): Promise<void>;
+  /**
+   * Drops the entries up to and including the one with this offset. A reader that is still before it gets `compacted`.
+   * Does nothing if they are gone already. Rejects with `not-found`, with `invalid-option` if the log has never had this
+   * offset, and with `unsupported` while the cluster has nodes of release 0.4 or earlier.
+   */
+  trim(offset: string): Promise<void>;
   /** Resolves with false if the log did not exist. */
   delete(): Promise<boolean>;
 }

@@ -24,7 +24,8 @@ import {
 } from "./options.ts";
 import { RETRY_MS, slicesOf } from "./reading.ts";
 import { checkAppendBytes, isPassing, offsetOfAppend } from "./refusals.ts";
-import { EARLY_STOP_MS, type LogStore, type Query, type StoredEntry } from "./store.ts";
+import { EARLY_STOP_MS, isInternal, type LogStore, type Query, type StoredEntry } from "./store.ts";
+import { trim } from "./trim.ts";
 import { LogWriter } from "./writer.ts";
 
 export const FAILURE_BYTES_MAX = 1_024;
@@ -89,7 +90,7 @@ export class Logs {
   async list(query: LogsQuery = {}): Promise<string[]> {
     checkOptions<LogsQuery>(query, LIST_RULES);
     const { prefix = "", after = "", limit = LIST_LIMIT_DEFAULT } = query;
-    return await this.store.list({ prefix, after, limit });
+    return isInternal(prefix) ? [] : await this.store.list({ prefix, after, limit });
   }
 
   /** Throws `invalid-option` if the name is invalid. */
@@ -139,6 +140,7 @@ export class Logs {
         const written = await store.write(name, { kind: "append", entries: [], close: { failure } });
         if (written.outcome !== "closed") offsetOfAppend(written, `close the log ${shown(name)}`);
       },
+      trim: (offset) => trim(store, name, offset),
       delete: async () => {
         const { outcome } = await store.write(name, { kind: "delete" });
         signal = undefined;

@@ -151,6 +151,11 @@ export type Edit =
   | Erase
   /** Drops all entries of a history, and appends a notice. */
   | { readonly kind: "clear" }
+  /**
+   * Drops the entries whose offset sorts at or before `offset`, which may be all. Not for a history. Does not count as a
+   * write for `ttlMs`. Rejects with `unsupported` while a node lacks the capability `TRIM`.
+   */
+  | { readonly kind: "trim"; readonly offset: string }
   /** Replaces the settings of a log, and applies them. Does not count as a write for `ttlMs`. */
   | { readonly kind: "configure"; readonly settings: LogSettings };
 
@@ -292,7 +297,8 @@ export interface LogStore {
   timeOf?(name: string): number | undefined;
   /**
    * Resolves with the first `limit` names that begin with `prefix` and sort after `after`, in order. Leaves out the
-   * names that begin with a slash, which hold the history of channels and users.
+   * names that begin with a slash, which hold the history of channels and users, and those of internal logs unless
+   * `prefix` is internal, too.
    */
   list(query: ListQuery): Promise<string[]>;
   /**
@@ -306,6 +312,13 @@ export interface LogStore {
 /** Whether a log holds the history of a channel or a user. */
 export function isHistory(name: string): boolean {
   return name.startsWith("/");
+}
+
+export const INTERNAL_PREFIX = "./";
+
+/** Whether a log belongs to a part of the library. No application can name it. The rest of the name is any text. */
+export function isInternal(name: string): boolean {
+  return name.startsWith(INTERNAL_PREFIX);
 }
 
 /** Returns a content type without its parameters, in lower case. */

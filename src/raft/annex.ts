@@ -46,8 +46,8 @@ export interface Shelf {
   commit(): void;
   /** Prepares the storage of an earlier release for `shrink()` and `wipe()`. May take as long as copying it. */
   migrate(): void;
-  /** Marks the storage as one that release 0.3 cannot read. */
-  raiseFormat(): void;
+  /** Marks the storage as one that release 0.3 cannot read. If it `hasTrims`, neither can release 0.4. Returns whether that is new. */
+  raiseFormat(hasTrims?: boolean): boolean;
   /** Gives some unused space back to the disk, if there is much. */
   shrink(): void;
   /** Removes all traces of what was deleted from the storage, and all unused space, in short steps. Each may commit. */

@@ -12,6 +12,7 @@ import type { Logger } from "../lib/logger.ts";
 import type { LogArchive } from "../log/archive.ts";
 import { StoreHealth } from "../log/health.ts";
 import type { ListQuery, LogStore, Query, Slice, Write, Written } from "../log/store.ts";
+import { needsUpgrade } from "../raft/membership/capabilities.ts";
 
 /** How many bytes of calls may wait. Each call counts with its entries and `CALL_BYTES`. The stores take twice as much. */
 const WAITING_BYTES_MAX = 32 * 1_048_576;
@@ -36,6 +37,8 @@ interface Watch {
 }
 
 export class Front implements LogStore {
+  /** Returns the nodeIds of the peers that do not know `trim`. */
+  peersWithoutTrim: () => readonly string[] = () => [];
   /** Counts this node's writes by what became of them. */
   readonly writes: { answered: number; full: number; failed: number } = { answered: 0, full: 0, failed: 0 };
   readonly health: StoreHealth;
@@ -113,6 +116,9 @@ export class Front implements LogStore {
   }
 
   write(name: string, write: Write): Promise<Written> {
+    if (write.kind === "trim" && this.peersWithoutTrim().length > 0) {
+      return Promise.reject(needsUpgrade("trim a log", this.peersWithoutTrim()));
+    }
     const written = this.#route.write(name, write);
     written.then(this.#countAnswer, this.#countFailure);
     return written;

@@ -2,7 +2,7 @@
 import { EngineNode } from "../engine/engine_node.ts";
 import { Placement, RAFT_PLACE } from "../engine/placement.ts";
 import { everyInStep, type Timer } from "../lib/clock.ts";
-import { ERA_FLOOR } from "../link/capabilities.ts";
+import { ERA_FLOOR, TRIM } from "../link/capabilities.ts";
 import type { ClusterLinks } from "../link/links.ts";
 import { RAFT_PORT } from "../link/ports.ts";
 import { HEAD_BYTES } from "../log/embedded/head.ts";
@@ -60,6 +60,7 @@ export function openStore(parts: StoreParts, node: { hasJoined(): boolean; isRun
   const front: Front = new Front(embedded, redis, clock, logger);
   const note = dataDir === undefined ? undefined : embedded.copy && new RedisNote(dataDir, logger);
   const context: StoreContext = { ...options, links, embedded, redis, front, note }, { places } = embedded;
+  front.peersWithoutTrim = () => places.without(TRIM);
   // With an engine, no member of Raft is expected back.
   const absentMs = engine !== undefined ? 0 : options.voterReplaceAfterMs;
   const leads = (): boolean => raft?.isLeader === true && node.isRunning();

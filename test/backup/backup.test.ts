@@ -2,6 +2,7 @@ import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { Buffer } from "node:buffer";
 import { readFileSync } from "node:fs";
 import { collect } from "../log/logs_suite.ts";
+import { append, read, textsOf } from "../log/store_suite.ts";
 import { emptyFolder, removeFolders } from "../raft/storage/folders.ts";
 import { failureOf, LogNodes, numbers, record } from "../support/log_nodes.ts";
 import { someRedis, withoutBrokers } from "../support/redis.ts";
@@ -163,6 +164,34 @@ function suite(from, to) {
     await target.state.delete("own");
     expect(await target.restore(chunksOf(file), { only: "state" })).toMatchObject({ logs: 0, keys: 2 });
     await expectSample(target);
+  });
+
+  test("internal logs, and logs that are trimmed before or during their backup, are restored without a hole", async () => {
+    await using first = await start(from);
+    await using second = await start(to);
+    const [source] = first.clusters, [target] = second.clusters, chunks = [], name = "./documents/a //{b}/..";
+    const { store } = source.serving.logs, log = source.log("trimmed");
+    const written = await Promise.all(LONG.map((text) => append(store, name, [text])));
+    const [, dropped, third] = await Promise.all(numbers(0, 5).map((text) => log.append(text)));
+    await log.trim(dropped.offset);
+    await source.log("emptied").trim((await source.log("emptied").append("x")).offset);
+    for await (const chunk of source.backup()) {
+      if (chunks.push(chunk) === 2) await store.write(name, { kind: "trim", offset: written[8].offset });
+    }
+    await target.restore(chunksOf(Buffer.concat(chunks)));
+    expect(await contentOf(target)).toEqual(await contentOf(source));
+    const slice = await read(target.serving.logs.store, name);
+    expect([slice.isCompacted, slice.start, textsOf(slice)]).toEqual([
+      false,
+      written[8].offset,
+      LONG.slice(9),
+    ]);
+    // The position that a reader gets after a loss sorts after all entries, but stands for its own place.
+    const { firstOffset } = await failureOf(collect(target.log("trimmed").read({ after: third.offset })));
+    for (let time = 0; time < 2; time++) await target.log("trimmed").trim(firstOffset);
+    expect(await collect(target.log("trimmed").read({ live: false }))).toEqual(["3", "4"]);
+    for (const each of await target.logs()) await target.log(each).delete();
+    expect(await codeOf(target.restore(chunksOf(file)))).toBe("conflict");
   });
 
   test.each([

@@ -61,6 +61,36 @@ test("a dataDir of format 4 opens with what was restored and erased, and again a
   }
 });
 
+test("a dataDir of format 5 opens with trimmed logs, also after a restart, and a new node copies them", async () => {
+  const dataDir = copyOfFixture("", 5);
+  for (let run = 0; run < 2; run++) {
+    await using all = await LogNodes.start(1, { dataDir });
+    if (run > 0) await all.add("b", { dataDir: emptyFolder(), bootstrapExpect: undefined });
+    for (const cluster of all.clusters) {
+      for (const part of ["shelf", "raft"]) {
+        expect(await collect(cluster.log(`${part}/trimmed`).read({ live: false }))).toEqual(["2", "3"]);
+        expect(await cluster.log(`${part}/emptied`).info()).toMatchObject({ entries: 0, bytes: 0 });
+      }
+    }
+  }
+});
+
+test("the first trim gives a dataDir a format that release 0.4 refuses, and outlasts a restart", async () => {
+  const dataDir = copyOfFixture("", 4), formats = [];
+  for (const trims of [false, true, false]) {
+    {
+      await using all = await LogNodes.start(1, { dataDir });
+      const log = all.clusters[0].log("trimmed"), { offset } = await log.append("x");
+      if (trims) await log.trim(offset);
+      expect((await log.info()).entries).toBe(trims ? 0 : 1);
+    }
+    const db = new DatabaseSync(join(dataDir, "raft-a.db"));
+    formats.push(db.prepare("PRAGMA user_version").get().user_version);
+    db.close();
+  }
+  expect(formats).toEqual([4, 5, 5]);
+});
+
 test("a damaged entry is reported to its reader, while other logs and plain channels go on", async () => {
   const dataDir = copyOfFixture(
     "UPDATE shelf_block SET bytes = CAST(replace(bytes, 'dich', 'mich') AS BLOB) WHERE instr(bytes, CAST('dich' AS BLOB))",

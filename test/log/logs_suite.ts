@@ -3,6 +3,7 @@ import { afterAll, beforeAll, expect, test } from "bun:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { failureOf, LogNodes, numbers } from "../support/log_nodes.ts";
 import { until } from "../support/until.ts";
+import { append } from "./store_suite.ts";
 
 export async function collect(entries, into = []) {
   for await (const { data } of entries) into.push(data);
@@ -84,6 +85,30 @@ export function logsSuite(storeOf) {
     const error = await failureOf(collect(there.read({ after: offset })));
     expect(error.code).toBe("compacted");
     expect(await collect(there.read({ after: error.firstOffset, live: false }))).toEqual(["2", "3"]);
+  });
+
+  test("trim() drops the entries up to an offset, also more than a page, and refuses an offset of another log", async () => {
+    const [here, there] = fresh(), [other] = fresh();
+    const appended = await Promise.all(numbers(0, 10_010).map((text) => here.append(text)));
+    const at = (index) => appended[index].offset;
+    const wrong = [undefined, "17", appended[0], (await other.append("x")).offset];
+    for (const offset of wrong) expect((await failureOf(there.trim(offset))).code).toBe("invalid-option");
+    expect((await failureOf(a.log("missing").trim(at(0)))).code).toBe("not-found");
+    expect((await here.info()).entries).toBe(10_010);
+    for (const index of [10_007, 5]) await there.trim(at(index));
+    for (const after of [undefined, at(10_007)]) {
+      expect(await collect(here.read({ after, live: false }))).toEqual(["10008", "10009"]);
+    }
+    expect(await failureOf(collect(here.read({ after: at(10_006) }))))
+      .toMatchObject({ code: "compacted", firstOffset: at(10_007) });
+  });
+
+  test("an application can neither list nor name an internal log", async () => {
+    await append(a.serving.logs.store, "./documents/1", ["x"]);
+    for (const prefix of ["", ".", "./", "./documents/"]) {
+      expect(await b.logs({ prefix })).not.toContain("./documents/1");
+    }
+    expect(() => a.log("./documents/1")).toThrow("cannot use the log");
   });
 
   test("a reader learns that its log was deleted", async () => {

@@ -6,6 +6,7 @@ import { countOf, eraOf, ERAS_PER_MS, isOffset, offsetOf, ZERO_OFFSET } from "..
 import {
   type Append,
   EARLY_STOPS_MAX,
+  isHistory,
   LINGER_BYTES_MAX,
   type LogInfo,
   type LogSettings,
@@ -523,6 +524,111 @@ export function storeSuite(title: string, open: OpenStores, prefix = "suite/"): 
         }
       });
     });
+
+    describe("internal logs", () => {
+      test("may have any text as their name, and are listed only by an internal prefix", async () => {
+        const odd = ["", "/", "//", "../x", "a b", "{n}", "}{", "\u{10ffff}x", "n".repeat(510)];
+        // More than a Redis lists from all its buckets in one round.
+        const all = [...odd, ...Array.from({ length: 2_000 }, (_, index) => `many/${index}`)].map((rest) =>
+          `./${rest}`
+        );
+        await Promise.all([...all, ".-", ".0"].map((name) => append(a, name, [name])));
+        const list = (prefix: string, after: string, limit: number) => b.list({ prefix, after, limit });
+        expect(await Promise.all(odd.map((rest) => stored(`./${rest}`)))).toEqual(
+          odd.map((rest) => [`./${rest}`]),
+        );
+        expect(await list("./", "", 10_000)).toEqual(all.sort());
+        expect(await list("./many/", "./many/997", 5)).toEqual(["./many/998", "./many/999"]);
+        for (const prefix of ["", "."]) expect(await list(prefix, "", 2)).toEqual([".-", ".0"]);
+        expect(await list("", "./a", 1)).toEqual([".0"]);
+      });
+    });
+
+    if (!isHistory(prefix)) {
+      describe("trimming", () => {
+        const trim = (name: string, offset: string | undefined, store = a) =>
+          store.write(name, { kind: "trim", offset: offset as string });
+
+        test("drops the entries up to an offset, and tells only the readers before it", async () => {
+          const { name, at } = await filled(["a", "bb", "c", "dd"]);
+          await using reader = follow(name);
+          expect(await trim(name, at[2])).toMatchObject({ outcome: "done", offset: at[4] });
+          await reader.sees("the trim", ({ info }) => info?.entries === 2);
+          expect(await infoOf(name)).toMatchObject({ firstOffset: at[2], lastOffset: at[4], bytes: 3 });
+          for (const offset of [ZERO_OFFSET, at[0], at[1], at[2], undefined]) {
+            const slice = await read(b, name, { offset, isLive: true });
+            const isCompacted = offset !== undefined && offset !== at[2];
+            expect([slice.isCompacted, slice.start, textsOf(slice)]).toEqual([isCompacted, at[2], [
+              "c",
+              "dd",
+            ]]);
+          }
+          for (const offset of [ZERO_OFFSET, at[1], at[2]]) {
+            expect((await trim(name, offset)).outcome).toBe("done");
+          }
+          expect(await stored(name)).toEqual(["c", "dd"]);
+        });
+
+        test("may leave a log empty, which goes on counting, and also trims a closed one", async () => {
+          const { name, at } = await filled(["a", "b"]);
+          await trim(name, offsetOf(eraOf(at[2] as string), 9));
+          expect(await infoOf(name)).toMatchObject({
+            firstOffset: at[2],
+            lastOffset: at[2],
+            entries: 0,
+            bytes: 0,
+          });
+          const { offset } = await append(a, name, ["c", "d"], { close: GOOD_END });
+          const slice = await read(b, name, { offset: at[2] });
+          expect([slice.isCompacted, textsOf(slice), countOf(offset)]).toEqual([false, ["c", "d"], 4]);
+          await trim(name, slice.entries[0]?.offset);
+          expect(await stored(name)).toEqual(["d"]);
+        });
+
+        test("does not find a missing log, and drops nothing for an offset of a deleted one", async () => {
+          const { name, at } = await filled(["a", "b"]);
+          await a.write(name, { kind: "delete" });
+          expect((await trim(name, at[2])).outcome).toBe("not-found");
+          await append(a, name, ["new"]);
+          expect([(await trim(name, at[2])).outcome, await stored(name)]).toEqual(["done", ["new"]]);
+        });
+
+        test("beside appends and other trims, keeps exactly the entries after the highest offset", async () => {
+          const { name } = await filled([]), appended = new Map<string, string>();
+          let highest = "";
+          await Promise.all([a, b, a, b].map(async (store, writer) => {
+            for (let index = 0; index < 40; index++) {
+              const text = `${writer} ${index}`, { offset } = await append(store, name, [text]);
+              appended.set(offset, text);
+              if (index % 9 !== writer || index > 30) continue;
+              if (offset > highest) highest = offset;
+              await trim(name, offset, store);
+              const slice = await read(store, name, { offset });
+              expect(slice.isCompacted).toBe(slice.start > offset);
+              expect(slice.start >= offset && slice.start <= highest).toBe(true);
+            }
+          }));
+          const kept = [...appended].filter(([offset]) => offset > highest).sort().map(([, text]) => text);
+          expect(await stored(name)).toEqual(kept);
+          expect(await infoOf(name)).toMatchObject({ entries: kept.length, bytes: kept.join("").length });
+        });
+
+        test("makes room in a full store, which evicts nothing of an internal log", async () => {
+          const { a, close } = await open(100_000), long = "x".repeat(30_000);
+          try {
+            const { offset } = await append(a, "./full", [long]);
+            await append(a, "./full", [long, long]);
+            await append(a, "/channels/room", [long], { settings: { ...TEXT, retain: { entries: 9 } } });
+            expect((await append(a, "./full", [long])).outcome).toBe("full");
+            expect((await read(a, "./full")).entries.length).toBe(3);
+            expect((await trim("./full", offset, a)).outcome).toBe("done");
+            expect((await append(a, "./full", [long])).outcome).toBe("done");
+          } finally {
+            await close();
+          }
+        });
+      });
+    }
 
     describe("deadlines", () => {
       test.each(["ttlMs", "expiresAt"])("deletes a log after its %s", async (setting) => {

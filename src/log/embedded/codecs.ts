@@ -15,6 +15,7 @@ import {
 import { wrong } from "../../lib/codec/shape.ts";
 import type { ByteReader } from "../../lib/codec/varint.ts";
 import { isOffset } from "../../lib/offset.ts";
+import { TRIM, UPKEEP } from "../../link/capabilities.ts";
 import type { LogImage, LogSummary, Piece } from "../archive.ts";
 import { isBacklogWrite, type NoteChange } from "../backlogs.ts";
 import {
@@ -51,13 +52,14 @@ export type RestoreStep =
   | { readonly kind: "hold" | "claim" | "release"; readonly token: number }
   | { readonly kind: "load"; readonly token: number; readonly piece: Piece | null };
 
-/** Whether only nodes with `UPKEEP` know a change. */
-export function needsUpkeep({ change }: NamedChange): boolean {
+/** Returns the capability without which a node does not know a change, if there is one. */
+export function capabilityFor({ change }: NamedChange): string | undefined {
   const { kind } = change;
-  if (kind === "append") return change.once !== undefined;
-  return kind === "erase" || kind === "clear" || kind === "configure" || kind === "move" ||
-    "token" in change ||
-    isBacklogWrite(change);
+  if (kind === "append") return change.once === undefined ? undefined : UPKEEP;
+  if (kind === "trim") return TRIM;
+  const isUpkeep = kind === "erase" || kind === "clear" || kind === "configure" || kind === "move" ||
+    "token" in change || isBacklogWrite(change);
+  return isUpkeep ? UPKEEP : undefined;
 }
 
 export interface NamedChange {
@@ -212,8 +214,9 @@ const CHANGE = union<Exclude<Change, Append> | Omit<Append, "once">, "kind">("ki
   tell: { holder: TEXT, entries: list(BYTES) },
   sweep: { shard: NUMBER, holder: TEXT },
   ack: { ...OF_BACKLOG, cursor: OFFSET },
-  trim: { ...OF_BACKLOG, bytesMax: NUMBER },
+  shed: { ...OF_BACKLOG, bytesMax: NUMBER },
   redact: { ...OF_BACKLOG, cursors: list(OFFSET) },
+  trim: { offset: OFFSET },
 });
 
 /** Every node reads every append, and a literal is several times as fast as the loop of `union()`. */

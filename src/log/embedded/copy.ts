@@ -3,13 +3,13 @@ import { decode, encode } from "../../lib/codec/codec.ts";
 import { FlotillaError, restoring } from "../../lib/errors.ts";
 import { ERAS_PER_MS } from "../../lib/offset.ts";
 import { type Random, randomBelow } from "../../lib/random.ts";
-import { UPKEEP } from "../../link/capabilities.ts";
+import { TRIM, UPKEEP } from "../../link/capabilities.ts";
 import type { Session } from "../../link/contract.ts";
 import type { Annex, AnnexCommand, AnnexDraft, AnnexHost, AppliedLog, Shelf } from "../../raft/annex.ts";
 import { BOARD, eventsName, isBacklogWrite } from "../backlogs.ts";
 import type { ListQuery, Query, Slice, Written } from "../store.ts";
 import { type Calls, LOGS_CAPABILITY } from "./calls.ts";
-import { BATCH, type Capacity, type NamedChange, needsUpkeep } from "./codecs.ts";
+import { BATCH, capabilityFor, type Capacity, type NamedChange } from "./codecs.ts";
 import { Execution } from "./execute.ts";
 import { Fetch } from "./fetch.ts";
 import { ENTRY_BYTES, HEAD_BYTES, PRODUCER_BYTES } from "./head.ts";
@@ -24,6 +24,11 @@ import { WriteQueue } from "./write_queue.ts";
 const BATCH_IDS = 2 ** 32;
 /** So many digits at the end of the cluster's id are the generation. The id changes whenever writes may be lost. */
 const GENERATION_DIGITS = 12;
+/** The capabilities that are enabled at their first use, each with what completes "cannot …" in errors. */
+const ENABLED_BY_USE = [[UPKEEP, "erase, restore, or use consumers and messageId"], [
+  TRIM,
+  "trim a log",
+]] as const;
 
 /** Undefined for a change that a restore or a move has held back. */
 type Results = readonly (Written | undefined)[];
@@ -51,6 +56,8 @@ export class LogCopy implements Annex {
   #fetch: Fetch | undefined;
   #scrub: Scrub;
   #isTidyDue = false;
+  /** Whether the shelf's format was raised, and is not committed yet. */
+  #hasNewFormat = false;
   /** The batch that this node has proposed, and its results once it is applied. */
   #proposed: { readonly id: number; results?: Results } | undefined;
   /** Whether the copy has been up to date at some time since it was loaded or replaced. */
@@ -129,17 +136,19 @@ export class LogCopy implements Annex {
   }
 
   async #propose(changes: readonly NamedChange[]): Promise<readonly (Written | FlotillaError)[]> {
-    if (!this.host.isEnabled(UPKEEP)) {
-      const isNeeded = changes.some(needsUpkeep);
-      if (isNeeded || (this.#mayOverflow(changes) && this.host.mayEnable(UPKEEP))) {
-        const refusal = await this.host.enable(UPKEEP, "erase, restore, or use consumers and messageId")
+    for (const [capability, action] of ENABLED_BY_USE) {
+      if (this.host.isEnabled(capability)) continue;
+      const needsIt = (change: NamedChange): boolean => capabilityFor(change) === capability;
+      const isNeeded = changes.some(needsIt);
+      if (isNeeded || (capability === UPKEEP && this.#mayOverflow(changes) && this.host.mayEnable(UPKEEP))) {
+        const refusal = await this.host.enable(capability, action)
           .catch((
             error: FlotillaError,
           ) => error.code === "unsupported" ? error : explained("write to a log")(error));
         if (isNeeded && refusal !== undefined) {
-          const others = [...await this.#propose(changes.filter((change) => !needsUpkeep(change)))];
+          const others = [...await this.#propose(changes.filter((change) => !needsIt(change)))];
           return changes.map((change) =>
-            needsUpkeep(change) ? refusal : others.shift() as Written | FlotillaError
+            needsIt(change) ? refusal : others.shift() as Written | FlotillaError
           );
         }
       }
@@ -208,13 +217,15 @@ export class LogCopy implements Annex {
     if (wasHeld && this.#table.hold === undefined) this.#context.changed(undefined);
     if (own !== undefined) own.results = results;
     for (const { name, change } of batch.changes) {
+      if (change.kind === "trim") this.#hasNewFormat ||= this.#table.shelf?.raiseFormat(true) === true;
       if (!isBacklogWrite(change) || name === BOARD) this.#context.changed(name);
     }
     if (execution.recorder.hasRecorded) this.#context.changed(eventsName(0));
   }
 
   save(isForced: boolean): void {
-    this.#table.save(isForced);
+    this.#table.save(isForced || this.#hasNewFormat);
+    this.#hasNewFormat = false;
   }
 
   tidy(log: AppliedLog): void {

@@ -38,6 +38,7 @@ import {
   messagesOf,
   offsetAt,
   ONCE_PREFIX,
+  positionAt,
   type Producer,
   PRODUCER_BYTES,
 } from "./head.ts";
@@ -123,13 +124,19 @@ export class Execution {
           this.#trim(head, head.count);
         });
         return written("done", head);
+      case "trim": {
+        if (head === undefined) return written("not-found");
+        const end = positionAt(head, change.offset);
+        this.#change(head, () => this.#table.drop(head, () => head.dropped < end, this.#now));
+        return written("done", head);
+      }
       default:
         this.hasErased = true;
         return head === undefined ? written("not-found") : this.#edit(head, change);
     }
   }
 
-  #edit(head: Head, edit: Edit): Written {
+  #edit(head: Head, edit: Exclude<Edit, { kind: "trim" }>): Written {
     const table = this.#table, before = messagesOf(head);
     if (edit.kind === "erase" && edit.offsets.length === 0) return written("done", head);
     table.beginChange(head);

@@ -88,6 +88,13 @@ export class Places {
     return this.members.filter((member) => !this.hasRedis(member));
   }
 
+  /** Returns the nodeIds of the peers that use logs, and lack `capability`. */
+  without(capability: string): string[] {
+    return this.peers
+      .filter((peer) => this.of(peer) !== undefined || peer.settings?.has(STORE_SETTING))
+      .filter(({ capabilities }) => !capabilities.has(capability)).map(({ nodeId }) => nodeId);
+  }
+
   get trouble(): string | undefined {
     return [this.#own, ...this.#peers.values()].find((standing) => standing?.trouble !== undefined)?.trouble;
   }

@@ -111,14 +111,14 @@ export class Recorder {
     return held.length > SWEPT_CLAIMS_MAX ? UNFINISHED : DONE;
   }
 
-  #shorten(write: Extract<BacklogWrite, { kind: "ack" | "trim" | "redact" }>): Written {
+  #shorten(write: Extract<BacklogWrite, { kind: "ack" | "shed" | "redact" }>): Written {
     const table = this.#table, backlog = table.get(BACKLOG_PREFIX + write.consumer);
     if (backlog === undefined) return DONE;
     table.beginChange(backlog);
     if (write.kind === "ack") {
       backlog.holdMs = Math.max(backlog.holdMs, positionOf(backlog, write.cursor));
       table.drop(backlog, () => backlog.dropped < backlog.holdMs, 0);
-    } else if (write.kind === "trim") table.drop(backlog, () => sizeOf(backlog) > write.bytesMax, 0);
+    } else if (write.kind === "shed") table.drop(backlog, () => sizeOf(backlog) > write.bytesMax, 0);
     else if (eraseMessages(table, backlog, write.cursors).length > 0) {
       // The further entry tells a copy with the erased events from one without them: see `Deletions.editedAt`.
       this.#eras.renew(backlog);

@@ -81,7 +81,7 @@ function backward(table: LogTable, head: Head, { offset, limit, bytesMax }: Quer
 /** See `LogArchive.survey`. */
 export function surveyOf(table: LogTable, query: ListQuery): readonly LogSummary[] {
   demandLogs(table, "list the logs");
-  const names = isHistory(query.prefix) ? table.listHistories(query) : table.list(query);
+  const names = isHistory(query.prefix) ? table.listUnlisted(query) : table.list(query);
   return names.map((name) => summaryOf(table.get(name) as Head));
 }
 

@@ -2,7 +2,7 @@ import { type Clock, every, sleep, type Timer } from "../../lib/clock.ts";
 import { FlotillaError, hasCode, hasCondition, notRunning, reasonOf, shown } from "../../lib/errors.ts";
 import type { Unsubscribe } from "../../lib/events.ts";
 import { type Random, randomBelow } from "../../lib/random.ts";
-import { UPKEEP } from "../../link/capabilities.ts";
+import { TRIM, UPKEEP } from "../../link/capabilities.ts";
 import type { Links, Session } from "../../link/contract.ts";
 import type { StateArchive } from "../../raft/annex.ts";
 import type { RaftPart } from "../../raft/contract.ts";
@@ -13,7 +13,7 @@ import { Watchers } from "../watchers.ts";
 import { EmbeddedArchive } from "./archive.ts";
 import { BOARD_TOPIC, boardOf, CENSUS, EMPTY_BOARD, PENDING, viewsOf } from "./backlog_views.ts";
 import { Calls, type Topic } from "./calls.ts";
-import { type Capacity, type NamedChange, needsUpkeep } from "./codecs.ts";
+import { capabilityFor, type Capacity, type NamedChange } from "./codecs.ts";
 import { LogCopy } from "./copy.ts";
 import { HEAD_BYTES } from "./head.ts";
 import {
@@ -123,7 +123,7 @@ export class EmbeddedLogStore implements LogStore {
       backlogs,
       hosts: () => this.#hosts,
     });
-    links.greeting.capabilities.add(UPKEEP);
+    links.greeting.capabilities.add(UPKEEP).add(TRIM);
     calls.handle(CHANGED, (name) => watchers.changed(name));
     calls.handle(GONE, (_, from) => this.#shun(from));
   }
@@ -239,7 +239,9 @@ export class EmbeddedLogStore implements LogStore {
         while (this.#copy?.writes.isIdle === false && this.#state !== "stopped") {
           await sleep(this.#context.clock, RETRY_MS);
         }
-        if (changes.some(needsUpkeep)) upgraded(host, WRITE.action);
+        for (const capability of changes.map(capabilityFor)) {
+          if (capability !== undefined) upgraded(host, WRITE.action, capability);
+        }
         const topic = host.capabilities.has(UPKEEP) ? WRITE_ANY : WRITE;
         return await this.#call(host, topic, changes).catch((cause: unknown) => {
           if (!hasCode(cause, "node-lost") && !hasCode(cause, "not-running")) throw cause;
@@ -363,9 +365,9 @@ function hostedOf(copy: LogCopy, watchers: Watchers): Hosted {
   };
 }
 
-/** Returns `host`. Throws `unsupported` unless it has `UPKEEP`. */
-function upgraded(host: Session, action: string): Session {
-  if (host.capabilities.has(UPKEEP)) return host;
+/** Returns `host`. Throws `unsupported` unless it has `capability`. */
+function upgraded(host: Session, action: string, capability: string = UPKEEP): Session {
+  if (host.capabilities.has(capability)) return host;
   throw new FlotillaError(
     "unsupported",
     `cannot ${action}: node ${shown(host.nodeId)} runs an older release. Upgrade it`,

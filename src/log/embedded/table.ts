@@ -8,7 +8,14 @@ import { FlotillaError, shown } from "../../lib/errors.ts";
 import type { Shelf } from "../../raft/annex.ts";
 import { BOARD } from "../backlogs.ts";
 import { NOTICE, TOMBSTONE } from "../deletions.ts";
-import { isHistory, LINGER_BYTES_MAX, LINGER_MS, type ListQuery, type LogSettings } from "../store.ts";
+import {
+  isHistory,
+  isInternal,
+  LINGER_BYTES_MAX,
+  LINGER_MS,
+  type ListQuery,
+  type LogSettings,
+} from "../store.ts";
 import { Blocks, sealed, unsealed } from "./blocks.ts";
 import { ClaimIndex } from "./claim_index.ts";
 import { extended, NUMBER } from "./codecs.ts";
@@ -110,7 +117,7 @@ export class LogTable {
   readonly #clock: Pick<Clock, "now">;
   readonly #heads = new NameMap<Head>();
   #names = new OrderedKeys();
-  #historyNames = new OrderedKeys();
+  #unlistedNames = new OrderedKeys();
   #lastKey = COUNTERS_KEY;
   /** The heads that differ from the shelf, by key. Null for a deleted one. */
   readonly #unsaved = new Map<number, Head | null>();
@@ -141,14 +148,16 @@ export class LogTable {
   }
 
   list({ prefix, after, limit }: ListQuery): string[] {
+    if (isInternal(prefix)) return this.listUnlisted({ prefix, after, limit });
     const keys = (): string[] => this.all().filter(isListed).map(({ name }) => name);
     return this.#names.page({ keys }, prefix, after, limit);
   }
 
-  listHistories({ prefix, after, limit }: ListQuery): string[] {
+  /** Lists histories and internal logs. */
+  listUnlisted({ prefix, after, limit }: ListQuery): string[] {
     const keys = (): string[] =>
       this.all().filter((head) => isLog(head) && !isListed(head)).map(({ name }) => name);
-    return this.#historyNames.page({ keys }, prefix, after, limit);
+    return this.#unlistedNames.page({ keys }, prefix, after, limit);
   }
 
   /** Returns a head that is not in the table yet. By default, it gets a new key. */
@@ -170,7 +179,7 @@ export class LogTable {
   add(head: Head): void {
     this.#heads.set(head.name, head);
     if (isListed(head)) this.#names.add(head.name);
-    else if (isLog(head)) this.#historyNames.add(head.name);
+    else if (isLog(head)) this.#unlistedNames.add(head.name);
     if (head.name.startsWith(BACKLOG_PREFIX)) {
       this.backlogs = [...this.backlogs, head].sort((a, b) => a.name < b.name ? -1 : 1);
     }
@@ -187,7 +196,7 @@ export class LogTable {
     else if (this.backlogs.includes(head)) this.backlogs = this.backlogs.filter((each) => each !== head);
     this.#heads.delete(head.name);
     this.#names.delete(head.name);
-    this.#historyNames.delete(head.name);
+    this.#unlistedNames.delete(head.name);
     if (head === this.hold) this.hold = undefined;
     if (!exists(head)) this.earlyStops.delete(head);
     this.timed.delete(head);
@@ -289,7 +298,7 @@ export class LogTable {
       const each of [this.#heads, this.timed, this.#unsaved, this.#trimmed, this.#lingering, this.earlyStops]
     ) each.clear();
     this.#names = new OrderedKeys();
-    this.#historyNames = new OrderedKeys();
+    this.#unlistedNames = new OrderedKeys();
     this.hold = this.move = undefined;
     this.backlogs = [];
     this.onceIndex.clear();
@@ -387,5 +396,5 @@ function isLog(head: Head): boolean {
 }
 
 function isListed(head: Head): boolean {
-  return exists(head) && !isHistory(head.name);
+  return exists(head) && !isHistory(head.name) && !isInternal(head.name);
 }

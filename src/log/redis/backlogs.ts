@@ -92,7 +92,7 @@ export class RedisBacklogs implements BacklogViews {
         backlogStep({ kind: "tell", holder: write.holder }, write.entries),
       );
     }
-    if (write.kind === "trim") return await this.#finish(write.shard, write);
+    if (write.kind === "shed") return await this.#finish(write.shard, write);
     if (write.kind !== "enrol") return await this.#run(write.shard, backlogStep(write));
     const { kinds, channels, bytesMax } = JSON.parse(write.terms || "{}") as Partial<Terms>;
     const fields = { ...write, kinds, bytesMax, patterns: channels?.map((pattern) => pattern.split("*")) };

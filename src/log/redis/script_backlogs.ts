@@ -239,7 +239,7 @@ define('ack', function(step, backlog)
   return 'done'
 end)
 
-define('trim', function(step, backlog)
+define('shed', function(step, backlog)
   return backlog and not shorten(backlog, 0, step.bytesMax) and 'gap' or 'done'
 end)
 

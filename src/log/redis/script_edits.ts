@@ -99,6 +99,25 @@ function steps.configure(log, step)
   return edited(head, 0)
 end
 
+function steps.trim(log, step)
+  local head = log.head
+  if not head.settings then return edited(head, 0) end
+  local function isCovered(id)
+    local era, count = id:match('(%d+)-(%d+)')
+    return tonumber(era) < step.era or tonumber(era) == step.era and tonumber(count) <= step.count
+  end
+  if not isCovered(head.first) then return edited(head, 0) end
+  walk(log, 'XRANGE', '(' .. head.first, head.kept, function(id, value)
+    head.oldestTime = struct.unpack('>I${TIME_BYTES}', value)
+    if not isCovered(id) then return true end
+    head.first, head.kept, head.bytes = id, head.kept - 1, head.bytes - #value + ${TIME_BYTES}
+  end)
+  redis.call('XTRIM', log.entries, 'MAXLEN', whole(head.kept))
+  -- What Redis has evicted is no longer wanted either.
+  head.isCut, log.isChanged, log.isNews = nil, true, true
+  return edited(head, 0)
+end
+
 -- Answers with 1 if the copy with the number step.goal is complete.
 function steps.wipe(log, step)
   local head, spare = log.head, KEYS[step.spare]

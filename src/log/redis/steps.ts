@@ -147,6 +147,8 @@ function isPlain(append: Append): append is PlainAppend {
 export function editStep(name: string, edit: Edit): Step<Written & { readonly wipeGoal: number }> {
   const fields = edit.kind === "erase"
     ? { ...edit, ids: edit.offsets.map(idOfOffset) }
+    : edit.kind === "trim"
+    ? { kind: edit.kind, era: eraOf(edit.offset), count: countOf(edit.offset) }
     : { ...edit, settings: edit.kind === "configure" ? settingsFields(edit.settings) : undefined };
   const step = plainStep(name, fields, (answer) => {
     const [written, deleted, wipeGoal] = answer as [WriteAnswer, number, number];

@@ -12,7 +12,17 @@ import { loadRedis } from "../../net/redis/redis.ts";
 import { RedisConnector } from "../../net/redis/redis_connector.ts";
 import { parseRedisUrl, REDIS_FORMS } from "../../net/redis/redis_url.ts";
 import { isBacklogWrite } from "../backlogs.ts";
-import type { Edit, ListQuery, LogStore, Query, Slice, Write, Written } from "../store.ts";
+import {
+  type Edit,
+  INTERNAL_PREFIX,
+  isInternal,
+  type ListQuery,
+  type LogStore,
+  type Query,
+  type Slice,
+  type Write,
+  type Written,
+} from "../store.ts";
 import type { PeerLinksContext, RedisAccess, RunStep, Space, Subscription } from "./access.ts";
 import { Appends } from "./appends.ts";
 import { RedisArchive } from "./archive.ts";
@@ -49,6 +59,8 @@ const STEP_BYTES = 512;
 const STORE_ID_BYTES = 8;
 /** How long a node without peers waits at its end for Redis to remove its lease, in milliseconds. */
 const QUIT_MS = 500;
+/** A listing skips ahead to this name, which sorts after nearly all internal ones. */
+const AFTER_INTERNAL = `${INTERNAL_PREFIX}\u{10ffff}`;
 const NO_PEERS: Peers = { isGuest: false, timeoutMs: 5_000, hasOlder: () => false, ask() {} };
 const PROBE: Step = plainStep(undefined, { kind: "probe" }, () => {});
 const ONLY_INFO: Query = { direction: "forward", limit: 0, bytesMax: 0, isFresh: true };
@@ -251,7 +263,9 @@ export class RedisLogStore implements LogStore, RedisAccess {
       return Promise.reject(new FlotillaError("conflict", `cannot change a consumer: ${YOUNGER}`));
     }
     if (isBacklogWrite(write)) return this.#backlogs.write(name, write);
-    if (write.kind === "erase" || write.kind === "clear" || write.kind === "configure") {
+    if (
+      write.kind === "erase" || write.kind === "clear" || write.kind === "configure" || write.kind === "trim"
+    ) {
       return this.#edit(name, write);
     }
     return this.#run(bucketOf(name), new WriteStep(name, write));
@@ -277,6 +291,7 @@ export class RedisLogStore implements LogStore, RedisAccess {
   async list({ prefix, after, limit }: ListQuery, ofHistories = false): Promise<string[]> {
     // Names are spread evenly, so a few from each bucket are nearly always enough.
     const share = Math.min(Math.ceil(2 * limit / BUCKETS) + 4, 1_000);
+    const isListed = (name: string): boolean => isInternal(name) === isInternal(prefix);
     let names: string[] = [];
     for (let from: string | undefined = after; from !== undefined && names.length < limit;) {
       const step = listStep({ prefix, after: from, limit: share }, ofHistories);
@@ -287,8 +302,8 @@ export class RedisLogStore implements LogStore, RedisAccess {
       const end: string | undefined = pages.filter(({ length }) => length >= share)
         .map((page) => page.at(-1) as string).sort(compareNames)[0];
       const found = pages.flat().filter((name) => end === undefined || compareNames(name, end) <= 0);
-      names = names.concat(found.sort(compareNames));
-      from = end;
+      names = names.concat(found.filter(isListed).sort(compareNames));
+      from = end === undefined || isListed(end) ? end : [end, AFTER_INTERNAL].sort(compareNames)[1];
     }
     return names.slice(0, limit);
   }

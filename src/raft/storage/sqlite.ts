@@ -13,7 +13,7 @@ import { demandDatabase, demandNoOrphan, demandRoom, fileNameOf, preparedPath } 
 import { type FileClaim, isBusy } from "./folder.ts";
 import type { Connect } from "./sqlite_keeper.ts";
 import { migrate } from "./sqlite_migration.ts";
-import { APPLICATION_ID, createMember, readMember, SHELF_FORMAT, UPKEEP_FORMAT } from "./sqlite_tables.ts";
+import { APPLICATION_ID, createMember, readMember, SHELF_FORMAT, TRIM_FORMAT } from "./sqlite_tables.ts";
 import { type OpenSqlite, SqliteStorage } from "./sqlite_storage.ts";
 import type { RaftStorage } from "./storage.ts";
 import { drawRaftId, memberWith, type StoredMember } from "./stored_member.ts";
@@ -170,10 +170,10 @@ function loadMember(db: DatabaseSync, nodeId: string, random: Random): StoredMem
     throw new FlotillaError("invalid-option", "it is a database of another application");
   }
   const format = numberOf(db, "user_version");
-  if (format < 1 || format > UPKEEP_FORMAT) {
+  if (format < 1 || format > TRIM_FORMAT) {
     throw new FlotillaError(
       "invalid-option",
-      `it has format ${format}, but this version of Flotilla reads formats 1 to ${UPKEEP_FORMAT}: start the release that wrote it`,
+      `it has format ${format}, but this version of Flotilla reads formats 1 to ${TRIM_FORMAT}: start the release that wrote it`,
     );
   }
   // A shelf may have gigabytes, and has checksums of its own.

@@ -6,7 +6,7 @@ import type { Logger } from "../../lib/logger.ts";
 import type { Shelf } from "../annex.ts";
 import { idleFiles } from "./folder.ts";
 import { filesSetAside } from "./sqlite_file.ts";
-import { SHELF_FORMAT, UPKEEP_FORMAT } from "./sqlite_tables.ts";
+import { SHELF_FORMAT, TRIM_FORMAT, UPKEEP_FORMAT } from "./sqlite_tables.ts";
 import { isWipeable, makeWipeable, pragmaOf, SqliteWiper } from "./sqlite_wiper.ts";
 
 const TABLES = `
@@ -34,7 +34,7 @@ export class SqliteShelf implements Shelf {
   readonly #logger: Logger;
   readonly #wiper: SqliteWiper;
   #hasTables: boolean;
-  #isRaised: boolean;
+  #format: number;
 
   constructor(path: string, db: DatabaseSync, logger: Logger, transactions: Transactions) {
     this.#path = path;
@@ -42,7 +42,7 @@ export class SqliteShelf implements Shelf {
     this.#logger = logger;
     this.#transactions = transactions;
     this.#hasTables = pragmaOf(db, "user_version") >= SHELF_FORMAT;
-    this.#isRaised = pragmaOf(db, "user_version") >= UPKEEP_FORMAT;
+    this.#format = pragmaOf(db, "user_version");
     this.#wiper = new SqliteWiper(path, db);
   }
 
@@ -85,9 +85,12 @@ export class SqliteShelf implements Shelf {
     this.#transactions.outside(() => makeWipeable(this.#path, this.#db, this.#logger));
   }
 
-  raiseFormat(): void {
-    if (!this.#isRaised) this.#change(`PRAGMA user_version = ${UPKEEP_FORMAT}`);
-    this.#isRaised = true;
+  raiseFormat(hasTrims = false): boolean {
+    const format = hasTrims ? TRIM_FORMAT : UPKEEP_FORMAT;
+    if (this.#format >= format) return false;
+    this.#change(`PRAGMA user_version = ${format}`);
+    this.#format = format;
+    return true;
   }
 
   shrink(): void {

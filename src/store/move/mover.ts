@@ -5,6 +5,7 @@ import type { LogCopy } from "../../log/embedded/copy.ts";
 import { exists, type Head } from "../../log/embedded/head.ts";
 import { isFrozen, stageOf } from "../../log/embedded/move.ts";
 import { type LogTable, MOVE_NAME } from "../../log/embedded/table.ts";
+import { INTERNAL_PREFIX } from "../../log/store.ts";
 import type { MoveContext } from "../context.ts";
 import { copyConsumers, copyOnceKeys } from "./backlog_transfer.ts";
 import type { SameRedis } from "./same_redis.ts";
@@ -142,7 +143,8 @@ export class Mover {
 
   async #namesInRedis(): Promise<string[]> {
     const { redis } = this.#context, query = { prefix: "", after: "", limit: Number.MAX_SAFE_INTEGER };
-    return (await Promise.all([redis.list(query, false), redis.list(query, true)])).flat();
+    const internal = redis.list({ ...query, prefix: INTERNAL_PREFIX });
+    return (await Promise.all([redis.list(query, false), internal, redis.list(query, true)])).flat();
   }
 
   async #enter(stage: Stage): Promise<void> {

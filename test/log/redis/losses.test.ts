@@ -197,6 +197,10 @@ describe.skipIf(withoutBrokers)("losses in Redis", () => {
       expect([evicted, slice.isCompacted, whole.isCompacted, textsOf(slice), slice.info?.entries]).toEqual(
         subset & 3 ? [evicted, true, true, ["new"], 1] : [evicted, false, false, ["missed", "new"], 3],
       );
+      await a.write(name, { kind: "trim", offset });
+      expect((await read(b, name)).isCompacted).toBe(whole.isCompacted);
+      await a.write(name, { kind: "trim", offset: whole.start });
+      expect((await read(b, name)).isCompacted).toBe(false);
     }
   });
 

@@ -7,8 +7,9 @@ import { silentLogger } from "../../../src/lib/logger.ts";
 import { eraOf } from "../../../src/lib/offset.ts";
 import { systemRandom } from "../../../src/lib/random.ts";
 import { emptyFolder, removeFolders } from "../../raft/storage/folders.ts";
+import { failureOf, LogNodes } from "../../support/log_nodes.ts";
 import { startRedis } from "../../support/redis.ts";
-import { releaseFolder } from "../../support/release.ts";
+import { importRelease, releaseFolder } from "../../support/release.ts";
 import { ROOT } from "../../support/runtimes.ts";
 import { until } from "../../support/until.ts";
 import { append, read, TEXT, textsOf } from "../store_suite.ts";
@@ -110,6 +111,26 @@ test.each([["0.3", "d91c66d4"], ["0.4", "35a97691"]])(
       }
     }
     expect(eras.size).toBe(1);
+  },
+  60_000,
+);
+
+test.each(["embedded", "Redis"])(
+  "trim() changes nothing while a node of release 0.4 runs, and works after its upgrade: %s",
+  async (store) => {
+    await using redis = await startRedis();
+    await using all = await LogNodes.start(2, { logs: { store: store === "Redis" ? redis.url : store } });
+    const old = await all.add("c", {}, await importRelease("35a97691")), log = all.clusters[0].log("orders");
+    const { offset } = await log.append("tea");
+    await until("the older node to have the log", () => old.cluster.log("orders").info());
+    await until("all to be connected", () => all.clusters.every(({ ready }) => ready));
+    const [refusal] = await Promise.all([failureOf(log.trim(offset)), log.append("milk")]);
+    expect([refusal.code, refusal.message]).toEqual(["unsupported", expect.stringContaining(": c.")]);
+    expect((await old.cluster.log("orders").info()).entries).toBe(2);
+    await old.cluster.shutdown();
+    const { cluster } = await all.add("c");
+    await until("the trim", async () => await failureOf(log.trim(offset)) === undefined, 20_000);
+    expect((await cluster.log("orders").info()).entries).toBe(1);
   },
   60_000,
 );

@@ -5,6 +5,7 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { expectSample, SAMPLE_OPTIONS } from "../../backup/sample.ts";
+import { append, read } from "../../log/store_suite.ts";
 import { emptyFolder, removeFolders } from "../../raft/storage/folders.ts";
 import { failureOf, numbers, record } from "../../support/log_nodes.ts";
 import { longTest } from "../../support/long_test.ts";
@@ -44,13 +45,19 @@ describe.skipIf(withoutBrokers)("a cluster that moves to Redis", () => {
   }, TEST_MS);
 
   test(
-    "takes along all that was written, erased and deleted during the copy, and goes on with open logs",
+    "takes along all that was written, erased, trimmed and deleted during the copy, and goes on with open logs",
     async () => {
       await using site = await Site.open(1);
       await site.fill(130);
       const { offset } = await site.any.channel("edited").publish("secret");
       await Promise.all(numbers(0, 1_200).map((text) => site.any.channel("long").publish(text)));
       for (const name of ["gone", "again", "closed"]) await site.any.log(name).append("old");
+      const trims = await Promise.all(["./early", "./late"].map(async (name) => {
+        const { offset } = await append(site.any.serving.logs.store, name, ["dropped"]);
+        await append(site.any.serving.logs.store, name, ["kept"]);
+        return { kind: "trim", offset };
+      }));
+      await site.any.serving.logs.store.write("./early", trims[0]);
       await site.any.channel("short:1").publish("old");
       await site.any.user("ann").publish("private");
       const contentOf = async (cluster) => ({
@@ -59,6 +66,10 @@ describe.skipIf(withoutBrokers)("a cluster that moves to Redis", () => {
           ["edited", "long", "short:1"].map((name) => cluster.channel(name).history({ last: 2_000 })),
         ),
         logs: await Promise.all((await cluster.logs()).map((name) => cluster.log(name).info())),
+        internal: await Promise.all(["./early", "./late"].map(async (name) => {
+          const { info, entries, isCompacted } = await read(cluster.serving.logs.store, name);
+          return [info, entries.map(({ offset }) => offset), isCompacted];
+        })),
       });
       const producer = { id: "job", epoch: 0, sequence: 0 };
       let writer, content;
@@ -72,6 +83,7 @@ describe.skipIf(withoutBrokers)("a cluster that moves to Redis", () => {
         await cluster.log("again").append("once", { producer });
         await cluster.log("closed").close();
         await cluster.log("later").stop();
+        await cluster.serving.logs.store.write("./late", trims[1]);
         await (writer = cluster.log("answer").writable().getWriter()).write("one");
         await until("the first word", async () => (await cluster.log("answer").info())?.entries === 1);
         content = await contentOf(cluster);
