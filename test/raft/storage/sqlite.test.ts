@@ -277,11 +277,11 @@ describe("a storage file", () => {
 
   test("a storage file is refused if it has a newer format", async () => {
     const { folder, file } = await filledFolder();
-    run(file, "PRAGMA user_version = 5");
+    run(file, "PRAGMA user_version = 6");
     await refused(
       folder,
       "invalid-option",
-      "it has format 5, but this version of Flotilla reads formats 1 to 4",
+      "it has format 6, but this version of Flotilla reads formats 1 to 5",
     );
   });
 
