@@ -20,7 +20,7 @@ export const ERA_FLOOR = "era-floor";
  * such command. It lacks the prefix `raft:`, so that even a new cluster admits older nodes until then.
  */
 export const UPKEEP = "upkeep";
-/** Knows the edit `trim`. Raft enables it with the first one, like `UPKEEP`. */
+/** Knows `trim`, and appends with both `mediaType` and `replacesSettings`. Raft enables it at first use, like `UPKEEP`. */
 export const TRIM = "trim";
 /** Reads the `state` of a member, and when the member was updated. */
 export const MEMBER_STATE = "member-state";

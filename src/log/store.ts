@@ -113,9 +113,12 @@ export interface Append {
   readonly entries: readonly Uint8Array[];
   /** If given, a missing log is created with these settings. */
   readonly settings?: LogSettings | undefined;
-  /** Whether `settings` also replace those of an existing log. */
+  /**
+   * Whether `settings` also replace those of an existing log. Together with `mediaType`, the embedded store ignores this
+   * while a node lacks the capability `TRIM`.
+   */
   readonly replacesSettings?: boolean | undefined;
-  /** Must equal `mediaTypeOf()` of the log's content type. */
+  /** Must equal `mediaTypeOf()` of the log's content type before this append. */
   readonly mediaType?: string | undefined;
   readonly producer?: ProducerMark | undefined;
   /**

@@ -249,6 +249,21 @@ export function storeSuite(title: string, open: OpenStores, prefix = "suite/"): 
         expect(await outcomeOf(name, { mediaType: "text/plain" })).toBe("done");
       });
 
+      test("compares the media type with the log's own before it replaces the settings", async () => {
+        const name = `./${newName()}`, usual = { replacesSettings: true, mediaType: "text/plain" };
+        for (const ttlMs of [undefined, undefined, 60_000, 60_000]) {
+          await append(b, name, ["old"], { ...usual, settings: { ...TEXT, ttlMs } });
+          expect((await infoOf(name))?.ttlMs).toBe(ttlMs);
+        }
+        const settings = { contentType: "x/y", retain: { entries: 1 } };
+        await append(a, name, ["last"], { settings, replacesSettings: true });
+        for (const store of [a, b]) {
+          expect((await append(store, name, ["late"], usual)).outcome).toBe("wrong-type");
+        }
+        expect([await stored(name), (await infoOf(name))?.contentType]).toEqual([["last"], "x/y"]);
+        await a.write(name, { kind: "delete" });
+      });
+
       test("refuses an order that does not sort after all earlier ones, by code points", async () => {
         const name = newName(), outcomes: string[] = [];
         for (const order of ["10", "2", "2", "11", undefined, "2", "B", "a", "Z", "a0", "é", "z"]) {

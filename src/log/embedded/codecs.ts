@@ -55,11 +55,24 @@ export type RestoreStep =
 /** Returns the capability without which a node does not know a change, if there is one. */
 export function capabilityFor({ change }: NamedChange): string | undefined {
   const { kind } = change;
+  if (kind === "trim" || replacesIfTyped(change)) return TRIM;
   if (kind === "append") return change.once === undefined ? undefined : UPKEEP;
-  if (kind === "trim") return TRIM;
   const isUpkeep = kind === "erase" || kind === "clear" || kind === "configure" || kind === "move" ||
     "token" in change || isBacklogWrite(change);
   return isUpkeep ? UPKEEP : undefined;
+}
+
+/** Nodes without `TRIM` would compare the `mediaType` with the new settings. Their releases never write such an append. */
+function replacesIfTyped(change: Change): boolean {
+  return change.kind === "append" && change.replacesSettings === true && change.mediaType !== undefined;
+}
+
+/** Lets an append do without `TRIM`, by leaving the log's settings as they are. */
+export function forOlderNodes({ name, change }: NamedChange): NamedChange {
+  return {
+    name,
+    change: replacesIfTyped(change) ? { ...change as Append, replacesSettings: false } : change,
+  };
 }
 
 export interface NamedChange {

@@ -9,7 +9,7 @@ import type { Annex, AnnexCommand, AnnexDraft, AnnexHost, AppliedLog, Shelf } fr
 import { BOARD, eventsName, isBacklogWrite } from "../backlogs.ts";
 import type { ListQuery, Query, Slice, Written } from "../store.ts";
 import { type Calls, LOGS_CAPABILITY } from "./calls.ts";
-import { BATCH, capabilityFor, type Capacity, type NamedChange } from "./codecs.ts";
+import { BATCH, capabilityFor, type Capacity, forOlderNodes, type NamedChange } from "./codecs.ts";
 import { Execution } from "./execute.ts";
 import { Fetch } from "./fetch.ts";
 import { ENTRY_BYTES, HEAD_BYTES, PRODUCER_BYTES } from "./head.ts";
@@ -146,6 +146,7 @@ export class LogCopy implements Annex {
             error: FlotillaError,
           ) => error.code === "unsupported" ? error : explained("write to a log")(error));
         if (isNeeded && refusal !== undefined) {
+          changes = changes.map(forOlderNodes);
           const others = [...await this.#propose(changes.filter((change) => !needsIt(change)))];
           return changes.map((change) =>
             needsIt(change) ? refusal : others.shift() as Written | FlotillaError
@@ -216,8 +217,9 @@ export class LogCopy implements Annex {
     }
     if (wasHeld && this.#table.hold === undefined) this.#context.changed(undefined);
     if (own !== undefined) own.results = results;
-    for (const { name, change } of batch.changes) {
-      if (change.kind === "trim") this.#hasNewFormat ||= this.#table.shelf?.raiseFormat(true) === true;
+    for (const each of batch.changes) {
+      const { name, change } = each;
+      if (capabilityFor(each) === TRIM) this.#hasNewFormat ||= this.#table.shelf?.raiseFormat(true) === true;
       if (!isBacklogWrite(change) || name === BOARD) this.#context.changed(name);
     }
     if (execution.recorder.hasRecorded) this.#context.changed(eventsName(0));

@@ -237,7 +237,7 @@ export class Execution {
       : old?.settings ?? append.settings;
     if (settings === undefined) return written("not-found");
     const known = append.producer && old?.producers?.get(append.producer.id);
-    const refusal = refusalOf(old, settings, append, known);
+    const refusal = refusalOf(old, old?.settings ?? settings, append, known);
     if (refusal !== undefined) return written(refusal, old, known);
     if (!this.#hasHeadRoom(old, append, known)) return { ...written("full", old), isCrowded: true };
     if (!this.#findRoom(old, settings, append)) return written("full", old);

@@ -13,7 +13,7 @@ import { Watchers } from "../watchers.ts";
 import { EmbeddedArchive } from "./archive.ts";
 import { BOARD_TOPIC, boardOf, CENSUS, EMPTY_BOARD, PENDING, viewsOf } from "./backlog_views.ts";
 import { Calls, type Topic } from "./calls.ts";
-import { capabilityFor, type Capacity, type NamedChange } from "./codecs.ts";
+import { capabilityFor, type Capacity, forOlderNodes, type NamedChange } from "./codecs.ts";
 import { LogCopy } from "./copy.ts";
 import { HEAD_BYTES } from "./head.ts";
 import {
@@ -239,11 +239,12 @@ export class EmbeddedLogStore implements LogStore {
         while (this.#copy?.writes.isIdle === false && this.#state !== "stopped") {
           await sleep(this.#context.clock, RETRY_MS);
         }
-        for (const capability of changes.map(capabilityFor)) {
+        const sent = host.capabilities.has(TRIM) ? changes : changes.map(forOlderNodes);
+        for (const capability of sent.map(capabilityFor)) {
           if (capability !== undefined) upgraded(host, WRITE.action, capability);
         }
         const topic = host.capabilities.has(UPKEEP) ? WRITE_ANY : WRITE;
-        return await this.#call(host, topic, changes).catch((cause: unknown) => {
+        return await this.#call(host, topic, sent).catch((cause: unknown) => {
           if (!hasCode(cause, "node-lost") && !hasCode(cause, "not-running")) throw cause;
           throw new FlotillaError("timeout", `${reasonOf(cause)}; the write may have taken effect`, {
             cause,

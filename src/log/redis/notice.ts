@@ -1,7 +1,7 @@
 /**
  * A _notice_ is the message that announces a change of a log. A plain one is a number as text: in how many milliseconds
- * the log's next deadline is due. A small append to a history gets a notice with its entries instead. Release 0.3 reads
- * that as "no number", so it wakes its readers and keeps its deadline, which an append can only put off.
+ * the log's next deadline is due. A small append to a history or an internal log gets a notice with its entries instead.
+ * Release 0.3 reads that as "no number", so it wakes its readers and keeps its deadline, which an append can only put off.
  */
 import { fromUtf8 } from "../../lib/bytes.ts";
 import { offsetOf } from "../../lib/offset.ts";
@@ -24,7 +24,7 @@ export const NOTICES: string = `
 -- Adds the entries of an append to the log's next notice, before they are stored. Returns false if it cannot have them.
 local function carry(log, step)
   local head = log.head
-  if log.name or log.isNews or log.isNew or isEraOver(head) or head.isStopRequested or
+  if isPublic(log) or log.isNews or log.isNew or isEraOver(head) or head.isStopRequested or
     step.closes or step.holdMs or #step.sizes == 0 then return false end
   local notice, at = log.notice or { '', head = head, start = idOf(head.era, head.count), bytes = 0 }, step.at
   notice.bytes = notice.bytes + step.bytes + ${LENGTH_BYTES} * #step.sizes

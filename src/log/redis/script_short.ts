@@ -63,10 +63,13 @@ local function open(index, eraFloor, json)
   if not head or head.generation ~= call.generation or head.era < eraFloor or head.expiry <= now or
     head.bytes > shareBytes or not packed:find(json, 1, true) then return end
   local keysAt = logsAt + 4 * index - 3
-  return {
+  local log = {
     key = KEYS[headsAt + index], entries = KEYS[keysAt], producers = KEYS[keysAt + 1], recency = KEYS[keysAt + 2],
     dropped = KEYS[keysAt + 3], head = head, json = json, notice = { '', start = idOf(head.era, head.count) },
   }
+  local name = nameOf(log)
+  if name:sub(1, 1) ~= '/' then log.name = name end
+  return log
 end
 
 local time = struct.pack('>I${TIME_BYTES}', now)

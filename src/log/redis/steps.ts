@@ -9,6 +9,7 @@ import {
   type Append,
   type Edit,
   isHistory,
+  isInternal,
   type ListQuery,
   type LogInfo,
   type LogSettings,
@@ -65,7 +66,7 @@ export interface Step<Result = unknown> {
   decode(answer: unknown, reply: Reply): Result;
 }
 
-/** An append of one entry to a history that has these settings already, which changes nothing else. */
+/** An append of one entry to a history or an internal log that has these settings already, which changes nothing else. */
 export type PlainAppend = Append & { readonly settings: LogSettings };
 
 /** A slice, and in how many milliseconds its log expires or fails without a write; -1 if never. */
@@ -121,7 +122,7 @@ export class WriteStep implements Step<Written> {
   constructor(name: string, write: Exclude<Write, BacklogWrite>) {
     this.name = name;
     this.isAppend = write.kind === "append";
-    this.plain = write.kind === "append" && isHistory(name) && isPlain(write) ? write : undefined;
+    this.plain = write.kind === "append" && isPlain(name, write) ? write : undefined;
     this.entries = "entries" in write ? write.entries : [];
     this.bytes = this.entries.reduce((sum, { length }) => sum + length, 0);
     this.#write = write;
@@ -137,10 +138,13 @@ export class WriteStep implements Step<Written> {
   }
 }
 
-function isPlain(append: Append): append is PlainAppend {
+function isPlain(name: string, append: Append): append is PlainAppend {
   const { entries, settings, mediaType, order, holdMs, close } = append;
-  return entries.length === 1 && settings !== undefined &&
-    (mediaType ?? order ?? holdMs ?? close) === undefined;
+  if (entries.length !== 1 || settings === undefined || (order ?? holdMs ?? close) !== undefined) {
+    return false;
+  }
+  if (isHistory(name)) return mediaType === undefined;
+  return isInternal(name) && (mediaType === undefined || mediaType === cachedFields(settings).mediaType);
 }
 
 /** Its result has the number of the copy that `wipeStep()` must complete, or 0: see script_edits.ts. */

@@ -1,7 +1,7 @@
 /**
- * A _tail_ holds the notices of a history until its feed reads them, which is usually in the same turn. Each entry is
- * given out once, like an answer of Redis that was on its way. Whoever comes later, or after a gap, reads from Redis.
- * Until the next notice, the tail also knows where the latest read has found the end.
+ * A _tail_ holds the notices of a history or an internal log until its one follower reads them, which is usually in the
+ * same turn. Each entry is given out once, like an answer of Redis that was on its way. Whoever comes later, or after a
+ * gap, reads from Redis. Until the next notice, the tail also knows where the latest read has found the end.
  */
 import { ZERO_OFFSET } from "../../lib/offset.ts";
 import type { LogInfo, Query, Slice, StoredEntry } from "../store.ts";
@@ -14,7 +14,7 @@ const OBJECT_BYTES = 256;
 /** What a notice does not say about its history. */
 export type Standing = Pick<
   DueSlice,
-  "noticeGeneration" | "generation" | "eraFloor" | "lostAt" | "isInDoubt" | "clockShiftMs"
+  "noticeGeneration" | "generation" | "eraFloor" | "lostAt" | "isIntact" | "isInDoubt" | "clockShiftMs"
 >;
 
 export class Tail {
@@ -76,7 +76,7 @@ export class Tail {
 }
 
 function sliceOf(
-  { generation, eraFloor = 0, lostAt, isInDoubt, clockShiftMs }: Standing,
+  { generation, eraFloor = 0, lostAt, isIntact, isInDoubt, clockShiftMs }: Standing,
   info: LogInfo | undefined,
   offset: string,
   entries: readonly StoredEntry[],
@@ -90,6 +90,7 @@ function sliceOf(
     generation,
     eraFloor,
     lostAt,
+    isIntact,
     isInDoubt,
     clockShiftMs,
   };

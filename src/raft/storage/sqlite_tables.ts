@@ -18,7 +18,7 @@ export const FORMAT = 2;
 export const SHELF_FORMAT = 3;
 /** The same tables, once the cluster has `UPKEEP` or marks. Their commands and fields only add to those of format 3. */
 export const UPKEEP_FORMAT = 4;
-/** The same tables, once a log was trimmed. That adds one command. */
+/** The same tables, once a command has needed the capability `TRIM`. */
 export const TRIM_FORMAT = 5;
 
 /** Only the file of a witness process has this table. */

@@ -1,12 +1,14 @@
-/** Histories whose entries reach the nodes in notices. */
+/** Histories and internal logs whose entries reach the nodes in notices. */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import type { LogStore } from "../../../src/log/store.ts";
+import type { LogStore, Slice } from "../../../src/log/store.ts";
 import { LogNodes, numbers, record } from "../../support/log_nodes.ts";
+import { eraOf } from "../../../src/lib/offset.ts";
 import { askRedis, type Redis, startRedis, withoutBrokers } from "../../support/redis.ts";
 import { startRedisAddress } from "../../support/redis_address.ts";
 import { until } from "../../support/until.ts";
 import { append, read, TEXT, textsOf } from "../store_suite.ts";
+import { startServer } from "./replicated.ts";
 import { openRedisStores } from "./stores.ts";
 
 const NAME = "/room";
@@ -23,6 +25,29 @@ async function watching(store: LogStore) {
     await until("the notice", () => told > before);
     return result;
   };
+}
+
+const DOCUMENT = "./documents/1";
+const EDIT = { settings: { ...TEXT, ttlMs: 600_000 }, replacesSettings: true, mediaType: "text/plain" };
+
+/** Follows the internal log from its beginning, and reads only when it is told of a change. */
+async function following(store: LogStore) {
+  const seen: { texts: string[]; slice?: Slice } = { texts: [] };
+  let offset: string | undefined, reads = Promise.resolve();
+  store.watch(DOCUMENT, () => {
+    reads = reads.then(async () => {
+      const slice = seen.slice = await read(store, DOCUMENT, {
+        offset,
+        isFresh: false,
+        isLive: true,
+        mayLag: true,
+      });
+      seen.texts.push(...textsOf(slice));
+      offset = slice.entries.at(-1)?.offset ?? offset;
+    }).catch(() => {});
+  });
+  await until("the first slice", () => seen.slice !== undefined);
+  return seen;
 }
 
 describe.skipIf(withoutBrokers)("notices in Redis", () => {
@@ -137,6 +162,61 @@ describe.skipIf(withoutBrokers)("notices in Redis", () => {
     const texts = textsOf(await follow(b, second.offset));
     expect([texts.length, texts.includes("secret")]).toEqual([2, false]);
   });
+
+  test("the follower of an internal log gets small appends without reads, and the same info as a reader", async () => {
+    await using stores = await openRedisStores(redis.url);
+    const { a, b } = stores, sent = ["first"];
+    await append(a, DOCUMENT, sent, EDIT);
+    const seen = await following(b);
+    const send = async (text: string, more = {}) => {
+      const written = await append(a, DOCUMENT, [text], { ...EDIT, ...more });
+      sent.push(text);
+      await until("the entry", () => seen.slice?.info?.lastOffset === written.offset);
+      return written;
+    };
+    await ask("CONFIG", "RESETSTAT");
+    for (const text of numbers(10, 50)) await send(text, text.endsWith("0") ? { order: text } : {});
+    const stats = String(await ask("INFO", "commandstats"));
+    const callsOf = (command: string) => Number(new RegExp(`_${command}:calls=(\\d+)`).exec(stats)?.[1] ?? 0);
+    expect(callsOf("xrange")).toBeLessThan(5);
+    // Only the short script calls MSET.
+    expect(callsOf("mset")).toBeGreaterThan(30);
+    expect((await append(a, DOCUMENT, ["late"], { ...EDIT, order: "40" })).outcome).toBe("out-of-order");
+    await a.write(DOCUMENT, { kind: "trim", offset: (await send("x".repeat(40_000))).offset });
+    await until("the trim", () => seen.slice?.info?.entries === 0);
+    await send("after");
+    const { info, generation, eraFloor, isIntact } = await read(a, DOCUMENT);
+    expect(seen.slice).toMatchObject({ info, generation, eraFloor, isIntact, isCompacted: false });
+    expect(seen.texts).toEqual(sent);
+  });
+
+  test("the short script neither lets an internal log's entries linger nor forgets its producers", async () => {
+    await using stores = await openRedisStores(redis.url, { clusterName: "internal" });
+    const settings = { ...EDIT.settings, retain: { entries: 2 } };
+    for (let sequence = 0; sequence < 10; sequence++) {
+      const producer = { id: "p", epoch: 0, sequence, checksum: 0 };
+      await append(stores.a, DOCUMENT, [`${sequence}`], { ...EDIT, settings, producer });
+    }
+    const [head = ""] = await ask("KEYS", "flotilla:internal:*:head:*") as string[];
+    expect(await ask("KEYS", "flotilla:internal:*:dropped:*")).toEqual([]);
+    expect(String(await ask("GET", head))).not.toContain("checkpoint1");
+    expect(textsOf(await read(stores.b, DOCUMENT))).toEqual(["8", "9"]);
+  });
+
+  test.each(["FLUSHALL", "a lossy restart"])("the follower of a quiet internal log sees %s", async (loss) => {
+    await using held = new AsyncDisposableStack();
+    const { url, server } = await startServer(held), { a, b } = held.use(await openRedisStores(url));
+    await append(a, DOCUMENT, ["kept"], EDIT);
+    await askRedis(url, "SAVE");
+    const seen = await following(b), { offset } = await append(a, DOCUMENT, ["lost"], EDIT);
+    await until("the entries", () => seen.texts.length === 2);
+    const { generation } = seen.slice as Slice;
+    await (loss === "FLUSHALL" ? askRedis(url, loss) : server.restart());
+    await until("the loss", () => seen.slice?.generation !== generation, 15_000);
+    const { info, isCompacted, eraFloor = 0 } = seen.slice as Slice;
+    expect([info?.entries, isCompacted, eraFloor > eraOf(offset)])
+      .toEqual(loss === "FLUSHALL" ? [undefined, true, false] : [1, true, true]);
+  }, 30_000);
 
   test("a copy of the history in another database does not reach this one's readers", async () => {
     await using own = await openRedisStores(redis.url, { clusterName: "twins" });

@@ -116,7 +116,7 @@ test.each([["0.3", "d91c66d4"], ["0.4", "35a97691"]])(
 );
 
 test.each(["embedded", "Redis"])(
-  "trim() changes nothing while a node of release 0.4 runs, and works after its upgrade: %s",
+  "beside a node of release 0.4, trim() changes nothing until its upgrade, and all copies refuse a wrong type: %s",
   async (store) => {
     await using redis = await startRedis();
     await using all = await LogNodes.start(2, { logs: { store: store === "Redis" ? redis.url : store } });
@@ -127,6 +127,15 @@ test.each(["embedded", "Redis"])(
     const [refusal] = await Promise.all([failureOf(log.trim(offset)), log.append("milk")]);
     expect([refusal.code, refusal.message]).toEqual(["unsupported", expect.stringContaining(": c.")]);
     expect((await old.cluster.log("orders").info()).entries).toBe(2);
+    const settings = { contentType: "x/y" }, edit = { replacesSettings: true, mediaType: "text/plain" };
+    const stores = all.clusters.map(({ serving }) => serving.logs.store);
+    await append(stores[0], "./documents/1", ["first"], edit);
+    await append(stores[0], "./documents/1", ["second"], edit);
+    await append(stores[0], "./documents/1", ["last"], { settings, replacesSettings: true });
+    expect((await append(stores[1], "./documents/1", ["late"], edit)).outcome).toBe("wrong-type");
+    for (const each of stores) {
+      expect(textsOf(await read(each, "./documents/1"))).toEqual(["first", "second", "last"]);
+    }
     await old.cluster.shutdown();
     const { cluster } = await all.add("c");
     await until("the trim", async () => await failureOf(log.trim(offset)) === undefined, 20_000);
