@@ -69,6 +69,8 @@ export function ClusterView(
     nodes: `${sum(({ status }) => Number(status === "up"))} of ${nodes.length}`,
     connections: count(sum(({ connections }) => connections)),
     subscriptions: count(sum(({ report }) => report?.subscriptions)),
+    ...nodes.some(({ report }) => report?.documents) &&
+      { "open documents": count(sum(({ report }) => report?.documents)) },
     "messages in / s": count(sum(({ rates }) => rates?.messagesIn)),
     "messages out / s": count(sum(({ rates }) => rates?.messagesOut)),
     "bytes out / s": bytesText(sum(({ rates }) => rates?.bytesOut)),

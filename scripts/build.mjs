@@ -30,6 +30,7 @@ const EXPORTED = {
   transports: "transports/mod",
   socket_io: "src/socket_io/mod",
   centrifuge: "src/centrifuge/mod",
+  hocuspocus: "src/hocuspocus/mod",
   vite: "src/vite/mod",
   testing: "src/testing",
 };
@@ -79,7 +80,9 @@ function compile() {
     rmSync(config);
   }
   cpSync(join(root, "src/lib/vendor"), join(dist, "src/lib/vendor"), { recursive: true });
-  for (const name of ["hono.js", "jose.js", "protobuf.js", "socket_io_adapter.js"]) {
+  for (
+    const name of ["hono.js", "jose.js", "protobuf.js", "socket_io_adapter.js", "y_awareness.js", "yjs.js"]
+  ) {
     const file = join(dist, "src/runtime/packages", name);
     writeFileSync(file, withStaticImport(readFileSync(file, "utf8")));
   }

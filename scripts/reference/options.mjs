@@ -58,6 +58,10 @@ const SECTIONS = [
   ["`client.listen`", ["ClientListenOptions"], {}],
   ["`jwt`", ["JwtOptions"], {}],
   ["`centrifuge`", ["CentrifugeOptions"], {}],
+  ["`documents`", ["DocumentsOptions"], {
+    documentBytesMax: constant("DOCUMENT_BYTES_DEFAULT"),
+    hookTimeoutMs: constant("HOOK_TIMEOUT_MS_DEFAULT"),
+  }],
   ["`webhook`", ["WebhookOptions"], { timeoutMs: constant("WEBHOOK_TIMEOUT_MS_DEFAULT") }],
   ["`backend`", ["BackendOptions"], {
     timeoutMs: constant("CALL_TIMEOUT_MS_DEFAULT"),

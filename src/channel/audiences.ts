@@ -33,6 +33,7 @@ const SUBSCRIPTION_COST = 6_000;
 
 export const channelAudience = (name: string): string => `c${name}`;
 export const userAudience = (userId: string): string => `u${userId}`;
+export const internalAudience = (name: string): string => `i${name}`;
 export const isChannel = (audience: string): boolean => audience.startsWith("c");
 
 export interface AudiencesContext {

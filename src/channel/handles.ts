@@ -11,7 +11,13 @@ import { dataOf } from "../log/entry.ts";
 import type { ProducerMark } from "../log/store.ts";
 import type { Published } from "../router/contract.ts";
 import type { Address, Publisher, Sender } from "../router/publisher.ts";
-import { type Audiences, channelAudience, type ChannelPresence, userAudience } from "./audiences.ts";
+import {
+  type Audiences,
+  channelAudience,
+  type ChannelPresence,
+  internalAudience,
+  userAudience,
+} from "./audiences.ts";
 import {
   type Channel,
   type ChannelPublishOptions,
@@ -66,6 +72,15 @@ interface Parts {
   presenceOf(name: string): ChannelPresence;
 }
 
+/** The nodes that take part in something of Flotilla's own. No client, option or consumer can name it. */
+export interface InternalAudience {
+  /** Resolves when the other nodes know that this one listens. Never rejects. */
+  readonly confirmed: Promise<void>;
+  /** Also reaches this node's listeners. */
+  publish(data: Uint8Array): Promise<unknown>;
+  readonly leave: Unsubscribe;
+}
+
 /** What the application does with a channel or a user, whichever nodes have their connections. */
 export class Handles {
   readonly #parts: Parts;
@@ -109,6 +124,15 @@ export class Handles {
       connections: () => this.#parts.memberLists.ofUser(userId),
       close: (code = 1000, reason = "") =>
         this.#parts.bans.ofUser(userId, { code, reason }).then(({ count }) => count),
+    };
+  }
+
+  internal(name: string, listener: MessageListener): InternalAudience {
+    const { audiences, messageListeners, publisher } = this.#parts, audience = internalAudience(name);
+    return {
+      leave: messageListeners.on(audience, listener),
+      confirmed: audiences.confirmed(audience),
+      publish: (data) => publisher.publish({ audience }, data, audiences),
     };
   }
 

@@ -13,6 +13,12 @@ const SENDING_MAX = 2_000;
 /** How many subjects may wait for a return at once. Further ones depart without a delay. */
 const WAITING_MAX = 400_000;
 
+/**
+ * No application can have a channel of this name. A place in it is Flotilla's own claim on the name in `userId`, which is
+ * `occupied` and `vacated` like a channel.
+ */
+export const INTERNAL_CHANNEL = ".";
+
 /** A connection of this node, in a channel or, without `channel`, as its user's. */
 export interface Place {
   readonly channel: string | undefined;
@@ -128,8 +134,9 @@ export class Claims {
 
   /** A channel comes before its member. */
   #subjectsOf({ channel, userId }: Place): Subject[] {
-    const all: EventFields[] = channel === undefined ? [] : [{ kind: KINDS.occupied, channel, text: "" }];
-    if (userId !== null) {
+    const isInternal = channel === INTERNAL_CHANNEL, text = isInternal ? userId as string : "";
+    const all: EventFields[] = channel === undefined ? [] : [{ kind: KINDS.occupied, channel, text }];
+    if (userId !== null && !isInternal) {
       all.push({
         kind: channel === undefined ? KINDS.online : KINDS.join,
         channel: channel ?? "",
@@ -140,7 +147,7 @@ export class Claims {
       const key = `${kind}${text}\0${name}`;
       let subject = this.#subjects.get(key);
       if (subject !== undefined) return subject;
-      const delayMs = this.#places.leaveDelayMs(channel);
+      const delayMs = isInternal ? 0 : this.#places.leaveDelayMs(channel);
       subject = {
         kind,
         channel: name,

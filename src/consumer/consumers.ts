@@ -3,7 +3,7 @@ import { FlotillaError, notRunning, shown } from "../lib/errors.ts";
 import { BOARD, QUIETLY } from "../log/backlogs.ts";
 import { type Addressing, encodeEntry } from "../log/entry.ts";
 import { type Filter, filterOf, KINDS, type Terms } from "../log/events.ts";
-import { Claims, type Place, type Places } from "./claims.ts";
+import { Claims, INTERNAL_CHANNEL, type Place, type Places } from "./claims.ts";
 import { allOf } from "./context.ts";
 import type { ConsumeOptions, Consumer, ConsumerHandler, ConsumerInfo } from "./contract.ts";
 import { type Card, CARD_VERSION, CONSUMER, FAILURE, LEASE, Notes, ORDER, STEWARD } from "./notes.ts";
@@ -57,6 +57,7 @@ export class Consumers {
   readonly #reports: Reports;
   /** By name. */
   readonly #own = new Map<string, OwnConsumer>();
+  readonly #internalPlaces = new Set<Place>();
   #steward: Steward | undefined;
   #claimsVersion = "";
   #reviewed = new Notes();
@@ -80,7 +81,10 @@ export class Consumers {
       changed: () => this.#review(),
       removed: () => this.#renewClaims(true),
     }, context.timeoutMs);
-    this.#claims = new Claims(context, this.#roster, context.places);
+    this.#claims = new Claims(context, this.#roster, {
+      ...context.places,
+      all: () => [context.places.all(), this.#internalPlaces].values().flatMap((places) => places),
+    });
   }
 
   /** Must be called when the store has started. */
@@ -123,6 +127,17 @@ export class Consumers {
     if (this.#state === "running") void own.register();
     this.#reviewReports();
     return { name, ready: own.ready, stop: () => this.#stopOwn(own) };
+  }
+
+  /** Claims a name in `INTERNAL_CHANNEL` until the result is called, once. */
+  claim(name: string): () => void {
+    const place: Place = { channel: INTERNAL_CHANNEL, userId: name }, { listeners } = this.#context;
+    this.#internalPlaces.add(place);
+    listeners.entered?.(place);
+    return () => {
+      this.#internalPlaces.delete(place);
+      listeners.left?.(place, true);
+    };
   }
 
   /** See `Cluster.consumers`. */

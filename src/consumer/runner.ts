@@ -7,6 +7,7 @@ import { eventsName, QUIETLY, type StoredEvent } from "../log/backlogs.ts";
 import { type Filter, filterOf, type Terms } from "../log/events.ts";
 import { type Batch, BATCH_EVENTS_MAX, batchesOf, type Page } from "./batches.ts";
 import { Bell } from "./bell.ts";
+import { INTERNAL_CHANNEL } from "./claims.ts";
 import { allOf, type Context } from "./context.ts";
 import type { ConsumerEvent, ConsumerHandler } from "./contract.ts";
 import type { Failure, Notes } from "./notes.ts";
@@ -97,7 +98,10 @@ export class Runner {
     this.#context = context;
     this.#task = task;
     this.#board = board;
-    this.#wants = filterOf(task.name, JSON.parse(task.terms) as Terms);
+    const terms = JSON.parse(task.terms) as Terms, wants = filterOf(task.name, terms);
+    // The store records these events for the pattern `*`, too.
+    this.#wants = (kind, channel) =>
+      wants(kind, channel) && (channel !== INTERNAL_CHANNEL || terms.channels.includes(channel));
     this.#bell = new Bell(context.clock);
     this.finished = this.#run();
   }

@@ -114,6 +114,7 @@ export interface Serving {
     | "membersForClient"
     | "membersForHttp"
     | "list"
+    | "handles"
     | "orders"
     | "bans"
     | "connectionChannelsMax"
@@ -160,7 +161,7 @@ export interface Serving {
     | "boundaries"
     | "roundTripMs"
   >;
-  readonly consumers: Pick<Consumers, "known" | "counts">;
+  readonly consumers: Pick<Consumers, "known" | "counts" | "claim">;
   readonly tally: Tally;
   /** See `ClusterLinks.traffic`. */
   traffic(): ReadonlyMap<string, number>;

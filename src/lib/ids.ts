@@ -37,7 +37,8 @@ export function checkConnectionIds(action: string, connectionIds: unknown): void
   );
 }
 
-function isName(value: unknown, bytesMax: number): value is string {
+/** Whether `value` is well-formed text of 1 to `bytesMax` bytes without control characters. */
+export function isName(value: unknown, bytesMax: number): value is string {
   if (typeof value !== "string" || value.length === 0 || value.length > bytesMax) return false;
   if (!value.isWellFormed() || CONTROL_CHARACTERS.test(value)) return false;
   // A UTF-16 code unit takes at most three bytes of UTF-8, so a short name always fits.

@@ -46,6 +46,8 @@ export class Tally {
   bytesIn = 0;
   opened = 0;
   subscriptions = 0;
+  /** The shared documents that are open. */
+  documents = 0;
   readonly closed: Map<string, number> = new Map();
   readonly recoveries: { recovered: number; gap: number } = { recovered: 0, gap: 0 };
   /** From a call to its outcome. */

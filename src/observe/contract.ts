@@ -14,6 +14,8 @@ export interface NodeReport extends Usage {
   readonly ready: boolean;
   readonly warnings: readonly string[];
   readonly subscriptions: number;
+  /** The shared documents that are open. Nodes of 0.4 do not report it. */
+  readonly documents?: number;
   readonly messagesIn: number;
   readonly messagesOut: number;
   readonly bytesOut: number;

@@ -69,6 +69,7 @@ export const METRICS: readonly Metric[] = [
   metric("client_messages_total{direction}", "WebSocket messages from and to this node's clients", ({ tally, stats }) => ({ in: tally.messagesIn, out: stats.messagesOut })),
   metric("client_bytes_total{direction}", "Their size; incoming text counts one byte for each character", ({ tally, stats }) => ({ in: tally.bytesIn, out: stats.bytesOut })),
   metric("subscriptions", "Subscriptions of this node's connections to channels", ({ tally }) => tally.subscriptions),
+  metric("documents", "Shared documents that are open on this node", ({ tally }) => tally.documents),
   metric("streams", "Streams that are open", ({ stats }) => stats.streams.streams),
   metric("recoveries_total{result}", "Returning clients that asked a history for what they had missed", ({ tally }) => tally.recoveries),
   metric("log_writes_total{result}", "Writes of this node to logs and histories", ({ cluster }) => cluster.serving.logs.writes),

@@ -187,6 +187,7 @@ export class Observer {
       ready: cluster.ready,
       warnings: cluster.warnings,
       subscriptions: tally.subscriptions,
+      documents: tally.documents,
       messagesIn: tally.messagesIn,
       messagesOut,
       bytesOut,

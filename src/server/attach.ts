@@ -126,7 +126,11 @@ export function attach(cluster: ServedCluster, server: HttpServer, options: Atta
   const earlyClose = earlyCloseOf(server);
   earlyClose.addCluster(cluster);
   const forUpgrades = [path, acceptor?.channelName ?? path, ...pathsOfProtocols(options)];
-  const forRequests = [...apiPath === false ? [] : [`${apiPath}/*`], ...pathsOfProtocols(options)];
+  const protocols = options.protocols?.filter(({ onlyUpgrades }) => onlyUpgrades !== true);
+  const forRequests = [
+    ...apiPath === false ? [] : [`${apiPath}/*`],
+    ...pathsOfProtocols({ ...options, protocols }),
+  ];
   const isOfSdk = ({ url = "", method }: IncomingMessage): boolean =>
     options.httpClients === true && (method === "POST" || method === "OPTIONS") && pathOf(url) === path;
   const forSockets = options.httpClients === true ? [path, ...pathsOfProtocols(options)] : [];

@@ -5,10 +5,14 @@ import type { ServerBindings } from "../sockets/contract.ts";
 
 export const EVENTS_PATH = "/events";
 
-/** What `centrifuge()` returns. Applications only pass it on. */
+/** What `centrifuge()` and `documents()` return. Applications only pass it on. */
 export interface ServedProtocol {
   /** The paths of its routes. One that ends with `/*` stands for all below it. */
   readonly paths: readonly string[];
+  /** Whether requests to these paths belong to the application, unless they are WebSocket handshakes. */
+  readonly onlyUpgrades?: boolean;
+  /** The longest message of its clients, in bytes, if that may be more than `limits.messageBytes`. */
+  readonly messageBytesMax?: number;
   /** `options` are as the application has given them. */
   routes(cluster: ServedCluster, options: ClientRouteOptions): HonoApp<ServerBindings>;
   /** Returns the identity as all routes take it, or null if its credentials are not meant for signing in. */

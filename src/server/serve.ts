@@ -3,7 +3,13 @@ import { FlotillaError, shown } from "../lib/errors.ts";
 import { isLoopback } from "../net/loopback.ts";
 import type { Listener } from "../sockets/contract.ts";
 import { checkOptions } from "../lib/option_rules.ts";
-import { HOSTNAME_DEFAULT, listen, SERVER_RULES, type ServerOptions } from "../sockets/listen.ts";
+import {
+  HOSTNAME_DEFAULT,
+  listen,
+  listenForMessagesOf,
+  SERVER_RULES,
+  type ServerOptions,
+} from "../sockets/listen.ts";
 import { resolveLimits } from "../sockets/limits.ts";
 import { refuseStrangers } from "./nodes.ts";
 import { flotillaRoutes, nodeRoutes, publicRoutes, ROUTE_RULES, withAllRoutes } from "./routes.ts";
@@ -50,7 +56,8 @@ export async function serve(cluster: ServedCluster, options: ServeOptions): Prom
   const common = { hostname, clock, logger, heartbeatTimeoutMs, limits, trustProxy };
   const routesOfPort = clusterPort === undefined ? flotillaRoutes : publicRoutes;
   const refuse = refuseStrangers(cluster);
-  const listener = await listen({
+  const bytesMax = Math.max(0, ...(routes.protocols ?? []).map(({ messageBytesMax = 0 }) => messageBytesMax));
+  const listener = await listenForMessagesOf(bytesMax, {
     ...common,
     port,
     tls,

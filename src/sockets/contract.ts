@@ -69,6 +69,8 @@ export interface UpgradeOptions {
    * limit of the listener applies, too.
    */
   readonly messageBytesMax: number;
+  /** Lifts the limit of the listener. On Bun, `maxPayloadLength` still applies. */
+  readonly mayExceedListener?: boolean | undefined;
   /** The subprotocol to answer with. It must be one that the client offers. */
   readonly protocol?: string | undefined;
   /**

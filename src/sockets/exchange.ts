@@ -77,7 +77,8 @@ export async function exchange(
     upgrade(open, options) {
       const refusal = options.isNode === true ? undefined : context.refusal();
       if (refusal !== undefined) return refusal;
-      const messageBytesMax = Math.min(options.messageBytesMax, settings.messageBytesMax);
+      const ofListener = options.mayExceedListener === true ? Infinity : settings.messageBytesMax;
+      const messageBytesMax = Math.min(options.messageBytesMax, ofListener);
       wanted = { ...options, open, messageBytesMax, visit };
       return new Response(null, { status: 200, headers: { [MARK]: "1" } });
     },

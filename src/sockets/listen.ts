@@ -48,8 +48,14 @@ const PROXIES_MAX = 16;
  * @throws FlotillaError `invalid-option` for a wrong option, or if the server cannot listen on the address;
  * `unsupported` where the runtime cannot listen.
  */
-export async function listen(options: ListenOptions): Promise<Listener> {
-  const settings = resolve(options);
+export function listen(options: ListenOptions): Promise<Listener> {
+  return listenForMessagesOf(0, options);
+}
+
+/** Like `listen()`, for routes whose messages may have `bytesMax` bytes. Bun has one limit for all sockets of a port. */
+export async function listenForMessagesOf(bytesMax: number, options: ListenOptions): Promise<Listener> {
+  const resolved = resolve(options);
+  const settings = { ...resolved, messageBytesMax: Math.max(resolved.messageBytesMax, bytesMax) };
   const { hostname } = settings;
   if (!isServerRuntime()) {
     throw new FlotillaError(

@@ -302,6 +302,12 @@ const ROOMS: readonly Room[] = [
     because: "serves the clients of another protocol through the gateway",
   },
   {
+    room: "hocuspocus",
+    may: ["lib", "protocol", "connection", "consumer", "log", "sockets", "server"],
+    types: ["gateway"],
+    because: "joins the documents of an application's Hocuspocus through logs",
+  },
+  {
     room: "events",
     may: ["lib", "client"],
     types: ["protocol", "cluster contract", "gateway"],
@@ -363,6 +369,8 @@ const DOORS: readonly { readonly file: string; readonly packages: readonly strin
   { file: "src/net/redis/redis.ts", packages: ["redis"] },
   { file: "src/runtime/packages/socket_io_adapter.ts", packages: ["socket.io-adapter"] },
   { file: "src/runtime/packages/upstash.ts", packages: ["@upstash/redis"] },
+  { file: "src/runtime/packages/y_awareness.ts", packages: ["y-protocols"] },
+  { file: "src/runtime/packages/yjs.ts", packages: ["yjs", "@hocuspocus/server"] },
 ];
 
 /**

@@ -1,0 +1,1 @@
+export * from "../src/hocuspocus/mod.ts";

@@ -1,0 +1,198 @@
+import { hex } from "../lib/bytes.ts";
+import { sleep } from "../lib/clock.ts";
+import { FlotillaError, hasCode, reasonOf, shown } from "../lib/errors.ts";
+import { isName } from "../lib/ids.ts";
+import { offsetOfAppend } from "../log/refusals.ts";
+import {
+  type Connection,
+  type Document,
+  type HookName,
+  type HookPayloadByName,
+  Y,
+} from "../runtime/packages/yjs.ts";
+import { type Context, refusal } from "./context.ts";
+import { Copy } from "./copy.ts";
+import { underLease } from "./lease.ts";
+import { CONTENT_TYPE, KINDS, piecesOf, PREFIX } from "./records.ts";
+import { relay } from "./relay.ts";
+import { Saves } from "./saves.ts";
+
+export const NAME_BYTES_MAX = 480;
+/** How long the store remembers that a document was erased, for nodes that are cut off, in ms: a day. */
+export const ERASED_MS = 86_400_000;
+const IDLE_CHECK_MS = 20;
+const SYNC_STEP_1 = 0, SYNC_STEP_2 = 1;
+
+type Payloads = HookPayloadByName<unknown>;
+type RunHooks = () => Promise<unknown>;
+
+/** What Hocuspocus gets in place of a socket. */
+export interface Watcher {
+  connected(connection: Connection, copy: Copy | undefined): void;
+  /** The client has sent all that the document lacked. */
+  answered(connection: Connection): void;
+}
+
+/**
+ * Gives each document of a Hocuspocus a `Copy`. It wraps the method that runs the hooks, because an extension would not
+ * hear that a later hook has failed, and could not release a lease then.
+ */
+export class Copies {
+  readonly watchers: WeakMap<object, Watcher> = new WeakMap();
+  readonly #context: Context;
+  readonly #saves: Saves;
+  readonly #copies = new Map<Document, Copy>();
+  readonly #relays = new WeakMap<Document, (payload: string) => void>();
+
+  constructor(context: Context) {
+    const { hocuspocus, cluster } = context;
+    const hooks = hocuspocus.hooks.bind(hocuspocus), open = hocuspocus.openDirectConnection.bind(hocuspocus);
+    this.#context = context;
+    this.#saves = new Saves(context);
+    hocuspocus.hooks = (name, payload, callback) => {
+      const run: RunHooks = () => hooks(name, payload, callback);
+      return this.#around[name]?.(payload, run) ?? run();
+    };
+    hocuspocus.openDirectConnection = async (name, given) => {
+      const loaded = hocuspocus.documents.get(name);
+      // A server expects to read what another one has written. If the copy ends by that, a new one is loaded.
+      await this.#copies.get(loaded as Document)?.catchUp().catch((thrown: unknown) => {
+        if (!hasCode(thrown, "closed")) throw thrown;
+      });
+      return await open(name, given);
+    };
+    cluster.serving.beforeStop(() => this.#flush());
+  }
+
+  readonly #around: {
+    readonly [Name in HookName]?: (payload: Payloads[Name], run: RunHooks) => Promise<unknown>;
+  } = {
+    onLoadDocument: ({ document }, run) => this.#load(document, run),
+    // Hocuspocus would neither use nor destroy the document.
+    afterLoadDocument: ({ document }, run) =>
+      run().catch((thrown) => (document.destroy(), Promise.reject(thrown))),
+    connected: ({ connection }, run) => {
+      this.watchers.get(connection.webSocket)?.connected(connection, this.#copies.get(connection.document));
+      return run();
+    },
+    beforeSync: async ({ document, connection, type, payload }, run) => {
+      await run();
+      if (type !== SYNC_STEP_1 && !connection.readOnly) this.#copies.get(document)?.admit(payload);
+      if (type === SYNC_STEP_2) this.watchers.get(connection.webSocket)?.answered(connection);
+    },
+    onStoreDocument: ({ document, lastContext }, run) => this.#save(document, lastContext, run),
+    afterStoreDocument: async ({ document }, run) => this.#copies.has(document) ? await run() : undefined,
+    beforeUnloadDocument: async ({ document }, run) => {
+      await run();
+      await this.#copies.get(document)?.writer.kept;
+      // Hocuspocus unloads by name, and the name may belong to a newer document.
+      if (this.#context.hocuspocus.documents.get(document.name) !== document) throw new Error();
+    },
+    beforeBroadcastStateless: (
+      { document, payload },
+      run,
+    ) => (this.#relays.get(document)?.(payload), logged(run)),
+    onChange: (_, run) => logged(run),
+    onAwarenessUpdate: (_, run) => logged(run),
+    onStateless: (_, run) => logged(run),
+    onDisconnect: (_, run) => logged(run),
+    afterUnloadDocument: (_, run) => logged(run),
+  };
+
+  async #load(document: Document, run: RunHooks): Promise<void> {
+    const { consumers, tally } = this.#context.cluster.serving, { name } = document;
+    checkName(name);
+    if (!(document as unknown instanceof Y.Doc)) {
+      const why =
+        "Hocuspocus and Flotilla have two copies of yjs; install one, and load both by import or both by require";
+      throw this.#explained(new FlotillaError("unsupported", `cannot load a document: ${why}`), name);
+    }
+    const copy = new Copy(this.#context, document);
+    let isOfApplication = false;
+    await copy.load(() => run().catch((thrown) => (isOfApplication = true, Promise.reject(thrown))))
+      .catch((thrown: unknown) => Promise.reject(isOfApplication ? thrown : this.#explained(thrown, name)));
+    copy.signal.throwIfAborted();
+    const release = consumers.claim(name);
+    this.#copies.set(document, copy);
+    this.#relays.set(document, relay(this.#context, copy));
+    tally.documents++;
+    copy.signal.addEventListener("abort", () => {
+      if (copy.fate === "document-erased") this.#saves.done(name);
+      this.#copies.delete(document);
+      tally.documents--;
+      release();
+    });
+  }
+
+  /** Logs why a document cannot be loaded. Its clients only learn that they should come back. */
+  #explained(thrown: unknown, name: string): unknown {
+    const { logger } = this.#context.cluster.serving;
+    logger.warn("cannot load a document", { document: shown(name), reason: reasonOf(thrown) });
+    return thrown instanceof FlotillaError ? refusal("try-again-later", thrown.code, thrown.message) : thrown;
+  }
+
+  async #save(document: Document, lastContext: unknown, run: RunHooks): Promise<void> {
+    const copy = this.#copies.get(document), { name } = document;
+    let running: Promise<unknown> | undefined, skip: unknown;
+    const repeat = (): void =>
+      void (copy?.fate === "document-erased" || this.#saves.repeat(name, lastContext));
+    // With this error, a hook says that it has stored the document, and that no other needs to.
+    const runHooks: RunHooks = () =>
+      running = run().catch((thrown) =>
+        thrown?.name === "SkipFurtherHooksError" ? skip = thrown : Promise.reject(thrown)
+      );
+    try {
+      if (await copy?.save(runHooks) === false) repeat();
+      else if (copy !== undefined) this.#saves.done(name);
+    } catch (thrown) {
+      if (copy?.signal.aborted === true) return;
+      repeat();
+      // A hook that has taken too long may still write, and overwrite a later save.
+      running?.then(repeat, () => {});
+      throw thrown;
+    }
+    if (skip !== undefined) throw skip;
+  }
+
+  /** See `Documents.erase`. */
+  async erase(name: string): Promise<void> {
+    checkName(name);
+    const { logs: { store }, random } = this.#context.cluster.serving;
+    const contentType = `${CONTENT_TYPE}.${hex(random.bytes(8))}`;
+    await underLease(this.#context, name, async () => {
+      const written = await store.write(PREFIX + name, {
+        kind: "append",
+        entries: piecesOf(KINDS.erased, 0, new Uint8Array(), Infinity),
+        settings: { contentType, ttlMs: ERASED_MS, retain: { entries: 1 } },
+        replacesSettings: true,
+      });
+      offsetOfAppend(written, `erase the document ${shown(name)}`);
+    });
+    this.#saves.done(name);
+    this.#copies.get(this.#context.hocuspocus.documents.get(name) as Document)?.end("document-erased");
+  }
+
+  /** Saves what the clients have left behind. The shutdown waits for that until its deadline. */
+  async #flush(): Promise<void> {
+    const { hocuspocus, cluster: { serving: { clock, hasStopped } } } = this.#context;
+    const isSaving = ({ document, name }: Copy): boolean =>
+      document.saveMutex.isLocked() || hocuspocus.debouncer.isDebounced(`onStoreDocument-${name}`);
+    do {
+      hocuspocus.flushPendingStores();
+      await Promise.allSettled(Array.from(this.#copies.values(), ({ writer }) => writer.kept));
+      await sleep(clock, IDLE_CHECK_MS);
+    } while (!hasStopped() && this.#copies.values().some(isSaving));
+    for (const copy of this.#copies.values()) copy.end("try-again-later");
+  }
+}
+
+/** Hocuspocus logs the error of such a hook, and then leaves a rejection unhandled, which would end the process. */
+function logged(run: RunHooks): Promise<unknown> {
+  return run().catch(() => {});
+}
+
+function checkName(name: string): void {
+  if (isName(name, NAME_BYTES_MAX)) return;
+  const rule = `its name must be 1 to ${NAME_BYTES_MAX} bytes of text without control characters`;
+  throw refusal("invalid-name", "invalid-option", `cannot use the document ${shown(name)}: ${rule}`);
+}

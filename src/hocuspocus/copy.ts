@@ -1,0 +1,251 @@
+import { sleep } from "../lib/clock.ts";
+import { hasCode, reasonOf, shown } from "../lib/errors.ts";
+import { Changes } from "../log/changes.ts";
+import { patiently, RETRY_MS } from "../log/reading.ts";
+import { type Doc, type Document, Y } from "../runtime/packages/yjs.ts";
+import { type Context, type Reason, refusal, within } from "./context.ts";
+import { underLease } from "./lease.ts";
+import { Reader } from "./reader.ts";
+import { bodyOf, CONTENT_TYPE, KINDS, type LogRecord, PREFIX, savedUpTo, updatesIn } from "./records.ts";
+import { Writer } from "./writer.ts";
+
+/** A log may have twice the size of its document and this many bytes, before a save takes a snapshot. */
+export const SLACK_BYTES = 65_536;
+/** How long a save waits for each of its appends, in ms. The database must also be reached while the store is full. */
+const APPEND_MS = 5_000;
+/** After this much silence, in ms, a copy makes sure that it has missed nothing. */
+const SILENCE_MS = 15_000;
+/** Measuring a document means encoding it, so clients can cause that only once in this many ms. */
+const MEASURE_MS = 1_000;
+
+/** The origin of what other nodes have sent. By its `source`, Hocuspocus knows not to store it. */
+export const REMOTE = { source: "redis" } as const;
+
+/** Joins one `Document` of Hocuspocus to its log: see README.md. It ends when the document is destroyed. */
+export class Copy {
+  readonly name: string;
+  readonly document: Document;
+  readonly writer: Writer;
+  readonly signal: AbortSignal;
+  /** Set if the copy has ended before Hocuspocus has unloaded it. */
+  fate: Reason | undefined;
+  readonly #context: Context;
+  readonly #changes: Changes;
+  #reader: Reader;
+  #reading: Promise<unknown> = Promise.resolve();
+  #ownOffset: string | undefined;
+  /** The size of the document when it was measured, plus all updates since. */
+  #bytes = 0;
+  #measuredAt = -Infinity;
+
+  constructor(context: Context, document: Document) {
+    const { logs, clock } = context.cluster.serving, ending = new AbortController();
+    this.#context = context;
+    this.document = document;
+    this.name = document.name;
+    this.signal = ending.signal;
+    this.writer = new Writer(context, this);
+    this.#changes = new Changes(logs.store, PREFIX + this.name, clock);
+    this.#reader = this.#newReader();
+    document.on("destroy", () => {
+      this.#changes.end();
+      const why = this.fate === "document-erased" ? "it was erased" : "this node has closed it";
+      ending.abort(refusal(this.fate ?? "try-again-later", "closed", `cannot use ${this.#title}: ${why}`));
+    });
+  }
+
+  get #title(): string {
+    return `the document ${shown(this.name)}`;
+  }
+
+  #newReader(): Reader {
+    return new Reader(this.#context.cluster.serving.logs.store, PREFIX + this.name);
+  }
+
+  // --- Loading and saving ---
+
+  /** Applies the log, runs the application's `onLoadDocument`, and appends what that has added. */
+  async load(runHooks: () => Promise<unknown>): Promise<void> {
+    const { cluster: { serving: { clock } }, hookTimeoutMs } = this.#context, { document, writer } = this;
+    const read = (): Promise<unknown> => patiently(clock, () => this.catchUp());
+    const complete = async (): Promise<void> => {
+      const added: Uint8Array[] = [], isEmpty = this.#isEmpty, { offset = "" } = this.#reader;
+      const collect = (update: Uint8Array): void => void added.push(update);
+      document.on("update", collect);
+      await within(clock, hookTimeoutMs, `run onLoadDocument for ${this.#title}`, runHooks());
+      document.off("update", collect);
+      document.on("update", (update, origin) => void (origin === REMOTE || writer.add(update)));
+      for (const update of added) this.#bytes += update.length;
+      if (added.length === 0) return;
+      // A node that was frozen has lost its lease. The order keeps it from adding a second template.
+      const appended = writer.append(KINDS.updates, bodyOf(added), isEmpty ? `0${offset}` : undefined);
+      const end = await within(clock, hookTimeoutMs, `keep ${this.#title}`, appended);
+      if (end === undefined) added.forEach((update) => writer.add(update));
+      // Hocuspocus does not store what it has loaded, and so a visit without an edit causes no save.
+      else if (isEmpty) void writer.append(KINDS.saved, savedUpTo(end));
+    };
+    await read();
+    await (this.#isEmpty ? underLease(this.#context, this.name, () => read().then(complete)) : complete());
+    void this.#follow();
+  }
+
+  get #isEmpty(): boolean {
+    const { clients, pendingStructs } = this.document.store;
+    return clients.size === 0 && pendingStructs === null;
+  }
+
+  /**
+   * Runs the application's `onStoreDocument` with all that the log has. Resolves with false if it may have overwritten
+   * the later save of another node.
+   */
+  async save(runHooks: () => Promise<unknown>): Promise<boolean> {
+    const { cluster: { serving: { clock, logger } }, hookTimeoutMs } = this.#context;
+    const awhile = (work: Promise<unknown>): Promise<unknown> =>
+      within(clock, APPEND_MS, "append", work).catch((thrown: unknown) => {
+        logger.debug("a save goes on without an append", {
+          document: shown(this.name),
+          reason: reasonOf(thrown),
+        });
+      });
+    await awhile(this.writer.kept);
+    return await underLease(this.#context, this.name, async () => {
+      await this.catchUp();
+      await awhile(this.#compact());
+      const reader = this.#reader, { offset } = reader;
+      await within(clock, hookTimeoutMs, `run onStoreDocument for ${this.#title}`, runHooks());
+      if (offset === undefined || reader.offset !== offset) return;
+      await awhile(this.writer.append(KINDS.saved, savedUpTo(offset)));
+    });
+  }
+
+  async #compact(): Promise<void> {
+    const { info, offset, assembler } = this.#reader, covered = assembler.unfinishedAfter ?? offset;
+    if (info === undefined || covered === undefined || info.bytes <= SLACK_BYTES) return;
+    const state = this.#measure(), { store } = this.#context.cluster.serving.logs;
+    if (info.bytes <= 2 * state.length + SLACK_BYTES) return;
+    // Without the means to trim, a snapshot would only make the log longer. This trims nothing.
+    await store.write(PREFIX + this.name, { kind: "trim", offset: info.firstOffset });
+    if (await this.writer.append(KINDS.snapshot, bodyOf([state])) === undefined) return;
+    await store.write(PREFIX + this.name, { kind: "trim", offset: covered });
+    await this.catchUp();
+  }
+
+  // --- Updates of clients ---
+
+  /** Throws unless a client's update may be applied. Yjs would apply a part of a malformed one, and report no error. */
+  admit(update: Uint8Array): void {
+    const { cluster: { serving: { clock } }, documentBytesMax } = this.#context, { document } = this;
+    this.signal.throwIfAborted();
+    try {
+      Y.decodeUpdate(update);
+    } catch (thrown) {
+      throw refusal("malformed-update", "malformed", `cannot edit ${this.#title}: ${reasonOf(thrown)}`);
+    }
+    let bytes = update.length;
+    if (this.#bytes + bytes > documentBytesMax) {
+      const news = Y.diffUpdate(update, Y.encodeStateVector(document));
+      // A full document can still be opened, and made shorter.
+      if (Y.decodeUpdate(news).structs.length === 0) return;
+      if (clock.now() >= this.#measuredAt + MEASURE_MS) this.#measure();
+      bytes = news.length;
+    }
+    if (this.#bytes + bytes > documentBytesMax) {
+      const why = `it would have ${this.#bytes + bytes} bytes, and documentBytesMax is ${documentBytesMax}`;
+      throw refusal("document-too-large", "too-large", `cannot edit ${this.#title}: ${why}`);
+    }
+    this.#bytes += bytes;
+  }
+
+  #measure(): Uint8Array {
+    const state = Y.encodeStateAsUpdate(this.document);
+    [this.#bytes, this.#measuredAt] = [state.length, this.#context.cluster.serving.clock.now()];
+    return state;
+  }
+
+  // --- Following the log ---
+
+  /** See `Author.catchUp`. */
+  catchUp(isFresh: boolean = true): Promise<string | undefined> {
+    const read = this.#reading.then(async () => {
+      this.signal.throwIfAborted();
+      if (!await this.#reader.read(isFresh, this.#take)) await this.#reread();
+      if (!this.#isOwnLog(this.#reader)) throw this.signal.reason;
+      return this.#ownOffset;
+    });
+    this.#reading = read.catch(() => {});
+    return read;
+  }
+
+  readonly #take = (records: readonly LogRecord[]): void => {
+    if (!this.#isOwnLog(this.#reader)) return;
+    const updates: Uint8Array[] = [], { pendingStructs, pendingDs } = this.document.store;
+    for (const record of records) {
+      if (record.writer === this.writer.id) this.#ownOffset = record.offset;
+      else for (const update of updatesIn(record)) updates.push(update);
+    }
+    // Yjs holds a client's update back until it has what that builds on, and then emits both as one.
+    this.#apply(updates, pendingStructs === null && pendingDs === null ? REMOTE : { source: "local" });
+  };
+
+  #apply(updates: readonly Uint8Array[], origin: object, doc: Doc = this.document): void {
+    if (updates.length === 0) return;
+    if (doc === this.document) { for (const update of updates) this.#bytes += update.length; }
+    Y.transact(doc, () => updates.forEach((update) => Y.applyUpdate(doc, update, origin)), origin, false);
+  }
+
+  /** Reads the log again from its start, and appends what it lacks. */
+  async #reread(): Promise<void> {
+    const { document } = this, stored = new Y.Doc(), reader = this.#newReader();
+    const take = (records: readonly LogRecord[]): void =>
+      this.#apply(records.flatMap(updatesIn), REMOTE, stored);
+    if (!await reader.read(true, take)) return await this.#reread();
+    if (!this.#isOwnLog(reader)) return;
+    this.#apply([Y.encodeStateAsUpdate(stored, Y.encodeStateVector(document))], REMOTE);
+    const lacking = Y.encodeStateAsUpdate(document, Y.encodeStateVector(stored));
+    if (!Y.snapshotContainsUpdate(Y.snapshot(stored), lacking)) this.writer.add(lacking);
+    this.#reader = reader;
+    stored.destroy();
+  }
+
+  /** Ends the copy if its document was erased. */
+  #isOwnLog({ info }: Reader): boolean {
+    const own = this.writer.contentType ??= info?.contentType ?? CONTENT_TYPE;
+    if (info !== undefined && info.contentType !== own) {
+      this.end(info.contentType === CONTENT_TYPE ? "try-again-later" : "document-erased");
+    }
+    return !this.signal.aborted;
+  }
+
+  async #follow(): Promise<void> {
+    const { cluster: { serving: { clock, logger, logs } }, keepMs = Infinity } = this.#context,
+      { signal } = this;
+    const silenceMs = Math.min(SILENCE_MS, keepMs / 4);
+    for (let touchedAt = -Infinity, hasFailed = false; !signal.aborted;) {
+      if (keepMs < Infinity && clock.now() >= touchedAt + keepMs / 4) {
+        touchedAt = clock.now();
+        logs.store.write(PREFIX + this.name, { kind: "touch" }).catch(() => touchedAt = -Infinity);
+      }
+      try {
+        await this.catchUp(hasFailed || !await this.#changes.next(signal, silenceMs));
+        hasFailed = false;
+      } catch (thrown) {
+        if (signal.aborted || hasCode(thrown, "not-running")) return this.end("try-again-later");
+        if (!hasFailed) {
+          logger.debug("cannot follow a document", { document: shown(this.name), reason: reasonOf(thrown) });
+        }
+        hasFailed = true;
+        await sleep(clock, RETRY_MS);
+      }
+    }
+  }
+
+  /** Closes the document for its clients, and makes Hocuspocus forget it without a save. */
+  end(reason: Reason): void {
+    if (this.signal.aborted) return;
+    const { document, name } = this, { documents } = this.#context.hocuspocus;
+    this.fate = reason;
+    for (const connection of document.getConnections()) connection.close({ code: 1000, reason });
+    if (documents.get(name) === document) documents.delete(name);
+    document.destroy();
+  }
+}

@@ -1,0 +1,92 @@
+/**
+ * Runs an application's Hocuspocus on several nodes, so that shared documents keep what they show as saved: see
+ * docs/documents.md.
+ *
+ * @example
+ * ```ts
+ * import { Hocuspocus } from "@hocuspocus/server";
+ * import { documents } from "flotilla/hocuspocus";
+ *
+ * await serve(cluster, { port: 8080, protocols: [documents(cluster, new Hocuspocus())] });
+ * ```
+ * @module
+ */
+import type { ServedCluster } from "../gateway/serving.ts";
+import { FlotillaError, shown } from "../lib/errors.ts";
+import { TIMER_MS_MAX } from "../lib/limits.ts";
+import { checkOptions, having, whole } from "../lib/option_rules.ts";
+import type { Hocuspocus } from "../runtime/packages/yjs.ts";
+import type { ServedProtocol } from "../server/protocols.ts";
+import { PLAIN_PATH } from "../server/routes.ts";
+import { Copies } from "./copies.ts";
+import { ADDRESS_BYTES_MAX } from "./frames.ts";
+import { routesOf } from "./routes.ts";
+
+const MIB = 1_048_576;
+const DOCUMENT_BYTES_DEFAULT = 16 * MIB;
+/** No runtime's socket takes more than 64 MiB. */
+const DOCUMENT_BYTES_LIMIT = 63 * MIB;
+const HOOK_TIMEOUT_MS_DEFAULT = 30_000;
+
+/** The options of `documents()`. Use the same values on all nodes. */
+export interface DocumentsOptions {
+  /** Where Hocuspocus's providers connect. Those of y-websocket add the document's name. Default `/collab`. */
+  readonly path?: string | undefined;
+  /**
+   * Deletes the log of a document that nobody has had open for this many milliseconds. Set it only if `onStoreDocument`
+   * keeps the documents. At least 1,000. Default: logs stay.
+   */
+  readonly keepMs?: number | undefined;
+  /** The size up to which clients may fill a document, in bytes. At most 63 MiB; default 16 MiB. */
+  readonly documentBytesMax?: number | undefined;
+  /** A call of `onLoadDocument` or `onStoreDocument` that takes longer than this many milliseconds counts as failed. Default 30,000. */
+  readonly hookTimeoutMs?: number | undefined;
+}
+
+/** The shared documents of a cluster. Pass this object in the option `protocols`. */
+export interface Documents extends ServedProtocol {
+  /**
+   * Closes a document on all nodes, and deletes its content from the store. No save of it begins after this has
+   * resolved. Rejects with `invalid-option`, or with the errors of a log.
+   */
+  erase(name: string): Promise<void>;
+}
+
+/**
+ * Joins a Hocuspocus 4 to those of the other nodes. Call it once for each node, before any document is opened. The hooks of
+ * `hocuspocus` decide on rights; `authenticate` and `authorize` are not called for its clients.
+ *
+ * @throws FlotillaError `invalid-option`, or `conflict` if the node has documents already
+ */
+export function documents(
+  cluster: ServedCluster,
+  hocuspocus: Hocuspocus,
+  options: DocumentsOptions = {},
+): Documents {
+  checkOptions<DocumentsOptions>(options, {
+    path: [
+      (value) => typeof value === "string" && PLAIN_PATH.test(value),
+      'a path like "/collab", without a slash at the end',
+    ],
+    keepMs: [whole(1_000, Number.MAX_SAFE_INTEGER), "whole milliseconds from 1000"],
+    documentBytesMax: [whole(1, DOCUMENT_BYTES_LIMIT), `bytes from 1 to ${DOCUMENT_BYTES_LIMIT}`],
+    hookTimeoutMs: [whole(1, TIMER_MS_MAX), "whole milliseconds above 0"],
+  });
+  if (!having("handleConnection", "flushPendingStores")(hocuspocus) || hocuspocus.documents.size > 0) {
+    const rule =
+      "pass a new Hocuspocus() of @hocuspocus/server 4 that has no document open, and not a Server";
+    throw new FlotillaError("invalid-option", `cannot share the documents of ${shown(hocuspocus)}: ${rule}`);
+  }
+  const { path = "/collab", keepMs, documentBytesMax = DOCUMENT_BYTES_DEFAULT } = options;
+  const { hookTimeoutMs = HOOK_TIMEOUT_MS_DEFAULT } = options;
+  const context = { cluster, hocuspocus, keepMs, documentBytesMax, hookTimeoutMs },
+    copies = new Copies(context);
+  return {
+    paths: [path, `${path}/*`],
+    onlyUpgrades: true,
+    messageBytesMax: documentBytesMax + ADDRESS_BYTES_MAX,
+    routes: (_cluster, given) => routesOf(context, copies, path, given),
+    signedIn: (identity) => identity,
+    erase: (name) => copies.erase(name),
+  };
+}

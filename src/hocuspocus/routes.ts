@@ -1,0 +1,68 @@
+import { CLOSE } from "../net/close_codes.ts";
+import { NO_EVENTS } from "../net/socket.ts";
+import { Hono, type HonoApp } from "../runtime/packages/hono.ts";
+import { refusalOfCrowd, refusalOfPage } from "../server/client_route.ts";
+import type { ClientRouteOptions } from "../server/protocols.ts";
+import { firstOffer, type HttpContext, requestContext, upgrade, wantsWebSocket } from "../server/upgrade.ts";
+import { hostAndPort } from "../sockets/address.ts";
+import type { OpenSocket, ServerBindings } from "../sockets/contract.ts";
+import { errorResponse, thrownResponse } from "../sockets/errors.ts";
+import { decoded } from "../sockets/plain_path.ts";
+import { type Context, REASONS } from "./context.ts";
+import type { Copies } from "./copies.ts";
+import { ADDRESS_BYTES_MAX } from "./frames.ts";
+import { Session } from "./session.ts";
+
+/** Returns the routes of the sockets at `path` and `path/NAME`. Other requests go on to the application. */
+export function routesOf(
+  context: Context,
+  copies: Copies,
+  path: string,
+  options: ClientRouteOptions,
+): HonoApp<ServerBindings> {
+  const app = new Hono<ServerBindings>(), { cluster } = context;
+  app.onError((thrown) => thrownResponse(thrown, cluster.serving.logger));
+  app.get(`${path}/*`, async (c, next) => {
+    if (!wantsWebSocket(c)) return await next();
+    return refusalOfPage(c, cluster, options) ?? accept(c, context, copies, path);
+  });
+  return app;
+}
+
+function accept(c: HttpContext, context: Context, copies: Copies, path: string): Response {
+  const { serving } = context.cluster, listener = requestContext(c), { url, headers } = c.req.raw;
+  // `upgrade()` reports the error.
+  if (listener === undefined) return upgrade(c, () => NO_EVENTS, { messageBytesMax: 0 });
+  const crowded = refusalOfCrowd(serving, listener);
+  if (crowded !== undefined) return crowded;
+  // The application may have mounted the routes below a path of its own.
+  const { pathname, searchParams } = new URL(url), end = `${pathname}/`.indexOf(`${path}/`) + path.length;
+  const name = decoded(pathname.slice(end + 1)), endpoint = pathname.slice(0, end);
+  if (name === undefined || name.includes("\0")) {
+    return errorResponse(
+      400,
+      "bad-request",
+      "cannot open a document: its name must be percent-encoded UTF-8",
+    );
+  }
+  const plain = name === "" ? undefined : { name, token: searchParams.get("token") ?? "" };
+  // Deno cannot read the headers of a request after its upgrade.
+  const request = new Request(url, { headers: new Headers(headers) });
+  const details = { endpoint, remoteAddress: hostAndPort(listener.remote.address, listener.remote.port) };
+  const open: OpenSocket = (socket) => {
+    const goodbye = serving.turnAway(endpoint, null);
+    if (goodbye === null) return new Session(context, copies, socket, request, details, plain);
+    socket.close(CLOSE.leaving, goodbye);
+    return NO_EVENTS;
+  };
+  return upgrade(c, open, {
+    messageBytesMax: Math.max(context.documentBytesMax, listener.messageBytes) + ADDRESS_BYTES_MAX,
+    mayExceedListener: true,
+    protocol: firstOffer(headers.get("sec-websocket-protocol") ?? undefined),
+    // Otherwise y-websocket would send the update again for ever.
+    translateClose: (code, reason) =>
+      plain !== undefined && code === CLOSE.tooLarge
+        ? [REASONS["document-too-large"], reason]
+        : [code, reason],
+  });
+}

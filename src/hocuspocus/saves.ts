@@ -1,0 +1,102 @@
+/** Brings the application's database up to date when a save has failed, or its node has crashed before it. */
+import { INTERNAL_CHANNEL } from "../consumer/claims.ts";
+import { Backoff } from "../lib/backoff.ts";
+import type { Timer } from "../lib/clock.ts";
+import { reasonOf, shown } from "../lib/errors.ts";
+import type { Query } from "../log/store.ts";
+import type { Context } from "./context.ts";
+import { isSavedAt, PREFIX } from "./records.ts";
+
+export const CONSUMER = "flotilla.documents";
+/** The pause before a failed save is repeated, in ms. It grows with each further failure. */
+export const PAUSE_MS = { first: 1_000, max: 30_000 } as const;
+/** How many documents are loaded at once. */
+const ROUND = 16;
+const LAST_ENTRY: Query = { direction: "backward", limit: 1, bytesMax: 1, isFresh: true };
+
+interface Retry {
+  readonly pauses: Backoff;
+  /** Ends this node's claim on the document. Should the node crash first, another one takes over. */
+  readonly release: () => void;
+  timer?: Timer;
+}
+
+export class Saves {
+  readonly #context: Context;
+  /** By name. */
+  readonly #retries = new Map<string, Retry>();
+
+  constructor(context: Context) {
+    this.#context = context;
+    const options = { events: ["vacated"], channels: [INTERNAL_CHANNEL] } as const;
+    context.cluster.consume(CONSUMER, options, async (events) => {
+      if (events.some(({ type }) => type === "gap")) void this.#sweep();
+      await this.#saveUnsaved([...new Set(events.flatMap(({ userId: name }) => name ?? []))]);
+    });
+  }
+
+  /** Saves the document again after a pause, with the context of its last editor if that is known. */
+  repeat(name: string, lastContext?: unknown): void {
+    const { clock, random, consumers, hasStopped } = this.#context.cluster.serving;
+    const retry = this.#retries.get(name) ??
+      { pauses: new Backoff(random, PAUSE_MS.first, PAUSE_MS.max), release: consumers.claim(name) };
+    this.#retries.set(name, retry);
+    retry.timer?.cancel();
+    retry.timer = clock.timer(
+      retry.pauses.next(),
+      () => void (hasStopped() || this.#save(name, lastContext)),
+    );
+    retry.timer.unref?.();
+  }
+
+  /** Must be called when a document was saved or erased. */
+  done(name: string): void {
+    const retry = this.#retries.get(name);
+    this.#retries.delete(name);
+    retry?.timer?.cancel();
+    retry?.release();
+  }
+
+  async #saveUnsaved(names: readonly string[]): Promise<void> {
+    const { store } = this.#context.cluster.serving.logs;
+    for (let at = 0; at < names.length; at += ROUND) {
+      await Promise.all(
+        names.slice(at, at + ROUND).map(async (name) => {
+          const [last] = (await store.read(PREFIX + name, LAST_ENTRY)).entries;
+          if (last !== undefined && !isSavedAt(last)) await this.#save(name);
+        }),
+      );
+    }
+  }
+
+  /** Never rejects, so that one document cannot hold up the others. */
+  async #save(documentName: string, lastContext: unknown = {}): Promise<void> {
+    const { hocuspocus: instance, cluster } = this.#context,
+      rights = { isAuthenticated: true, readOnly: false };
+    try {
+      const request = new Request("http://localhost");
+      const document = await instance.createDocument(documentName, request, "server", rights, lastContext);
+      const clientsCount = document.getConnectionsCount(), lastTransactionOrigin = { source: "local" };
+      const payload = { instance, document, documentName, clientsCount, lastContext, lastTransactionOrigin };
+      await instance.storeDocumentHooks(document, payload, true);
+    } catch (thrown) {
+      const fields = { document: shown(documentName), reason: reasonOf(thrown) };
+      cluster.serving.logger.warn("cannot load a document to save it; will try again", fields);
+      this.repeat(documentName, lastContext);
+    }
+  }
+
+  /** Looks at all documents, because the consumer has missed some. */
+  async #sweep(): Promise<void> {
+    const { logs: { store }, logger } = this.#context.cluster.serving;
+    try {
+      for (let after: string | undefined = ""; after !== undefined;) {
+        const names: string[] = await store.list({ prefix: PREFIX, after, limit: 1_000 });
+        await this.#saveUnsaved(names.map((name) => name.slice(PREFIX.length)));
+        after = names.at(-1);
+      }
+    } catch (thrown) {
+      logger.warn("cannot search for unsaved documents", { reason: reasonOf(thrown) });
+    }
+  }
+}

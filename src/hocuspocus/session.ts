@@ -1,0 +1,226 @@
+import type { Outbox, SendOutcome } from "../connection/outbox.ts";
+import type { ConnectionDetails, ConnectionSink } from "../connection/sink.ts";
+import { type Bytes, concatBytes, hex } from "../lib/bytes.ts";
+import { reasonOf } from "../lib/errors.ts";
+import { CLOSE } from "../net/close_codes.ts";
+import type { Socket, SocketEvents } from "../net/socket.ts";
+import { ADDRESSED_ONLY } from "../protocol/plain/protocol.ts";
+import type { Connection, Hocuspocus } from "../runtime/packages/yjs.ts";
+import { type Context, type Reason, REASONS } from "./context.ts";
+import type { Copies, Watcher } from "./copies.ts";
+import type { Copy } from "./copy.ts";
+import { AUTH, decodeFrame, type Frame, frameOf, reasonIn, TYPES } from "./frames.ts";
+
+export const SOCKET_DOCUMENTS_MAX = 100;
+/** y-websocket gives up after a close code from 4400 to 4499. */
+const FORBIDDEN = 4403;
+const OPEN = 1, CLOSED = 3;
+
+/** A client of y-websocket names its one document and its token in the URL. */
+export interface PlainClient {
+  readonly name: string;
+  readonly token: string;
+}
+
+/** One document of a socket. */
+interface Part {
+  /** Resolves when the document is open, or has ended. */
+  readonly settled: PromiseWithResolvers<void>;
+  isAccepted?: boolean;
+  open?: { readonly connection: Connection; readonly copy: Copy };
+  hasAnswered?: boolean;
+  isSynced?: boolean;
+  /** How many "saved" frames Hocuspocus has sent, and how many of them the client has got. */
+  applied: number;
+  confirmed: number;
+}
+
+/** Stands between one socket and Hocuspocus. It holds back each "saved" until the store has the edit. */
+export class Session implements SocketEvents, Watcher {
+  readonly #context: Context;
+  readonly #socket: Socket;
+  readonly #plain: PlainClient | undefined;
+  readonly #id: string;
+  readonly #sink: ConnectionSink;
+  readonly #outbox: Outbox | undefined;
+  readonly #client: ReturnType<Hocuspocus["handleConnection"]>;
+  /** What Hocuspocus takes for the socket. */
+  readonly #wire = {
+    readyState: OPEN,
+    send: (frame: Bytes): void => this.#fromServer(frame),
+    // The codes of Hocuspocus, such as that of its timeout, would be final for y-websocket.
+    close: (code: number = CLOSE.normal, reason: string = ""): void =>
+      this.#hangUp(this.#plain === undefined ? code : CLOSE.tryAgainLater, reason),
+  };
+  /** By address. */
+  readonly #parts = new Map<string, Part>();
+  /** A provider goes on sending to these addresses. Hocuspocus would collect that, and then close the socket. */
+  readonly #ended = new Set<string>();
+
+  constructor(
+    context: Context,
+    copies: Copies,
+    socket: Socket,
+    request: Request,
+    details: Partial<ConnectionDetails>,
+    plain: PlainClient | undefined,
+  ) {
+    const { cluster, hocuspocus } = context, { random, channels, tally } = cluster.serving;
+    this.#context = context;
+    this.#socket = socket;
+    this.#plain = plain;
+    this.#id = hex(random.bytes(16));
+    this.#sink = {
+      protocol: ADDRESSED_ONLY,
+      onDrain: undefined,
+      get bufferedBytes() {
+        return socket.bufferedBytes;
+      },
+      send: (data) => socket.send(data),
+      close: (code, reason) => socket.close(code, reason),
+      terminate: () => socket.terminate(),
+    };
+    cluster.registerConnection(this.#id, details, this.#sink);
+    tally.opened++;
+    this.#outbox = channels.outboxOf(this.#id, this.#sink);
+    copies.watchers.set(this.#wire, this);
+    this.#client = hocuspocus.handleConnection(this.#wire, request);
+    this.#signIn();
+  }
+
+  #signIn(): void {
+    const plain = this.#plain;
+    if (plain !== undefined) void this.#fromClient(frameOf(plain.name, TYPES.auth, AUTH.token, plain.token));
+  }
+
+  // --- From the client ---
+
+  /** Returns a promise, so that the frame counts in the ledger until the store has its edit. */
+  message(data: string | Bytes): Promise<unknown> | undefined {
+    const { tally } = this.#context.cluster.serving, plain = this.#plain;
+    tally.messagesIn++;
+    tally.bytesIn += data.length;
+    // y-partyserver's provider sends texts of its own.
+    if (typeof data === "string" || this.#wire.readyState !== OPEN) return undefined;
+    if (plain === undefined) return this.#fromClient(data);
+    const isKnown = data[0] === TYPES.sync || data[0] === TYPES.awareness;
+    return isKnown ? this.#fromClient(concatBytes(frameOf(plain.name), data)) : undefined;
+  }
+
+  #fromClient(data: Bytes): Promise<unknown> | undefined {
+    let frame: Frame;
+    try {
+      frame = decodeFrame(data);
+    } catch (thrown) {
+      return void this.#hangUp(CLOSE.protocolError, reasonOf(thrown));
+    }
+    const { address, type } = frame;
+    let part = this.#parts.get(address);
+    if (part === undefined) {
+      if (type !== TYPES.auth && this.#ended.has(address)) return undefined;
+      if (this.#parts.size >= SOCKET_DOCUMENTS_MAX) {
+        if (type === TYPES.auth) {
+          this.#send(frameOf(address, type, AUTH.denied, "too-many-documents" satisfies Reason));
+        }
+        return undefined;
+      }
+      this.#parts.set(address, part = { settled: Promise.withResolvers(), applied: 0, confirmed: 0 });
+    }
+    this.#client.handleMessage(data);
+    return this.#handled(part, type === TYPES.sync);
+  }
+
+  async #handled(part: Part, mayEdit: boolean): Promise<void> {
+    if (part.open === undefined) await part.settled.promise;
+    await part.open?.connection.waitForPendingMessages();
+    if (mayEdit) await part.open?.copy.writer.kept.catch(() => {});
+  }
+
+  drain(): void {
+    this.#sink.onDrain?.();
+  }
+
+  close(code: number, reason: string): void {
+    const { cluster } = this.#context;
+    this.#wire.readyState = CLOSED;
+    cluster.serving.tally.countClose(code);
+    cluster.unregisterConnection(this.#id, this.#sink);
+    this.#client.handleClose({ code, reason });
+    for (const { settled } of this.#parts.values()) settled.resolve();
+  }
+
+  // --- From Hocuspocus ---
+
+  connected(connection: Connection, copy: Copy | undefined): void {
+    const part = this.#parts.get(connection.messageAddress);
+    // The document was unloaded while this client was joining it.
+    if (copy === undefined) return this.#hangUp(CLOSE.tryAgainLater, "try-again-later" satisfies Reason);
+    if (part !== undefined) part.open = { connection, copy };
+    part?.settled.resolve();
+  }
+
+  answered(connection: Connection): void {
+    const part = this.#parts.get(connection.messageAddress);
+    if (part !== undefined) part.hasAnswered = true;
+  }
+
+  #fromServer(data: Bytes): void {
+    const frame = decodeFrame(data), { address, type, body } = frame, plain = this.#plain;
+    if (type === TYPES.close || (type === TYPES.auth && body[0] === AUTH.denied)) {
+      return this.#end(frame, data);
+    }
+    const part = this.#parts.get(address);
+    if (type === TYPES.auth && part !== undefined) part.isAccepted ||= body[0] === AUTH.accepted;
+    if (plain === undefined) {
+      return type === TYPES.saved && body[0] === 1 ? this.#confirm(part, data) : this.#send(data);
+    }
+    if (type === TYPES.sync || type === TYPES.awareness) {
+      this.#send(data.subarray(data.length - body.length - 1));
+    } else if (type === TYPES.auth && body[0] === AUTH.token) this.#signIn();
+  }
+
+  /**
+   * A returning provider first sends the edits that it has queued. These may build on edits that only its answer brings,
+   * and it does not count them. So the first confirmations wait for the answer, and for a moment when all is kept.
+   */
+  #confirm(part: Part | undefined, saved: Bytes): void {
+    if (part?.open === undefined) return;
+    const applied = ++part.applied;
+    if (part.hasAnswered !== true) return;
+    part.open.copy.writer.kept.then(() => {
+      part.isSynced ||= applied === part.applied;
+      for (; part.isSynced && part.open !== undefined && part.confirmed < applied; part.confirmed++) {
+        this.#send(saved);
+      }
+    }, () => this.#hangUp(CLOSE.tryAgainLater, "try-again-later" satisfies Reason));
+  }
+
+  #end(frame: Frame, data: Bytes): void {
+    const { address } = frame, reason = reasonIn(frame), part = this.#parts.get(address);
+    const code = Object.hasOwn(REASONS, reason) ? REASONS[reason as Reason] : undefined;
+    this.#parts.delete(address);
+    if (this.#ended.size >= SOCKET_DOCUMENTS_MAX) this.#ended.clear();
+    this.#ended.add(address);
+    part?.settled.resolve();
+    if (part !== undefined) delete part.open;
+    if (this.#plain === undefined && code !== CLOSE.tryAgainLater) this.#send(data);
+    else this.#hangUp(code ?? (part?.isAccepted === true ? CLOSE.tryAgainLater : FORBIDDEN), reason);
+  }
+
+  // --- To the client ---
+
+  #send(frame: Bytes): void {
+    this.#outbox?.sendOnce(frame, frame.length, this.#sent);
+  }
+
+  /** A client cannot do without any frame, whatever the option `slowConsumer` says. */
+  readonly #sent = (outcome: SendOutcome): void => {
+    if (outcome === "backpressure") this.#hangUp(CLOSE.slowConsumer, "the client reads too slowly");
+  };
+
+  #hangUp(code: number, reason: string): void {
+    this.#wire.readyState = CLOSED;
+    if (this.#outbox?.open === true) this.#outbox.close(code, reason);
+    else this.#socket.close(code, reason);
+  }
+}
