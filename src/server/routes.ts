@@ -30,7 +30,7 @@ import { type HttpContext, type Middleware, wantsWebSocket } from "./upgrade.ts"
  * Matches paths that consist of characters which never need percent-encoding (RFC 3986, 2.3). All clients and
  * proxies write such a path in the same way.
  */
-export const PLAIN_PATH = /^(\/[\w.~-]+)+$/;
+export const PLAIN_PATH: RegExp = /^(\/[\w.~-]+)+$/;
 
 function isPathOrFalse(value: unknown): boolean {
   return value === false || (text(value) && PLAIN_PATH.test(value as string));
