@@ -77,7 +77,7 @@ export class Copies {
     },
     beforeSync: async ({ document, connection, type, payload }, run) => {
       await run();
-      if (type !== SYNC_STEP_1 && !connection.readOnly) this.#copies.get(document)?.admit(payload);
+      if (type !== SYNC_STEP_1 && !connection.readOnly) await this.#copies.get(document)?.admit(payload);
       if (type === SYNC_STEP_2) this.watchers.get(connection.webSocket)?.answered(connection);
     },
     onStoreDocument: ({ document, lastContext }, run) => this.#save(document, lastContext, run),

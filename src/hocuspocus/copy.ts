@@ -132,8 +132,8 @@ export class Copy {
 
   // --- Updates of clients ---
 
-  /** Throws unless a client's update may be applied. Yjs would apply a part of a malformed one, and report no error. */
-  admit(update: Uint8Array): void {
+  /** Rejects unless a client's update may be applied. Yjs would apply a part of a malformed one, and report no error. */
+  async admit(update: Uint8Array): Promise<void> {
     const { cluster: { serving: { clock } }, documentBytesMax } = this.#context, { document } = this;
     this.signal.throwIfAborted();
     try {
@@ -146,7 +146,9 @@ export class Copy {
       const news = Y.diffUpdate(update, Y.encodeStateVector(document));
       // A full document can still be opened, and made shorter.
       if (Y.decodeUpdate(news).structs.length === 0) return;
-      if (clock.now() >= this.#measuredAt + MEASURE_MS) this.#measure();
+      const measuredAt = this.#measuredAt, waitMs = measuredAt + MEASURE_MS - clock.now();
+      if (waitMs > 0) await sleep(clock, waitMs);
+      if (this.#measuredAt === measuredAt) this.#measure();
       bytes = news.length;
     }
     if (this.#bytes + bytes > documentBytesMax) {

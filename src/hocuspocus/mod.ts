@@ -28,6 +28,8 @@ const DOCUMENT_BYTES_DEFAULT = 16 * MIB;
 const DOCUMENT_BYTES_LIMIT = 63 * MIB;
 const HOOK_TIMEOUT_MS_DEFAULT = 30_000;
 
+const served = new WeakSet<ServedCluster>();
+
 /** The options of `documents()`. Use the same values on all nodes. */
 export interface DocumentsOptions {
   /** Where Hocuspocus's providers connect. Those of y-websocket add the document's name. Default `/collab`. */
@@ -77,6 +79,11 @@ export function documents(
       "pass a new Hocuspocus() of @hocuspocus/server 4 that has no document open, and not a Server";
     throw new FlotillaError("invalid-option", `cannot share the documents of ${shown(hocuspocus)}: ${rule}`);
   }
+  if (served.has(cluster)) {
+    const rule = "call documents() once for each node, and tell kinds of documents apart by their names";
+    throw new FlotillaError("conflict", `cannot share the documents of a second Hocuspocus: ${rule}`);
+  }
+  served.add(cluster);
   const { path = "/collab", keepMs, documentBytesMax = DOCUMENT_BYTES_DEFAULT } = options;
   const { hookTimeoutMs = HOOK_TIMEOUT_MS_DEFAULT } = options;
   const context = { cluster, hocuspocus, keepMs, documentBytesMax, hookTimeoutMs },
