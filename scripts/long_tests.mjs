@@ -12,6 +12,9 @@ export const LONG_TESTS = {
   "test/house/imports.test.ts": [],
   "test/house/source.test.ts": [],
 
+  // --- Documents ---
+  "test/hocuspocus/keeping.test.ts": ["engine > get their template once", "after FLUSHALL"],
+
   // --- Installing and starting ---
   "test/house/getting.mixed.test.ts": [],
   "test/house/without_npm.mixed.test.ts": [],

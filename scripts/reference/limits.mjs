@@ -188,6 +188,15 @@ export const LIMITS = {
     ["recovered publications in a reply", count(constant("RECOVERED_IN_REPLY_MAX")), "the others follow as pushes"],
     ["a request to the server API", `${bytes(constant("API_BODY_BYTES_MAX"))}; ${count(constant("API_ITEMS_MAX"))} channels or commands`, "status 413; the error 107"],
   ],
+  "Documents": [
+    ["`documentBytesMax`", bytes(constant("DOCUMENT_BYTES_DEFAULT")), "`document-too-large`; a longer message closes the socket with 1009"],
+    ["a document's name", bytes(constant("NAME_BYTES_MAX", "hocuspocus/copies.ts")), "`invalid-name`"],
+    ["documents of one socket", count(constant("SOCKET_DOCUMENTS_MAX")), "`too-many-documents`"],
+    ["`hookTimeoutMs`", time(constant("HOOK_TIMEOUT_MS_DEFAULT")), "a load closes the socket with 1013, and a save is repeated"],
+    ["the lease of a crashed node on a document", time(constant("LEASE_MS", "hocuspocus/lease.ts")), "another node fills or saves it"],
+    ["a document's log", `twice the document, and ${bytes(constant("SLACK_BYTES", "hocuspocus/copy.ts"))}`, "the next save takes a snapshot"],
+    ["how long the store remembers `erase()`", time(constant("ERASED_MS")), "a node that was cut off for longer may write its copy again"],
+  ],
   "Consumers": [
     ["consumers of a node; patterns of each", `${count(constant("CONSUMERS_MAX"))}; ${count(constant("PATTERNS_MAX"))}`, "`invalid-option`"],
     ["`backlogBytesMax`", bytes(constant("BACKLOG_BYTES_DEFAULT")), "the oldest events are dropped, in Redis within seconds; `gap`"],

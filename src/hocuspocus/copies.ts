@@ -16,12 +16,16 @@ import { underLease } from "./lease.ts";
 import { CONTENT_TYPE, KINDS, piecesOf, PREFIX } from "./records.ts";
 import { relay } from "./relay.ts";
 import { Saves } from "./saves.ts";
+import { demandTrim } from "./writer.ts";
 
 export const NAME_BYTES_MAX = 480;
 /** How long the store remembers that a document was erased, for nodes that are cut off, in ms: a day. */
 export const ERASED_MS = 86_400_000;
 const IDLE_CHECK_MS = 20;
 const SYNC_STEP_1 = 0, SYNC_STEP_2 = 1;
+
+/** Keeps Hocuspocus from unloading a document. Without a message, it is not printed. */
+const KEEP = new FlotillaError("conflict", "");
 
 type Payloads = HookPayloadByName<unknown>;
 type RunHooks = () => Promise<unknown>;
@@ -86,7 +90,7 @@ export class Copies {
       await run();
       await this.#copies.get(document)?.writer.kept;
       // Hocuspocus unloads by name, and the name may belong to a newer document.
-      if (this.#context.hocuspocus.documents.get(document.name) !== document) throw new Error();
+      if (this.#context.hocuspocus.documents.get(document.name) !== document) throw KEEP;
     },
     beforeBroadcastStateless: (
       { document, payload },
@@ -159,6 +163,8 @@ export class Copies {
     checkName(name);
     const { logs: { store }, random } = this.#context.cluster.serving;
     const contentType = `${CONTENT_TYPE}.${hex(random.bytes(8))}`;
+    // Beside older nodes, later appends could not clear `retain` again.
+    await demandTrim(this.#context, name);
     await underLease(this.#context, name, async () => {
       const written = await store.write(PREFIX + name, {
         kind: "append",

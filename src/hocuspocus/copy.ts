@@ -7,7 +7,7 @@ import { type Context, type Reason, refusal, within } from "./context.ts";
 import { underLease } from "./lease.ts";
 import { Reader } from "./reader.ts";
 import { bodyOf, CONTENT_TYPE, KINDS, type LogRecord, PREFIX, savedUpTo, updatesIn } from "./records.ts";
-import { Writer } from "./writer.ts";
+import { demandTrim, Writer } from "./writer.ts";
 
 /** A log may have twice the size of its document and this many bytes, before a save takes a snapshot. */
 export const SLACK_BYTES = 65_536;
@@ -123,8 +123,8 @@ export class Copy {
     if (info === undefined || covered === undefined || info.bytes <= SLACK_BYTES) return;
     const state = this.#measure(), { store } = this.#context.cluster.serving.logs;
     if (info.bytes <= 2 * state.length + SLACK_BYTES) return;
-    // Without the means to trim, a snapshot would only make the log longer. This trims nothing.
-    await store.write(PREFIX + this.name, { kind: "trim", offset: info.firstOffset });
+    // Without a trim, the snapshot would only make the log longer.
+    await demandTrim(this.#context, this.name);
     if (await this.writer.append(KINDS.snapshot, bodyOf([state])) === undefined) return;
     await store.write(PREFIX + this.name, { kind: "trim", offset: covered });
     await this.catchUp();

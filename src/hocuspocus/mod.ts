@@ -22,10 +22,9 @@ import { Copies } from "./copies.ts";
 import { ADDRESS_BYTES_MAX } from "./frames.ts";
 import { routesOf } from "./routes.ts";
 
-const MIB = 1_048_576;
-const DOCUMENT_BYTES_DEFAULT = 16 * MIB;
+const DOCUMENT_BYTES_DEFAULT = 16 * 1_048_576;
 /** No runtime's socket takes more than 64 MiB. */
-const DOCUMENT_BYTES_LIMIT = 63 * MIB;
+const DOCUMENT_BYTES_LIMIT = 63 * 1_048_576;
 const HOOK_TIMEOUT_MS_DEFAULT = 30_000;
 
 const served = new WeakSet<ServedCluster>();

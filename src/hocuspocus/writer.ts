@@ -1,6 +1,7 @@
 import { getUint48 } from "../lib/bytes.ts";
 import { sleep } from "../lib/clock.ts";
 import { hasCode, reasonOf, shown } from "../lib/errors.ts";
+import { ZERO_OFFSET } from "../lib/offset.ts";
 import { RETRY_MS } from "../log/reading.ts";
 import { isPassing, offsetOfAppend } from "../log/refusals.ts";
 import type { Append } from "../log/store.ts";
@@ -16,6 +17,11 @@ export interface Author {
   readonly signal: AbortSignal;
   /** Reads the log to its end. Resolves with the offset of this writer's latest record that readers have accepted. */
   catchUp(): Promise<string | undefined>;
+}
+
+/** Rejects with `unsupported` while the cluster has nodes of a release without `trim`. Changes nothing. */
+export async function demandTrim({ cluster }: Context, name: string): Promise<void> {
+  await cluster.serving.logs.store.write(PREFIX + name, { kind: "trim", offset: ZERO_OFFSET });
 }
 
 /** Appends the records of one copy, one at a time. Tries until the store has them, or until the copy ends. */

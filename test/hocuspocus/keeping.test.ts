@@ -123,7 +123,7 @@ describe.each(withoutBrokers ? ["embedded"] : ["embedded", "engine"])(
         cy = site.plainPage(b, "plan");
       await Promise.all([ann.saved(), bob.saved(), cy.synced()]);
       ann.type(" secret");
-      await site.stored("plan", "Hi secret");
+      await Promise.all([site.stored("plan", "Hi secret"), bob.shows("Hi secret")]);
       const release = site.holdAppends(b);
       bob.type(" late");
       await cy.shows("Hi secret late");

@@ -303,7 +303,7 @@ const ROOMS: readonly Room[] = [
   },
   {
     room: "hocuspocus",
-    may: ["lib", "protocol", "connection", "consumer", "log", "sockets", "server"],
+    may: ["lib", "protocol plain", "connection", "consumer", "log", "sockets", "server"],
     types: ["gateway"],
     because: "joins the documents of an application's Hocuspocus through logs",
   },
