@@ -69,6 +69,10 @@ declare global {
   const model: import("ai").LanguageModel;
   const readable: ReadableStream<Uint8Array<ArrayBuffer>>;
   function askModel(question: string, signal: AbortSignal): Promise<AsyncIterable<{ text: string }>>;
+  const token: string;
+  function mayEdit(token: string, name: string): Promise<boolean>;
+  function fetchState(name: string): Promise<Uint8Array | undefined>;
+  function storeState(name: string, state: Uint8Array): Promise<void>;
   function userOf(token: string | null): Promise<{ name: string } | undefined>;
   function isMember(userId: string | undefined, channel: string): Promise<boolean>;
   function latestMessages(channel: string): Promise<string[]>;
