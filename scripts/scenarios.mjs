@@ -334,6 +334,14 @@ export const scenarios = {
     onOneRuntime: true,
     short: { "test/rights/rights.verify.ts": { env: { RIGHTS_SECONDS: "1" } } },
   },
+  documents: {
+    claim:
+      "Through deploys, crashes, freezes and outages of the store and the database, all pages of a document, a new page and " +
+      "the database agree, and have each edit that was shown as saved. It runs for ten minutes on each of two stores.",
+    files: ["test/hocuspocus/sequences.verify.ts"],
+    onOneRuntime: true,
+    short: { "test/hocuspocus/sequences.verify.ts": { env: { DOCUMENTS_SECONDS: "1" } } },
+  },
   latest: {
     claim:
       "In channels with latest, every kind of client ends with the newest value, and the SDK never goes back, through " +
