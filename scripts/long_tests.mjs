@@ -39,6 +39,7 @@ export const LONG_TESTS = {
   "test/channel/chat_faults.mixed.test.ts": [],
   "test/channel/chat_page.mixed.test.ts": [],
   "test/react/example.mixed.test.ts": [],
+  "test/hocuspocus/editor.mixed.test.ts": [],
   "test/observe/console.mixed.test.ts": [],
   "test/cli/commands.mixed.test.ts": ["status, top and connections", "send, publish and subscribe"],
   "test/cli/data.mixed.test.ts": ["on bun", "an operator finds"],
@@ -58,6 +59,7 @@ export const LONG_TESTS = {
   // --- Nodes that fail or leave. `npm test` runs rolling.mixed.test.ts. ---
   "test/processes/faults.mixed.test.ts": ["a killed node on bun"],
   "test/socket_io/chat.mixed.test.ts": [],
+  "test/hocuspocus/sequences.mixed.test.ts": [],
   "test/processes/adversity.mixed.test.ts": [],
   "test/processes/leaving/at_once.mixed.test.ts": [],
   "test/processes/leaving/killed.mixed.test.ts": [],

@@ -1,6 +1,6 @@
 /**
  * `npm start -- [options]`: runs examples/start.ts with the Node binary in node_modules. Exits with the
- * example's exit code. With `--chat`, runs examples/react_chat instead.
+ * example's exit code. With `--chat` or `--editor`, runs examples/react_chat or examples/editor instead.
  */
 import { spawn } from "node:child_process";
 import { join } from "node:path";
@@ -13,13 +13,15 @@ import { install, root, run, runtimes } from "./install.mjs";
  */
 const SAME_SIGNAL_MS = 500;
 
+const FOLDERS = new Map([["--chat", "react_chat"], ["--editor", "editor"]]);
+
 await run(() => {
   install();
-  const isChat = process.argv[2] === "--chat";
-  const example = join(root, "examples", isChat ? "react_chat/start.ts" : "start.ts");
+  const folder = FOLDERS.get(process.argv[2]);
+  const example = join(root, "examples", folder ?? "", "start.ts");
   const child = spawn(
     runtimes.node.command,
-    ["--disable-warning=ExperimentalWarning", example, ...process.argv.slice(isChat ? 3 : 2)],
+    ["--disable-warning=ExperimentalWarning", example, ...process.argv.slice(folder ? 3 : 2)],
     { stdio: "inherit" },
   );
   let passedOnAt = -Infinity;

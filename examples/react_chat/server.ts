@@ -1,4 +1,4 @@
-/** One node of the chat. `nodes.ts` starts three of them. */
+/** One node of the chat. `start.ts` starts three of them. */
 import { createServer } from "node:http";
 import process from "node:process";
 import { setTimeout as sleep } from "node:timers/promises";

@@ -2,10 +2,14 @@
 import process from "node:process";
 import { fileURLToPath } from "node:url";
 import { createServer } from "vite";
-import { createNodes } from "./nodes.ts";
+import { createNodes } from "../platform.ts";
 
 const pathOf = (name: string): string => fileURLToPath(new URL(name, import.meta.url));
-const nodes = await createNodes(), target = `http://127.0.0.1:${nodes.port}`;
+let answering: number | undefined;
+const nodes = await createNodes(pathOf("server.ts"), (line, port) => {
+  if (line === "answering" || answering === undefined) answering = port;
+});
+const target = `http://127.0.0.1:${nodes.port}`;
 process.on("exit", nodes.stop);
 for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, () => process.exit());
 
@@ -33,10 +37,11 @@ const run = (begun: string, action: () => Promise<void>): void => {
     console.error,
   );
 };
+const kill = (port = answering as number): Promise<void> => nodes.kill(port).then(() => nodes.revive(port));
 if (process.stdin.isTTY) process.stdin.setRawMode(true);
 process.stdin.on("data", (keys) => {
   const key = String(keys).trim().toLowerCase();
   if (key === "d") run("Restarting one node after the other …", nodes.deploy);
-  if (key === "k") run("Killing the node that answered last …", nodes.kill);
+  if (key === "k") run("Killing the node that answered last …", kill);
   if (key === "q" || key === "\x03") process.exit();
 });

@@ -1,4 +1,4 @@
-/** Stands in for a platform: runs three nodes behind one address, and deploys or kills them. */
+/** Stands in for a platform in `react_chat` and `editor`: runs three nodes behind one address, and deploys or kills them. */
 import { type ChildProcess, spawn } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { once } from "node:events";
@@ -14,8 +14,11 @@ export interface Nodes {
   start(page: string): Promise<void>;
   /** Restarts one node after the other. */
   deploy(): Promise<void>;
-  /** Kills the node that wrote the latest answer, and starts it again. */
-  kill(): Promise<void>;
+  /** The state of each node, by its port. */
+  states(): Map<number, "up" | "starting" | "down">;
+  kill(port: number): Promise<void>;
+  /** Starts a node again, unless it is running. Resolves when it is ready, which may need a second node. */
+  revive(port: number): Promise<void>;
   stop(): void;
 }
 
@@ -26,13 +29,17 @@ async function listen(server: Server): Promise<number> {
   return (server.address() as AddressInfo).port;
 }
 
-export async function createNodes(): Promise<Nodes> {
+/** Each node runs the file `server`, and prints "ready" when it takes clients. `onLine` gets all lines that nodes print. */
+export async function createNodes(
+  server: string,
+  onLine?: (line: string, port: number) => void,
+): Promise<Nodes> {
   const probes = [createServer(), createServer(), createServer()],
     ports = await Promise.all(probes.map(listen));
   const secret = (): string => randomBytes(32).toString("hex");
   const secrets = { SECRET: secret(), JWT_SECRET: secret(), COOKIE_SECRET: secret() };
   const children = new Map<number, ChildProcess>(), ready = new Set<number>();
-  let turn = 0, PAGE = "", answering = ports[0] as number;
+  let turn = 0, PAGE = "";
 
   const balancer = createServer((client) => {
     const port = [...ready][turn++ % ready.size];
@@ -43,23 +50,26 @@ export async function createNodes(): Promise<Nodes> {
 
   const start = (port: number): Promise<void> =>
     new Promise((resolve, reject) => {
-      const child = spawn(pathOf("../../node_modules/.bin/bun"), ["--no-orphans", pathOf("server.ts")], {
+      const child = spawn(pathOf("../node_modules/.bin/bun"), ["--no-orphans", server], {
         env: { ...process.env, PORT: `${port}`, PORTS: ports.join(" "), PAGE, ...secrets },
         stdio: ["ignore", "pipe", "inherit"],
       });
       children.set(port, child);
-      child.on("exit", () => (ready.delete(port), reject(new Error(`the node on port ${port} has ended`))));
+      child.on("exit", () => {
+        children.delete(port);
+        ready.delete(port);
+        reject(new Error(`the node on port ${port} has ended`));
+      });
       createInterface(child.stdout).on("line", (line) => {
-        if (line === "answering") answering = port;
+        onLine?.(line, port);
         if (line === "ready") resolve(void ready.add(port));
       });
     });
 
-  async function restart(port: number, signal: "SIGTERM" | "SIGKILL"): Promise<void> {
+  async function end(port: number, signal: "SIGTERM" | "SIGKILL"): Promise<void> {
     const child = children.get(port);
     ready.delete(port);
     if (child?.kill(signal)) await once(child, "exit");
-    await start(port);
   }
 
   return {
@@ -70,9 +80,12 @@ export async function createNodes(): Promise<Nodes> {
       await Promise.all(ports.map(start));
     },
     async deploy() {
-      for (const port of ports) await restart(port, "SIGTERM");
+      for (const port of ports) await end(port, "SIGTERM").then(() => start(port));
     },
-    kill: () => restart(answering, "SIGKILL"),
+    states: () =>
+      new Map(ports.map((port) => [port, ready.has(port) ? "up" : children.has(port) ? "starting" : "down"])),
+    kill: (port) => end(port, "SIGKILL"),
+    revive: async (port) => children.has(port) ? undefined : await start(port),
     stop() {
       balancer.close();
       for (const child of children.values()) child.kill("SIGKILL");
