@@ -32,7 +32,7 @@ type RunHooks = () => Promise<unknown>;
 
 /** What Hocuspocus gets in place of a socket. */
 export interface Watcher {
-  connected(connection: Connection, copy: Copy | undefined): void;
+  connected(connection: Connection, copy: Copy): void;
   /** The client has sent all that the document lacked. */
   answered(connection: Connection): void;
 }
@@ -45,7 +45,9 @@ export class Copies {
   readonly watchers: WeakMap<object, Watcher> = new WeakMap();
   readonly #context: Context;
   readonly #saves: Saves;
-  readonly #copies = new Map<Document, Copy>();
+  readonly #copies = new WeakMap<Document, Copy>();
+  /** Those that have not ended. */
+  readonly #open = new Set<Copy>();
   readonly #relays = new WeakMap<Document, (payload: string) => void>();
 
   constructor(context: Context) {
@@ -76,7 +78,10 @@ export class Copies {
     afterLoadDocument: ({ document }, run) =>
       run().catch((thrown) => (document.destroy(), Promise.reject(thrown))),
     connected: ({ connection }, run) => {
-      this.watchers.get(connection.webSocket)?.connected(connection, this.#copies.get(connection.document));
+      this.watchers.get(connection.webSocket)?.connected(
+        connection,
+        this.#copies.get(connection.document) as Copy,
+      );
       return run();
     },
     beforeSync: async ({ document, connection, type, payload }, run) => {
@@ -85,7 +90,7 @@ export class Copies {
       if (type === SYNC_STEP_2) this.watchers.get(connection.webSocket)?.answered(connection);
     },
     onStoreDocument: ({ document, lastContext }, run) => this.#save(document, lastContext, run),
-    afterStoreDocument: async ({ document }, run) => this.#copies.has(document) ? await run() : undefined,
+    afterStoreDocument: async ({ document }, run) => document.isDestroyed ? undefined : await run(),
     beforeUnloadDocument: async ({ document }, run) => {
       await run();
       await this.#copies.get(document)?.writer.kept;
@@ -119,11 +124,10 @@ export class Copies {
     const release = consumers.claim(name);
     this.#copies.set(document, copy);
     this.#relays.set(document, relay(this.#context, copy));
-    tally.documents++;
+    tally.documents = this.#open.add(copy).size;
     copy.signal.addEventListener("abort", () => {
-      if (copy.fate === "document-erased") this.#saves.done(name);
-      this.#copies.delete(document);
-      tally.documents--;
+      this.#open.delete(copy);
+      tally.documents = this.#open.size;
       release();
     });
   }
@@ -136,20 +140,19 @@ export class Copies {
   }
 
   async #save(document: Document, lastContext: unknown, run: RunHooks): Promise<void> {
-    const copy = this.#copies.get(document), { name } = document;
+    const copy = this.#copies.get(document) as Copy, { name } = document;
     let running: Promise<unknown> | undefined, skip: unknown;
-    const repeat = (): void =>
-      void (copy?.fate === "document-erased" || this.#saves.repeat(name, lastContext));
+    const repeat = (): void => this.#saves.repeat(name, lastContext);
     // With this error, a hook says that it has stored the document, and that no other needs to.
     const runHooks: RunHooks = () =>
       running = run().catch((thrown) =>
         thrown?.name === "SkipFurtherHooksError" ? skip = thrown : Promise.reject(thrown)
       );
     try {
-      if (await copy?.save(runHooks) === false) repeat();
-      else if (copy !== undefined) this.#saves.done(name);
+      if (await copy.save(runHooks)) this.#saves.done(name);
+      else repeat();
     } catch (thrown) {
-      if (copy?.signal.aborted === true) return;
+      if (copy.fate === "document-erased") return;
       repeat();
       // A hook that has taken too long may still write, and overwrite a later save.
       running?.then(repeat, () => {});
@@ -174,7 +177,6 @@ export class Copies {
       });
       offsetOfAppend(written, `erase the document ${shown(name)}`);
     });
-    this.#saves.done(name);
     this.#copies.get(this.#context.hocuspocus.documents.get(name) as Document)?.end("document-erased");
   }
 
@@ -185,10 +187,10 @@ export class Copies {
       document.saveMutex.isLocked() || hocuspocus.debouncer.isDebounced(`onStoreDocument-${name}`);
     do {
       hocuspocus.flushPendingStores();
-      await Promise.allSettled(Array.from(this.#copies.values(), ({ writer }) => writer.kept));
+      await Promise.allSettled(Array.from(this.#open.values(), ({ writer }) => writer.kept));
       await sleep(clock, IDLE_CHECK_MS);
-    } while (!hasStopped() && this.#copies.values().some(isSaving));
-    for (const copy of this.#copies.values()) copy.end("try-again-later");
+    } while (!hasStopped() && this.#open.values().some(isSaving));
+    for (const copy of this.#open.values()) copy.end("try-again-later");
   }
 }
 

@@ -3,9 +3,9 @@ import { INTERNAL_CHANNEL } from "../consumer/claims.ts";
 import { Backoff } from "../lib/backoff.ts";
 import type { Timer } from "../lib/clock.ts";
 import { reasonOf, shown } from "../lib/errors.ts";
-import type { Query } from "../log/store.ts";
+import type { Query, StoredEntry } from "../log/store.ts";
 import type { Context } from "./context.ts";
-import { isSavedAt, PREFIX } from "./records.ts";
+import { isSavedAt, KINDS, PREFIX } from "./records.ts";
 
 export const CONSUMER = "flotilla.documents";
 /** The pause before a failed save is repeated, in ms. It grows with each further failure. */
@@ -49,7 +49,7 @@ export class Saves {
     retry.timer.unref?.();
   }
 
-  /** Must be called when a document was saved or erased. */
+  /** Must be called when a document was saved. */
   done(name: string): void {
     const retry = this.#retries.get(name);
     this.#retries.delete(name);
@@ -58,15 +58,18 @@ export class Saves {
   }
 
   async #saveUnsaved(names: readonly string[]): Promise<void> {
-    const { store } = this.#context.cluster.serving.logs;
     for (let at = 0; at < names.length; at += ROUND) {
       await Promise.all(
         names.slice(at, at + ROUND).map(async (name) => {
-          const [last] = (await store.read(PREFIX + name, LAST_ENTRY)).entries;
+          const last = await this.#lastEntryOf(name);
           if (last !== undefined && !isSavedAt(last)) await this.#save(name);
         }),
       );
     }
+  }
+
+  async #lastEntryOf(name: string): Promise<StoredEntry | undefined> {
+    return (await this.#context.cluster.serving.logs.store.read(PREFIX + name, LAST_ENTRY)).entries[0];
   }
 
   /** Never rejects, so that one document cannot hold up the others. */
@@ -74,6 +77,11 @@ export class Saves {
     const { hocuspocus: instance, cluster } = this.#context,
       rights = { isAuthenticated: true, readOnly: false };
     try {
+      const last = await this.#lastEntryOf(documentName);
+      const isGone = last === undefined
+        ? !instance.documents.has(documentName)
+        : last.bytes[0] === KINDS.erased;
+      if (isGone) return this.done(documentName);
       const request = new Request("http://localhost");
       const document = await instance.createDocument(documentName, request, "server", rights, lastContext);
       const clientsCount = document.getConnectionsCount(), lastTransactionOrigin = { source: "local" };

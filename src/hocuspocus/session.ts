@@ -12,6 +12,8 @@ import type { Copy } from "./copy.ts";
 import { AUTH, decodeFrame, type Frame, frameOf, reasonIn, TYPES } from "./frames.ts";
 
 export const SOCKET_DOCUMENTS_MAX = 100;
+/** How much a socket may send ahead of its documents' tokens. Hocuspocus would keep 5 MiB for any stranger. */
+export const EARLY_BYTES_MAX = 65_536;
 /** y-websocket gives up after a close code from 4400 to 4499. */
 const FORBIDDEN = 4403;
 const OPEN = 1, CLOSED = 3;
@@ -26,6 +28,7 @@ export interface PlainClient {
 interface Part {
   /** Resolves when the document is open, or has ended. */
   readonly settled: PromiseWithResolvers<void>;
+  hasToken?: boolean;
   isAccepted?: boolean;
   open?: { readonly connection: Connection; readonly copy: Copy };
   hasAnswered?: boolean;
@@ -56,6 +59,7 @@ export class Session implements SocketEvents, Watcher {
   readonly #parts = new Map<string, Part>();
   /** A provider goes on sending to these addresses. Hocuspocus would collect that, and then close the socket. */
   readonly #ended = new Set<string>();
+  #earlyBytes = 0;
 
   constructor(
     context: Context,
@@ -126,8 +130,10 @@ export class Session implements SocketEvents, Watcher {
       }
       this.#parts.set(address, part = { settled: Promise.withResolvers(), applied: 0, confirmed: 0 });
     }
+    part.hasToken ||= type === TYPES.auth;
+    if (!part.hasToken && (this.#earlyBytes += data.length) > EARLY_BYTES_MAX) return void this.#sendAway();
     this.#client.handleMessage(data);
-    return this.#handled(part, type === TYPES.sync);
+    return part.hasToken ? this.#handled(part, type === TYPES.sync) : undefined;
   }
 
   async #handled(part: Part, mayEdit: boolean): Promise<void> {
@@ -151,10 +157,10 @@ export class Session implements SocketEvents, Watcher {
 
   // --- From Hocuspocus ---
 
-  connected(connection: Connection, copy: Copy | undefined): void {
+  connected(connection: Connection, copy: Copy): void {
     const part = this.#parts.get(connection.messageAddress);
     // The document was unloaded while this client was joining it.
-    if (copy === undefined) return this.#hangUp(CLOSE.tryAgainLater, "try-again-later" satisfies Reason);
+    if (copy.signal.aborted) return this.#sendAway();
     if (part !== undefined) part.open = { connection, copy };
     part?.settled.resolve();
   }
@@ -170,7 +176,9 @@ export class Session implements SocketEvents, Watcher {
       return this.#end(frame, data);
     }
     const part = this.#parts.get(address);
-    if (type === TYPES.auth && part !== undefined) part.isAccepted ||= body[0] === AUTH.accepted;
+    if (type === TYPES.auth && body[0] === AUTH.accepted && part !== undefined) {
+      [part.isAccepted, this.#earlyBytes] = [true, 0];
+    }
     if (plain === undefined) {
       return type === TYPES.saved && body[0] === 1 ? this.#confirm(part, data) : this.#send(data);
     }
@@ -192,7 +200,7 @@ export class Session implements SocketEvents, Watcher {
       for (; part.isSynced && part.open !== undefined && part.confirmed < applied; part.confirmed++) {
         this.#send(saved);
       }
-    }, () => this.#hangUp(CLOSE.tryAgainLater, "try-again-later" satisfies Reason));
+    }, () => part.open === undefined || this.#sendAway());
   }
 
   #end(frame: Frame, data: Bytes): void {
@@ -217,6 +225,10 @@ export class Session implements SocketEvents, Watcher {
   readonly #sent = (outcome: SendOutcome): void => {
     if (outcome === "backpressure") this.#hangUp(CLOSE.slowConsumer, "the client reads too slowly");
   };
+
+  #sendAway(): void {
+    this.#hangUp(CLOSE.tryAgainLater, "try-again-later" satisfies Reason);
+  }
 
   #hangUp(code: number, reason: string): void {
     this.#wire.readyState = CLOSED;

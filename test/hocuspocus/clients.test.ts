@@ -171,13 +171,26 @@ describe("a client that is refused", () => {
     ]]);
   }, 30_000);
 
+  test("may send little before its token, and a page that has sent more loses nothing", async () => {
+    await using site = await Site.start(1);
+    const [a] = site.nodes, token = Promise.withResolvers(), paste = "x".repeat(100_000);
+    const ann = site.page(a, "plan", { token: () => token.promise });
+    await until("the socket to open", () => ann.socket.webSocket?.readyState === 1);
+    ann.type(paste);
+    await until("the close", () => ann.socket.closes.length > 0);
+    token.resolve("write");
+    await site.stored("plan", paste);
+    expect(ann.socket.closes[0]).toBe(1013);
+  });
+
   test("is closed instead of missing a frame, whatever slowConsumer says", async () => {
     await using site = await Site.start(1, { cluster: { slowConsumer: "drop", clientBytesMax: 2 * MIB } });
     const [a] = site.nodes,
       ann = site.page(a, "plan"),
       direct = await a.hocuspocus.openDirectConnection("plan");
     await ann.saved();
-    await direct.transact((doc) => doc.getText("text").insert(0, "x".repeat(2 * MIB)));
+    const paste = () => direct.transact((doc) => doc.getText("text").insert(0, "x".repeat(8 * MIB)));
+    await Promise.all([paste(), paste()]);
     await until("the close", () => ann.socket.closes.length > 0);
     expect(ann.socket.closes[0]).toBe(4008);
   });

@@ -147,7 +147,11 @@ export class Site {
   }
 
   stored(name, words) {
-    return until(`the database to have ${words}`, () => textOf(this.database.get(name)) === words, 20_000);
+    return until(
+      `the database to have ${words.slice(0, 40)}`,
+      () => textOf(this.database.get(name)) === words,
+      20_000,
+    );
   }
 
   unloaded() {

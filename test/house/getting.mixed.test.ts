@@ -360,8 +360,46 @@ cluster.start().then(() => io.of("/").adapter.serverCount()).then((count) => {
     }, TEST_TIMEOUT_MS);
   });
 
+  test("Hocuspocus and Flotilla share one copy of Yjs, whether they are imported or required", async () => {
+    share(project, OF_DOCUMENTS);
+    const main =
+      `const cluster = createCluster({ nodeId: "a", dev: true, logger: silentLogger }), hocuspocus = new Hocuspocus();
+const all = documents(cluster, hocuspocus);
+serve(cluster, { port: 0, protocols: [all] }).then(async ({ url }) => {
+  await cluster.start();
+  const provider = new HocuspocusProvider({ url: url.replace("http", "ws") + "/collab", name: "plan" });
+  provider.document.getText("text").insert(0, "kept");
+  while (!provider.synced || provider.hasUnsyncedChanges) await new Promise((done) => setTimeout(done, 10));
+  console.log(hocuspocus.documents.get("plan").getText("text").toString());
+  process.exit();
+});
+`;
+    const needs = Object.entries({
+      "flotilla": "createCluster, serve, silentLogger",
+      "flotilla/hocuspocus": "documents",
+      "@hocuspocus/server": "Hocuspocus",
+      "@hocuspocus/provider": "HocuspocusProvider",
+    });
+    const imported = project.write(
+      "documents.mjs",
+      needs.map(([from, names]) => `import { ${names} } from "${from}";\n`).join("") + main,
+    );
+    const required = project.write(
+      "documents.cjs",
+      needs.map(([from, names]) => `const { ${names} } = require("${from}");\n`).join("") + main,
+    );
+    for (const [runtime, file] of [...RUNTIMES.map((each) => [each, imported]), ["node", required]]) {
+      const ran = await runChild(...commandFor(runtime, file), {
+        cwd: project.path,
+        timeoutMs: TEST_TIMEOUT_MS,
+      });
+      expect([runtime, file, ran.output.trim()]).toEqual([runtime, file, "kept"]);
+    }
+  }, TEST_TIMEOUT_MS);
+
   test("all examples in the documentation pass the type check", async () => {
     shareSocketIo(project);
+    share(project, OF_DOCUMENTS);
     share(project, APPLICATION_PACKAGES);
     const files = userSnippets().filter(({ language }) => language === "ts").map(({ file, line, code }) =>
       // The empty lines make tsc report errors with the line numbers of the Markdown file.
@@ -580,6 +618,8 @@ new Hono<ServerBindings>().route("/", flotillaRoutes(createCluster({ nodeId: "a"
 const manifest = JSON.parse(readFileSync(join(ROOT, "package.json"), "utf8")) as {
   engines: { node: string };
 };
+
+const OF_DOCUMENTS = ["@hocuspocus", "y-protocols", "y-websocket", "yjs"];
 
 /** Links this repository's Socket.IO into `project`, as if the project had installed it. */
 function shareSocketIo(project: Folder): void {

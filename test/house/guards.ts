@@ -76,6 +76,14 @@ export const GUARDS: readonly Guard[] = [
     testName: "takes POSTs at any node, but only with its secret, its protocol and its origin",
   },
   {
+    harm: "a page shows an edit as saved that only one node has",
+    file: "src/hocuspocus/session.ts",
+    guard: "part.open.copy.writer.kept.then(",
+    instead: "Promise.resolve().then(",
+    testFile: "test/hocuspocus/clients.test.ts",
+    testName: "show an edit as saved only when the store has it",
+  },
+  {
     harm: "a subscription's token signs in",
     file: "src/centrifuge/tokens.ts",
     guard: 'if ((channel ?? "") !== "") return null;',

@@ -1,0 +1,42 @@
+import { expect, test } from "bun:test";
+import { readFileSync } from "node:fs";
+import { until } from "../support/until.ts";
+import { Site } from "./site.ts";
+
+/**
+ * "plan" has a snapshot in pieces, an edit and the record `saved`. "gone" was erased. "torn" has an edit that the database
+ * lacks, and then only the first piece of a paste.
+ */
+const BACKUP = new URL("./fixtures/documents-1.backup", import.meta.url);
+
+test(
+  "documents of the first format open whole, and an unsaved one reaches the database after a visit",
+  async () => {
+    await using site = await Site.start(1, { template: "New" });
+    const [a] = site.nodes, expected = { plan: `Hi ${"ü".repeat(300)}!`, gone: "New", torn: "Hi unsaved" };
+    await a.cluster.restore(new Blob([readFileSync(BACKUP)]).stream());
+    for (const [name, words] of Object.entries(expected)) {
+      const page = site.page(a, name);
+      await page.shows(words);
+      await until(
+        "the claim",
+        async () => (await a.cluster.consumers())[0]?.nodeId === a.cluster.nodeId,
+        10_000,
+      );
+      page.leave();
+    }
+    await site.stored("torn", "Hi unsaved");
+    expect([...site.database.keys()]).toEqual(["torn"]);
+  },
+  30_000,
+);
+
+test("a document of a later format stays as it is, and the log names the remedy", async () => {
+  await using site = await Site.start(1, { template: "New" });
+  const settings = { contentType: "application/x-flotilla-document.2" };
+  await site.store.write("./documents/plan", { kind: "append", entries: [Uint8Array.of(9)], settings });
+  const page = site.page(site.nodes[0], "plan");
+  await until("the close", () => page.socket.closes.length > 0);
+  expect([page.socket.closes[0], (await site.log("plan")).entries.length]).toEqual([1013, 1]);
+  expect(site.warnings.join()).toContain("upgrade this node");
+});
