@@ -164,7 +164,7 @@ console.log(thrown instanceof FlotillaError, thrown.stack);
     async () => {
       const { exports } = JSON.parse(textOf("deno.json")) as { exports: Record<string, string> };
       // These modules need packages that the project lacks.
-      const paths = Object.keys(exports).filter((path) => !/react|vue|socket\.io/.test(path));
+      const paths = Object.keys(exports).filter((path) => !/react|vue|socket\.io|hocuspocus/.test(path));
       const exportsOf = async (specifiers: readonly string[]): Promise<string> => {
         const program = `const seen = [];
 for (const specifier of ${JSON.stringify(specifiers)}) {

@@ -82,7 +82,8 @@ describe("packages", () => {
     expect(new Set(found.map(({ name }) => name))).toEqual(
       new Set(
         Object.keys(allowed).filter((name) =>
-          !["react", "vue", "@ai-sdk/react"].includes(name) && !OF_THE_COMMAND.includes(name)
+          !["react", "vue", "@ai-sdk/react", "@hocuspocus/server"].includes(name) &&
+          !OF_THE_COMMAND.includes(name)
         ),
       ),
     );
@@ -100,7 +101,15 @@ describe("packages", () => {
     const tried = [...source.matchAll(/try \{(.*?)\} catch/gs)].join("");
     const importsIn = (text: string, name: string): number => text.split(`await import("${name}`).length - 1;
     // These need no `try`, because each belongs to one module, which only applications with that package import.
-    const alwaysThere = ["socket.io-adapter", "react", "vue", "@ai-sdk/react"];
+    const alwaysThere = [
+      "socket.io-adapter",
+      "react",
+      "vue",
+      "@ai-sdk/react",
+      "@hocuspocus/server",
+      "y-protocols",
+      "yjs",
+    ];
     const names = Object.keys(manifest.peerDependenciesMeta).filter((name) => !alwaysThere.includes(name));
     for (const name of names) {
       expect(importsIn(source, name)).toBeGreaterThan(0);
