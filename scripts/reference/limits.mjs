@@ -192,7 +192,7 @@ export const LIMITS = {
     ["`documentBytesMax`", bytes(constant("DOCUMENT_BYTES_DEFAULT")), "`document-too-large`; a longer message closes the socket with 1009"],
     ["a document's name", bytes(constant("NAME_BYTES_MAX", "hocuspocus/copies.ts")), "`invalid-name`"],
     ["documents of one socket", count(constant("SOCKET_DOCUMENTS_MAX")), "`too-many-documents`"],
-    ["what a socket sends for documents before their tokens", bytes(constant("EARLY_BYTES_MAX")), "closed with 1013; the provider sends it again"],
+    ["what a socket sends for documents before their tokens", bytes(constant("EARLY_BYTES_MAX")), "closed with 4205; the provider sends it again"],
     ["`hookTimeoutMs`", time(constant("HOOK_TIMEOUT_MS_DEFAULT")), "a load closes the socket with 1013, and a save is repeated"],
     ["the lease of a crashed node on a document", time(constant("LEASE_MS", "hocuspocus/lease.ts")), "another node fills or saves it"],
     ["a document's log", `twice the document, and ${bytes(constant("SLACK_BYTES", "hocuspocus/copy.ts"))}`, "the next save takes a snapshot"],

@@ -10,17 +10,19 @@ import {
   type HookPayloadByName,
   Y,
 } from "../runtime/packages/yjs.ts";
-import { type Context, refusal } from "./context.ts";
+import { type Context, refusal, within } from "./context.ts";
 import { Copy } from "./copy.ts";
 import { underLease } from "./lease.ts";
 import { CONTENT_TYPE, KINDS, piecesOf, PREFIX } from "./records.ts";
-import { relay } from "./relay.ts";
+import { type Relay, relay } from "./relay.ts";
 import { Saves } from "./saves.ts";
 import { demandTrim } from "./writer.ts";
 
 export const NAME_BYTES_MAX = 480;
 /** How long the store remembers that a document was erased, for nodes that are cut off, in ms: a day. */
 export const ERASED_MS = 86_400_000;
+/** How long a load waits until the peers relay to it, in ms. Clients return when a node has died, which takes seconds to notice. */
+const PEERS_MS = 250;
 const IDLE_CHECK_MS = 20;
 const SYNC_STEP_1 = 0, SYNC_STEP_2 = 1;
 
@@ -48,7 +50,7 @@ export class Copies {
   readonly #copies = new WeakMap<Document, Copy>();
   /** Those that have not ended. */
   readonly #open = new Set<Copy>();
-  readonly #relays = new WeakMap<Document, (payload: string) => void>();
+  readonly #relays = new WeakMap<Document, Relay>();
 
   constructor(context: Context) {
     const { hocuspocus, cluster } = context;
@@ -100,7 +102,7 @@ export class Copies {
     beforeBroadcastStateless: (
       { document, payload },
       run,
-    ) => (this.#relays.get(document)?.(payload), logged(run)),
+    ) => (this.#relays.get(document)?.broadcast(payload), logged(run)),
     onChange: (_, run) => logged(run),
     onAwarenessUpdate: (_, run) => logged(run),
     onStateless: (_, run) => logged(run),
@@ -109,21 +111,22 @@ export class Copies {
   };
 
   async #load(document: Document, run: RunHooks): Promise<void> {
-    const { consumers, tally } = this.#context.cluster.serving, { name } = document;
+    const { clock, consumers, tally } = this.#context.cluster.serving, { name } = document;
     checkName(name);
     if (!(document as unknown instanceof Y.Doc)) {
       const why =
         "Hocuspocus and Flotilla have two copies of yjs; install one, and load both by import or both by require";
       throw this.#explained(new FlotillaError("unsupported", `cannot load a document: ${why}`), name);
     }
-    const copy = new Copy(this.#context, document);
+    const copy = new Copy(this.#context, document), relaying = relay(this.#context, copy);
     let isOfApplication = false;
     await copy.load(() => run().catch((thrown) => (isOfApplication = true, Promise.reject(thrown))))
       .catch((thrown: unknown) => Promise.reject(isOfApplication ? thrown : this.#explained(thrown, name)));
+    await within(clock, PEERS_MS, "reach the other nodes", relaying.confirmed).catch(() => {});
     copy.signal.throwIfAborted();
     const release = consumers.claim(name);
     this.#copies.set(document, copy);
-    this.#relays.set(document, relay(this.#context, copy));
+    this.#relays.set(document, relaying);
     tally.documents = this.#open.add(copy).size;
     copy.signal.addEventListener("abort", () => {
       this.#open.delete(copy);

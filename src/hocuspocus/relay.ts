@@ -11,8 +11,14 @@ const HEAD_BYTES = 7;
 
 type Change = Readonly<Record<"added" | "updated" | "removed", number[]>>;
 
-/** Relays until the copy ends. Returns the function that passes on a stateless message. */
-export function relay({ cluster: { serving } }: Context, copy: Copy): (payload: string) => void {
+export interface Relay {
+  /** Resolves when the other nodes know of this copy. */
+  readonly confirmed: Promise<unknown>;
+  broadcast(stateless: string): void;
+}
+
+/** Relays until the copy ends. */
+export function relay({ cluster: { serving } }: Context, copy: Copy): Relay {
   const { document, name, signal, writer: { id } } = copy, { awareness } = document;
   const send = (kind: number, body: Uint8Array): void => {
     const head = Uint8Array.of(kind, 0, 0, 0, 0, 0, 0);
@@ -46,6 +52,8 @@ export function relay({ cluster: { serving } }: Context, copy: Copy): (payload: 
     }
   });
   signal.addEventListener("abort", audience.leave);
-  void audience.confirmed.then(() => signal.aborted || send(WHO_IS_THERE, new Uint8Array()));
-  return (payload) => send(STATELESS, utf8(payload));
+  return {
+    confirmed: audience.confirmed.then(() => signal.aborted || send(WHO_IS_THERE, new Uint8Array())),
+    broadcast: (stateless) => send(STATELESS, utf8(stateless)),
+  };
 }

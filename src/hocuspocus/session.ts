@@ -16,6 +16,8 @@ export const SOCKET_DOCUMENTS_MAX = 100;
 export const EARLY_BYTES_MAX = 65_536;
 /** y-websocket gives up after a close code from 4400 to 4499. */
 const FORBIDDEN = 4403;
+/** The codes with which Hocuspocus itself closes a socket in these cases. */
+const UNREADABLE = 4401, RESET = 4205;
 const OPEN = 1, CLOSED = 3;
 
 /** A client of y-websocket names its one document and its token in the URL. */
@@ -104,9 +106,10 @@ export class Session implements SocketEvents, Watcher {
     const { tally } = this.#context.cluster.serving, plain = this.#plain;
     tally.messagesIn++;
     tally.bytesIn += data.length;
+    if (this.#wire.readyState !== OPEN) return undefined;
+    if (plain === undefined) return this.#fromClient(typeof data === "string" ? new Uint8Array() : data);
     // y-partyserver's provider sends texts of its own.
-    if (typeof data === "string" || this.#wire.readyState !== OPEN) return undefined;
-    if (plain === undefined) return this.#fromClient(data);
+    if (typeof data === "string") return undefined;
     const isKnown = data[0] === TYPES.sync || data[0] === TYPES.awareness;
     return isKnown ? this.#fromClient(concatBytes(frameOf(plain.name), data)) : undefined;
   }
@@ -116,7 +119,7 @@ export class Session implements SocketEvents, Watcher {
     try {
       frame = decodeFrame(data);
     } catch (thrown) {
-      return void this.#hangUp(CLOSE.protocolError, reasonOf(thrown));
+      return void this.#hangUp(UNREADABLE, reasonOf(thrown));
     }
     const { address, type } = frame;
     let part = this.#parts.get(address);
@@ -131,7 +134,9 @@ export class Session implements SocketEvents, Watcher {
       this.#parts.set(address, part = { settled: Promise.withResolvers(), applied: 0, confirmed: 0 });
     }
     part.hasToken ||= type === TYPES.auth;
-    if (!part.hasToken && (this.#earlyBytes += data.length) > EARLY_BYTES_MAX) return void this.#sendAway();
+    if (!part.hasToken && (this.#earlyBytes += data.length) > EARLY_BYTES_MAX) {
+      return void this.#hangUp(RESET, "Reset Connection");
+    }
     this.#client.handleMessage(data);
     return part.hasToken ? this.#handled(part, type === TYPES.sync) : undefined;
   }

@@ -180,7 +180,7 @@ describe("a client that is refused", () => {
     await until("the close", () => ann.socket.closes.length > 0);
     token.resolve("write");
     await site.stored("plan", paste);
-    expect(ann.socket.closes[0]).toBe(1013);
+    expect(ann.socket.closes[0]).toBe(4205);
   });
 
   test("is closed instead of missing a frame, whatever slowConsumer says", async () => {

@@ -153,6 +153,16 @@ describe.each(withoutBrokers ? ["embedded"] : ["embedded", "engine"])(
       await site.page(a, "closed").shows("one");
     }, 30_000);
 
+    test("pass a stateless message to a page that has just synced on another node", async () => {
+      await using site = await start(2);
+      const [a, b] = site.nodes;
+      for (const name of ["a", "b", "c"]) {
+        const direct = await a.hocuspocus.openDirectConnection(name), bob = site.page(b, name);
+        bob.provider.on("synced", () => direct.document.broadcastStateless("hello"));
+        await until("the message", () => bob.stateless.length > 0);
+      }
+    }, 30_000);
+
     test("show a server what another one has written", async () => {
       await using site = await start(2);
       const [one, two] = await Promise.all(
