@@ -11,6 +11,8 @@ import { Hocuspocus } from "@hocuspocus/server";
 import * as Y from "yjs";
 import { createCluster, serve } from "../../mod.ts";
 import { documents } from "../../src/hocuspocus/mod.ts";
+import { Reader } from "../../src/hocuspocus/reader.ts";
+import { PREFIX, updatesIn } from "../../src/hocuspocus/records.ts";
 
 const { port, controlPort, database, token, template, refusal, hookTimeoutMs, ...options } = JSON.parse(
   process.argv[2],
@@ -73,8 +75,13 @@ const commands = {
   },
   async log({ name }) {
     const query = { direction: "forward", limit: 10_000, bytesMax: 8_000_000, isFresh: true };
-    const { info, entries } = await cluster.serving.logs.store.read(`./documents/${name}`, query);
-    return { ...info, entryBytesMax: Math.max(0, ...entries.map(({ bytes }) => bytes.length)) };
+    const { store } = cluster.serving.logs, document = new Y.Doc();
+    const { info, entries } = await store.read(PREFIX + name, query);
+    await new Reader(store, PREFIX + name).read(true, (records) => {
+      for (const update of records.flatMap(updatesIn)) Y.applyUpdate(document, update);
+    });
+    const entryBytesMax = Math.max(0, ...entries.map(({ bytes }) => bytes.length));
+    return { ...info, entryBytesMax, text: document.getText("text").toString() };
   },
 };
 createServer(async (request, response) => {

@@ -169,28 +169,30 @@ export async function runSequence(store, seed, names) {
     await expectSoon("the cursors", () => missingCursors(editors, at), CURSOR_MS);
   }
 
-  /** Closes all pages. Then the database, and after it a new page, must have what the pages had. */
+  /** Closes all pages. Then the log and the database must agree with them and each other, before a new page does. */
   async function finish() {
     note("the end");
     await settle();
     const agreed = new Map([...crowd.names].map((name) => [name, crowd.editorsOf(name)[0]?.text]));
     for (const page of crowd.pages) crowd.close(page);
-    await expectSoon(
-      "the database",
-      () =>
-        [...agreed].flatMap(([name, text]) =>
-          faultsOf(`the row of ${name}`, name, fleet.readRow(name), text)
-        ),
-    );
 
     const figures = { trimmed: 0 };
-    for (const name of crowd.names) {
-      const { error, firstOffset, entryBytesMax } = await fleet.ask(pick(fleet.nodes), "log", { name });
-      if (error !== undefined) throw new Error(`cannot read the log of ${name}: ${error}`);
-      if (entryBytesMax > APPEND_BYTES_MAX) throw new Error(`${name} has an entry of ${entryBytesMax} bytes`);
-      if (countOf(firstOffset) > 0) figures.trimmed++;
-      // The log alone must have the document, too.
-      if (random() < 0.5 && agreed.get(name) !== undefined) fleet.deleteRow(name);
+    for (const [name, text] of agreed) {
+      let log;
+      await expectSoon("the database", async () => {
+        log = await fleet.ask(pick(fleet.nodes), "log", { name });
+        if (log.error !== undefined) return [`cannot read the log of ${name}: ${log.error}`];
+        return [
+          ...faultsOf(`the log of ${name}`, name, log.text, text),
+          ...faultsOf(`the row of ${name}`, name, fleet.readRow(name), log.text),
+        ];
+      });
+      if (log.entryBytesMax > APPEND_BYTES_MAX) {
+        throw new Error(`${name} has an entry of ${log.entryBytesMax} bytes`);
+      }
+      if (countOf(log.firstOffset) > 0) figures.trimmed++;
+      // A new page must not need the database.
+      if (random() < 0.5 && text !== undefined) fleet.deleteRow(name);
     }
     if (figures.trimmed === 0) throw new Error("no log was trimmed");
 
