@@ -31,6 +31,7 @@ const EXPORTED = {
   socket_io: "src/socket_io/mod",
   centrifuge: "src/centrifuge/mod",
   hocuspocus: "src/hocuspocus/mod",
+  actors: "src/actors/mod",
   vite: "src/vite/mod",
   testing: "src/testing",
 };

@@ -62,6 +62,11 @@ const SECTIONS = [
     documentBytesMax: constant("DOCUMENT_BYTES_DEFAULT"),
     hookTimeoutMs: constant("HOOK_TIMEOUT_MS_DEFAULT"),
   }],
+  ["`actors`", ["ActorsOptions"], {
+    idleMs: constant("ACTOR_IDLE_MS_DEFAULT"),
+    newActorsPerHour: constant("NEW_ACTORS_PER_HOUR_DEFAULT"),
+  }],
+  ["`request` of an actor", ["ActorRequestOptions"], {}],
   ["`webhook`", ["WebhookOptions"], { timeoutMs: constant("WEBHOOK_TIMEOUT_MS_DEFAULT") }],
   ["`backend`", ["BackendOptions"], {
     timeoutMs: constant("CALL_TIMEOUT_MS_DEFAULT"),

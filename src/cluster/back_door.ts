@@ -17,7 +17,7 @@ import type { Cluster, RejectionKind } from "./contract.ts";
 import type { DrainParts } from "./drain.ts";
 import type { NodeStatuses } from "./node_status.ts";
 
-interface Parts extends Pick<DrainParts, "unhandled" | "flushes" | "departures"> {
+interface Parts extends Pick<DrainParts, "unhandled" | "handOvers" | "flushes" | "departures"> {
   readonly links: Pick<ClusterLinks, "traffic">;
   readonly hasStopped: () => boolean;
   readonly statuses: Pick<NodeStatuses, "announceUrl" | "givenUrl">;
@@ -130,6 +130,8 @@ export class BackDoor {
   };
 
   readonly beforeStop = (flush: () => Promise<unknown>): void => void this.#parts.flushes.push(flush);
+  readonly beforeDrain = (handOver: () => Promise<unknown>): void =>
+    void this.#parts.handOvers.push(handOver);
   readonly isolateRequests = (name: string): void => this.#parts.nodeRequests.isolate(name);
   readonly countRejection = (kind: RejectionKind): void => void this.rejected[kind]++;
   readonly traffic = (): ReadonlyMap<string, number> => this.#parts.links.traffic();

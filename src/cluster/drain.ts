@@ -53,6 +53,8 @@ export interface DrainParts {
    * See `Serving.handling`.
    */
   readonly unhandled: { messages: number };
+  /** See `Serving.beforeDrain`. */
+  readonly handOvers: (() => Promise<unknown>)[];
   /** See `Serving.beforeStop`. */
   readonly flushes: (() => Promise<unknown>)[];
   readonly clock: Clock;
@@ -195,6 +197,7 @@ export class Drain {
     void counts?.ready.then(() => hasCounts = true);
     await this.#until(startedAt + ANNOUNCE_MS_MAX, () => isAcknowledged() && hasCounts);
     if (!this.#isOver) await this.#handOver(Math.min(HAND_OVER_MS_MAX, this.#deadline - clock.now()));
+    if (!this.#isOver && this.#parts.handOvers.length > 0) await this.#awaitAll(this.#parts.handOvers);
     // A later call may bring the deadline forward. The notice must then leave some time to move the clients.
     const reservedMs = Math.min(deadlineMs, LAST_CALL_MS);
     await this.#until(startedAt + noticeMs, () => clock.now() >= this.#deadline - reservedMs);
@@ -211,7 +214,7 @@ export class Drain {
       } else break;
     }
     await this.#awaitOthers();
-    if (this.#isShutdown && this.#parts.flushes.length > 0) await this.#flush();
+    if (this.#isShutdown && this.#parts.flushes.length > 0) await this.#awaitAll(this.#parts.flushes);
     unsubscribe();
     this.#unfollows = undefined;
     for (const unfollow of unfollows) unfollow?.();
@@ -463,9 +466,9 @@ export class Drain {
 
   // --- Waiting ---
 
-  async #flush(): Promise<void> {
+  async #awaitAll(tasks: readonly (() => Promise<unknown>)[]): Promise<void> {
     let isDone = false;
-    void Promise.allSettled(this.#parts.flushes.map((flush) => flush())).then(() => isDone = true);
+    void Promise.allSettled(tasks.map((task) => task())).then(() => isDone = true);
     await this.#until(Infinity, () => isDone);
   }
 

@@ -200,6 +200,7 @@ export class ClusterManager implements Cluster, AsyncDisposable {
     const drainParts = this.#drainParts = {
       ...common,
       unhandled: { messages: 0 },
+      handOvers: [],
       flushes: rules.hasLatest ? [() => channels.latest.saver.flush()] : [],
       raft,
       channels,

@@ -15,6 +15,7 @@ import { reinstateLost } from "./reinstate.ts";
 import { Reports } from "./reports.ts";
 import { Roster } from "./roster.ts";
 import type { Runner } from "./runner.ts";
+import { Runs } from "./runs.ts";
 import { infosOf, sizesOf, warningOf } from "./sizes.ts";
 import { Steward, type StewardContext } from "./steward.ts";
 
@@ -51,6 +52,7 @@ export interface ConsumersContext extends OwnContext, StewardContext {
 
 export class Consumers {
   readonly redaction: Redaction;
+  readonly runs: Runs;
   readonly #context: ConsumersContext;
   readonly #roster: Roster;
   readonly #claims: Claims;
@@ -73,14 +75,17 @@ export class Consumers {
     this.#roster = new Roster(context, {
       card: () => this.#card,
       leases: () =>
-        this.#hasLeft || context.isYounger()
-          ? []
-          : [STEWARD, ...this.#current.filter(({ wantsLease }) => wantsLease).map(({ name }) => name)],
+        this.#hasLeft || context.isYounger() ? [] : [
+          STEWARD,
+          ...this.runs.leases,
+          ...this.#current.filter(({ wantsLease }) => wantsLease).map(({ name }) => name),
+        ],
       changes: () => this.#current.flatMap(({ changes }) => changes),
       hasJoined: context.hasJoined,
       changed: () => this.#review(),
       removed: () => this.#renewClaims(true),
     }, context.timeoutMs);
+    this.runs = new Runs(context, this.#roster);
     this.#claims = new Claims(context, this.#roster, {
       ...context.places,
       all: () => [context.places.all(), this.#internalPlaces].values().flatMap((places) => places),
@@ -225,6 +230,7 @@ export class Consumers {
     this.#state = "stopped";
     Object.assign(this.#context.listeners, { entered: undefined, left: undefined, published: undefined });
     for (const part of [this.#roster, this.#claims, this.#reports]) part.stop();
+    this.runs.changed(true);
     this.#steward?.end();
     for (const own of this.#own.values()) {
       void own.stop();
@@ -253,12 +259,17 @@ export class Consumers {
 
   get #card(): Omit<Card, "beat"> | undefined {
     const { nodeId, isGuest } = this.#context;
-    if (this.#roster.notes.consumers.size === 0 || this.#hasLeft || (isGuest && this.#own.size === 0)) {
+    const stays = this.runs.leases.length > 0;
+    if (
+      (this.#roster.notes.consumers.size === 0 && !stays) || this.#hasLeft ||
+      (isGuest && this.#own.size === 0)
+    ) {
       return undefined;
     }
     return {
       version: CARD_VERSION,
       nodeId,
+      ...stays && { stays },
       holders: this.#claims.holders,
       runs: this.#current.map(({ name, runner }) => [name, runner.ownFailure]),
     };
@@ -280,6 +291,7 @@ export class Consumers {
       this.#steward = isSteward ? new Steward(this.#context, roster) : undefined;
     }
     this.#steward?.work();
+    this.runs.changed();
   }
 
   #renewClaims(wasRemoved: boolean): void {

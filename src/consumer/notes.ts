@@ -24,6 +24,8 @@ export interface Card {
   readonly version?: number;
   readonly nodeId: string;
   readonly beat: number;
+  /** Set if the node needs its card even without consumers. */
+  readonly stays?: boolean;
   /** The ids under which it has claims. */
   readonly holders: readonly string[];
   /** The consumers that it can run, with the reason of their latest failure or with null. */

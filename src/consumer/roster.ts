@@ -81,6 +81,10 @@ export class Roster {
     this.bell.ring();
   }
 
+  get id(): string {
+    return this.#id;
+  }
+
   get isPosting(): boolean {
     return this.#isPosting;
   }
@@ -191,7 +195,9 @@ export class Roster {
   #plan(): NoteChange[] {
     const { notes } = this, id = this.#id;
     if (this.card === undefined) return [];
-    if (notes.consumers.size === 0 && this.#member.card() === undefined) {
+    const isNeeded = notes.consumers.size > 0 ||
+      notes.cards.entries().some(([other, { stays }]) => stays && other !== id);
+    if (!isNeeded && this.#member.card() === undefined) {
       return notes.keys.filter((key) => key !== NODE + id).map((key) => notes.change(key, ""));
     }
     const isSilent = (other: string): boolean =>

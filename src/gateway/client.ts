@@ -9,7 +9,7 @@ import { isLonger } from "../lib/codec/utf8_length.ts";
 import { type Call, type Command, DONE, failed, type Request, type Result } from "../protocol/commands.ts";
 import { type ClientProtocol, type Frame, type RequestFrames, sizeOf } from "../protocol/contract.ts";
 import { replyOf } from "../protocol/values.ts";
-import type { IdentityCopy } from "./admission.ts";
+import type { Admission, IdentityCopy } from "./admission.ts";
 import { channelFailure } from "./channel_errors.ts";
 import { ClientChannels } from "./client_channels.ts";
 import type { Expiry } from "./expiry.ts";
@@ -24,6 +24,21 @@ import { Turns } from "./turns.ts";
 const REMEMBERED: readonly Call["kind"][] = ["message", "application", "publish", "append"];
 
 /** The application's handlers for client messages and requests. */
+/** How another part of the library takes charge of the clients of its route. */
+export interface ClientHooks {
+  /** May refuse or change what `authenticate` has admitted, also in a renewal. */
+  readonly screen?: (admission: Admission) => Promise<Admission>;
+  readonly onOpen?: (client: Client, hasMoved: boolean) => void;
+  readonly onMovedAway?: () => void;
+  readonly onClose?: (code: number, reason: string) => void;
+}
+
+/** With this error, such a part says that it has closed the client instead of handling a message. It is not logged. */
+export const NOT_HANDLED: FlotillaError = new FlotillaError(
+  "closed",
+  "cannot handle a message: its connection is closed",
+);
+
 export type ClientHandlers = Pick<
   RouteOptions,
   "onMessage" | "onRequest" | "onPublish" | "concurrency" | "authorize"
@@ -48,8 +63,8 @@ export class ClientEvents implements SocketEvents {
     this.client.onDrain?.();
   }
 
-  close(code: number): void {
-    this.client.ended(code);
+  close(code: number, reason: string): void {
+    this.client.ended(code, reason);
   }
 }
 
@@ -66,7 +81,7 @@ export class Client implements ConnectionSink {
   /** That of the latest credentials. */
   signedInAt: number;
   readonly #cluster: ServedCluster;
-  readonly #options: ClientHandlers;
+  readonly #options: ClientHandlers & ClientHooks;
   readonly #connectionId: string;
   readonly #socket: Socket;
   readonly #messageBytesMax: number;
@@ -314,7 +329,7 @@ export class Client implements ConnectionSink {
       case "invalid":
         return Promise.resolve(failed(call.error));
       case "fence":
-        return Promise.resolve(this.#inTurn(() => {})).then(() => DONE);
+        return Promise.resolve(this.#turns?.fence()).then(() => DONE);
       case "message":
         this.#trace("received", call.data);
         return this.#ask(onMessage && (() => this.#confirmed(call.data)));
@@ -335,6 +350,7 @@ export class Client implements ConnectionSink {
   /** Resolves with what a handler of the application answers. */
   #ask(handler: (() => unknown) | undefined): Promise<Result> {
     return replyOf(handler, (thrown) => {
+      if (thrown === NOT_HANDLED) return;
       const { serving } = this.#cluster;
       serving.countRejection("handler-failed");
       serving.logger.error("the handler of a request failed", {
@@ -381,9 +397,11 @@ export class Client implements ConnectionSink {
   arrived(subscriptions: readonly CarriedSubscription[]): void {
     if (this.#identity.channels !== undefined) this.enter([]);
     if (subscriptions.length > 0) this.#channels.recheck(subscriptions);
+    this.#options.onOpen?.(this, true);
   }
 
   movedAway(): void {
+    this.#options.onMovedAway?.();
     this.#channels.ended();
   }
 
@@ -409,7 +427,8 @@ export class Client implements ConnectionSink {
     void channels?.renewed(identity, removed);
   }
 
-  ended(code: number): void {
+  ended(code: number, reason: string = ""): void {
+    this.#options.onClose?.(code, reason);
     this.expiry?.end();
     this.#cluster.serving.tally.countClose(code);
     this.#trace("closed", undefined, `${code}`);
@@ -423,6 +442,7 @@ export class Client implements ConnectionSink {
   }
 
   #failed(thrown: unknown): void {
+    if (thrown === NOT_HANDLED) return;
     const { logger, countRejection } = this.#cluster.serving;
     countRejection("handler-failed");
     logger.error("closing a client: onMessage failed", {

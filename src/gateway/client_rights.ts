@@ -28,7 +28,7 @@ export const ANSWER_STEPS = 20;
 /** The result of `#inTurn()` if it did not call `authorize`, because the client has ended. */
 const SKIPPED = Symbol();
 
-type Action = ChannelAccess["action"];
+type Action = Exclude<ChannelAccess["action"], "connect">;
 
 export type OnRefused = (error: unknown) => void;
 
@@ -426,7 +426,7 @@ export const VERBS = {
  * Returns a copy of `identity` with `connectionId` set. If `identity` is a class instance, its getters and
  * methods also work on the copy.
  */
-function withConnectionId(identity: Identity, connectionId: string): ChannelAccess["identity"] {
+export function withConnectionId(identity: Identity, connectionId: string): ChannelAccess["identity"] {
   const copy = { ...identity, connectionId };
   if (isPlainObject(identity)) return copy;
   // Runs getters and methods on the original `identity`, because they may use private fields that `copy`

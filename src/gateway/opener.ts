@@ -7,7 +7,7 @@ import { hostAndPort } from "../sockets/address.ts";
 import type { OpenSocket, RemoteAddress, UpgradeOptions } from "../sockets/contract.ts";
 import { decoded } from "../sockets/plain_path.ts";
 import type { Admission } from "./admission.ts";
-import { Client, ClientEvents, type ClientHandlers } from "./client.ts";
+import { Client, ClientEvents, type ClientHandlers, type ClientHooks } from "./client.ts";
 import { type Authorization, Expiry } from "./expiry.ts";
 import { Newcomer } from "./newcomer.ts";
 import type { ServedCluster } from "./serving.ts";
@@ -90,7 +90,7 @@ export interface Arrival {
  */
 function admit(
   cluster: ServedCluster,
-  options: ClientHandlers,
+  options: ClientHandlers & ClientHooks,
   admission: Admission,
   socket: Socket,
   arrival: Arrival,
@@ -163,6 +163,7 @@ function admit(
   const client = clientAs(connectionId, protocol);
   cluster.registerConnection(connectionId, details, client);
   if (names.length > 0 || channels !== undefined) client.enter(names);
+  options.onOpen?.(client, false);
   return eventsOf(client, socket);
 }
 

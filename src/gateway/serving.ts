@@ -92,6 +92,8 @@ export interface Serving {
    * The Socket.IO adapter uses this to deliver its queued events.
    */
   beforeStop(flush: () => Promise<unknown>): void;
+  /** Makes each drain and shutdown call `handOver` before it moves the clients, and wait for the result until its deadline. */
+  beforeDrain(handOver: () => Promise<unknown>): void;
   /**
    * Gives node-to-node requests named `name` their own queue limit. Does the same for their replies. The Socket.IO
    * adapter uses this, so that long requests of the application cannot make it drop events.
@@ -161,7 +163,7 @@ export interface Serving {
     | "boundaries"
     | "roundTripMs"
   >;
-  readonly consumers: Pick<Consumers, "known" | "counts" | "claim">;
+  readonly consumers: Pick<Consumers, "known" | "counts" | "claim" | "runs">;
   readonly tally: Tally;
   /** See `ClusterLinks.traffic`. */
   traffic(): ReadonlyMap<string, number>;
@@ -229,15 +231,15 @@ export interface ChannelAccess {
    * identity is a class instance, `this` in its getters and methods is the original object.
    */
   readonly identity: Identity & { readonly connectionId: string };
-  /** `log` occurs only with the option `logs: { clients: true }`. */
-  readonly kind: "channel" | "log";
-  /** The name of the channel or the log. */
+  /** `log` occurs only with the option `logs: { clients: true }`, and `actor` only with `actors()`. */
+  readonly kind: "channel" | "log" | "actor";
+  /** The name of the channel or the log, or the actor's kind and name, as in `game/42`. */
   readonly name: string;
   /**
    * In a channel: `subscribe`, `publish`, `presence` (to know the members, and who joins and leaves), or `history` (to
-   * page through earlier messages). In a log: `read`, `append` or `stop`.
+   * page through earlier messages). In a log: `read`, `append` or `stop`. In an actor: `connect`.
    */
-  readonly action: "subscribe" | "publish" | "presence" | "history" | "read" | "append" | "stop";
+  readonly action: "subscribe" | "publish" | "presence" | "history" | "read" | "append" | "stop" | "connect";
 }
 
 /** What a client wants to publish: see `RouteOptions.onPublish`. */

@@ -8,7 +8,7 @@ import { Deque } from "../lib/collections/deque.ts";
 export class Turns {
   readonly #concurrency: number;
   readonly #waiting = new Deque<(isDropped: boolean) => void>();
-  #running = 0;
+  readonly #running = new Set<Promise<unknown>>();
   #hasFailed = false;
 
   constructor(concurrency: number) {
@@ -21,7 +21,7 @@ export class Turns {
    */
   take(handle: () => unknown): Promise<void> | undefined {
     if (this.#hasFailed) return undefined;
-    if (this.#running < this.#concurrency) return this.#run(handle);
+    if (this.#running.size < this.#concurrency) return this.#run(handle);
     return new Promise((resolve, reject) =>
       this.#waiting.pushBack((isDropped) => {
         try {
@@ -31,6 +31,13 @@ export class Turns {
         }
       })
     );
+  }
+
+  /** Resolves when all earlier messages are handled or dropped. */
+  async fence(): Promise<void> {
+    let earlier: Promise<unknown>[] = [];
+    await this.take(() => void (earlier = [...this.#running]));
+    await Promise.allSettled(earlier);
   }
 
   #drop(): void {
@@ -49,15 +56,19 @@ export class Turns {
   }
 
   async #settled(returned: PromiseLike<unknown>): Promise<void> {
-    this.#running++;
+    // A promise of its own, because handlers may return the same one.
+    const running = Promise.resolve(returned).then();
+    this.#running.add(running);
     try {
-      await returned;
+      await running;
     } catch (thrown) {
       this.#drop();
       throw thrown;
     } finally {
-      this.#running--;
-      while (this.#running < this.#concurrency && this.#waiting.size > 0) this.#waiting.popFront()?.(false);
+      this.#running.delete(running);
+      while (this.#running.size < this.#concurrency && this.#waiting.size > 0) {
+        this.#waiting.popFront()?.(false);
+      }
     }
   }
 }

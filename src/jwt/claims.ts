@@ -9,6 +9,7 @@ import { isPlainObject } from "../lib/plain_object.ts";
 const ACTIONS = {
   channels: ["subscribe", "publish", "presence", "history"],
   logs: ["read", "append", "stop"],
+  actors: ["connect"],
 };
 
 /** By how many seconds the clock of the backend may be ahead, for the claim `nbf`. */
@@ -104,7 +105,7 @@ export function identityOf(claims: JWTPayload): JwtIdentity {
 
 export function authorize({ identity, kind, name, action }: ChannelAccess): boolean | { info: unknown } {
   const { claims = {} } = identity as Partial<JwtIdentity>;
-  const granted = (kind === "log" ? claims.logs : claims.channels) ?? {};
+  const granted = claims[`${kind}s`] ?? {};
   const rights = Object.entries(Array.isArray(granted) ? {} : granted) as [
     string,
     string[] | null,

@@ -1,6 +1,6 @@
 /**
  * Counts all bytes that wait in this process for or from clients, under named accounts. By default, the limits of one
- * node and its listener add up to three quarters of the memory that the process may use.
+ * node and its listener add up to three quarters of the memory that the process may use. Actors take another eighth.
  */
 import { ByteBudget } from "../lib/byte_budget.ts";
 import { memoryBytes } from "../runtime/memory.ts";
@@ -29,7 +29,8 @@ export type AccountName =
   | "replies"
   | "presence"
   | "rights"
-  | "lists";
+  | "lists"
+  | "actors";
 
 export const ACCOUNTS: Readonly<Record<AccountName, AccountTerms>> = {
   outboxes: {
@@ -111,6 +112,12 @@ export const ACCOUNTS: Readonly<Record<AccountName, AccountTerms>> = {
     bytesMax: 128 * MIB,
     holds: "member lists that callers of the HTTP API are reading",
     beyond: "further callers get 503",
+  },
+  actors: {
+    part: 8,
+    bytesMax: 1_024 * MIB,
+    holds: "the storage of running actors, and their messages that wait for a commit",
+    beyond: "other nodes host further actors",
   },
 };
 

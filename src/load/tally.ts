@@ -48,6 +48,12 @@ export class Tally {
   subscriptions = 0;
   /** The shared documents that are open. */
   documents = 0;
+  readonly actors: Record<"running" | "claims" | "fenced" | "lateAlarms", number> = {
+    running: 0,
+    claims: 0,
+    fenced: 0,
+    lateAlarms: 0,
+  };
   readonly closed: Map<string, number> = new Map();
   readonly recoveries: { recovered: number; gap: number } = { recovered: 0, gap: 0 };
   /** From a call to its outcome. */

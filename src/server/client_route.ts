@@ -6,6 +6,7 @@ import {
   refusalOfUrl,
   remedyForOrigin,
 } from "../gateway/admission.ts";
+import type { ClientHooks } from "../gateway/client.ts";
 import { JOIN_STEPS } from "../gateway/client_channels.ts";
 import { type Arrival, opener, socketOptions } from "../gateway/opener.ts";
 import type { RouteOptions, ServedCluster, Serving } from "../gateway/serving.ts";
@@ -122,11 +123,11 @@ export function admitter(
 /** Authenticates a handshake, and waits until the node has time for the channels of its identity. */
 export async function pacedAdmission(
   serving: Serving,
-  { authenticate }: RouteOptions,
+  options: RouteOptions,
   request: Request,
   remote: RemoteAddress,
 ): Promise<Admission> {
-  const admission = await identify(request, remote, serving, authenticate);
+  const admission = await screened(request, remote, serving, options);
   if (!admission.admitted) return admission;
   // A stalled `authenticate` may answer thousands of clients together, and they enter their identity's channels at once.
   const channels = Object.keys(admission.identity.channels ?? {});
@@ -139,15 +140,25 @@ export async function pacedAdmission(
   return admission;
 }
 
+function screened(
+  request: Request,
+  remote: RemoteAddress,
+  serving: Serving,
+  { authenticate, screen }: RouteOptions & ClientHooks,
+): Promise<Admission> {
+  const admission = identify(request, remote, serving, authenticate);
+  return screen === undefined ? admission : admission.then(screen);
+}
+
 /** Returns the function that authenticates renewals. It lives as long as the client, so it must not know the handshake. */
 function renewer(
   serving: Serving,
-  { authenticate }: RouteOptions,
+  options: RouteOptions,
   remote: RemoteAddress,
   hasBearer: boolean,
 ): (request: Request) => Promise<Admission> {
   return (request) =>
-    identify(hasBearer ? withToken(request) : request, remote, serving, authenticate)
+    screened(hasBearer ? withToken(request) : request, remote, serving, options)
       .finally(() => Scheduler.of(serving.clock).admit("request", request, JOIN_STEPS));
 }
 

@@ -111,6 +111,6 @@ export function connectionsInMemory({ messageBytesMax }: ClientSettings): number
  * Returns the key for the per-address limits: an IPv4 address, or the /64 prefix of an IPv6 address. One
  * client can control a whole /64 prefix.
  */
-function networkOf(address: string): string {
+export function networkOf(address: string): string {
   return address.includes(":") ? String((ipNumber(address) ?? 0n) >> 64n) : address;
 }

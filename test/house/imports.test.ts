@@ -308,6 +308,22 @@ const ROOMS: readonly Room[] = [
     because: "joins the documents of an application's Hocuspocus through logs",
   },
   {
+    room: "actors",
+    may: [
+      "lib",
+      "load",
+      "protocol",
+      "connection",
+      "router",
+      "consumer",
+      "log",
+      "sockets",
+      "gateway",
+      "server",
+    ],
+    because: "runs actors on logs, the board and node requests",
+  },
+  {
     room: "events",
     may: ["lib", "client"],
     types: ["protocol", "cluster contract", "gateway"],

@@ -109,9 +109,12 @@ describe("a greedy client waits, and others do not, if it keeps", () => {
 });
 
 describe("memory stays within the ledger", () => {
-  test("the default limits add up to three quarters of the memory at most", () => {
+  test("without actors, the default limits add up to three quarters of the memory at most", () => {
     for (const total of [256 * MIB, 512 * MIB, 64 * 1_024 * MIB]) {
-      const sum = Object.keys(ACCOUNTS).reduce((sum, name) => sum + defaultBytes(name, total), 0);
+      const sum = Object.keys(ACCOUNTS).filter((name) => name !== "actors").reduce(
+        (sum, name) => sum + defaultBytes(name, total),
+        0,
+      );
       expect(sum).toBeLessThanOrEqual(total * 3 / 4);
     }
   });

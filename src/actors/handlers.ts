@@ -1,0 +1,110 @@
+import { describeThrown, shown } from "../lib/errors.ts";
+import { isPromise } from "../lib/is_promise.ts";
+import type { Actor } from "./actor.ts";
+import type { Context } from "./context.ts";
+import type { State } from "./state.ts";
+
+/** While so many handlers of an instance have not ended, its messages and requests wait. */
+export const RUNNING_MAX = 1_024;
+/** A handler that takes longer than this many ms is named in the log. */
+export const SLOW_HANDLER_MS = 30_000;
+
+export type HandlerName =
+  | "onStart"
+  | "onConnect"
+  | "onMessage"
+  | "onClose"
+  | "onRequest"
+  | "onAlarm"
+  | "onStop";
+
+interface Call {
+  readonly name: HandlerName;
+  readonly since: number;
+  isLogged?: boolean;
+}
+
+/** Calls the handlers of one instance, logs their failures, and knows which have not ended. */
+export class Handlers {
+  actor: Actor | undefined;
+  readonly #context: Context;
+  readonly #key: string;
+  readonly #state: State;
+  /** Oldest first. */
+  #running: Set<Call> | undefined;
+  #nextEnd: PromiseWithResolvers<void> | undefined;
+
+  constructor(context: Context, key: string, state: State) {
+    this.#context = context;
+    this.#key = key;
+    this.#state = state;
+  }
+
+  get count(): number {
+    return this.#running?.size ?? 0;
+  }
+
+  /** Calls `ended` in the same turn if the handler is synchronous, so that their changes form one record. */
+  run<Name extends HandlerName>(
+    name: Name,
+    args: Parameters<NonNullable<Actor[Name]>>,
+    ended?: (hasSucceeded: boolean, result?: unknown) => void,
+  ): void {
+    const failed = (thrown: unknown): void => {
+      this.failed(name, thrown);
+      ended?.(false);
+    };
+    let result: unknown;
+    this.#state.turnBytes = 0;
+    try {
+      result = (this.actor?.[name] as ((...given: typeof args) => unknown) | undefined)?.apply(
+        this.actor,
+        args,
+      );
+    } catch (thrown) {
+      return failed(thrown);
+    }
+    if (!isPromise(result)) return ended?.(true, result);
+    const call: Call = { name, since: this.#context.clock.now() };
+    (this.#running ??= new Set()).add(call);
+    void result.then((value) => ended?.(true, value), failed).finally(() => {
+      this.#running?.delete(call);
+      this.#wake();
+    });
+  }
+
+  failed(name: string, thrown: unknown): void {
+    const { logger, countRejection } = this.#context.cluster.serving;
+    // What an ended instance still does has no effect, and its `sync()` rejects.
+    if (this.actor === undefined && name !== "constructor") return;
+    countRejection("handler-failed");
+    logger.error("a handler of an actor failed", {
+      actor: shown(this.#key),
+      handler: name,
+      ...describeThrown(thrown),
+    });
+  }
+
+  /** Resolves when at most `count` handlers run. */
+  async below(count: number): Promise<void> {
+    while (this.count > count) await (this.#nextEnd ??= Promise.withResolvers()).promise;
+  }
+
+  warnOfSlow(now: number): void {
+    const oldest = this.#running?.values().next().value;
+    if (oldest === undefined || oldest.isLogged === true || now < oldest.since + SLOW_HANDLER_MS) return;
+    oldest.isLogged = true;
+    const fields = { actor: shown(this.#key), handler: oldest.name, ms: Math.round(now - oldest.since) };
+    this.#context.cluster.serving.logger.warn("a handler of an actor has not ended", fields);
+  }
+
+  end(): void {
+    this.actor = this.#running = undefined;
+    this.#wake();
+  }
+
+  #wake(): void {
+    this.#nextEnd?.resolve();
+    this.#nextEnd = undefined;
+  }
+}

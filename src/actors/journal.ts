@@ -1,0 +1,170 @@
+/**
+ * An actor's log, which is also its lock: see README.md. A _record_ takes one entry, or several pieces if it is longer
+ * than an append may be. Numbers are varints, and the content type names the version of this format.
+ *
+ *   entry = kind: 1 byte | epoch | run of the host | index | number of pieces | piece of the body
+ */
+import { getUint32, joinBytes } from "../lib/bytes.ts";
+import { sleep } from "../lib/clock.ts";
+import { ByteReader, ByteWriter } from "../lib/codec/varint.ts";
+import { FlotillaError, shown } from "../lib/errors.ts";
+import { RETRY_MS } from "../log/reading.ts";
+import { isPassing, offsetOfAppend } from "../log/refusals.ts";
+import type { LogSettings, Query, Slice, Written } from "../log/store.ts";
+import { type Context, lost } from "./context.ts";
+
+export const PREFIX = "./actors/";
+const CONTENT_TYPE = "application/x-flotilla-actor.1";
+/** How long the journal of an actor without storage and alarm stays, in ms. Deleting it would not be fenced. */
+export const EMPTY_MS = 3_600_000;
+const KINDS = { claim: 1, changes: 2, snapshot: 3 } as const;
+const HEAD_BYTES_MAX = 64;
+const KEPT: LogSettings = { contentType: CONTENT_TYPE };
+const EXPIRING: LogSettings = { ...KEPT, ttlMs: EMPTY_MS };
+const LAST_ENTRY: Query = { direction: "backward", limit: 1, bytesMax: 1, isFresh: true };
+const SLICE = { direction: "forward", limit: 2_000, bytesMax: 1_048_576, isFresh: false } as const;
+
+export interface Tenure {
+  readonly epoch: number;
+  readonly run: string;
+}
+
+interface Entry extends Tenure {
+  readonly kind: number;
+  readonly index: number;
+  readonly count: number;
+  readonly piece: Uint8Array;
+}
+
+const writer = new ByteWriter();
+
+function decodeEntry(bytes: Uint8Array): Entry {
+  const reader = new ByteReader(bytes, "an entry of an actor"), kind = reader.byte(), epoch = reader.varint();
+  const run = reader.text(HEAD_BYTES_MAX), index = reader.varint(), count = reader.varint();
+  return { kind, epoch, run, index, count, piece: reader.rest() };
+}
+
+async function read({ cluster }: Context, key: string, query: Query): Promise<Slice> {
+  const slice = await cluster.serving.logs.store.read(PREFIX + key, query), type = slice.info?.contentType;
+  if (type === undefined || type === CONTENT_TYPE) return slice;
+  const why = `its format ${shown(type)} is of a later release; upgrade this node`;
+  throw new FlotillaError("unsupported", `cannot load the actor ${shown(key)}: ${why}`);
+}
+
+/** Resolves with the latest claim on an actor, or with undefined if it has no journal. */
+export async function latestTenure(context: Context, key: string): Promise<Tenure | undefined> {
+  const { info, entries: [last] } = await read(context, key, LAST_ENTRY);
+  if (last === undefined) return info && { epoch: context.clock.wallTime(), run: "" };
+  const { epoch, run } = decodeEntry(last.bytes);
+  return { epoch, run };
+}
+
+/** The journal as one instance writes it, one record at a time. */
+export class Journal implements Tenure {
+  readonly epoch: number;
+  readonly run: string;
+  /** The size of the entries since the latest snapshot began. */
+  bytes = 0;
+  /** Whether the journal has a `ttlMs`. */
+  expires = false;
+  readonly #context: Context;
+  readonly #key: string;
+  /** Tells this instance's appends from those of another one, which has the same epoch after a loss in the store. */
+  readonly #checksum: number;
+  #sequence = 0;
+
+  constructor(context: Context, key: string, { epoch, run }: Tenure) {
+    this.#context = context;
+    this.#key = key;
+    this.epoch = epoch;
+    this.run = run;
+    this.#checksum = getUint32(context.cluster.serving.random.bytes(4), 0);
+  }
+
+  /** Resolves with false if another node was first. */
+  claim(): Promise<boolean> {
+    // A later claim cannot know whether the earlier host has just stored something.
+    this.expires = this.epoch === 0;
+    return this.#append(KINDS.claim, 0, 1, new Uint8Array(), this.expires ? EXPIRING : KEPT);
+  }
+
+  /** Passes on the records before this instance's claim. */
+  async load(take: (body: Uint8Array, isSnapshot: boolean) => void): Promise<void> {
+    let tenure: Tenure | undefined, pieces: Uint8Array[] = [];
+    for (let offset: string | undefined; this.epoch > 0;) {
+      const { entries, isCompacted } = await read(this.#context, this.#key, { ...SLICE, offset });
+      if (entries.length === 0 || (isCompacted && offset !== undefined)) throw this.#fenced();
+      for (const { bytes, offset: end } of entries) {
+        const entry = decodeEntry(bytes), { kind, index, piece } = entry;
+        [offset, this.bytes] = [end, this.bytes + bytes.length];
+        if (tenure === undefined || kind === KINDS.claim) tenure = entry;
+        if (entry.epoch !== tenure.epoch || entry.run !== tenure.run) continue;
+        if (entry.epoch === this.epoch && entry.run === this.run) return;
+        if (index === 0) pieces = [];
+        if (kind === KINDS.claim || index !== pieces.length || pieces.push(piece) < entry.count) continue;
+        take(joinBytes(pieces), kind === KINDS.snapshot);
+      }
+    }
+  }
+
+  /** Resolves when the store has the record. A snapshot replaces all earlier ones. */
+  async commit(body: Uint8Array, isSnapshot: boolean, isEmpty: boolean): Promise<void> {
+    const size = Math.max(this.#context.cluster.serving.logs.appendBytesMax - HEAD_BYTES_MAX, 1);
+    const count = Math.ceil(body.length / size), kind = isSnapshot ? KINDS.snapshot : KINDS.changes;
+    const settings = isEmpty ? EXPIRING : KEPT;
+    if (isSnapshot) this.bytes = 0;
+    for (let index = 0; index < count; index++) {
+      const last = isSnapshot ? { ...settings, retain: { entries: count } } : settings;
+      const piece = body.subarray(index * size, (index + 1) * size);
+      if (!await this.#append(kind, index, count, piece, index === count - 1 ? last : KEPT)) {
+        throw this.#fenced();
+      }
+    }
+    this.expires = isEmpty;
+  }
+
+  touch(): void {
+    this.#context.cluster.serving.logs.store.write(PREFIX + this.#key, { kind: "touch" }).catch(() => {});
+  }
+
+  /** Resolves with false if the store has fenced this instance. Tries for as long as this node's run is alive. */
+  async #append(
+    kind: number,
+    index: number,
+    count: number,
+    piece: Uint8Array,
+    settings: LogSettings,
+  ): Promise<boolean> {
+    const { clock, cluster: { serving: { logs: { store }, consumers: { runs } } } } = this.#context;
+    const producer = { id: "host", epoch: this.epoch, sequence: this.#sequence++, checksum: this.#checksum };
+    writer.byte(kind);
+    writer.varint(this.epoch);
+    writer.text(this.run);
+    writer.varint(index);
+    writer.varint(count);
+    writer.rest(piece);
+    const entry = writer.take();
+    const append = { kind: "append", entries: [entry], producer, settings, replacesSettings: true } as const;
+    let written: Written | undefined;
+    while (written === undefined) {
+      if (runs.own !== this.run) throw lost(this.#key, "its host has lost touch with the store");
+      try {
+        written = await store.write(PREFIX + this.#key, append);
+      } catch (thrown) {
+        if (!isPassing(thrown)) throw thrown;
+        await sleep(clock, RETRY_MS);
+      }
+    }
+    const { outcome, producer: latest } = written;
+    if (outcome === "full") offsetOfAppend(written, `store the actor ${shown(this.#key)}`);
+    if (kind !== KINDS.claim) this.bytes += entry.length;
+    return outcome === "done" ||
+      (outcome === "duplicate" && latest?.sequence === producer.sequence &&
+        latest.checksum === this.#checksum);
+  }
+
+  #fenced(): FlotillaError {
+    this.#context.cluster.serving.tally.actors.fenced++;
+    return lost(this.#key, "another node has taken it over");
+  }
+}

@@ -1,0 +1,134 @@
+import { Backoff } from "../lib/backoff.ts";
+import { sleep } from "../lib/clock.ts";
+import { FlotillaError, hasCode, reasonOf, shown } from "../lib/errors.ts";
+import { randomBelow } from "../lib/random.ts";
+import { isPassing } from "../log/refusals.ts";
+import { type Context, HOST_MS, kindOf } from "./context.ts";
+import type { Instances } from "./instances.ts";
+import { latestTenure } from "./journal.ts";
+
+/** How many hosts of actors this node remembers. */
+const KNOWN_MAX = 100_000;
+const PAUSE_MS = { first: 20, max: 1_000 } as const;
+
+/** Finds the host of an actor, and claims the actor if it has none. */
+export class Locator {
+  readonly #context: Context;
+  readonly #instances: Instances;
+  /** The nodeIds, by key. */
+  readonly #known = new Map<string, string>();
+  readonly #searches = new Map<string, Promise<string>>();
+
+  constructor(context: Context, instances: Instances) {
+    this.#context = context;
+    this.#instances = instances;
+  }
+
+  /**
+   * Returns the nodeId of the probable host. `beforeCreating` may throw to keep a new actor from being created. Rejects
+   * with `timeout` after `HOST_MS`, with `not-found` if no node has the kind, or with the fault of an actor that pauses.
+   */
+  hostOf(key: string, beforeCreating?: () => void): string | Promise<string> {
+    if (this.#instances.all.has(key)) return this.#context.cluster.nodeId;
+    const found = this.#known.get(key) ?? this.#searches.get(key);
+    if (found !== undefined) return found;
+    const search = this.#search(key, beforeCreating).finally(() => this.#searches.delete(key));
+    this.#searches.set(key, search);
+    return search;
+  }
+
+  /** Must be called when a host does not run the actor, or does not answer. */
+  forget(key: string): void {
+    this.#known.delete(key);
+  }
+
+  forgetNode(nodeId: string): void {
+    for (const [key, host] of this.#known) if (host === nodeId) this.#known.delete(key);
+  }
+
+  /** See `Calls.place`. It does not share a search, which might be waiting for the caller. */
+  async place(key: string): Promise<string | boolean> {
+    const { cluster, kinds, clock } = this.#context;
+    if (!cluster.ready || !this.#instances.canHost(key)) {
+      return kinds.has(kindOf(key)) && !cluster.serving.consumers.runs.isGuest;
+    }
+    return await this.#attempt(key, clock.now() + HOST_MS, false) ?? true;
+  }
+
+  async #search(key: string, beforeCreating: (() => void) | undefined): Promise<string> {
+    const { clock, cluster: { nodeId, serving } } = this.#context, deadline = clock.now() + HOST_MS;
+    const pauses = new Backoff(serving.random, PAUSE_MS.first, PAUSE_MS.max);
+    let why = "no node can host it now", mayCreate = beforeCreating;
+    const once = (): void => (mayCreate?.(), mayCreate = undefined);
+    for (; clock.now() < deadline; await sleep(clock, pauses.next())) {
+      const host = await this.#attempt(key, deadline, true, once).catch((thrown: unknown) => {
+        if (!isPassing(thrown)) throw thrown;
+        why = reasonOf(thrown);
+      });
+      if (host === undefined) continue;
+      if (this.#known.size >= KNOWN_MAX) this.#known.clear();
+      if (host !== nodeId) this.#known.set(key, host);
+      return host;
+    }
+    throw new FlotillaError("timeout", `cannot reach the actor ${shown(key)}: ${why}`);
+  }
+
+  /** Resolves with undefined if it is worth another attempt. */
+  async #attempt(
+    key: string,
+    deadline: number,
+    mayAskPeers: boolean,
+    beforeCreating?: () => void,
+  ): Promise<string | undefined> {
+    const { cluster } = this.#context,
+      instances = this.#instances,
+      tenure = await latestTenure(this.#context, key);
+    if (tenure === undefined) beforeCreating?.();
+    const host = tenure && await this.#runner(key, tenure.run, deadline);
+    if (host !== undefined) return host;
+    const placed = mayAskPeers && !(cluster.ready && instances.canHost(key))
+      ? await this.#askPeers(key)
+      : undefined;
+    // A leaving node is the last resort.
+    if (placed !== undefined || !instances.canHost(key)) return placed;
+    return await instances.claim(key, (tenure?.epoch ?? -1) + 1) ? cluster.nodeId : undefined;
+  }
+
+  /** Resolves with the node of a run if that runs the actor. Waits for a silent node until it has left the board. */
+  async #runner(key: string, run: string, deadline: number): Promise<string | undefined> {
+    const { clock, peers, cluster: { serving: { consumers: { runs } } } } = this.#context;
+    for (; clock.now() < deadline; await runs.nextLook()) {
+      const nodeId = await runs.nodeOf(run);
+      try {
+        return nodeId !== undefined && await peers.ask(nodeId, "probe", { key }) ? nodeId : undefined;
+      } catch (thrown) {
+        if (!isPassing(thrown) && !hasCode(thrown, "node-lost") && !hasCode(thrown, "unsupported")) {
+          throw thrown;
+        }
+      }
+    }
+    throw new FlotillaError("timeout", "its host reaches the store, but does not answer this node");
+  }
+
+  async #askPeers(key: string): Promise<string | undefined> {
+    const { peers, kinds, cluster: { serving } } = this.#context, others = peers.list();
+    let hasKind = kinds.has(kindOf(key));
+    while (others.length > 0) {
+      const [{ nodeId }] = others.splice(randomBelow(serving.random, others.length), 1) as [
+        { nodeId: string; draining: boolean },
+      ];
+      const answer = await peers.ask(nodeId, "place", { key }).catch((thrown: unknown) => {
+        if (hasCode(thrown, "handler-failed")) throw thrown;
+        return !hasCode(thrown, "unsupported");
+      });
+      if (typeof answer === "string") return answer;
+      hasKind ||= answer;
+    }
+    if (hasKind) return undefined;
+    const known = [...kinds.keys()].map(shown).join(", ") || "none";
+    throw new FlotillaError(
+      "not-found",
+      `cannot reach the actor ${shown(key)}: no node has this kind; this one has ${known}`,
+    );
+  }
+}

@@ -1,0 +1,140 @@
+import type { Admission } from "../gateway/admission.ts";
+import type { ClientHooks } from "../gateway/client.ts";
+import { withConnectionId } from "../gateway/client_rights.ts";
+import type { RouteOptions, ServedCluster } from "../gateway/serving.ts";
+import { withDeadline } from "../gateway/with_deadline.ts";
+import { hex } from "../lib/bytes.ts";
+import { describeThrown, FlotillaError, shown } from "../lib/errors.ts";
+import { isPlainObject } from "../lib/plain_object.ts";
+import { CLOSE } from "../net/close_codes.ts";
+import { Hono, type HonoApp } from "../runtime/packages/hono.ts";
+import { clientRoute } from "../server/client_route.ts";
+import { type ClientRouteOptions, withProtocols } from "../server/protocols.ts";
+import { requestContext, wantsWebSocket } from "../server/upgrade.ts";
+import { networkOf } from "../sockets/connection_limiter.ts";
+import type { ServerBindings } from "../sockets/contract.ts";
+import { thrownResponse } from "../sockets/errors.ts";
+import { decoded } from "../sockets/plain_path.ts";
+import type { Attachment } from "./attachments.ts";
+import { keyOf } from "./context.ts";
+import type { ActorNode } from "./node.ts";
+
+const HOUR_MS = 3_600_000;
+/** Of so many users and addresses, a node counts the new actors. Beyond that, it begins anew. */
+const CREATORS_MAX = 100_000;
+
+/** Serves the clients of actors at `path/KIND/NAME`, as ordinary connections. */
+export class Routes {
+  readonly #cluster: ServedCluster;
+  readonly #node: ActorNode;
+  readonly #path: string;
+  readonly #newActorsPerHour: number;
+  /** How many actors each user or address has created since `#countedSince`. */
+  readonly #created = new Map<string, number>();
+  #countedSince = -Infinity;
+
+  constructor(cluster: ServedCluster, node: ActorNode, path: string, newActorsPerHour: number) {
+    this.#cluster = cluster;
+    this.#node = node;
+    this.#path = path;
+    this.#newActorsPerHour = newActorsPerHour;
+  }
+
+  app(given: ClientRouteOptions): HonoApp<ServerBindings> {
+    const app = new Hono<ServerBindings>(),
+      { authenticate, authorize, onPublish, origins } = withProtocols(given);
+    const options = { authenticate, authorize, onPublish, origins } as RouteOptions, path = `${this.#path}/`;
+    app.onError((thrown) => thrownResponse(thrown, this.#cluster.serving.logger));
+    app.get(`${path}*`, async (c, next) => {
+      if (!wantsWebSocket(c)) return await next();
+      const { url, headers } = c.req.raw, { pathname } = new URL(url);
+      // The application may have mounted the routes below a path of its own. partysocket may add to the path.
+      const [kind = "", name = ""] = pathname.slice(pathname.indexOf(path) + path.length).split("/");
+      const address = networkOf(requestContext(c)?.remote.address ?? "");
+      const hooks = this.#hooks(keyOf(kind, decoded(name) ?? ""), options, url, [...headers], address);
+      return await clientRoute(this.#cluster, { ...options, ...hooks })(c);
+    });
+    return app;
+  }
+
+  #hooks(
+    key: string,
+    { authorize }: RouteOptions,
+    url: string,
+    headers: [string, string][],
+    address: string,
+  ): ClientHooks & Pick<RouteOptions, "onMessage" | "concurrency"> {
+    let attachment: Attachment | undefined;
+    return {
+      // The attachment keeps the order.
+      concurrency: Infinity,
+      screen: (admission) => this.#screen(admission, key, authorize),
+      onOpen: (sink, hasMoved) => {
+        const { connectionId, identity: { userId = null } } = sink;
+        const beforeCreating = (): void =>
+          this.#countNew(userId === null ? `address ${address}` : `user ${userId}`);
+        this.#cluster.serving.channels.addressedOnly(connectionId);
+        attachment = this.#node.attachments.open({
+          key,
+          connectionId,
+          userId,
+          url,
+          headers,
+          hasMoved,
+          sink,
+          beforeCreating,
+        });
+      },
+      onMessage: (_connectionId, data) => attachment?.send(data),
+      onMovedAway: () => attachment?.movedAway(),
+      onClose: (code, reason) => attachment?.closed([code, reason]),
+    };
+  }
+
+  /** Asks `authorize`. The connection gets a random id, so that a user's other connections stay, and get nothing of this actor. */
+  async #screen(
+    admission: Admission,
+    name: string,
+    authorize: RouteOptions["authorize"],
+  ): Promise<Admission> {
+    if (!admission.admitted) return admission;
+    const { clock, dev, logger, random } = this.#cluster.serving, connectionId = hex(random.bytes(16));
+    const ask = (): unknown =>
+      authorize === undefined ? dev : authorize({
+        identity: withConnectionId(admission.identity.original, connectionId),
+        kind: "actor",
+        name,
+        action: "connect",
+      });
+    try {
+      const answer = await withDeadline(clock, ask);
+      if (answer === true || (isPlainObject(answer) && "info" in answer)) {
+        const identity = { ...admission.identity, connectionId: undefined };
+        return { admitted: true, connectionId, ownId: false, identity };
+      }
+      const reason = authorize === undefined
+        ? "actors need the option authorize"
+        : "not allowed in this actor";
+      return { admitted: false, kind: "unauthorized", code: CLOSE.unauthorized, reason };
+    } catch (thrown) {
+      logger.error("authorize failed", { actor: shown(name), ...describeThrown(thrown) });
+      return { admitted: false, kind: "handler-failed", code: CLOSE.internal, reason: "authorize failed" };
+    }
+  }
+
+  #countNew(creator: string): void {
+    const now = this.#cluster.serving.clock.now();
+    if (now >= this.#countedSince + HOUR_MS || this.#created.size >= CREATORS_MAX) {
+      this.#created.clear();
+      this.#countedSince = now;
+    }
+    const count = (this.#created.get(creator) ?? 0) + 1;
+    this.#created.set(creator, count);
+    if (count <= this.#newActorsPerHour) return;
+    const why = `a client may create ${this.#newActorsPerHour} in an hour (newActorsPerHour)`;
+    if (count === this.#newActorsPerHour + 1) {
+      this.#cluster.serving.logger.warn(`refused a new actor: ${why}`, { creator: shown(creator) });
+    }
+    throw new FlotillaError("unauthorized", `cannot create an actor: ${why}`);
+  }
+}

@@ -1,0 +1,198 @@
+/** All that an actor's journal keeps, in memory. A record's body is the CBOR of `Stored`. */
+import type { ByteBudget } from "../lib/byte_budget.ts";
+import { type Bytes, isBytes } from "../lib/bytes.ts";
+import { decodeCbor, encodeCbor } from "../lib/codec/cbor.ts";
+import { utf8Length } from "../lib/codec/utf8_length.ts";
+import { FlotillaError, reasonOf, shown } from "../lib/errors.ts";
+import type { ActorStorage } from "./actor.ts";
+import { type Closing, type Data, ownData } from "./peers.ts";
+
+export const STORAGE_BYTES_MAX = 16_777_216;
+export const TURN_BYTES_MAX = 1_048_576;
+export const STORAGE_KEY_BYTES_MAX = 2_048;
+/** What a key takes in memory besides its text and its value, and about what a sender takes in a record. */
+const ITEM_BYTES = 64;
+
+/** An attachment, with the number of its latest message. `close` is set once the actor has closed its connection. */
+export type Sender = readonly [connectionId: string, run: string, number: number, close: Closing | null];
+
+/** A value is JSON text or bytes. Null deletes a value or a sender. */
+type Stored = [
+  values: [key: string, value: Data | null][],
+  senders: [id: string, sender: Sender | null][],
+  alarm: number | null,
+  wakeUp: string | null,
+];
+
+/** The instance, as its state sees it. */
+export interface Owner {
+  readonly key: string;
+  /** Called when there is something to commit. */
+  changed(): void;
+  sync(): Promise<void>;
+}
+
+export class State implements ActorStorage {
+  alarm: number | null = null;
+  /** Names the filed wake-up. */
+  wakeUp: string | null = null;
+  isDirty = false;
+  /** The size of what the current turn has set. */
+  turnBytes = 0;
+  /** By the id of the attachment. */
+  readonly senders: Map<string, Sender> = new Map();
+  readonly #owner: Owner;
+  /** Undefined once the instance has ended. */
+  #memory: ByteBudget | undefined;
+  readonly #values = new Map<string, Data>();
+  #bytes = 0;
+  #changedKeys: Set<string> | undefined;
+  #changedSenders: Set<string> | undefined;
+
+  constructor(owner: Owner, memory: ByteBudget) {
+    this.#owner = owner;
+    this.#memory = memory;
+  }
+
+  /** About the size of a snapshot. */
+  get snapshotBytes(): number {
+    return this.#bytes + ITEM_BYTES * (this.senders.size - this.#values.size) + 4 * this.#values.size;
+  }
+
+  get isEmpty(): boolean {
+    return this.#values.size === 0 && this.alarm === null;
+  }
+
+  get<Value = unknown>(key: string): Value | undefined {
+    const value = this.#values.get(key);
+    return typeof value === "string" ? JSON.parse(value) as Value : value?.slice() as Value | undefined;
+  }
+
+  set(key: string, value: unknown): void {
+    const refuse = (code: "invalid-option" | "too-large", why: string): never => {
+      throw new FlotillaError(
+        code,
+        `cannot store ${shown(key)} in the actor ${shown(this.#owner.key)}: ${why}`,
+      );
+    };
+    if (typeof key !== "string" || !key.isWellFormed() || utf8Length(key) > STORAGE_KEY_BYTES_MAX) {
+      refuse("invalid-option", `a key must be text of at most ${STORAGE_KEY_BYTES_MAX} bytes`);
+    }
+    let stored: Data | undefined;
+    try {
+      stored = isBytes(value) ? new Uint8Array(value) : JSON.stringify(value, onlyJson);
+    } catch (thrown) {
+      refuse("invalid-option", reasonOf(thrown));
+    }
+    if (stored === undefined) {
+      return refuse("invalid-option", `${shown(value)} is no JSON value; use delete()`);
+    }
+    const bytes = sizeOf(key, stored), total = this.#bytes + bytes - sizeOf(key, this.#values.get(key));
+    if (this.turnBytes + bytes > TURN_BYTES_MAX) {
+      refuse(
+        "too-large",
+        `one turn may set ${TURN_BYTES_MAX} bytes; split the value, and await storage.sync() between`,
+      );
+    }
+    if (total > STORAGE_BYTES_MAX) {
+      refuse("too-large", `its storage may have ${STORAGE_BYTES_MAX} bytes; delete keys`);
+    }
+    this.turnBytes += bytes;
+    this.#change(key, stored);
+  }
+
+  delete(key: string): boolean {
+    if (!this.#values.has(key)) return false;
+    this.#change(key, null);
+    return true;
+  }
+
+  keys(prefix: string = ""): string[] {
+    return [...this.#values.keys()].filter((key) => key.startsWith(prefix)).sort();
+  }
+
+  sync(): Promise<void> {
+    return this.#owner.sync();
+  }
+
+  #change(key: string, value: Data | null): void {
+    this.#put(key, value);
+    (this.#changedKeys ??= new Set()).add(key);
+    this.changed();
+  }
+
+  #put(key: string, value: Data | null): void {
+    const growth = sizeOf(key, value ?? undefined) - sizeOf(key, this.#values.get(key));
+    this.#bytes += growth;
+    this.#memory?.add(growth);
+    if (value === null) this.#values.delete(key);
+    else this.#values.set(key, value);
+  }
+
+  /** A new number alone is worth no commit, since its message has changed nothing. It goes along with the next one. */
+  setSender(id: string, sender: Sender | null, needsCommit: boolean): void {
+    if (sender === null) this.senders.delete(id);
+    else this.senders.set(id, sender);
+    (this.#changedSenders ??= new Set()).add(id);
+    if (needsCommit) this.changed();
+  }
+
+  changed(): void {
+    this.isDirty = true;
+    this.#owner.changed();
+  }
+
+  /** Returns the body of the next record. */
+  cut(isSnapshot: boolean): Bytes {
+    const values = this.#values, { senders } = this;
+    const stored: Stored = [
+      Array.from(
+        isSnapshot ? values.keys() : this.#changedKeys ?? [],
+        (key) => [key, values.get(key) ?? null],
+      ),
+      Array.from(
+        isSnapshot ? senders.keys() : this.#changedSenders ?? [],
+        (id) => [id, senders.get(id) ?? null],
+      ),
+      this.alarm,
+      this.wakeUp,
+    ];
+    this.#changedKeys = this.#changedSenders = undefined;
+    this.isDirty = false;
+    return encodeCbor(stored);
+  }
+
+  apply(body: Uint8Array, isSnapshot: boolean): void {
+    const [values, senders, alarm, wakeUp] = decodeCbor(body) as Stored;
+    if (isSnapshot) {
+      for (const key of this.#values.keys()) this.#put(key, null);
+      this.senders.clear();
+    }
+    for (const [key, value] of values) this.#put(key, value === null ? null : ownData(value));
+    for (const [id, sender] of senders) {
+      sender === null ? this.senders.delete(id) : this.senders.set(id, sender);
+    }
+    [this.alarm, this.wakeUp] = [alarm, wakeUp];
+  }
+
+  end(): void {
+    this.#memory?.give(this.#bytes);
+    this.#memory = undefined;
+  }
+}
+
+function sizeOf(key: string, value: Data | undefined): number {
+  if (value === undefined) return 0;
+  return ITEM_BYTES + utf8Length(key) + (typeof value === "string" ? utf8Length(value) : value.length);
+}
+
+/** JSON would turn these into an empty object, or into one with a key for each byte. */
+function onlyJson(_key: string, value: unknown): unknown {
+  if (
+    typeof value !== "object" || !(value instanceof Map || value instanceof Set || ArrayBuffer.isView(value))
+  ) return value;
+  throw new FlotillaError(
+    "invalid-option",
+    "JSON has no Map, Set or bytes; use an array, or store bytes under their own key",
+  );
+}
