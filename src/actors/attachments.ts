@@ -10,7 +10,7 @@ import type { Locator } from "./locator.ts";
 import type { Batch, Closing, Data, Hello, Receipt } from "./peers.ts";
 
 /** How many messages of a client are at the host at once, and about how many bytes. */
-export const BATCH_MESSAGES_MAX = 256;
+export const AT_HOST_MAX = 256;
 const BATCH_BYTES = 1_048_576;
 /** After its client has moved away, a node speaks for it this long, in ms. By then, the new node has reached the host. */
 const MOVED_MS = 10_000;
@@ -154,7 +154,7 @@ export class Attachment {
     const hello = this.host === host ? undefined : this.hello;
     if (hello === undefined && this.host !== host) return undefined;
     // Messages follow only when the journal has the attachment. Otherwise a host could not tell a new one from a forgotten one.
-    for (let bytes = 0; this.#wasAdmitted && bytes < BATCH_BYTES && messages.length < BATCH_MESSAGES_MAX;) {
+    for (let bytes = 0; this.#wasAdmitted && bytes < BATCH_BYTES && messages.length < AT_HOST_MAX;) {
       const data = this.#waiting[messages.length]?.data;
       if (data === undefined) break;
       bytes += data.length;

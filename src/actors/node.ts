@@ -4,7 +4,7 @@ import { FlotillaError, shown } from "../lib/errors.ts";
 import { onAbort } from "../lib/on_abort.ts";
 import { openAccount } from "../load/ledger.ts";
 import { Attachments } from "./attachments.ts";
-import { type ActorClass, type Context } from "./context.ts";
+import type { ActorClass, Context } from "./context.ts";
 import { Instances } from "./instances.ts";
 import { Locator } from "./locator.ts";
 import { type HostCalls, Peers } from "./peers.ts";
