@@ -145,20 +145,21 @@ export class Copies {
   async #save(document: Document, lastContext: unknown, run: RunHooks): Promise<void> {
     const copy = this.#copies.get(document) as Copy, { name } = document;
     let running: Promise<unknown> | undefined, skip: unknown;
-    const repeat = (): void => this.#saves.repeat(name, lastContext);
+    const repeat = (): void => this.#saves.repeat(name, lastContext), saved = this.#saves.begin(name);
+    const mayHaveOverwritten = (): void => (copy.writer.markUnsaved(), repeat());
     // With this error, a hook says that it has stored the document, and that no other needs to.
     const runHooks: RunHooks = () =>
       running = run().catch((thrown) =>
         thrown?.name === "SkipFurtherHooksError" ? skip = thrown : Promise.reject(thrown)
       );
     try {
-      if (await copy.save(runHooks)) this.#saves.done(name);
-      else repeat();
+      if (await copy.save(runHooks)) saved();
+      else mayHaveOverwritten();
     } catch (thrown) {
       if (copy.fate === "document-erased") return;
       repeat();
       // A hook that has taken too long may still write, and overwrite a later save.
-      running?.then(repeat, () => {});
+      running?.then(mayHaveOverwritten, () => {});
       throw thrown;
     }
     if (skip !== undefined) throw skip;

@@ -49,8 +49,13 @@ export class Saves {
     retry.timer.unref?.();
   }
 
-  /** Must be called when a document was saved. */
-  done(name: string): void {
+  /** Must be called when a save begins. Call the result if it succeeds: that ends the retries from before it. */
+  begin(name: string): () => void {
+    const earlier = this.#retries.get(name)?.timer;
+    return () => this.#retries.get(name)?.timer === earlier ? this.#done(name) : undefined;
+  }
+
+  #done(name: string): void {
     const retry = this.#retries.get(name);
     this.#retries.delete(name);
     retry?.timer?.cancel();
@@ -81,7 +86,7 @@ export class Saves {
       const isGone = last === undefined
         ? !instance.documents.has(documentName)
         : last.bytes[0] === KINDS.erased;
-      if (isGone) return this.done(documentName);
+      if (isGone) return this.#done(documentName);
       const request = new Request("http://localhost");
       const document = await instance.createDocument(documentName, request, "server", rights, lastContext);
       const clientsCount = document.getConnectionsCount(), lastTransactionOrigin = { source: "local" };

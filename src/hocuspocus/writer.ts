@@ -63,6 +63,16 @@ export class Writer {
     return this.#inTurn(() => this.#write(kind, body, order));
   }
 
+  /** Appends an empty record, so that the log no longer ends with `saved`. Also works after the copy has ended. */
+  markUnsaved(): void {
+    const entries = piecesOf(KINDS.updates, 0, new Uint8Array(), Infinity), mediaType = this.contentType;
+    this.#context.cluster.serving.logs.store.write(PREFIX + this.#author.name, {
+      kind: "append",
+      entries,
+      mediaType,
+    }).catch(() => {});
+  }
+
   #inTurn<Result>(write: () => Promise<Result>): Promise<Result> {
     const written = this.#last.then(write);
     (this.#last = written).catch(() => {});

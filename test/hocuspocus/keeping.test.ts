@@ -1,6 +1,6 @@
 import { describe, expect, test } from "bun:test";
 import * as Y from "yjs";
-import { KINDS } from "../../src/hocuspocus/records.ts";
+import { isSavedAt, KINDS } from "../../src/hocuspocus/records.ts";
 import { askRedis, someRedis, startRedis, withoutBrokers } from "../support/redis.ts";
 import { scale } from "../support/scale.ts";
 import { until } from "../support/until.ts";
@@ -221,6 +221,33 @@ describe("a hook of the application", () => {
       await until("the late call and the next", () => site.saves.length >= calls + 2, 20_000);
       expect(textOf(site.database.get("plan"))).toBe("one two three");
       expect(new Set(site.saves.map(({ token }) => token))).toEqual(new Set(["write"]));
+    },
+    30_000,
+  );
+
+  test(
+    "that writes late, while the next save is ending, is made up for, and the log says so meanwhile",
+    async () => {
+      await using site = await Site.start(1, { hookTimeoutMs: 300 });
+      const [a] = site.nodes, ann = site.page(a, "plan"), late = Promise.withResolvers();
+      let isHanging = false;
+      site.before.store = once(() => (isHanging = true, late.promise));
+      ann.type("one");
+      await until("the hook to hang", () => isHanging);
+      const release = site.holdAppends(a, ({ entries }) => entries[0][0] === KINDS.saved);
+      ann.type(" two");
+      await site.stored("plan", "one two");
+      late.resolve();
+      await until("the late write", () => site.saves.length === 2);
+      site.before.store = never;
+      release();
+      await until(
+        "the mark",
+        async () => (await site.log("plan")).entries.some(({ bytes }) => bytes[0] === KINDS.saved),
+      );
+      expect(isSavedAt((await site.log("plan")).entries.at(-1))).toBe(false);
+      delete site.before.store;
+      await site.stored("plan", "one two");
     },
     30_000,
   );
