@@ -12,7 +12,8 @@ export const LONG_TESTS = {
   "test/house/imports.test.ts": [],
   "test/house/source.test.ts": [],
 
-  // --- Documents ---
+  // --- Documents and actors ---
+  "test/actors/keeping.test.ts": ["engine > are created once", "embedded > keep values"],
   "test/hocuspocus/keeping.test.ts": ["engine > get their template once", "after FLUSHALL"],
 
   // --- Installing and starting ---

@@ -113,7 +113,7 @@ const RUNS_ON_ALL = [
   /^test\/client\/(connect|realms|sockets|tokens)\./,
   /^test\/link\/(capabilities|protection)\./,
   /^test\/protocol\/(centrifuge|events|plain|sdk)\./,
-  /^test\/(centrifuge|hocuspocus)\/clients\./,
+  /^test\/(actors|centrifuge|hocuspocus)\/clients\./,
   /^test\/http_clients\/polls\./,
   /^test\/connection\/(foreign_socket|slow_consumer)\./,
   /^test\/server\/(acceptor|adapter_ends|adapters|api_backup|api_streams|attach|bodies|compress|limits|tls)\./,

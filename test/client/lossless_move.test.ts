@@ -184,6 +184,21 @@ test(
   PATIENCE_MS,
 );
 
+test("with concurrency, a client moves only when all its earlier messages are handled", async () => {
+  await using world = new MoveCluster();
+  const a = await world.start("a", {}, {
+    concurrency: 4,
+    onMessage: (id, data) => sleep(500).then(() => world.hear(id, data)),
+  });
+  await world.start("b");
+  const { client } = await world.connect(`${a.url}/ws`);
+  client.on("reconnect", () => client.send("second"));
+  client.send("first");
+  await a.cluster.shutdown();
+  await until("both have arrived", () => world.heard.get(client.connectionId)?.length === 2);
+  expect(world.heard.get(client.connectionId)).toEqual(["first", "second"]);
+}, PATIENCE_MS);
+
 test("a shutdown does not wait for a client that closes during its move", async () => {
   await using world = new MoveCluster();
   const a = await world.start("a");
