@@ -13,6 +13,7 @@ export const LONG_TESTS = {
   "test/house/source.test.ts": [],
 
   // --- Documents and actors ---
+  "test/actors/formats.test.ts": ["later format"],
   "test/actors/keeping.test.ts": ["engine > are created once", "embedded > keep values"],
   "test/hocuspocus/keeping.test.ts": ["engine > get their template once", "after FLUSHALL"],
 

@@ -334,11 +334,18 @@ export const scenarios = {
     onOneRuntime: true,
     short: { "test/rights/rights.verify.ts": { env: { RIGHTS_SECONDS: "1" } } },
   },
+  actors: {
+    claim:
+      "In 500 simulated sequences of crashes, freezes, cut links, drains and faults of the store, each actor has one history, " +
+      "with each acknowledged message once. After 100,000 writes, a journal is below three times its storage plus 128 KiB.",
+    files: ["test/actors/simulation.test.ts", "test/actors/keeping.test.ts"],
+    onOneRuntime: true,
+  },
   documents: {
     claim:
       "Through deploys, crashes, freezes and outages of the store and the database, all pages of a document, a new page and " +
       "the database agree, and have each edit that was shown as saved. It runs for ten minutes on each of two stores.",
-    files: ["test/hocuspocus/sequences.verify.ts"],
+    files: ["test/hocuspocus/sequences.verify.ts", "test/hocuspocus/keeping.test.ts"],
     onOneRuntime: true,
     short: { "test/hocuspocus/sequences.verify.ts": { env: { DOCUMENTS_SECONDS: "1" } } },
   },

@@ -143,6 +143,7 @@ export class Simulation extends Site {
       if (run.store === "away") throw new FlotillaError("unavailable", "the store is away");
       if (run.stall !== undefined) await run.stall;
       const written = await write(name, given);
+      if (run.store === "last" && name.startsWith("./actors/")) await new Promise(() => run.store = "deaf");
       if (run.store === "mute" && name.startsWith("./") && this.#below(3) === 0) {
         throw new FlotillaError("timeout", "no answer");
       }
@@ -194,6 +195,16 @@ export class Simulation extends Site {
       deploy: () => this.stop(machine).then(() => this.#boot(machine)),
       drain: () => this.settle(run.cluster.drain()).then(() => run.cluster.undrain()),
       crash: () => machine.kill().then(pass).then(() => this.#boot(machine)),
+      "crash in a commit": async () => {
+        const client = new Client(this, other, "busy");
+        await this.clock.advance(500);
+        run.store = "last";
+        client.send();
+        for (let waitedMs = 0; run.store === "last" && waitedMs < 2_000; waitedMs += 10) {
+          await this.clock.advance(10);
+        }
+        await steps.crash();
+      },
       freeze: () => (run.clock.pause(), pass().then(() => run.clock.resume())),
       cut: () => (this.hub.partition([[machine.nodeId], [other.nodeId]]), pass().then(() => this.hub.heal())),
       outage: () => withStore(this.machines, "away"),
@@ -201,8 +212,10 @@ export class Simulation extends Site {
       "lost answers": () => withStore(this.machines, "mute"),
       "late writes": () => (run.stall = sleep(this.clock, ms).then(() => run.stall = undefined), pass()),
     };
-    const name = this.#oneOf(Object.keys(steps));
-    this.steps.push(`${name} ${machine.nodeId} ${ms} at ${Math.round(this.clock.now())}`);
+    const name = this.#oneOf(
+      Object.keys(steps).filter((name) => !this.steps.some((step) => step.startsWith(`${name}:`))),
+    );
+    this.steps.push(`${name}: ${machine.nodeId} ${ms} at ${Math.round(this.clock.now())}`);
     this.trace?.(this.steps.at(-1));
     this.isGraceful = ["deploy", "drain"].includes(name);
     this.mayClose = name === "cut"

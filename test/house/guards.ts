@@ -16,6 +16,34 @@ export interface Guard {
 }
 
 export const GUARDS: readonly Guard[] = [
+  // --- Actors ---
+  {
+    harm: "two nodes run one actor",
+    file: "src/actors/journal.ts",
+    guard: "entries: [entry], producer,",
+    instead: "entries: [entry],",
+    testFile: "test/actors/simulation.test.ts",
+    testName:
+      "each actor has one history, with each acknowledged message once, and nothing seen is taken back",
+  },
+  {
+    harm: "a client sees a move that a crash takes back",
+    file: "src/actors/commits.ts",
+    guard: "this.#behind = outputs;",
+    instead: "this.#release(outputs), this.#behind = [];",
+    testFile: "test/actors/simulation.test.ts",
+    testName:
+      "each actor has one history, with each acknowledged message once, and nothing seen is taken back",
+  },
+  {
+    harm: "a message to an actor counts twice",
+    file: "src/actors/members.ts",
+    guard: "Math.max(sender[2] + 1 - first, 0)",
+    instead: "0",
+    testFile: "test/actors/simulation.test.ts",
+    testName:
+      "each actor has one history, with each acknowledged message once, and nothing seen is taken back",
+  },
   // --- The index ---
   {
     harm: "a node that has not announced the index's epoch is left out",
