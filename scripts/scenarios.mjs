@@ -337,9 +337,11 @@ export const scenarios = {
   actors: {
     claim:
       "In 500 simulated sequences of crashes, freezes, cut links, drains and faults of the store, each actor has one history, " +
-      "with each acknowledged message once. After 100,000 writes, a journal is below three times its storage plus 128 KiB.",
-    files: ["test/actors/simulation.test.ts", "test/actors/keeping.test.ts"],
+      "with each acknowledged message once. After 100,000 writes, a journal is below three times its storage plus 128 KiB. " +
+      "20,000 actors are created, handed over, and recovered after a kill.",
+    files: ["test/actors/simulation.test.ts", "test/actors/keeping.test.ts", "test/actors/crowd.verify.ts"],
     onOneRuntime: true,
+    short: { "test/actors/crowd.verify.ts": { env: { ACTORS_COUNT: "500" } } },
   },
   documents: {
     claim:
