@@ -11,7 +11,7 @@ import { commandFor, ROOT, RUNTIMES } from "../support/runtimes.ts";
 import { until } from "../support/until.ts";
 
 export const STORES = ["embedded", "engine"];
-export const PEER_TIMEOUT_MS = 1_500, HOOK_TIMEOUT_MS = 1_500, APPEND_BYTES_MAX = 16_384, WAIT_MS = 40_000;
+export const PEER_TIMEOUT_MS = 1_500, HOOK_TIMEOUT_MS = 3_000, APPEND_BYTES_MAX = 16_384, WAIT_MS = 40_000;
 export const TOKEN = "let-me-in", TEMPLATE = "[template:]";
 /** The reason with which the application refuses a document while its database fails. */
 export const REFUSAL = "the database is down";

@@ -198,6 +198,8 @@ export function stepsOf({ fleet, crowd, note, expectSoon, settle, restingCursors
       for (const page of authors.pages) crowd.close(page);
       await sleep(faultMs / 2);
       fleet.setDatabaseFault(undefined);
+      // Until its timeout, a load that hangs also fails the pages that join it later.
+      if (fault === "hangs") await sleep(HOOK_TIMEOUT_MS);
       await release(pages);
     },
 
