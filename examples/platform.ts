@@ -1,4 +1,4 @@
-/** Stands in for a platform in `react_chat` and `editor`: runs three nodes behind one address, and deploys or kills them. */
+/** Stands in for a platform in `react_chat` and `playground`: runs three nodes behind one address, and deploys or kills them. */
 import { type ChildProcess, spawn } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { once } from "node:events";

@@ -42,6 +42,7 @@ export const LONG_TESTS = {
   "test/channel/chat_page.mixed.test.ts": [],
   "test/react/example.mixed.test.ts": [],
   "test/hocuspocus/editor.mixed.test.ts": [],
+  "test/actors/game.mixed.test.ts": [],
   "test/observe/console.mixed.test.ts": [],
   "test/cli/commands.mixed.test.ts": ["status, top and connections", "send, publish and subscribe"],
   "test/cli/data.mixed.test.ts": ["on bun", "an operator finds"],

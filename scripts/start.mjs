@@ -1,6 +1,6 @@
 /**
  * `npm start -- [options]`: runs examples/start.ts with the Node binary in node_modules. Exits with the
- * example's exit code. With `--chat` or `--editor`, runs examples/react_chat or examples/editor instead.
+ * example's exit code. With an option of `FOLDERS`, runs the example in that folder instead.
  */
 import { spawn } from "node:child_process";
 import { join } from "node:path";
@@ -13,7 +13,7 @@ import { install, root, run, runtimes } from "./install.mjs";
  */
 const SAME_SIGNAL_MS = 500;
 
-const FOLDERS = new Map([["--chat", "react_chat"], ["--editor", "editor"]]);
+const FOLDERS = new Map([["--chat", "react_chat"], ["--editor", "editor"], ["--game", "game"]]);
 
 await run(() => {
   install();

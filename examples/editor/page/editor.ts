@@ -4,7 +4,7 @@ import { Editor } from "@tiptap/core";
 import { Collaboration } from "@tiptap/extension-collaboration";
 import { CollaborationCaret } from "@tiptap/extension-collaboration-caret";
 import { StarterKit } from "@tiptap/starter-kit";
-import { showNodes } from "./nodes.ts";
+import { showNodes } from "../../playground/page/nodes.ts";
 
 const NAMES = [
   "Albatross",
@@ -64,4 +64,7 @@ provider.on("awarenessChange", () => {
   }));
 });
 
-showNodes(provider);
+let ownPort: number | undefined;
+provider.on("stateless", ({ payload }: { payload: string }) => ownPort = Number(payload));
+provider.on("disconnect", () => ownPort = undefined);
+showNodes((port) => port === ownPort ? "your node" : "", (port) => port === ownPort);

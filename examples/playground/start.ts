@@ -1,0 +1,62 @@
+/** What `editor` and `game` share: a page that Vite serves, in front of three nodes that can be killed. */
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { basename, join } from "node:path";
+import process from "node:process";
+import { fileURLToPath } from "node:url";
+import { type Connect, createServer } from "vite";
+import { createNodes } from "../platform.ts";
+
+/** `example` is the URL of a file beside `server.ts` and `page/`. Sockets at `socketPath` go to the nodes. */
+export async function startPlayground(example: string, socketPath: string): Promise<void> {
+  const pathOf = (file: string): string => fileURLToPath(new URL(file, example));
+  const name = basename(pathOf("."));
+  const folder = process.env["DATA_DIR"] = mkdtempSync(join(tmpdir(), `flotilla-${name}-`));
+  const nodes = await createNodes(pathOf("server.ts"));
+  process.on("exit", () => (nodes.stop(), rmSync(folder, { recursive: true, force: true, maxRetries: 3 })));
+  for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"]) process.on(signal, () => process.exit());
+
+  /** Kills the node with this number, from 1 to 3, or starts it if it is down. */
+  function toggle(number: number): void {
+    const [port, state] = [...nodes.states()][number - 1] ?? [];
+    if (port === undefined) return;
+    console.log(`${state === "down" ? "Starting" : "Killing"} node ${number} …`);
+    const done = state === "down" ? nodes.revive(port) : nodes.kill(port);
+    done.catch(() => console.log(`Node ${number} has ended before it was ready.`));
+  }
+
+  /** For the page's buttons. Pages of other sites may send a POST without asking first, but no PATCH. */
+  const control: Connect.SimpleHandleFunction = ({ method, url = "" }, response) => {
+    if (method === "PATCH") toggle(Number(url.slice(1)));
+    response.setHeader("content-type", "application/json").end(JSON.stringify([...nodes.states()]));
+  };
+
+  const vite = await createServer({
+    root: pathOf("page"),
+    cacheDir: pathOf(`../../node_modules/.vite/${name}`),
+    logLevel: "silent",
+    // In your own project, `flotilla` is an npm package and needs no alias.
+    resolve: { alias: { "flotilla/client": pathOf("../../src/client/mod.ts") } },
+    plugins: [{
+      name: "nodes",
+      configureServer: ({ middlewares }) => void middlewares.use("/platform", control),
+    }],
+    server: {
+      host: "127.0.0.1",
+      port: Number(process.argv[2] ?? 5173),
+      proxy: { [socketPath]: { target: `http://127.0.0.1:${nodes.port}`, ws: true } },
+    },
+  });
+  const { origin } = new URL((await vite.listen()).resolvedUrls?.local[0] ?? "");
+  await nodes.start(origin);
+  console.log(
+    `Open ${origin}, and again in a second window.\nPress 1, 2 or 3 to kill or start a node, or Q to quit.`,
+  );
+
+  if (process.stdin.isTTY) process.stdin.setRawMode(true);
+  process.stdin.on("data", (keys) => {
+    const key = String(keys).trim().toLowerCase();
+    if (key === "q" || key === "\x03") process.exit();
+    toggle(Number(key));
+  });
+}
