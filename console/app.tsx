@@ -1,6 +1,7 @@
 import { type JSX, render } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import type { Overview } from "../src/observe/contract.ts";
+import { actorCount, Actors } from "./actors.tsx";
 import { setToken, token, usePolled } from "./api.ts";
 import { Channel, Channels, Connection, Connections, User } from "./clients.tsx";
 import { ClusterView, type Moment, withMoment } from "./cluster.tsx";
@@ -9,11 +10,15 @@ import { Problem, Right } from "./parts.tsx";
 import { Log, Logs, State, StateValue } from "./stores.tsx";
 
 /** For each part of the console: its list, and its view of one name. */
-const VIEWS: Record<string, [() => JSX.Element, (props: { name: string }) => JSX.Element]> = {
+const VIEWS: Record<
+  string,
+  [(props: { overview: Overview }) => JSX.Element, ((props: { name: string }) => JSX.Element)?]
+> = {
   connections: [Connections, Connection],
   users: [Connections, User],
   channels: [Channels, Channel],
   histories: [Histories, Channel],
+  actors: [Actors],
   logs: [Logs, Log],
   state: [State, StateValue],
 };
@@ -22,8 +27,8 @@ const VIEWS: Record<string, [() => JSX.Element, (props: { name: string }) => JSX
 const PARTS: Record<Overview["right"], string[]> = {
   send: [],
   monitor: ["Cluster"],
-  read: ["Cluster", "Connections", "Channels", "Logs", "State"],
-  all: ["Cluster", "Connections", "Channels", "Histories", "Logs", "State"],
+  read: ["Cluster", "Connections", "Channels", "Actors", "Logs", "State"],
+  all: ["Cluster", "Connections", "Channels", "Histories", "Actors", "Logs", "State"],
 };
 
 function routeOf(hash: string): [string, string] {
@@ -49,6 +54,7 @@ function Console({ signIn }: { signIn(token: string): void }): JSX.Element {
     return () => removeEventListener("hashchange", follow);
   }, []);
   const { answer, error } = loaded, [List, One] = VIEWS[view] ?? [];
+  const hasActors = view === "actors" || (answer && actorCount(answer, "claims") > 0);
   if (error?.status === 401 || error?.status === 403) {
     return (
       <form
@@ -71,7 +77,7 @@ function Console({ signIn }: { signIn(token: string): void }): JSX.Element {
       <header>
         <h1>Flotilla</h1>
         <nav>
-          {PARTS[answer?.right ?? "monitor"].map((each) => (
+          {PARTS[answer?.right ?? "monitor"].filter((each) => each !== "Actors" || hasActors).map((each) => (
             <a
               key={each}
               href={`#${each.toLowerCase()}`}
@@ -85,11 +91,11 @@ function Console({ signIn }: { signIn(token: string): void }): JSX.Element {
       </header>
       <main class={error ? "stale" : ""}>
         <Problem of={loaded} />
-        {answer && (!List || !One
+        {answer && (!List
           ? <ClusterView overview={answer} moments={moments} />
-          : name
+          : One && name
           ? <One key={view + name} name={name} />
-          : <List key={view} />)}
+          : <List key={view} overview={answer} />)}
       </main>
     </Right.Provider>
   );

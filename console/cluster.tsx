@@ -2,10 +2,11 @@
 import type { JSX } from "preact";
 import type { NodeOverview, Overview } from "../src/observe/contract.ts";
 import { byNodeId, bytesText, type Rates, ratesOf, stateOf, versionOf } from "../src/observe/rates.ts";
+import { actorCount } from "./actors.tsx";
 import { part } from "./api.ts";
 import { Chart, colourOf } from "./chart.tsx";
 import { Consumers } from "./consumers.tsx";
-import { Action, Card, count, Table } from "./parts.tsx";
+import { Action, Card, count, Figures, Table } from "./parts.tsx";
 import { Picture } from "./picture.tsx";
 
 const MOMENTS_MAX = 300;
@@ -71,6 +72,7 @@ export function ClusterView(
     subscriptions: count(sum(({ report }) => report?.subscriptions)),
     ...nodes.some(({ report }) => report?.documents) &&
       { "open documents": count(sum(({ report }) => report?.documents)) },
+    ...actorCount(overview, "claims") > 0 && { "running actors": count(actorCount(overview, "running")) },
     "messages in / s": count(sum(({ rates }) => rates?.messagesIn)),
     "messages out / s": count(sum(({ rates }) => rates?.messagesOut)),
     "bytes out / s": bytesText(sum(({ rates }) => rates?.bytesOut)),
@@ -135,14 +137,7 @@ export function ClusterView(
           />
         </div>
       )}
-      <dl class="figures">
-        {Object.entries(figures).map(([name, value]) => (
-          <div key={name}>
-            <dt>{name}</dt>
-            <dd>{value}</dd>
-          </div>
-        ))}
-      </dl>
+      <Figures of={figures} />
       <div class="top">
         <Card title="Links">
           <Picture leaderId={overview.leaderId} now={moments.at(-1)} before={moments.at(-2)} />

@@ -47,6 +47,19 @@ export function Card({ title, children }: { title: string; children: ComponentCh
   );
 }
 
+export function Figures({ of: figures }: { of: Record<string, string> }): JSX.Element {
+  return (
+    <dl class="figures">
+      {Object.entries(figures).map(([name, value]) => (
+        <div key={name}>
+          <dt>{name}</dt>
+          <dd>{value}</dd>
+        </div>
+      ))}
+    </dl>
+  );
+}
+
 export function Problem({ of: { error } }: { of: Loaded<unknown> }): JSX.Element | null {
   return error ? <p role="alert">{error.message}</p> : null;
 }
@@ -109,6 +122,7 @@ export function Listing<Page extends { next: string | null }>(
     search: string;
     head: string[];
     rows(page: Page): ComponentChildren[][];
+    warning?(page: Page): string | false;
     more?(prefix: string): ComponentChildren;
   },
 ): JSX.Element {
@@ -123,6 +137,7 @@ export function Listing<Page extends { next: string | null }>(
     props.pauseMs ?? 3_000,
   );
   const next = loaded.answer?.next, typing = useRef<ReturnType<typeof setTimeout> | undefined>(undefined);
+  const warning = loaded.answer && props.warning?.(loaded.answer);
   const search = (text: string): void => {
     clearTimeout(typing.current);
     typing.current = setTimeout(() => (setPrefix(text), setAfters([""])), TYPING_MS);
@@ -139,6 +154,7 @@ export function Listing<Page extends { next: string | null }>(
         {props.more?.(prefix)}
       </div>
       <Problem of={loaded} />
+      {warning && <p role="status" class="warning">{warning}</p>}
       <Table head={props.head} rows={loaded.answer && props.rows(loaded.answer)} empty="There are none." />
       {(next || afters.length > 1) && (
         <div class="row">

@@ -3,9 +3,11 @@ import { sleep } from "../lib/clock.ts";
 import { FlotillaError, shown } from "../lib/errors.ts";
 import { onAbort } from "../lib/on_abort.ts";
 import { openAccount } from "../load/ledger.ts";
+import { ACTORS_TOPIC } from "../observe/actors.ts";
 import { Attachments } from "./attachments.ts";
 import type { ActorClass, Context } from "./context.ts";
 import { Instances } from "./instances.ts";
+import { runningOn } from "./listing.ts";
 import { Locator } from "./locator.ts";
 import { type HostCalls, Peers } from "./peers.ts";
 import { LEASE, ROUND_MS, WakeUps } from "./wake_ups.ts";
@@ -47,6 +49,10 @@ export class ActorNode {
     const locator: Locator = this.#locator = new Locator(context, instances);
     this.attachments = new Attachments(context, locator);
     this.#wakeUps = new WakeUps(context, (key, wakeUp) => this.call("wake", { key, wakeUp }, ROUND_MS));
+    cluster.onNodeRequest(
+      ACTORS_TOPIC,
+      (query) => JSON.stringify(runningOn(cluster.nodeId, instances, JSON.parse(query as string))),
+    );
     serving.consumers.runs.join(LEASE, () => this.#review());
     // Without another node, the actors serve their clients until these have left.
     serving.beforeDrain(async () =>

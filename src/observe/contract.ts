@@ -1,6 +1,7 @@
 /** What the HTTP API tells the console and the command about the whole cluster. */
 import type { DrainReport, NodeView } from "../cluster/contract.ts";
 import type { ApiRight } from "../gateway/serving.ts";
+import type { Tally } from "../load/tally.ts";
 import type { TraceEvent } from "../load/traces.ts";
 import type { Usage } from "../runtime/usage.ts";
 
@@ -16,6 +17,8 @@ export interface NodeReport extends Usage {
   readonly subscriptions: number;
   /** The shared documents that are open. Nodes of 0.4 do not report it. */
   readonly documents?: number;
+  /** The counters of actors, once this node has started one. */
+  readonly actors?: Readonly<Tally["actors"]>;
   readonly messagesIn: number;
   readonly messagesOut: number;
   readonly bytesOut: number;
@@ -52,4 +55,23 @@ export interface Trace {
   readonly skipped: number;
   /** The nodes whose events are missing. */
   readonly silent: readonly string[];
+}
+
+export interface RunningActor {
+  /** Its kind, a slash and its name. */
+  readonly name: string;
+  readonly nodeId: string;
+  readonly connections: number;
+  /** About the size of its storage, with the records of its connections. */
+  readonly bytes: number;
+  /** In milliseconds since the Unix epoch. */
+  readonly alarm: number | null;
+}
+
+/** `GET /api/actors` */
+export interface ActorPage {
+  readonly actors: readonly RunningActor[];
+  readonly next: string | null;
+  /** How many nodes have not answered. */
+  readonly unknown: number;
 }

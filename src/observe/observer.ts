@@ -188,6 +188,7 @@ export class Observer {
       warnings: cluster.warnings,
       subscriptions: tally.subscriptions,
       documents: tally.documents,
+      ...tally.actors.claims > 0 && { actors: tally.actors },
       messagesIn: tally.messagesIn,
       messagesOut,
       bytesOut,

@@ -312,6 +312,7 @@ const ROOMS: readonly Room[] = [
     may: [
       "lib",
       "load",
+      "observe",
       "protocol",
       "connection",
       "router",

@@ -1,5 +1,7 @@
 /** The console in Chromium, on three real nodes. The tests build on each other. */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
+import { Actor } from "../../src/actors/mod.ts";
+import { Site } from "../actors/site.ts";
 import { openBrowser, withoutBrowser } from "../support/browser.ts";
 import { LogNodes } from "../support/log_nodes.ts";
 import { until } from "../support/until.ts";
@@ -143,6 +145,28 @@ describe.skipIf(withoutBrowser)("the console", () => {
     await page.getByRole("dialog").getByRole("button", { name: "Remove" }).click();
     await panel.waitFor({ state: "detached" });
     expect(await cluster.consumers()).toEqual([]);
+    await page.close();
+  }, PATIENCE_MS);
+
+  test("it lists actors with their hosts once there are any, and their names stay text", async () => {
+    await using site = await Site.start(2, {
+      game: class extends Actor {
+        onRequest() {}
+      },
+    });
+    const [a, b] = site.nodes, { page } = await browser.open(`${a.listener.url}/console`);
+    const link = page.getByRole("link", { name: "Actors" }), rows = page.getByRole("row");
+    await page.getByText("2 of 2").waitFor();
+    expect(await link.count()).toBe(0);
+    await a.all.get("game", "chess").request("");
+    await b.all.get("game", EVIL).request("");
+    await link.click();
+    await rows.filter({ hasText: `game/${EVIL}` }).getByText(b.cluster.nodeId).waitFor();
+    await page.locator(".figures div").filter({ hasText: /^running2$/ }).waitFor();
+    expect(await page.locator("img").count()).toBe(0);
+    await page.getByRole("searchbox").fill("game/c");
+    await rows.filter({ hasText: EVIL }).waitFor({ state: "detached" });
+    await rows.filter({ hasText: "game/chess" }).getByText(a.cluster.nodeId).waitFor();
     await page.close();
   }, PATIENCE_MS);
 

@@ -130,7 +130,7 @@ test("each route answers as the document says, also with errors", async () => {
     ["DELETE channels/room:1/history", 200], ["DELETE channels/live/history", 501], ["DELETE users/ann/history", 200],
     ["POST users/ann/erase", 200], ["POST users/ann/erase", 200, undefined, { accept: "application/x-ndjson" }],
     [`DELETE channels/room:1/members/${id}`, 200], [`DELETE channels/room:1/members/${id}`, 404],
-    ["GET logs", 200], ["GET logs/job?last=1", 200], ["GET logs/none", 404], ["GET state", 200], ["GET state/key?stale=true", 200],
+    ["GET actors?prefix=game/", 200], ["GET logs", 200], ["GET logs/job?last=1", 200], ["GET logs/none", 404], ["GET state", 200], ["GET state/key?stale=true", 200],
     ["GET state/key", 304, undefined, { "if-none-match": headers.get("etag") }], ["PUT state/key", 412, bytes, { "if-none-match": "*" }],
     ["DELETE state/key", 412, undefined, { "if-match": '"0"' }], ["DELETE state/key", 200], ["DELETE state/key", 404], ["GET state/key", 404],
     ["GET cluster", 200], ["GET overview", 200], ["GET stats", 200], ["GET openapi.json", 200], ["POST recover", 200],

@@ -3,6 +3,7 @@ import type { ServedCluster } from "../../gateway/serving.ts";
 import { utf8 } from "../../lib/bytes.ts";
 import { every } from "../../lib/clock.ts";
 import { FlotillaError, shown } from "../../lib/errors.ts";
+import { runningActors } from "../../observe/actors.ts";
 import type { Overview } from "../../observe/contract.ts";
 import { Observer } from "../../observe/observer.ts";
 import { errorResponse } from "../../sockets/errors.ts";
@@ -76,6 +77,13 @@ export async function listState(c: HttpContext, { state }: ServedCluster): Promi
   const { prefix, after } = c.req.query();
   const keys = await state.keys({ limit: limit + 1, ...prefix && { prefix }, ...after && { after } });
   return Response.json({ keys: keys.slice(0, limit), next: keys.length > limit ? keys[limit - 1] : null });
+}
+
+/** `GET /api/actors?prefix=&limit=&after=`: one page of the running actors. */
+export async function listActors(c: HttpContext, cluster: ServedCluster): Promise<Response> {
+  const limit = wholeNumber("limit", c.req.query("limit") ?? `${PAGE_DEFAULT}`, 1, PAGE_MAX);
+  const { prefix = "", after = "" } = c.req.query();
+  return Response.json(await runningActors(cluster, { prefix, after, limit }));
 }
 
 /** `GET /api/logs/:name?last=&before=`: a log's state, and its newest entries. */

@@ -28,7 +28,7 @@ import { getChannelHistory, getInbox } from "./history.ts";
 import { parseJson, readText } from "./input.ts";
 import { listLogs } from "./logs.ts";
 import { postBroadcast, postMessage, postMessages } from "./messages.ts";
-import { followChannel, getLog, getOverview, getTrace, listState } from "./observing.ts";
+import { followChannel, getLog, getOverview, getTrace, listActors, listState } from "./observing.ts";
 import { deleteState, getState, putState } from "./state.ts";
 import { putStream, putStreams, putToUser } from "./streams.ts";
 
@@ -115,6 +115,7 @@ function unguardedRoutes(cluster: ServedCluster, options: RouteOptions): HonoApp
     await cluster.skipEvent(c.req.param("flotillaName"), c.req.param("flotillaId"));
     return c.json({ skipped: true });
   });
+  app.get("/actors", (c) => listActors(c, cluster));
   app.get("/backup", needsAll, (c) => getBackup(c, cluster));
   app.put("/backup", (c) => putBackup(c, cluster));
   app.get("/logs", (c) => listLogs(c, cluster));

@@ -40,10 +40,11 @@ export interface Operation {
 
 const answer = (fields: Fields): Bodies => json(object(fields));
 const named = (name: string): Bodies => json(ref(name));
-const pageOf = (name: string, item: Schema): Bodies =>
+const pageOf = (name: string, item: Schema, more: Fields = {}): Bodies =>
   answer({
     [name]: list(item),
     next: about(orNull(text), "The `after` of the next page. Null on the last."),
+    ...more,
   });
 const undelivered = (name: string): NonNullable<Operation["others"]> =>
   Object.fromEntries([403, 404, 410, 413, 503, 504].map((status) => [
@@ -182,6 +183,12 @@ export const OPERATIONS: Readonly<Record<string, Readonly<Record<string, Operati
     "DELETE /consumers/{name}": { id: "removeConsumer", summary: "Delete a consumer and its backlog", right: "all", answer: answer({ removed: flag }), others: { 404: "There is no such consumer." } },
     "POST /consumers/{name}/retry": { id: "retryConsumer", summary: "End the pause after a failure", right: "all", answer: answer({ retried: flag }), others: { 404: "There is no such consumer." } },
     "POST /consumers/{name}/events/{id}/skip": { id: "skipEvent", summary: "Skip the event that fails alone", right: "all", answer: answer({ skipped: flag }), others: { 404: "The consumer has no such `failingEvent`.", 409: "The event is a `gap`." } },
+  },
+  Actors: {
+    "GET /actors": {
+      id: "listActors", summary: "List the running actors with their hosts", right: "read", query: PAGE,
+      answer: pageOf("actors", ref("Actor"), { unknown: UNREACHED }),
+    },
   },
   Data: {
     "GET /logs": { id: "listLogs", summary: "List logs", right: "read", query: PAGE, answer: pageOf("logs", object({ name: text })) },

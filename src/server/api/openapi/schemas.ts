@@ -81,6 +81,10 @@ export const SCHEMAS: Fields = {
     failingEvent: about(orNull(ref("EventSummary")), "The event of that call, if it had only one."),
     backlog: object({ events: whole, bytes: whole, bytesMax: whole, ageMs: number, dropped: whole }),
   }),
+  Actor: object({
+    name: about(text, "Its kind, a slash and its name."), nodeId: about(text, "Its host."), connections: whole,
+    bytes: about(whole, "About the size of its storage, with the records of its connections."), alarm: orNull(time),
+  }),
   LogInfo: object({
     contentType: text, state: words("open", "closed", "failed"), failure: orNull(text), firstOffset: text, lastOffset: text,
     entries: whole, bytes: whole, createdAt: time, "ttlMs?": whole, "expiresAt?": time, "idleMs?": whole,
