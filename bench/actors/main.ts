@@ -1,0 +1,84 @@
+/**
+ * `npm run bench -- actors`: what a message to an actor costs beside a plain request or a publication, and the heap of an idle
+ * actor. Needs `redis-server`. The node runs on Node. Options:
+ *   --stores LIST      `memory`, `disk`, `engine` (default: all)
+ *   --rounds N         rounds of each kind of message (default: 11)
+ *   --profile FOLDER   writes CPU profiles of the nodes there, and prints them
+ * A run with any option saves no results.
+ */
+import { loadavg } from "node:os";
+import process from "node:process";
+import { parseArgs } from "node:util";
+import { namesAmong, wholeNumber } from "../support/arguments.ts";
+import { markdownTable, medianOf, medianRatio } from "../support/numbers.ts";
+import { versionOf } from "../support/programs.ts";
+import { provenance, ranOn, writeResults, writeSection } from "../support/results.ts";
+import { makeFolder, printProfiles } from "../support/start.ts";
+import { CROWDS, IDLE_ACTORS, MESSAGE_BYTES, PAIRS, STORES } from "./contract.ts";
+import { type Round, ROUND_MS, type Trial, trial } from "./trial.ts";
+
+const NAME = "actors";
+
+const { values } = parseArgs({
+  options: {
+    stores: { type: "string", default: STORES.join() },
+    rounds: { type: "string", default: "11" },
+    profile: { type: "string" },
+  },
+});
+const stores = namesAmong("--stores", values.stores, STORES);
+const count = wholeNumber("--rounds", values.rounds), { profile } = values;
+if (profile !== undefined) makeFolder(profile);
+const source = provenance(), [loadBefore = 0] = loadavg(), redis = versionOf("redis-server");
+const results: Trial[] = [];
+for (const store of stores) {
+  console.log(`measuring ${store} …`);
+  results.push(await trial(store, count, profile));
+}
+const [loadAfter = 0] = loadavg();
+
+const rows = PAIRS.flatMap((pair) =>
+  results.flatMap(({ store, rounds }) =>
+    CROWDS.map((clients) => {
+      const [own = [], plain = []] = pair.map((kind) =>
+        rounds.filter((round) => round.kind === kind && round.clients === clients)
+      );
+      const figures = [({ cpuUs }: Round) => cpuUs, ({ p50Us }: Round) => p50Us].flatMap((of) => [
+        medianOf(own, of).toFixed(0),
+        medianOf(plain, of).toFixed(0),
+        medianRatio(own, plain, of).toFixed(2),
+      ]);
+      return [pair[0], store, `${clients}`, ...figures];
+    })
+  )
+);
+const head = ["message", "store", "clients", "servers µs", "plain", "× time", "p50 µs", "plain", "× p50"];
+const idleRows = results.map(({ store, idleBytes }) => [store, (idleBytes / 1_000).toFixed(1)]);
+const paper = `## Actors
+
+SDK clients send ${MESSAGE_BYTES} bytes to one node, and wait until these come back. Each has an actor or a channel of its own.
+For *answer*, the actor calls \`connection.send()\`, and *plain* is \`client.request()\` with \`onRequest\`. For *write*, it stores
+the message and broadcasts it, and *plain* is a publication in a channel with a history of 100 entries. *memory* and *disk* are the
+embedded store without and with \`dataDir\`, and *engine* is a Redis that writes to no disk.
+
+*servers µs* is the processor time of the node and Redis for a message, and *p50 µs* its round trip. The kinds of messages take turns.
+The table shows the median of ${count} rounds of ${ROUND_MS} ms; ratios compare rounds that ran one after the other.
+
+${markdownTable(head, rows, 2)}
+
+A new node starts ${
+  IDLE_ACTORS.toLocaleString("en")
+} actors, each with one key and no connection. The growth of its heap, after garbage
+collections, includes what the embedded store keeps there of their journals.
+
+${markdownTable(["store", "kB for an idle actor"], idleRows)}
+
+redis-server ${redis}, ${ranOn(source, ["node", "bun"])}; load before ${
+  loadBefore.toFixed(1)
+}, and at the end ${loadAfter.toFixed(1)}`;
+console.log(paper);
+if (profile !== undefined) { for (const store of stores) printProfiles(profile, store); }
+if (process.argv.length === 2) {
+  writeResults(NAME, { ...source, redis, loadBefore, loadAfter, results });
+  writeSection(NAME, paper);
+}

@@ -1,0 +1,68 @@
+/** The server, which `trial.ts` starts as `node.ts ORDER`. ORDER is a `NodeOrder` as JSON. */
+import process from "node:process";
+import { createCluster, serve } from "../../mod.ts";
+import { Actor, type ActorConnection, actors } from "../../src/actors/mod.ts";
+import { liveMemory } from "../support/live_memory.ts";
+import { cpuMs, serveCommands } from "../support/worker.ts";
+import { IDLE_ACTORS, type NodeOrder } from "./contract.ts";
+
+const STARTING_MAX = 200;
+
+class Answer extends Actor {
+  override onMessage(connection: ActorConnection, data: string | Uint8Array): void {
+    connection.send(data);
+  }
+}
+
+class Write extends Actor {
+  override onMessage(_connection: ActorConnection, data: string | Uint8Array): void {
+    this.storage.set("latest", data);
+    this.broadcast(data);
+  }
+}
+
+class Idle extends Actor {
+  override onRequest(): void {
+    if (this.storage.get("count") === undefined) this.storage.set("count", 1);
+  }
+}
+
+const { store, redisUrl, dataDir } = JSON.parse(process.argv[2] ?? "{}") as NodeOrder;
+const cluster = createCluster({
+  nodeId: "node",
+  nodeAddress: "127.0.0.1",
+  secret: "the secret of the node in the benchmark of actors",
+  channels: { "room:*": { history: { entries: 100 } } },
+  ...{
+    memory: { bootstrapExpect: 1 },
+    disk: { bootstrapExpect: 1, dataDir },
+    engine: { engine: redisUrl },
+  }[store],
+});
+const all = actors(cluster, { answer: Answer, write: Write, idle: Idle }, { idleMs: 3_600_000 });
+const { url } = await serve(cluster, {
+  port: 0,
+  hostname: "127.0.0.1",
+  protocols: [all],
+  authorize: () => true,
+  onRequest: (_connectionId, data) => data,
+});
+await cluster.start();
+
+/** Starts the idle actors, and returns the heap that each has added. */
+async function startIdle(): Promise<number> {
+  const { tally } = cluster.serving, running = tally.actors.running, before = await liveMemory();
+  let started = 0;
+  await Promise.all(Array.from({ length: STARTING_MAX }, async () => {
+    while (started < IDLE_ACTORS) await all.get("idle", `${started++}`).request("");
+  }));
+  const after = await liveMemory();
+  if (tally.actors.running !== running + IDLE_ACTORS) throw new Error("not all actors are running");
+  return (after.heapBytes - before.heapBytes) / IDLE_ACTORS;
+}
+
+await serveCommands(
+  url,
+  { cpuMs, startIdle, isReady: () => cluster.ready },
+  () => cluster.shutdown({ force: true }),
+);
