@@ -4,7 +4,7 @@ import { hasCode, reasonOf, shown } from "../lib/errors.ts";
 import { ZERO_OFFSET } from "../lib/offset.ts";
 import { RETRY_MS } from "../log/reading.ts";
 import { isPassing, offsetOfAppend } from "../log/refusals.ts";
-import type { Append } from "../log/store.ts";
+import type { Append, LogSettings } from "../log/store.ts";
 import { type Context, refusal } from "./context.ts";
 import { bodyOf, CONTENT_TYPE, KINDS, piecesOf, PREFIX } from "./records.ts";
 
@@ -33,6 +33,8 @@ export class Writer {
   readonly #author: Author;
   /** The updates of the next record. */
   #updates: Uint8Array[] = [];
+  /** One object, which the stores encode once. */
+  #settings: LogSettings | undefined;
   #last: Promise<unknown> = Promise.resolve();
 
   constructor(context: Context, author: Author) {
@@ -96,7 +98,7 @@ export class Writer {
     const append: Append = {
       kind: "append",
       entries: [entry],
-      settings: { contentType, ttlMs: keepMs },
+      settings: this.#settings ??= { contentType, ttlMs: keepMs },
       replacesSettings: true,
       mediaType: contentType,
       order,
