@@ -30,6 +30,7 @@ const SYNC_STEP_1 = 0, SYNC_STEP_2 = 1;
 const KEEP = new FlotillaError("conflict", "");
 
 type Payloads = HookPayloadByName<unknown>;
+type Fetching = { configuration?: { fetch?: (payload: object) => unknown } };
 type RunHooks = () => Promise<unknown>;
 
 /** What Hocuspocus gets in place of a socket. */
@@ -58,9 +59,19 @@ export class Copies {
     this.#context = context;
     this.#saves = new Saves(context);
     hocuspocus.hooks = (name, payload, callback) => {
-      const run: RunHooks = () => hooks(name, payload, callback);
+      const take = name === "onLoadDocument"
+        ? (loaded: unknown) => callback?.(this.#screened(payload, loaded))
+        : callback;
+      const run: RunHooks = () => hooks(name, payload, take);
       return this.#around[name]?.(payload, run) ?? run();
     };
+    // The extension `Database`, and those that extend it, apply what they fetch by themselves.
+    for (const { configuration } of hocuspocus.configuration.extensions as Fetching[]) {
+      const fetch = configuration?.fetch?.bind?.(configuration);
+      if (configuration && fetch) {
+        configuration.fetch = async (payload) => this.#screened(payload, await fetch(payload));
+      }
+    }
     hocuspocus.openDirectConnection = async (name, given) => {
       const loaded = hocuspocus.documents.get(name);
       // A server expects to read what another one has written. If the copy ends by that, a new one is loaded.
@@ -91,7 +102,13 @@ export class Copies {
       if (type !== SYNC_STEP_1 && !connection.readOnly) await this.#copies.get(document)?.admit(payload);
       if (type === SYNC_STEP_2) this.watchers.get(connection.webSocket)?.answered(connection);
     },
-    onStoreDocument: ({ document, lastContext }, run) => this.#save(document, lastContext, run),
+    onStoreDocument: async ({ document, lastContext, lastTransactionOrigin: origin }, run) => {
+      // Hocuspocus queues a save for each debounce, also behind a slow one. The first of them has all edits.
+      const isOfEdit = (origin as { source?: string } | null)?.source === "connection";
+      if (!isOfEdit || this.#copies.get(document)?.isEdited === true) {
+        await this.#save(document, lastContext, run);
+      }
+    },
     afterStoreDocument: async ({ document }, run) => document.isDestroyed ? undefined : await run(),
     beforeUnloadDocument: async ({ document }, run) => {
       await run();
@@ -110,6 +127,11 @@ export class Copies {
     afterUnloadDocument: (_, run) => logged(run),
   };
 
+  #screened(payload: object, loaded: unknown): unknown {
+    const copy = this.#copies.get((payload as { document?: Document } | undefined)?.document as Document);
+    return copy === undefined ? loaded : copy.unlessRebuilt(loaded);
+  }
+
   async #load(document: Document, run: RunHooks): Promise<void> {
     const { clock, consumers, tally } = this.#context.cluster.serving, { name } = document;
     checkName(name);
@@ -120,12 +142,12 @@ export class Copies {
     }
     const copy = new Copy(this.#context, document), relaying = relay(this.#context, copy);
     let isOfApplication = false;
+    this.#copies.set(document, copy);
     await copy.load(() => run().catch((thrown) => (isOfApplication = true, Promise.reject(thrown))))
       .catch((thrown: unknown) => Promise.reject(isOfApplication ? thrown : this.#explained(thrown, name)));
     await within(clock, PEERS_MS, "reach the other nodes", relaying.confirmed).catch(() => {});
     copy.signal.throwIfAborted();
     const release = consumers.claim(name);
-    this.#copies.set(document, copy);
     this.#relays.set(document, relaying);
     tally.documents = this.#open.add(copy).size;
     copy.signal.addEventListener("abort", () => {

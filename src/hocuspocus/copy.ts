@@ -1,3 +1,4 @@
+import { isBytes } from "../lib/bytes.ts";
 import { sleep } from "../lib/clock.ts";
 import { hasCode, reasonOf, shown } from "../lib/errors.ts";
 import { Changes } from "../log/changes.ts";
@@ -29,6 +30,8 @@ export class Copy {
   readonly signal: AbortSignal;
   /** Set if the copy has ended before Hocuspocus has unloaded it. */
   fate: Reason | undefined;
+  /** Whether this node has got an edit since it last ran `onStoreDocument`. */
+  isEdited = false;
   readonly #context: Context;
   readonly #changes: Changes;
   #reader: Reader;
@@ -74,11 +77,17 @@ export class Copy {
       document.on("update", collect);
       await within(clock, hookTimeoutMs, `run onLoadDocument for ${this.#title}`, runHooks());
       document.off("update", collect);
-      document.on("update", (update, origin) => void (origin === REMOTE || writer.add(update)));
+      document.on("update", (update, origin) => {
+        if (origin === REMOTE) return;
+        this.isEdited = true;
+        writer.add(update);
+      });
       for (const update of added) this.#bytes += update.length;
       if (added.length === 0) return;
       // A node that was frozen has lost its lease. The order keeps it from adding a second template.
-      const appended = writer.append(KINDS.updates, bodyOf(added), isEmpty ? `0${offset}` : undefined);
+      const appended = isEmpty
+        ? writer.append(KINDS.filled, bodyOf(added), `0${offset}`)
+        : writer.append(KINDS.updates, bodyOf(added));
       const end = await within(clock, hookTimeoutMs, `keep ${this.#title}`, appended);
       if (end === undefined) added.forEach((update) => writer.add(update));
       // Hocuspocus does not store what it has loaded, and so a visit without an edit causes no save.
@@ -87,6 +96,18 @@ export class Copy {
     await read();
     await (this.#isEmpty ? underLease(this.#context, this.name, () => read().then(complete)) : complete());
     void this.#follow();
+  }
+
+  /**
+   * Returns what a hook has loaded, unless it shares no author with the log. It was then built anew, from a template or
+   * from JSON, and would double the text.
+   */
+  unlessRebuilt(loaded: unknown): unknown {
+    if (!this.#reader.isFilled || !(loaded instanceof Y.Doc || isBytes(loaded))) return loaded;
+    const state = isBytes(loaded) ? Y.encodeStateVectorFromUpdate(loaded) : Y.encodeStateVector(loaded);
+    return Y.decodeStateVector(state).keys().some((author) => this.document.store.clients.has(author))
+      ? loaded
+      : undefined;
   }
 
   get #isEmpty(): boolean {
@@ -112,6 +133,7 @@ export class Copy {
       await this.catchUp();
       await awhile(this.#compact());
       const reader = this.#reader, { offset } = reader;
+      this.isEdited = false;
       await within(clock, hookTimeoutMs, `run onStoreDocument for ${this.#title}`, runHooks());
       if (offset === undefined || reader.offset !== offset) return;
       await awhile(this.writer.append(KINDS.saved, savedUpTo(offset)));

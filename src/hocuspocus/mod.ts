@@ -31,7 +31,7 @@ const served = new WeakSet<ServedCluster>();
 
 /** The options of `documents()`. Use the same values on all nodes. */
 export interface DocumentsOptions {
-  /** Where Hocuspocus's providers connect. Those of y-websocket add the document's name. Default `/collab`. */
+  /** Where Hocuspocus's providers connect. Those of y-websocket add the document's name, which is not possible below `/`. Default `/collab`. */
   readonly path?: string | undefined;
   /**
    * Deletes the log of a document that nobody has had open for this many milliseconds. Set it only if `onStoreDocument`
@@ -66,7 +66,7 @@ export function documents(
 ): Documents {
   checkOptions<DocumentsOptions>(options, {
     path: [
-      (value) => typeof value === "string" && PLAIN_PATH.test(value),
+      (value) => value === "/" || (typeof value === "string" && PLAIN_PATH.test(value)),
       'a path like "/collab", without a slash at the end',
     ],
     keepMs: [whole(1_000, Number.MAX_SAFE_INTEGER), "whole milliseconds from 1000"],
@@ -88,7 +88,7 @@ export function documents(
   const context = { cluster, hocuspocus, keepMs, documentBytesMax, hookTimeoutMs },
     copies = new Copies(context);
   return {
-    paths: [path, `${path}/*`],
+    paths: path === "/" ? [path] : [path, `${path}/*`],
     onlyUpgrades: true,
     messageBytesMax: documentBytesMax + ADDRESS_BYTES_MAX,
     routes: (_cluster, given) => routesOf(context, copies, path, given),

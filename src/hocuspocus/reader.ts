@@ -1,6 +1,6 @@
 import { FlotillaError, shown } from "../lib/errors.ts";
 import type { LogInfo, LogStore, Query, Slice } from "../log/store.ts";
-import { Assembler, CONTENT_TYPE, type LogRecord } from "./records.ts";
+import { Assembler, CONTENT_TYPE, KINDS, type LogRecord } from "./records.ts";
 
 const SLICE = { limit: 1_000, bytesMax: 262_144 } as const;
 
@@ -9,6 +9,8 @@ export class Reader {
   /** The position after the latest entry. Undefined while the log does not exist. */
   offset: string | undefined;
   info: LogInfo | undefined;
+  /** Whether the log has all that the application had when it began. */
+  isFilled = false;
   readonly assembler: Assembler = new Assembler();
   readonly #store: Pick<LogStore, "read" | "peek">;
   readonly #name: string;
@@ -50,6 +52,7 @@ export class Reader {
       for (const entry of entries) {
         const record = this.assembler.take(entry, this.offset);
         if (record !== undefined) records.push(record);
+        this.isFilled ||= record?.kind === KINDS.filled || record?.kind === KINDS.snapshot;
         this.offset = entry.offset;
       }
       if (records.length > 0) take(records);

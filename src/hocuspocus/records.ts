@@ -25,6 +25,8 @@ export const KINDS = {
   saved: 3,
   /** Nothing. The only entry of an erased document. */
   erased: 4,
+  /** Like `updates`, with what `onLoadDocument` has put into an empty log. */
+  filled: 5,
 } as const;
 
 const HEAD_BYTES_MAX = 24;
@@ -57,7 +59,7 @@ export function bodyOf(updates: readonly Uint8Array[]): Bytes {
 
 export function updatesIn({ kind, body }: LogRecord): Uint8Array[] {
   const updates: Uint8Array[] = [], reader = new ByteReader(body, WHAT);
-  if (kind !== KINDS.updates && kind !== KINDS.snapshot) return updates;
+  if (kind === KINDS.saved || kind === KINDS.erased) return updates;
   while (!reader.done) updates.push(reader.bytes(Infinity));
   return updates;
 }

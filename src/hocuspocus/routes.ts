@@ -22,7 +22,7 @@ export function routesOf(
 ): HonoApp<ServerBindings> {
   const app = new Hono<ServerBindings>(), { cluster } = context;
   app.onError((thrown) => thrownResponse(thrown, cluster.serving.logger));
-  app.get(`${path}/*`, async (c, next) => {
+  app.get(path === "/" ? path : `${path}/*`, async (c, next) => {
     if (!wantsWebSocket(c)) return await next();
     return refusalOfPage(c, cluster, options) ?? accept(c, context, copies, path);
   });
@@ -36,7 +36,8 @@ function accept(c: HttpContext, context: Context, copies: Copies, path: string):
   const crowded = refusalOfCrowd(serving, listener);
   if (crowded !== undefined) return crowded;
   // The application may have mounted the routes below a path of its own.
-  const { pathname, searchParams } = new URL(url), end = `${pathname}/`.indexOf(`${path}/`) + path.length;
+  const { pathname, searchParams } = new URL(url),
+    end = path === "/" ? pathname.length : `${pathname}/`.indexOf(`${path}/`) + path.length;
   const name = decoded(pathname.slice(end + 1)), endpoint = pathname.slice(0, end);
   if (name === undefined || name.includes("\0")) {
     return errorResponse(

@@ -38,8 +38,12 @@ export class Saves {
   /** Saves the document again after a pause, with the context of its last editor if that is known. */
   repeat(name: string, lastContext?: unknown): void {
     const { clock, random, consumers, hasStopped } = this.#context.cluster.serving;
+    const longestMs = Math.min(PAUSE_MS.max, (this.#context.keepMs ?? Infinity) / 4);
     const retry = this.#retries.get(name) ??
-      { pauses: new Backoff(random, PAUSE_MS.first, PAUSE_MS.max), release: consumers.claim(name) };
+      {
+        pauses: new Backoff(random, Math.min(PAUSE_MS.first, longestMs), longestMs),
+        release: consumers.claim(name),
+      };
     this.#retries.set(name, retry);
     retry.timer?.cancel();
     retry.timer = clock.timer(
@@ -87,6 +91,8 @@ export class Saves {
         ? !instance.documents.has(documentName)
         : last.bytes[0] === KINDS.erased;
       if (isGone) return this.#done(documentName);
+      // If the load keeps failing, the log must outlast `keepMs`.
+      await cluster.serving.logs.store.write(PREFIX + documentName, { kind: "touch" });
       const request = new Request("http://localhost");
       const document = await instance.createDocument(documentName, request, "server", rights, lastContext);
       const clientsCount = document.getConnectionsCount(), lastTransactionOrigin = { source: "local" };

@@ -62,6 +62,7 @@ export class Session implements SocketEvents, Watcher {
   /** A provider goes on sending to these addresses. Hocuspocus would collect that, and then close the socket. */
   readonly #ended = new Set<string>();
   #earlyBytes = 0;
+  #refusals = 0;
 
   constructor(
     context: Context,
@@ -216,7 +217,10 @@ export class Session implements SocketEvents, Watcher {
     this.#ended.add(address);
     part?.settled.resolve();
     if (part !== undefined) delete part.open;
-    if (this.#plain === undefined && code !== CLOSE.tryAgainLater) this.#send(data);
+    // So that the limits for new connections also hold for guessing tokens.
+    if (part?.isAccepted !== true && ++this.#refusals > SOCKET_DOCUMENTS_MAX) {
+      this.#hangUp(RESET, "Reset Connection");
+    } else if (this.#plain === undefined && code !== CLOSE.tryAgainLater) this.#send(data);
     else this.#hangUp(code ?? (part?.isAccepted === true ? CLOSE.tryAgainLater : FORBIDDEN), reason);
   }
 

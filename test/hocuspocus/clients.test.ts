@@ -171,6 +171,15 @@ describe("a client that is refused", () => {
     ]]);
   }, 30_000);
 
+  test("is closed after a hundred wrong tokens", async () => {
+    await using site = await Site.start(1);
+    const socket = new WebSocket(`${site.nodes[0].url}/collab`);
+    let guesses = 0;
+    socket.onopen = socket.onmessage = () => guesses++ < 200 && socket.send(frameOf("plan", 2, 0, "wrong"));
+    const { code } = await new Promise((done) => socket.onclose = done);
+    expect([code, guesses]).toEqual([4205, 101]);
+  });
+
   test("may send little before its token, and a page that has sent more loses nothing", async () => {
     await using site = await Site.start(1);
     const [a] = site.nodes, token = Promise.withResolvers(), paste = "x".repeat(100_000);
@@ -205,6 +214,14 @@ describe("documents()", () => {
     documents(cluster, hocuspocus);
     expect(() => documents(cluster, new Hocuspocus())).toThrow(/once for each node/);
     await cluster.shutdown({ force: true });
+  });
+
+  test("serves the root, as Hocuspocus's own server does, beside the other sockets of a node", async () => {
+    await using site = await Site.start(2, { path: "/" });
+    const [ann, bob] = site.nodes.map((node) => site.page(node, "plan"));
+    ann.type("one");
+    await bob.shows("one");
+    expect(ann.ends).toEqual([]);
   });
 
   test("works with attach(), and leaves the application its pages below the path", async () => {

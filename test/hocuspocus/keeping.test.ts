@@ -1,4 +1,5 @@
 import { describe, expect, test } from "bun:test";
+import { Database } from "@hocuspocus/extension-database";
 import * as Y from "yjs";
 import { isSavedAt, KINDS } from "../../src/hocuspocus/records.ts";
 import { askRedis, someRedis, startRedis, withoutBrokers } from "../support/redis.ts";
@@ -102,7 +103,7 @@ describe.each(withoutBrokers ? ["embedded"] : ["embedded", "engine"])(
       }
       await until(
         "the pages to agree",
-        () => new Set(pages.map(({ text }) => text.toString())).size === 1,
+        () => new Set(pages.map(({ doc }) => Y.encodeSnapshot(Y.snapshot(doc)).join())).size === 1,
         20_000,
       );
       const words = pages[0].text.toString(), size = Y.encodeStateAsUpdate(pages[0].doc).length;
@@ -251,6 +252,61 @@ describe("a hook of the application", () => {
     },
     30_000,
   );
+
+  const built = () => {
+    const doc = new Y.Doc();
+    doc.getText("text").insert(0, "Hi");
+    return doc;
+  };
+  test.each([
+    ["onLoadDocument", () => ({ onLoadDocument: async () => built() })],
+    [
+      "fetch",
+      () => ({
+        onLoadDocument: undefined,
+        extensions: [new Database({ fetch: async () => Y.encodeStateAsUpdate(built()) })],
+      }),
+    ],
+  ])("that builds the document anew in each %s does not double it", async (_name, hooks) => {
+    await using site = await Site.start(2, { hooks });
+    for (const node of [...site.nodes, site.nodes[0]]) {
+      const page = site.page(node, "plan");
+      await page.saved();
+      expect(page.text.toString()).toBe("Hi");
+      page.leave();
+      await site.unloaded();
+    }
+  }, 30_000);
+
+  test("that cannot load without a user keeps the unsaved log beyond keepMs", async () => {
+    const onLoadDocument = async ({ context }) => void context.token.length;
+    await using site = await Site.start(1, {
+      keepMs: 2_000,
+      hooks: { onLoadDocument, debounce: 60_000, maxDebounce: 60_000 },
+    });
+    const [a] = site.nodes, direct = await a.hocuspocus.openDirectConnection("plan", { token: "write" });
+    direct.document.transact(() => direct.document.getText("text").insert(0, "one"), {
+      source: "local",
+      skipStoreHooks: true,
+    });
+    await until("the consumer", async () => (await a.cluster.consumers())[0].nodeId !== null);
+    direct.document.removeDirectConnection();
+    await a.hocuspocus.unloadDocument(direct.document);
+    const since = Date.now();
+    await until("failed loads", () => site.warnings.length > 2 && Date.now() > since + 4_000, 20_000);
+    await site.page(a, "plan").shows("one", 4_000);
+  }, 30_000);
+
+  test("that is slower than the debounce is not called for each edit that has waited", async () => {
+    await using site = await Site.start(1, { hooks: { debounce: 0 } });
+    const ann = site.page(site.nodes[0], "plan"), slow = Promise.withResolvers();
+    site.before.store = () => slow.promise;
+    for (let count = 0; count < 20; count++) ann.type("x"), await ann.saved();
+    slow.resolve();
+    ann.leave();
+    await site.unloaded();
+    expect([textOf(site.database.get("plan")).length, site.saves.length <= 2]).toEqual([20, true]);
+  });
 
   test("that throws where Hocuspocus expects no error does not end the process", async () => {
     const fail = () => Promise.reject(new Error("a fault"));

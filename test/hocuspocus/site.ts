@@ -76,7 +76,7 @@ export class Site {
         this.saves.push(lastContext);
         database.set(documentName, state);
       },
-      ...hooks,
+      ...typeof hooks === "function" ? hooks() : hooks,
     });
     const all = documents(cluster, hocuspocus, rest);
     const listener = await serve(cluster, { port: 0, protocols: [all], ...serving });
@@ -88,7 +88,11 @@ export class Site {
 
   /** A socket for several pages. */
   socket(node) {
-    const socket = new HocuspocusProviderWebsocket({ url: `${node.url}/collab`, delay: 20, minDelay: 10 });
+    const socket = new HocuspocusProviderWebsocket({
+      url: node.url + (this.#settings.path ?? "/collab"),
+      delay: 20,
+      minDelay: 10,
+    });
     socket.closes = [];
     socket.on("close", ({ event }) => socket.closes.push(event.code));
     this.#cleanups.unshift(() => socket.destroy());
