@@ -8,6 +8,8 @@ export interface ActorConnection {
   readonly id: string;
   /** What `authenticate` has returned. Null if there is none. */
   readonly userId: string | null;
+  /** The `info` with which `authorize` has admitted the client, such as a name or a role. Null if there is none. */
+  readonly info: unknown;
   /** Sends a message once all earlier writes are kept. Throws `invalid-option`, `too-large` or `backpressure`. */
   send(data: string | Uint8Array): void;
   /** Closes the connection after its earlier messages, and drops those that it still sends. `code` is 1000 by default. */

@@ -18,7 +18,8 @@ const PAUSE_MS = { first: 10, max: 1_000 } as const;
 const NO_SUCH_KIND = 4404;
 
 /** A client of an actor that has connected to this node. */
-export interface Arrival extends Pick<Hello, "connectionId" | "userId" | "url" | "headers" | "hasMoved"> {
+export interface Arrival
+  extends Pick<Hello, "connectionId" | "userId" | "info" | "url" | "headers" | "hasMoved"> {
   readonly key: string;
   readonly sink: Pick<ConnectionSink, "close">;
   /** Throws if the client may not create another actor. */
@@ -60,10 +61,20 @@ export class Attachment {
 
   /** Undefined while this node has no card. */
   get hello(): Hello | undefined {
-    const { connectionId, userId, url, headers, hasMoved } = this.arrival,
+    const { connectionId, userId, info, url, headers, hasMoved } = this.arrival,
       run = this.#context.cluster.serving.consumers.runs.own;
     if (run === undefined) return undefined;
-    return { id: this.id, connectionId, userId, run, url, headers, hasMoved, wasAdmitted: this.#wasAdmitted };
+    return {
+      id: this.id,
+      connectionId,
+      userId,
+      info,
+      run,
+      url,
+      headers,
+      hasMoved,
+      wasAdmitted: this.#wasAdmitted,
+    };
   }
 
   /** Resolves when the actor has taken the message, and its writes are kept. */

@@ -98,6 +98,16 @@ export class Handlers {
     this.#context.cluster.serving.logger.warn("a handler of an actor has not ended", fields);
   }
 
+  warnOfAbandoned(): void {
+    const oldest = this.#running?.values().next().value;
+    if (oldest === undefined) return;
+    const fields = { actor: shown(this.#key), handler: oldest.name, count: this.count };
+    this.#context.cluster.serving.logger.warn(
+      "an actor has stopped before its handlers; their later writes are lost",
+      fields,
+    );
+  }
+
   end(): void {
     this.actor = this.#running = undefined;
     this.#wake();

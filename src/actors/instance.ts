@@ -1,5 +1,6 @@
 import { isBytes } from "../lib/bytes.ts";
 import { FlotillaError, hasCode, reasonOf, shown } from "../lib/errors.ts";
+import { Scheduler } from "../load/scheduler.ts";
 import { type ActorStorage, type Backing, construct } from "./actor.ts";
 import { Alarm } from "./alarm.ts";
 import { Commits } from "./commits.ts";
@@ -12,10 +13,14 @@ import { State } from "./state.ts";
 
 /** How long `onStart` may take, in ms. */
 export const START_MS = 20_000;
-/** How long a stop waits for the handlers and `onStop`, and then for its last messages to arrive, in ms. */
-export const STOP_MS = { handlers: 5_000, deliveries: 2_000 } as const;
+/** How long a stop waits for the running handlers, and then for `onStop`, in ms. */
+export const STOP_HANDLERS_MS = 5_000;
+/** How long it then waits for its last messages to arrive, in ms. */
+const STOP_DELIVERIES_MS = 2_000;
 /** What an instance counts in the ledger besides its storage. */
 const INSTANCE_BYTES = 4_096;
+/** What the scheduler counts for a batch besides its time: the commit and the deliveries that follow. */
+const BATCH_STEPS = 30;
 
 /** The node, as its instances see it. */
 export interface Host {
@@ -162,7 +167,16 @@ export class Instance implements Backing {
       if (greeting !== undefined) {
         return await greeting.then(() => this.batch({ ...batch, hello: undefined }, nodeId));
       }
-      const receipt = this.members.take(batch);
+      if (batch.messages.length > 0 && this.members.isBusy(batch.id)) {
+        await this.handlers.below(this.handlers.count - 1);
+        return await this.batch({ ...batch, hello: undefined }, nodeId);
+      }
+      const take = (): { result: Receipt | undefined; steps: number } => ({
+        result: this.isRunning ? this.members.take(batch) : undefined,
+        steps: BATCH_STEPS,
+      });
+      const receipt = await Scheduler.of(this.#context.clock).call("request", this, take);
+      if (receipt === undefined) return await this.batch(batch, nodeId);
       await this.commits.sync();
       return receipt;
     });
@@ -228,21 +242,20 @@ export class Instance implements Backing {
 
   /** Takes no more calls, lets the handlers finish, and commits. Never rejects. */
   async stop(): Promise<void> {
-    const { clock } = this.#context, { handlers } = this, deadline = clock.now() + STOP_MS.handlers;
-    const awaitHandlers = async (): Promise<unknown> =>
-      handlers.count > 0 && await settlesWithin(clock, deadline - clock.now(), handlers.below(0));
-    if (this.#phase === "starting" && !await settlesWithin(clock, STOP_MS.handlers, this.#phaseChange())) {
+    const { clock } = this.#context, { handlers } = this;
+    if (this.#phase === "starting" && !await settlesWithin(clock, STOP_HANDLERS_MS, this.#phaseChange())) {
       return this.end(lost(this.key, "its host is leaving"));
     }
     if (this.#phase === "running") {
       this.#enter("stopping");
       this.alarm.arm();
-      await awaitHandlers();
-      handlers.run("onStop", []);
-      await awaitHandlers();
+      if (handlers.count > 0) await settlesWithin(clock, STOP_HANDLERS_MS, handlers.below(0));
+      const stopped = new Promise((resolve) => handlers.run("onStop", [], resolve));
+      if (handlers.count > 0) await settlesWithin(clock, STOP_HANDLERS_MS, stopped);
       await this.commits.sync().catch(() => {});
       // The next host's messages must not overtake these.
-      if (this.members.size > 0) await settlesWithin(clock, STOP_MS.deliveries, this.members.delivered());
+      if (this.members.size > 0) await settlesWithin(clock, STOP_DELIVERIES_MS, this.members.delivered());
+      handlers.warnOfAbandoned();
       this.end(lost(this.key, "its instance has stopped"));
     }
     while (this.#phase !== "ended") await this.#phaseChange();

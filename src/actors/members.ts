@@ -15,6 +15,11 @@ import type { Sender, State } from "./state.ts";
 export const HELD_BYTES_MAX = 16_777_216;
 /** How long a connection's messages wait for `onConnect`, in ms. */
 export const GREETING_MS = 10_000;
+/** While so many handlers of one connection's messages run, or while these messages have so many bytes, its next ones wait. */
+export const OWN_RUNNING_MAX = 64;
+const OWN_RUNNING_BYTES = 1_048_576;
+/** After so many ms, the rest of a batch waits, so that the scheduler can give others a turn. */
+const SLICE_MS = 5;
 const OUTPUT_BYTES = 256;
 const FAILED: Closing = [CLOSE.internal, "a handler failed"];
 const MISSED: Closing = [CLOSE.tryAgainLater, "a message of the actor did not arrive"];
@@ -40,6 +45,9 @@ interface Member {
   /** It gets no more messages, but the actor still takes those that it has sent. */
   hasMissed: boolean;
   delivery: Promise<unknown> | undefined;
+  /** Its messages whose handlers have not ended, and their size. */
+  running: number;
+  runningBytes: number;
 }
 
 /** The connections of an instance. The state has their numbers, also of those that this instance has not met. */
@@ -49,6 +57,8 @@ export class Members {
   /** By connectionId. */
   readonly #members = new Map<string, Member>();
   #heldBytes = 0;
+  #runningBytes = 0;
+  #hasEnded = false;
 
   constructor(context: Context, owner: Owner) {
     this.#context = context;
@@ -117,10 +127,11 @@ export class Members {
       met === undefined ? this.#greet(member, hello, known !== undefined || hasMoved) : met.greeting;
   }
 
-  #newMember({ id, connectionId, userId }: Hello, nodeId: string): Member {
+  #newMember({ id, connectionId, userId, info = "null" }: Hello, nodeId: string): Member {
     const connection: ActorConnection = {
       id: connectionId,
       userId,
+      info: JSON.parse(info),
       send: (data) => this.#send(this.#members.get(connectionId) === member ? [member] : [], data),
       close: (
         code = CLOSE.normal,
@@ -134,6 +145,8 @@ export class Members {
       greeting: undefined,
       hasMissed: false,
       delivery: undefined,
+      running: 0,
+      runningBytes: 0,
     };
     this.#members.set(connectionId, member);
     return member;
@@ -158,20 +171,33 @@ export class Members {
     });
   }
 
-  /** Handles those messages of a batch that are new. The receipt must wait for the next commit. */
+  /** Whether an attachment's messages must wait until a handler ends. */
+  isBusy(id: string): boolean {
+    const { state, handlers } = this.#owner;
+    if (handlers.count === 0) return false;
+    const member = this.#members.get(state.senders.get(id)?.[0] ?? "");
+    return member !== undefined &&
+      (member.running >= OWN_RUNNING_MAX || member.runningBytes >= OWN_RUNNING_BYTES ||
+        !this.#context.memory.fits(0));
+  }
+
+  /** Handles new messages of a batch, as many as there is time and room for. The receipt must wait for the next commit. */
   take({ id, first, messages, end }: Batch): Receipt {
     const { state, handlers } = this.#owner, sender = state.senders.get(id);
     if (sender === undefined) return { handled: 0, close: FORGOTTEN, isFinal: true };
     const [connectionId, run] = sender, member = this.#members.get(connectionId);
     if (end !== undefined) return this.#leave(id, sender, end), { handled: sender[2] };
     if (member === undefined && sender[3] === null) return { handled: sender[2], needsHello: true };
+    const { clock } = this.#context, until = clock.now() + SLICE_MS;
     let latest = sender;
     for (let at = Math.max(sender[2] + 1 - first, 0); member !== undefined && at < messages.length; at++) {
-      if (latest[3] !== null) break;
-      const before = latest[2];
+      if (latest[3] !== null || this.isBusy(id) || (latest !== sender && clock.now() > until)) break;
+      const before = latest[2], data = ownData(messages[at] as string), bytes = data.length;
       let isCurrent = true;
       state.setSender(id, [connectionId, run, first + at, null], false);
-      handlers.run("onMessage", [member.connection, ownData(messages[at] as string)], (hasSucceeded) => {
+      this.#countRunning(member, 1, bytes);
+      handlers.run("onMessage", [member.connection, data], (hasSucceeded) => {
+        this.#countRunning(member, -1, -bytes);
         // A message whose handler has failed at once is not confirmed.
         if (!hasSucceeded) this.#close(member, FAILED, isCurrent ? before : undefined);
       });
@@ -181,6 +207,14 @@ export class Members {
     const [, , handled, close] = latest;
     if (close !== null) return { handled, close, isFinal: true };
     return { handled, close: member?.hasMissed === true ? MISSED : undefined };
+  }
+
+  #countRunning(member: Member, messages: number, bytes: number): void {
+    member.running += messages;
+    member.runningBytes += bytes;
+    if (this.#hasEnded) return;
+    this.#runningBytes += bytes;
+    this.#context.memory.add(bytes);
   }
 
   #leave(id: string, [connectionId]: Sender, [code, reason]: Closing): void {
@@ -269,5 +303,7 @@ export class Members {
   end(): void {
     for (const { nodeId, id } of this.#members.values()) this.#owner.poke(nodeId, id);
     this.#members.clear();
+    this.#hasEnded = true;
+    this.#context.memory.give(this.#runningBytes);
   }
 }

@@ -14,6 +14,8 @@ export interface Hello {
   readonly id: string;
   readonly connectionId: string;
   readonly userId: string | null;
+  /** As JSON. */
+  readonly info?: string | undefined;
   /** That of the attachment's node. */
   readonly run: string;
   readonly url: string;

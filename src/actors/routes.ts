@@ -1,3 +1,4 @@
+import { infoOf } from "../channel/member_info.ts";
 import type { Admission } from "../gateway/admission.ts";
 import type { ClientHooks } from "../gateway/client.ts";
 import { withConnectionId } from "../gateway/client_rights.ts";
@@ -64,11 +65,11 @@ export class Routes {
     headers: [string, string][],
     address: string,
   ): ClientHooks & Pick<RouteOptions, "onMessage" | "concurrency"> {
-    let attachment: Attachment | undefined;
+    let attachment: Attachment | undefined, info: string | undefined;
     return {
       // The attachment keeps the order.
       concurrency: Infinity,
-      screen: (admission) => this.#screen(admission, key, authorize),
+      screen: (admission) => this.#screen(admission, key, authorize, (given) => info = given),
       onOpen: (sink, hasMoved) => {
         const { connectionId, identity: { userId = null } } = sink;
         const beforeCreating = (): void =>
@@ -78,6 +79,7 @@ export class Routes {
           key,
           connectionId,
           userId,
+          info,
           url,
           headers,
           hasMoved,
@@ -96,6 +98,7 @@ export class Routes {
     admission: Admission,
     name: string,
     authorize: RouteOptions["authorize"],
+    takeInfo: (info: string | undefined) => void,
   ): Promise<Admission> {
     if (!admission.admitted) return admission;
     const { clock, dev, logger, random } = this.#cluster.serving, connectionId = hex(random.bytes(16));
@@ -109,6 +112,7 @@ export class Routes {
     try {
       const answer = await withDeadline(clock, ask);
       if (answer === true || (isPlainObject(answer) && "info" in answer)) {
+        if (answer !== true) takeInfo(infoOf(answer));
         const identity = { ...admission.identity, connectionId: undefined };
         return { admitted: true, connectionId, ownId: false, identity };
       }

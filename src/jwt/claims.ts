@@ -113,5 +113,7 @@ export function authorize({ identity, kind, name, action }: ChannelAccess): bool
   const isAllowed = rights.some(([pattern, actions]) =>
     actions?.includes(action) && matcherOf(pattern)(name)
   );
-  return isAllowed && action === "subscribe" && claims.info !== undefined ? { info: claims.info } : isAllowed;
+  return isAllowed && (action === "subscribe" || action === "connect") && claims.info !== undefined
+    ? { info: claims.info }
+    : isAllowed;
 }

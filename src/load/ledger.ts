@@ -116,8 +116,8 @@ export const ACCOUNTS: Readonly<Record<AccountName, AccountTerms>> = {
   actors: {
     part: 8,
     bytesMax: 1_024 * MIB,
-    holds: "the storage of running actors, and their messages that wait for a commit",
-    beyond: "other nodes host further actors",
+    holds: "the storage of running actors, and messages that wait for their handlers or commits",
+    beyond: "other nodes host further actors, and messages wait for the running handlers of their actor",
   },
 };
 

@@ -131,6 +131,62 @@ describe("the clients of an actor", () => {
     ]);
   });
 
+  test("with slow handlers get a share of an actor, which the ledger counts, and hold up no other client", async () => {
+    const gate = Promise.withResolvers(), begun = [];
+    class Slow extends Actor {
+      onMessage({ userId }) {
+        begun.push(userId);
+        return userId === "eve" ? gate.promise : undefined;
+      }
+    }
+    await using site = await Site.start(1, { slow: Slow });
+    const [a] = site.nodes,
+      eve = site.plain(a, "slow/1?user=eve"),
+      ann = await site.sdk(a, "slow/1?user=ann");
+    await eve.opened;
+    for (let count = 0; count < 2_000; count++) eve.socket.send("x".repeat(1_000));
+    await until("her share", () => begun.length >= 64);
+    expect([await ann.client.send("one", { acknowledge: true }), begun.length]).toEqual(["acknowledged", 65]);
+    expect(a.cluster.stats().memory.actors).toBeGreaterThan(64_000);
+    gate.resolve();
+    await until("all her messages", () => begun.length === 2_001);
+  });
+
+  test("with a burst of costly messages leave the node its turns", async () => {
+    let handled = 0, longest = 0;
+    class Costly extends Actor {
+      onMessage() {
+        for (const until = performance.now() + 10; performance.now() < until;);
+        handled++;
+      }
+    }
+    await using site = await Site.start(1, { costly: Costly });
+    const eve = site.plain(site.nodes[0], "costly/1");
+    await eve.opened;
+    for (let count = 0; count < 60; count++) eve.socket.send("x");
+    for (let before = 0; handled < 60; before = handled) {
+      await new Promise((done) => setTimeout(done));
+      longest = Math.max(longest, handled - before);
+    }
+    expect(longest).toBeLessThan(30);
+  });
+
+  test("bring the info of authorize to the host", async () => {
+    class Greeter extends Actor {
+      onConnect(connection) {
+        connection.send(connection.info.name);
+      }
+      onRequest() {}
+    }
+    await using site = await Site.start(2, { greeter: Greeter }, {
+      serve: { authorize: () => ({ info: { name: "Ann" } }) },
+    });
+    await site.nodes[0].all.get("greeter", "1").request("");
+    const ann = site.plain(site.nodes[1], "greeter/1");
+    await ann.hears(1);
+    expect(ann.heard).toEqual(["Ann"]);
+  });
+
   test("can be in two actors with one identity, and a ban closes both", async () => {
     const { events, kinds } = rooms();
     await using site = await Site.start(1, kinds, {

@@ -213,7 +213,8 @@ describe("a handler", () => {
   }, 30_000);
 
   test("that hangs holds up neither other actors nor a deploy, and its caller is told", async () => {
-    const { kinds, run } = boxes();
+    const { kinds, run, hooks } = boxes();
+    hooks.onStop = async ({ storage }) => (await storage.sync(), storage.set("stopped", true));
     await using site = await Site.start(3, kinds);
     const [a, b] = site.nodes;
     let signal;
@@ -225,6 +226,8 @@ describe("a handler", () => {
     );
     expect(await run(a, "3", () => "fine")).toBe("fine");
     await site.stop(a);
+    expect(site.complaints.join()).toMatch(/stopped before its handlers.*box\/1.*onRequest/);
+    expect(await run(b, "1", ({ storage }) => storage.get("stopped"))).toBe(true);
     expect([(await hanging).code, signal.aborted, await run(b, "1", ({ storage }) => storage.get("x"))])
       .toEqual(["node-lost", true, 1]);
   }, 30_000);

@@ -316,6 +316,7 @@ const ROOMS: readonly Room[] = [
       "protocol",
       "connection",
       "router",
+      "channel",
       "consumer",
       "log",
       "sockets",
