@@ -30,7 +30,7 @@ const SYNC_STEP_1 = 0, SYNC_STEP_2 = 1;
 const KEEP = new FlotillaError("conflict", "");
 
 type Payloads = HookPayloadByName<unknown>;
-type Fetching = { configuration?: { fetch?: (payload: object) => unknown } };
+type Fetching = { configuration?: { fetch?: (payload: object, ...rest: unknown[]) => unknown } };
 type RunHooks = () => Promise<unknown>;
 
 /** What Hocuspocus gets in place of a socket. */
@@ -69,7 +69,8 @@ export class Copies {
     for (const { configuration } of hocuspocus.configuration.extensions as Fetching[]) {
       const fetch = configuration?.fetch?.bind?.(configuration);
       if (configuration && fetch) {
-        configuration.fetch = async (payload) => this.#screened(payload, await fetch(payload));
+        configuration.fetch = async (payload, ...rest) =>
+          this.#screened(payload, await fetch(payload, ...rest));
       }
     }
     hocuspocus.openDirectConnection = async (name, given) => {

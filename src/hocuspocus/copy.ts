@@ -104,10 +104,8 @@ export class Copy {
    */
   unlessRebuilt(loaded: unknown): unknown {
     if (!this.#reader.isFilled || !(loaded instanceof Y.Doc || isBytes(loaded))) return loaded;
-    const state = isBytes(loaded) ? Y.encodeStateVectorFromUpdate(loaded) : Y.encodeStateVector(loaded);
-    return Y.decodeStateVector(state).keys().some((author) => this.document.store.clients.has(author))
-      ? loaded
-      : undefined;
+    const authors = isBytes(loaded) ? Y.parseUpdateMeta(loaded).to.keys() : loaded.store.clients.keys();
+    return authors.some((author) => this.document.store.clients.has(author)) ? loaded : undefined;
   }
 
   get #isEmpty(): boolean {
