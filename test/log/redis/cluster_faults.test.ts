@@ -61,9 +61,11 @@ describe.skipIf(withoutBrokers)("logs in a Redis Cluster", () => {
           String(await askRedis(url, "CLUSTER", "MYID"));
         await askRedis(to.url, "CLUSTER", "SETSLOT", slot, "IMPORTING", await idOf(from));
         await askRedis(from.url, "CLUSTER", "SETSLOT", slot, "MIGRATING", await idOf(to));
-        for (const key of await askRedis(from.url, "CLUSTER", "GETKEYSINSLOT", slot, "100") as string[]) {
+        // Earlier tests have left keys in the slot, and an append waits only five seconds for the move.
+        const keys = await askRedis(from.url, "CLUSTER", "GETKEYSINSLOT", slot, "1000") as string[];
+        for (const key of keys) {
           await askRedis(from.url, "MIGRATE", "127.0.0.1", new URL(to.url).port, key, "0", "5000");
-          await sleep(100);
+          await sleep(600 / keys.length);
         }
         for (const { url } of new Set([to, from, ...masters])) {
           await askRedis(url, "CLUSTER", "SETSLOT", slot, "NODE", await idOf(to));

@@ -426,6 +426,8 @@ describe.skipIf(withoutBrokers)("a cluster that is on Redis already", () => {
 
   longTest("needs no leader for its logs", async () => {
     await using site = await Site.open(3);
+    // Without a log, the nodes may change to Redis without a move.
+    await site.any.log("first").append("entry");
     await site.restart("abc");
     await site.moved();
     const checkRooms = await site.fill(3);
