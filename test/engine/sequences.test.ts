@@ -80,6 +80,9 @@ describe.skipIf(withoutBrokers)("the engine", () => {
     await using site = new Site(redis.url, QUICK);
     const proxy = await TcpProxy.start(Number(new URL(redis.url).port));
     const [a] = await site.ready(1, { engine: `redis://127.0.0.1:${proxy.port}` }), [b] = await site.ready(1);
+    // A node is ready before its store has answered for the first time.
+    await b.logs();
+    await until("no warning", () => b.warnings.length === 0, WAIT_MS);
     const most = countLeaders([a, b]), events = [];
     a.on("leaderchange", ({ leaderId }) => events.push(leaderId));
     await proxy[Symbol.asyncDispose]();
