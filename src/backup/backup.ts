@@ -2,6 +2,7 @@ import { restoring } from "../lib/errors.ts";
 import { checkOptions } from "../lib/option_rules.ts";
 import { Scheduler } from "../load/scheduler.ts";
 import { piecesOf } from "../log/pieces.ts";
+import { collectAfter } from "../runtime/garbage.ts";
 import { applicationLogs, type BackupContext } from "./context.ts";
 import type { BackupOptions } from "./contract.ts";
 import { type BackupRecord, RecordWriter } from "./format.ts";
@@ -42,6 +43,7 @@ async function* chunksOf(
     bytes += chunk.byteLength;
     onProgress?.(tally.progress(bytes));
     yield chunk;
+    collectAfter(chunk.byteLength);
     // A node's own copy answers without any I/O, so a fast reader would block the node.
     scheduler.spend(chunk.byteLength >> 5);
     await scheduler.pause();

@@ -8,6 +8,7 @@ import { type NamedPiece, PIECE_ENTRY_BYTES } from "../log/pieces.ts";
 import { patiently } from "../log/reading.ts";
 import { isHistory, PRODUCER_LOST } from "../log/store.ts";
 import type { KeyValue, StateArchive } from "../raft/annex.ts";
+import { collectAfter } from "../runtime/garbage.ts";
 import { applicationLogs, type BackupContext } from "./context.ts";
 import type { BackupSummary, RestoreOptions } from "./contract.ts";
 import { RecordReader } from "./format.ts";
@@ -130,12 +131,12 @@ class Restore {
         values.push(record);
         this.#tally.add(record);
       }
-      const isFull = round.length >= ROUND_PIECES ||
-        reader.bytes - from + entries * PIECE_ENTRY_BYTES >= ROUND_BYTES;
-      if (isFull || record.kind === "end") {
+      const roundBytes = reader.bytes - from + entries * PIECE_ENTRY_BYTES;
+      if (round.length >= ROUND_PIECES || roundBytes >= ROUND_BYTES || record.kind === "end") {
         await this.#load(round);
         this.#options.onProgress?.(this.#tally.progress(reader.bytes));
         [round, entries, from] = [[], 0, reader.bytes];
+        collectAfter(roundBytes);
       }
       if (record.kind === "end") return values;
       if (record.kind === "key" || this.#archive === undefined) continue;

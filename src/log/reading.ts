@@ -3,6 +3,7 @@ import { CompactedError } from "../lib/compacted.ts";
 import { FlotillaError, shown } from "../lib/errors.ts";
 import { OUTAGE_MS } from "../lib/limits.ts";
 import { countOf, eraOf, ZERO_OFFSET } from "../lib/offset.ts";
+import { collectAfter } from "../runtime/garbage.ts";
 import { Changes } from "./changes.ts";
 import { floorOfLog, raised, readAfter } from "./losses.ts";
 import { isPassing } from "./refusals.ts";
@@ -107,7 +108,10 @@ export async function* slicesOf(
       offset = endOf(slice);
       isFresh = false;
       if (isNews) yield { ...slice, end: raised(offset, floor) };
-      if (offset !== info.lastOffset) continue;
+      if (offset !== info.lastOffset) {
+        collectAfter(SLICE_BYTES);
+        continue;
+      }
       if (info.state === "failed") throw refusal("producer-failed", `it has failed, because ${info.failure}`);
       if (info.state === "closed" || !isLive) return;
       isFresh = !await changes.next(signal, SILENCE_MS);

@@ -139,6 +139,10 @@ export class Blocks {
     this.#shelf?.putBlock(owner.key, last, rowOf(next));
   }
 
+  uncache(owner: Owner): void {
+    this.#cache.delete(owner.key);
+  }
+
   clearCache(): void {
     this.#cache.clear();
   }

@@ -121,5 +121,8 @@ export function exportOf(
     ),
   };
   const query: Query = { direction: "forward", offset, limit, bytesMax, isFresh: true };
-  return { image, entries: forward(table, head, query, undefined).entries };
+  const { entries } = forward(table, head, query, undefined);
+  // An export passes each log once. Its blocks would displace those of readers, and outlive a garbage collection.
+  table.blocks.uncache(head);
+  return { image, entries };
 }
