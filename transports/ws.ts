@@ -15,6 +15,7 @@ import { dial, type Dialer } from "../src/net/dial.ts";
 import { addressesOf } from "../src/net/dns.ts";
 import { FlotillaError, shown } from "../src/lib/errors.ts";
 import type { Secret } from "../src/lib/secret.ts";
+import type { Warning } from "../src/lib/warning.ts";
 import type { Socket, SocketEvents } from "../src/net/socket.ts";
 import type { TlsFiles } from "../src/net/tls_files.ts";
 import {
@@ -264,7 +265,7 @@ export class WsTransport implements ClusterTransport, SocketAcceptor, NodeLister
       (this.#context.clock.now() < this.#awaitedUntil && proven.length + this.#listedNow().length === 0);
   }
 
-  get refusal(): string | undefined {
+  get refusal(): Warning | undefined {
     return this.#table.provenPaths().length === 0 ? this.#refusals.current : undefined;
   }
 

@@ -1,5 +1,6 @@
 /** Remembers whether the nodes at the configured addresses refuse this node, as opposed to not answering. */
 import type { Clock } from "../src/lib/clock.ts";
+import { asWarning, type Warning } from "../src/lib/warning.ts";
 import { CLOSE } from "../src/net/close_codes.ts";
 
 /** A refusal is forgotten after this many ms. That is longer than the pause between two attempts to dial. */
@@ -28,10 +29,10 @@ export class Refusals {
   }
 
   /** See `ClusterTransport.refusal`. */
-  get current(): string | undefined {
+  get current(): Warning | undefined {
     const latest = this.#latest;
     if (latest === undefined || this.#clock.now() - latest.at > REMEMBERED_MS) return undefined;
-    return `every node that answers refuses this one: ${latest.remedy}`;
+    return asWarning(`every node that answers refuses this one: ${latest.remedy}`);
   }
 
   failed(reason: string): void {

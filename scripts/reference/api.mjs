@@ -92,7 +92,7 @@ class Reference {
       "The page of an entry point also has its types.",
       table(["import from", "purpose", "functions, constants and classes"], modules),
       "## Deprecated names",
-      "These exports still work. [Upgrading](upgrading.md#deprecated-names) also lists the deprecated options.",
+      "These exports still work, unless their row says otherwise. [Upgrading](upgrading.md#deprecated-names) also lists the deprecated options.",
       table(["what to do", "names"], this.#deprecatedRows()),
     ) + "\n";
   }

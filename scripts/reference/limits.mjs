@@ -27,7 +27,7 @@ export const SUBSCRIPTIONS_DEFAULT = [
 // deno-fmt-ignore
 export const LIMITS = {
   "Clients": [
-    ["`limits.connections`", "on Linux, most of the free file descriptors; see [Runtimes](runtimes.md)", "status 503"],
+    ["`limits.connections`", "on Linux, most of the free file descriptors; see [Runtimes](installing.md#runtimes)", "status 503"],
     ["`limits.connectionsPerAddress`", count(server.connectionsPerAddress), "status 429"],
     ["`limits.newConnectionsPerSecond`", `${count(server.newConnectionsPerSecond)} for each address`, "status 429"],
     ["`limits.messagesPerSecond`", `${count(server.messagesPerSecond)} for each client`, "the node reads later"],
@@ -256,7 +256,7 @@ export const LIMITS = {
     ["one `WAIT` for [`redisReplicas`](redis.md#waiting-for-replicas); a write may first wait for the previous one", time(constant("REPLICAS_WAIT_MS_MAX")), "`timeout`"],
     ["calls that wait for Redis", bytes(constant("REDIS_WAITING_BYTES_MAX")), "`backpressure`"],
     ["new entries that reach the other nodes without a read", bytes(constant("NOTICE_BYTES_MAX", "redis/notice.ts")), "each node reads them from Redis"],
-    ["calls that wait for the end of a [move](data.md#moving-to-redis)", `${bytes(constant("WAITING_BYTES_MAX", "store/front.ts"))}; \`proposalTimeoutMs\` and ${time(constant("JOIN_MS_MAX"))}`, "`backpressure`; `unavailable`"],
+    ["calls that wait for the end of a [move](redis.md#moving-to-redis)", `${bytes(constant("WAITING_BYTES_MAX", "store/front.ts"))}; \`proposalTimeoutMs\` and ${time(constant("JOIN_MS_MAX"))}`, "`backpressure`; `unavailable`"],
   ],
 };
 
@@ -273,7 +273,7 @@ export function limitsPage() {
   return `# Limits
 
 You can change the limits that are named after an [option](options.md); the others are fixed. The options
-in \`limits\` belong to \`serve\`, and \`false\` switches them off, except for \`messageBytes\`. [Overload](overload.md)
+in \`limits\` belong to \`serve\`, and \`false\` switches them off, except for \`messageBytes\`. [Overload](sizing.md#overload)
 explains how the limits work together.
 
 ${

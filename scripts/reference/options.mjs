@@ -9,6 +9,8 @@ import { SUBSCRIPTIONS_DEFAULT } from "./limits.mjs";
 
 const cluster = resolveOptions({ nodeId: "a" });
 
+const COLUMNS = ["option", "meaning", "default"];
+
 /** These options have no default, or one that depends on the runtime. */
 const UNCHECKED = ["nodeId", "guest"];
 
@@ -25,9 +27,36 @@ const FORMULAS = {
   nodeSubscriptionsMax: SUBSCRIPTIONS_DEFAULT,
 };
 
-/** Each section has a heading, the types whose options it lists, and the defaults that the code uses for them. */
+/** The groups of the options of `createCluster`, each with its heading, a sentence, and its options in their order. */
+const CLUSTER_GROUPS = [
+  [
+    "Always",
+    "Most applications need only these. [Deploying](deploying.md) says which of `engine` and `dataDir` to choose.",
+    "dev secret engine dataDir publicUrl clusterName channels users logger",
+  ],
+  [
+    "Way of running",
+    "For [Redis](redis.md), [direct links](cluster.md) and [brokers](brokers.md).",
+    "redisTls redisReplicas logs nodes nodeId nodeAddress nodePort nodeUrl nodeTls bootstrapExpect witness raft " +
+    "recoverAfterMs guest rebalance transportType redisConnectionString rabbitMQConnectionString rabbitMQTls",
+  ],
+  [
+    "Limits",
+    "[Limits](limits.md) says what happens beyond each.",
+    "messageBytesMax outboxBytesMax slowConsumer clientBytesMax connectionChannelsMax nodeSubscriptionsMax " +
+    "connectionStreamBytesMax deliveryTimeoutMs proposalTimeoutMs peerTimeoutMs",
+  ],
+  [
+    "Rarely",
+    "For tuning and tests.",
+    "unknownConnection seal channelName chunkSize streamWindowBytes pingIntervalMs electionTimeoutMs heartbeatMs " +
+    "voterReplaceAfterMs healthCheckIntervalMs clockSkewMaxMs clock random",
+  ],
+];
+
+/** Each section has a heading, the types whose options it lists, the defaults that the code uses for them, and perhaps groups. */
 const SECTIONS = [
-  ["`createCluster`", ["ClusterOptions"], cluster],
+  ["`createCluster`", ["ClusterOptions"], cluster, CLUSTER_GROUPS],
   ["A pattern in `channels`", ["ChannelOptions"], { leaveDelayMs: constant("LEAVE_DELAY_MS_DEFAULT") }],
   ["`users`", ["UsersOptions"], { leaveDelayMs: constant("LEAVE_DELAY_MS_DEFAULT") }],
   ["`logs`", ["LogsOptions"], {}],
@@ -105,7 +134,7 @@ export function optionSections(surface) {
 
 /** Returns the page, and adds to `problems` each comment that is missing or names a wrong default. */
 export function optionsPage(surface, problems) {
-  const sections = SECTIONS.map(([heading, types, defaults]) => {
+  const sections = SECTIONS.map(([heading, types, defaults, groups]) => {
     const options = optionsOf(surface, types);
     const rows = [...options.keys()].sort().map((name) => {
       const comment = commentOf(options.get(name));
@@ -119,15 +148,35 @@ export function optionsPage(surface, problems) {
       }
       return [`\`${name}\``, withLinks(meaning, ""), byDefault];
     });
-    return `## ${heading}\n\n${table(["option", "meaning", "default"], rows)}`;
+    return `## ${heading}\n\n${
+      groups === undefined ? table(COLUMNS, rows) : grouped(rows, groups, problems)
+    }`;
   });
   return `# Options
 
 The [API reference](api.md) has the types of these options. \`attach\` and \`flotillaRoutes\` take the options of \`serve\`
-that are not about listening, and only \`attach\` has \`apiPath\`. Most calls that wait also take a \`signal\` that aborts them.
+that are not about listening, and also \`apiPath\`. Most calls that wait also take a \`signal\` that aborts them.
 
 ${sections.join("\n\n")}
 `;
+}
+
+/** Returns a table for each group, and adds to `problems` each option that is not in exactly one. */
+function grouped(rows, groups, problems) {
+  const left = new Map(rows.map((row) => [row[0].replaceAll("`", ""), row]));
+  const tables = groups.map(([heading, sentence, names]) => {
+    const own = names.split(" ").flatMap((name) => {
+      const row = left.get(name);
+      if (left.delete(name)) return [row];
+      problems.push(`the group "${heading}" has ${name}, which is no option or is in another group`);
+      return [];
+    });
+    return `### ${heading}\n\n${sentence}\n\n${table(COLUMNS, own)}`;
+  });
+  for (const name of left.keys()) {
+    problems.push(`the option ${name} has no group: see scripts/reference/options.mjs`);
+  }
+  return tables.join("\n\n");
 }
 
 /** Splits a doc comment into the default that it names and all its other text, on one line and without examples. */

@@ -8,16 +8,16 @@ import { LEDGER_SHARE, LIMITS } from "./limits.mjs";
 const QUOTES = [
   ["README.md", `It holds ${bytes(constant("STATE_BYTES_MAX"))}`],
   ["docs/deploying.md", `leadership may take ${time(constant("LEAVE_MS"))}`],
-  ["docs/overload.md", `${time(constant("TURN_MS"))} of each turn`],
-  ["docs/overload.md", `${percent(constant("SHARE", "time_share.ts"))} of a core`],
-  ["docs/overload.md", `${percent(LEDGER_SHARE)} of its memory`],
-  ["docs/runtimes.md", `assumes ${bytes(constant("ASSUMED_BYTES"))}`],
-  ["docs/runtimes.md", `buffers for ${time(constant("LINGER_MS", "bun_lingering.ts"))}`],
-  ["docs/runtimes.md", `Wait ${time(constant("CLOSE_TIMEOUT_MS", "server_socket.ts"))} more`],
-  ["docs/runtimes.md", `at least ${bytes(constant("PACKET_BYTES_MAX", "transport.ts"))}`],
+  ["docs/sizing.md", `${time(constant("TURN_MS"))} of each turn`],
+  ["docs/sizing.md", `${percent(constant("SHARE", "time_share.ts"))} of a core`],
+  ["docs/sizing.md", `${percent(LEDGER_SHARE)} of its memory`],
+  ["docs/installing.md", `assumes ${bytes(constant("ASSUMED_BYTES"))}`],
+  ["docs/installing.md", `buffers for ${time(constant("LINGER_MS", "bun_lingering.ts"))}`],
+  ["docs/installing.md", `Wait ${time(constant("CLOSE_TIMEOUT_MS", "server_socket.ts"))} more`],
+  ["docs/installing.md", `at least ${bytes(constant("PACKET_BYTES_MAX", "transport.ts"))}`],
   ["docs/servers.md", `at least ${time(constant("NEARLY_EXPIRED_MS"))} before`],
   ["docs/state.md", `Up to ${constant("VOTERS_MAX")} nodes vote`],
-  ["docs/streams.md", `${time(constant("FILL_MS"))} after its first byte`],
+  ["docs/messages.md", `${time(constant("FILL_MS"))} after its first byte`],
   ...Object.values(CLOSE).filter((code) => code !== CLOSE.peerRefused).map((
     code,
   ) => ["docs/outcomes.md", `| ${code} |`]),
@@ -48,7 +48,7 @@ function* wrongDefaults() {
   }
 }
 
-/** The tables of bench/RESULTS.md quote the reports of the benchmarks, and the README quotes these tables. */
+/** The tables of bench/RESULTS.md quote the reports of the benchmarks, and the README and the advice on Redis quote these tables. */
 function* wrongFigures() {
   const results = textOf("bench/RESULTS.md");
   for (const section of results.split("\n## ").slice(1)) {
@@ -58,6 +58,13 @@ function* wrongFigures() {
   }
   const speed = textOf("README.md").split("\n## ").find((section) => section.startsWith("Speed"));
   yield* unknownFigures("README.md", speed, "bench/RESULTS.md");
+  for (const file of ["README.md", "docs/deploying.md"]) {
+    const price = textOf(file).split("\n\n").find((text) => /The\s+price\s+is/.test(text)) ?? "";
+    if (price === "") yield `${file} must name the price of Redis`;
+    for (const [figure] of price.matchAll(/\d+([,.]\d+)+/g)) {
+      if (!results.includes(` ${figure} `)) yield `${file} has ${figure}, but bench/RESULTS.md does not`;
+    }
+  }
 }
 
 /** Reports the numbers in the tables of `section`, after the first column, that the file `source` lacks. */

@@ -18,8 +18,8 @@ export type { HistoryMessage, HistoryOptions, Member, MessageInfo };
 /** Options for the channels whose name matches a pattern. Use the same options on all nodes. */
 export interface ChannelOptions {
   /**
-   * Whether to replicate the channel's member list to all nodes, which enables `join` and `leave` events.
-   * This costs memory on every node for each member. Default false.
+   * Whether nodes keep the channel's member list, which enables `join` and `leave` events. Each member costs memory on
+   * every node, or with `engine` on the nodes that use the channel. Default false.
    */
   readonly presence?: boolean;
   /**

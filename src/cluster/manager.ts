@@ -57,6 +57,7 @@ import { Joining } from "./joining.ts";
 import { nodeConsumers } from "./node_consumers.ts";
 import { BROADCAST, DELIVER, DETAILS, EVENTS, LIST, REQUEST, STREAM, WEIGHTS } from "./option_names.ts";
 import { type Names, warnOfUnknown, warnOfUnknownEvent } from "../lib/unknown_names.ts";
+import { asWarning, relayedWarning, type Warning } from "../lib/warning.ts";
 import { LostHosts } from "./lost_hosts.ts";
 import { NodeStatuses } from "./node_status.ts";
 import { type ResolvedOptions, routerOptionsOf, streamOptionsOf } from "./options.ts";
@@ -284,9 +285,15 @@ export class ClusterManager implements Cluster, AsyncDisposable {
 
   get warnings(): readonly string[] {
     const { links } = this.#parts;
-    const warnings = [links.refusal ?? links.outage, ...this.#store.warnings(), ...this.#consumers.warnings];
+    const warnings: (Warning | undefined)[] = [
+      relayedWarning(links.refusal ?? links.outage),
+      ...this.#store.warnings(),
+      ...this.#consumers.warnings,
+    ];
     // Others may list a node that lists nobody.
-    if (this.#parts.lacksEngine === true && links.peers().length === 0) warnings.push(LACKS_ENGINE);
+    if (this.#parts.lacksEngine === true && links.peers().length === 0) {
+      warnings.push(asWarning(LACKS_ENGINE));
+    }
     return this.running ? [...new Set(warnings)].filter((warning) => warning !== undefined) : [];
   }
 

@@ -1,5 +1,6 @@
 /** A node's part in all consumers: see README.md. */
 import { FlotillaError, notRunning, shown } from "../lib/errors.ts";
+import { asWarning, type Warning } from "../lib/warning.ts";
 import { BOARD, QUIETLY } from "../log/backlogs.ts";
 import { type Addressing, encodeEntry } from "../log/entry.ts";
 import { type Filter, filterOf, KINDS, type Terms } from "../log/events.ts";
@@ -195,9 +196,9 @@ export class Consumers {
     return Array.from(this.#own, ([name, { runner }]) => [name, runner.counts]);
   }
 
-  get warnings(): string[] {
+  get warnings(): Warning[] {
     const { known } = this,
-      older = known.length > 0 && this.#context.hasOlderPeers() ? OLDER_PEERS : undefined;
+      older = known.length > 0 && this.#context.hasOlderPeers() ? asWarning(OLDER_PEERS) : undefined;
     // The minute that a deploy with a new secret waits is no fault of the consumer.
     const ownMs = this.#context.clock.now() - this.#yieldedAt;
     const troubles = known.map(({ backlog, ...info }) =>

@@ -1,5 +1,6 @@
 /** One call of `consume()` on this node: keeps the consumer registered, and runs its handler while it has the lease. */
 import { FlotillaError, hasCode, reasonOf, shown } from "../lib/errors.ts";
+import { asWarning, type Warning } from "../lib/warning.ts";
 import { BOARD, type NoteChange, QUIETLY } from "../log/backlogs.ts";
 import { Bell } from "./bell.ts";
 import { type Context, randomId, tellGap } from "./context.ts";
@@ -24,7 +25,7 @@ export class OwnConsumer {
   readonly terms: string;
   readonly runner: Runner;
   /** Why the consumer is not registered yet. Anybody may see it. */
-  warning: string | undefined;
+  warning: Warning | undefined;
   readonly #context: OwnContext;
   readonly #roster: Roster;
   readonly #ready = Promise.withResolvers<void>();
@@ -111,7 +112,7 @@ export class OwnConsumer {
           : "its store does not answer";
         if (this.warning === undefined && !this.#isStopping && clock.now() - since >= PATIENCE_MS) {
           logger.warn("cannot register a consumer yet", { consumer: this.name, reason: reasonOf(thrown) });
-          this.warning = `the consumer ${shown(this.name)} is not registered yet: ${why}`;
+          this.warning = asWarning(`the consumer ${shown(this.name)} is not registered yet: ${why}`);
         }
         await this.#pause.wait(this.#roster.beatMs / 4);
       }

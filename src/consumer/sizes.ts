@@ -1,5 +1,6 @@
 /** Adds up the shards of the backlogs, and says what an operator must know of them. */
 import { shown } from "../lib/errors.ts";
+import { asWarning, type Warning } from "../lib/warning.ts";
 import type { Census } from "../log/backlogs.ts";
 import type { Terms } from "../log/events.ts";
 import { WARNING_SHARE } from "../log/fullness.ts";
@@ -58,20 +59,21 @@ export function infosOf(notes: Notes, sizes: Sizes): ConsumerInfo[] {
 export function warningOf(
   { name, nodeId, failingEvent, backlog }: ConsumerInfo,
   notes: Notes,
-): string | undefined {
-  const blocker = failingEvent !== null && (notes.failureOf(name)?.aloneMs ?? 0) >= BLOCKING_MS
-    ? `fails on the event ${shown(failingEvent.id)}`
-    : undefined;
-  const delay = backlog.dropped > 0
-    ? "has a full backlog, and is losing events"
+): Warning | undefined {
+  const blocker: Warning | undefined =
+    failingEvent !== null && (notes.failureOf(name)?.aloneMs ?? 0) >= BLOCKING_MS
+      ? asWarning(`fails on the event ${shown(failingEvent.id)}`)
+      : undefined;
+  const delay: Warning | undefined = backlog.dropped > 0
+    ? asWarning("has a full backlog, and is losing events")
     : backlog.bytes > WARNING_SHARE * backlog.bytesMax
-    ? `has filled its backlog above ${100 * WARNING_SHARE}%`
+    ? asWarning(`has filled its backlog above ${100 * WARNING_SHARE}%`)
     : backlog.ageMs > BEHIND_MS
-    ? "is more than a minute behind"
+    ? asWarning("is more than a minute behind")
     : undefined;
   const remedy = nodeId === null
     ? "no node runs it; start one that does, or remove it (flotilla consumers)"
     : `see the log of node ${shown(nodeId)}`;
   const trouble = [delay, blocker].filter((each) => each !== undefined).join(", and ");
-  return trouble === "" ? undefined : `the consumer ${shown(name)} ${trouble}: ${remedy}`;
+  return trouble === "" ? undefined : asWarning(`the consumer ${shown(name)} ${trouble}: ${remedy}`);
 }

@@ -4,6 +4,7 @@ import { FlotillaError, hasCode, reasonOf, RESTORING, shown, StoreError } from "
 import { Emitter } from "../lib/events.ts";
 import { JOIN_MS_MAX } from "../lib/limits.ts";
 import type { Logger } from "../lib/logger.ts";
+import { asWarning, type Warning } from "../lib/warning.ts";
 import type { Links } from "../link/contract.ts";
 import type { RedisLogStore } from "../log/redis/store.ts";
 import { YOUNGER } from "../log/redis/tenants.ts";
@@ -140,12 +141,12 @@ export class EngineNode implements RaftPart {
     return this.#leadership.term;
   }
 
-  get warning(): string | undefined {
-    if (this.#failure !== undefined) return `${OUT_OF_SERVICE}; this node's log says why`;
+  get warning(): Warning | undefined {
+    if (this.#failure !== undefined) return asWarning(`${OUT_OF_SERVICE}; this node's log says why`);
     const { clock, peerTimeoutMs } = this.#context;
     // The lease of a leader that has crashed ends sooner.
-    if (clock.now() > this.#apartSince + 2 * peerTimeoutMs) return APART;
-    return this.archive.isHeld ? RESTORING : undefined;
+    if (clock.now() > this.#apartSince + 2 * peerTimeoutMs) return asWarning(APART);
+    return this.archive.isHeld ? asWarning(RESTORING) : undefined;
   }
 
   view(): RaftView {

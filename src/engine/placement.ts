@@ -6,6 +6,7 @@ import type { Bytes } from "../lib/bytes.ts";
 import { decodeCbor, encodeCbor } from "../lib/codec/cbor.ts";
 import { asList } from "../lib/codec/shape.ts";
 import type { Logger } from "../lib/logger.ts";
+import { asWarning, type Warning } from "../lib/warning.ts";
 import { CONTROL, type Lane, type Links, type LinkService, type Session } from "../link/contract.ts";
 import { PLACEMENT_PORT } from "../link/ports.ts";
 import { LOGS_CAPABILITY } from "../log/embedded/calls.ts";
@@ -50,16 +51,18 @@ export class Placement implements LinkService {
     links.register(PLACEMENT_PORT, this);
   }
 
-  get warning(): string | undefined {
+  get warning(): Warning | undefined {
     const { place } = this.#own, claims = [...this.#claims.values()];
     const other = claims.find((claim) => claim?.place && claim.place !== place)?.place;
     if (other === undefined || place === "") return undefined;
-    return "other nodes keep the shared state in " +
-      (place === RAFT_PLACE
-        ? "Redis, and this one in Raft: give all nodes the same engine and raft (--engine, --raft)"
-        : other === RAFT_PLACE
-        ? "Raft, and this one in Redis: to join them, set raft to true (--raft); to replace them, restore their state here and stop them"
-        : "another Redis: give all nodes the same engine (--engine)");
+    return asWarning(
+      "other nodes keep the shared state in " +
+        (place === RAFT_PLACE
+          ? "Redis, and this one in Raft: give all nodes the same engine and raft (--engine, --raft)"
+          : other === RAFT_PLACE
+          ? "Raft, and this one in Redis: to join them, set raft to true (--raft); to replace them, restore their state here and stop them"
+          : "another Redis: give all nodes the same engine (--engine)"),
+    );
   }
 
   /** Settles if this node may, and tells the peers what has changed. Returns whether it has settled. */

@@ -1,4 +1,5 @@
 /** What an operator is told about a store that fills up. */
+import { asWarning, type Warning } from "../lib/warning.ts";
 
 /** A store warns above this share of any of its limits. */
 export const WARNING_SHARE = 0.8;
@@ -18,12 +19,14 @@ const LIMITS = {
 /** For each limit that a store has, the share that is used. */
 export type Fullness = { readonly [Limit in keyof typeof REMEDIES]?: number };
 
-export function warningsOf(fullness: Fullness): string[] {
+export function warningsOf(fullness: Fullness): Warning[] {
   return (Object.keys(fullness) as (keyof Fullness)[])
     .filter((limit) => (fullness[limit] ?? 0) > WARNING_SHARE)
     .map((limit) =>
-      `the store of logs and histories is above ${100 * WARNING_SHARE}% of ${LIMITS[limit]}: ${
-        REMEDIES[limit]
-      }`
+      asWarning(
+        `the store of logs and histories is above ${100 * WARNING_SHARE}% of ${LIMITS[limit]}: ${
+          REMEDIES[limit]
+        }`,
+      )
     );
 }

@@ -1,6 +1,7 @@
 import type { Clock, Timer } from "../lib/clock.ts";
 import { type ErrorCode, hasCode, hasCondition, reasonOf, RESTORING } from "../lib/errors.ts";
 import type { Logger } from "../lib/logger.ts";
+import { asWarning, type Warning } from "../lib/warning.ts";
 import type { LogStore, Query } from "./store.ts";
 
 export const OUT_OF_SERVICE = "the store of logs and histories is out of service";
@@ -13,7 +14,7 @@ const OUTAGES: readonly ErrorCode[] = ["no-leader", "unavailable", "timeout", "u
 /** Finds out whether a store is out of service. After a call has failed, it probes the store until that answers. */
 export class StoreHealth {
   /** Set while the store is out of service. */
-  warning: string | undefined;
+  warning: Warning | undefined;
   readonly #probed: Pick<LogStore, "read">;
   readonly #clock: Pick<Clock, "timer">;
   readonly #logger: Logger;
@@ -58,8 +59,8 @@ export class StoreHealth {
       if (hasCode(thrown, "not-running")) return;
       if (this.warning === undefined) this.#logger.warn(OUT_OF_SERVICE, { reason: reasonOf(thrown) });
       this.warning = hasCondition(thrown, "restoring")
-        ? RESTORING
-        : `${OUT_OF_SERVICE}; this node's log says why`;
+        ? asWarning(RESTORING)
+        : asWarning(`${OUT_OF_SERVICE}; this node's log says why`);
       this.#pause = this.#clock.timer(PROBE_MS, () => void this.#probe());
       this.#pause.unref?.();
     }

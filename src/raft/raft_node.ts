@@ -9,6 +9,7 @@ import { Emitter } from "../lib/events.ts";
 import { JOIN_MS_MAX, TIMER_MS_MAX } from "../lib/limits.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { Random } from "../lib/random.ts";
+import { asWarning, type Warning } from "../lib/warning.ts";
 import { PATIENT_LEARNER } from "../link/capabilities.ts";
 import type { Lane, Links, LinkService, Session } from "../link/contract.ts";
 import { RAFT_PORT } from "../link/ports.ts";
@@ -332,10 +333,12 @@ export class RaftNode implements LinkService, RaftPart {
     return this.#membership.member?.raw.status().term ?? 0;
   }
 
-  get warning(): string | undefined {
-    if (this.#reopening.fault !== null) return DISK_WARNING;
-    if (this.#membership.forks.isLeftBehind) return FORK_WARNING;
-    if (this.#membership.isSuspended) return "this node takes no part in the shared state; its log says why";
+  get warning(): Warning | undefined {
+    if (this.#reopening.fault !== null) return asWarning(DISK_WARNING);
+    if (this.#membership.forks.isLeftBehind) return asWarning(FORK_WARNING);
+    if (this.#membership.isSuspended) {
+      return asWarning("this node takes no part in the shared state; its log says why");
+    }
     return this.#majority.isLost ? this.#majority.warning : this.#risks.warning;
   }
 

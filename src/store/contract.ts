@@ -1,4 +1,5 @@
 /** All that a node knows of its stored data. Only this folder knows whether they are in Raft, in Redis, or moving. */
+import type { Warning } from "../lib/warning.ts";
 import type { RaftPart } from "../raft/contract.ts";
 import type { NodeLogs } from "./node_logs.ts";
 
@@ -10,7 +11,7 @@ export interface Store {
   readonly engine: { hasLeader(): Promise<boolean> } | undefined;
   /** False while this node catches up, and while the other nodes keep the shared state elsewhere. */
   isReady(): boolean;
-  warnings(): (string | undefined)[];
+  warnings(): (Warning | undefined)[];
   /** Why Redis cannot be used, if it has the logs. */
   outage(): string | undefined;
   /** Starts the logs and `state`. Does not wait for other nodes. */

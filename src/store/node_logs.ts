@@ -1,5 +1,6 @@
 import { STATE_IN_REDIS } from "../engine/placement.ts";
 import { FlotillaError, RESTORING } from "../lib/errors.ts";
+import { asWarning, type Warning } from "../lib/warning.ts";
 import { UPKEEP } from "../link/capabilities.ts";
 import type { Histogram } from "../load/tally.ts";
 import type { LogArchive, Unreached } from "../log/archive.ts";
@@ -67,23 +68,23 @@ export class NodeLogs extends Logs {
   }
 
   /** `ofMove` is `Selector.warning`. */
-  warnings(ofMove: string | undefined): (string | undefined)[] {
+  warnings(ofMove: Warning | undefined): (Warning | undefined)[] {
     const { links, witness, embedded, redis, front } = this.#context;
     const isSplit = witness !== links.nodeId &&
       this.places.peers.some((peer) => this.places.isApart(peer) && peer.settings?.has("history"));
     return [
-      embedded.state?.isHeld === true ? RESTORING : redis?.outage ?? front.health.warning,
+      embedded.state?.isHeld === true ? asWarning(RESTORING) : redis?.outage ?? front.health.warning,
       ofMove ?? this.#lackOfRedis,
-      isSplit ? SPLIT_WARNING : undefined,
+      isSplit ? asWarning(SPLIT_WARNING) : undefined,
       ...redis?.warnings ?? [],
       ...warningsOf(this.archive.fullness),
     ];
   }
 
-  get #lackOfRedis(): string | undefined {
+  get #lackOfRedis(): Warning | undefined {
     const { embedded, redis, note } = this.#context;
-    if (embedded.lacksRedis) return MOVED;
-    return redis === undefined && note?.exists === true ? FORGOTTEN_REDIS : undefined;
+    if (embedded.lacksRedis) return asWarning(MOVED);
+    return redis === undefined && note?.exists === true ? asWarning(FORGOTTEN_REDIS) : undefined;
   }
 
   /** See `EditableLogs.former`. */

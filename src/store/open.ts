@@ -2,6 +2,7 @@
 import { EngineNode } from "../engine/engine_node.ts";
 import { Placement, RAFT_PLACE } from "../engine/placement.ts";
 import { everyInStep, type Timer } from "../lib/clock.ts";
+import { relayedWarning } from "../lib/warning.ts";
 import { ERA_FLOOR, TRIM } from "../link/capabilities.ts";
 import type { ClusterLinks } from "../link/links.ts";
 import { RAFT_PORT } from "../link/ports.ts";
@@ -82,7 +83,7 @@ export function openStore(parts: StoreParts, node: { hasJoined(): boolean; isRun
     state,
     engine,
     isReady: () => state?.isCatchingUp !== true && placement?.check() !== false,
-    warnings: () => [placement?.warning, state?.warning, ...logs.warnings(selector?.warning)],
+    warnings: () => [placement?.warning, relayedWarning(state?.warning), ...logs.warnings(selector?.warning)],
     outage: () => redis?.failure,
     async start() {
       looks = everyInStep(clock, LOOK_MS, () => (placement?.check(), logs.look()));

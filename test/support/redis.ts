@@ -58,7 +58,7 @@ export function onlyTls(folder: string): { readonly args: readonly string[]; rea
 
 /** Returns the arguments that give a server the user of the guide. Log in with `asGuideUser()`. */
 export function guideUser(): string[] {
-  const guide = readFileSync(new URL("../../docs/brokers.md", import.meta.url), "utf8");
+  const guide = readFileSync(new URL("../../docs/redis.md", import.meta.url), "utf8");
   return ["--user", ...(/ACL SETUSER (app .+)/.exec(guide)?.[1] as string).split(" ")];
 }
 

@@ -6,6 +6,7 @@ import { Backoff } from "../../src/lib/backoff.ts";
 import type { Bytes } from "../../src/lib/bytes.ts";
 import type { Timer } from "../../src/lib/clock.ts";
 import { reasonOf } from "../../src/lib/errors.ts";
+import { asWarning, type Warning } from "../../src/lib/warning.ts";
 import type { TransportContext } from "../../src/transport.ts";
 import type { Broker, BrokerConnection, BrokerEvents } from "./contract.ts";
 import { EchoCheck } from "./echo_check.ts";
@@ -103,7 +104,7 @@ export class PersistentConnection {
   readonly #loggedReasons = new Set<string>();
   /** Why the broker last rejected a message on the current connection. */
   #lastRefusal: string | undefined;
-  #refusal: { readonly text: string; readonly until: number } | undefined;
+  #refusal: { readonly text: Warning; readonly until: number } | undefined;
   #failingSince = Infinity;
   #impairmentLogged = false;
   /** When the last stable connection was lost, in `Clock.now()` milliseconds. */
@@ -155,7 +156,7 @@ export class PersistentConnection {
   }
 
   /** Why the broker refuses this node, with the remedy. See `ClusterTransport.refusal`. */
-  get refusal(): string | undefined {
+  get refusal(): Warning | undefined {
     const refusal = this.#refusal;
     return refusal !== undefined && this.#options.context.clock.now() < refusal.until
       ? refusal.text
@@ -303,7 +304,7 @@ export class PersistentConnection {
     const remedy = broker.remedyFor?.(reason);
     if (remedy === undefined) return undefined;
     // Health checks show this text without a token, so the address and the reason are only in the log.
-    const text = `cannot use the broker: ${remedy}`;
+    const text = asWarning(`cannot use the broker: ${remedy}`);
     this.#refusal = { text, until: clock.now() + REFUSAL_MS };
     return remedy;
   }

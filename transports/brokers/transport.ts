@@ -13,6 +13,7 @@
 import { type Bytes, concatBytes, equalBytes } from "../../src/lib/bytes.ts";
 import { FlotillaError } from "../../src/lib/errors.ts";
 import { type Secret, secretsOf } from "../../src/lib/secret.ts";
+import { asWarning, type Warning } from "../../src/lib/warning.ts";
 import type {
   ClusterTransport,
   TransportContext,
@@ -275,14 +276,16 @@ export class BrokerTransport implements ClusterTransport {
     return this.#context.clock.now() < this.#discoveredAt;
   }
 
-  get refusal(): string | undefined {
+  get refusal(): Warning | undefined {
     return this.#carrying?.refusal ?? this.#discovering?.refusal;
   }
 
-  get outage(): string | undefined {
+  get outage(): Warning | undefined {
     if (this.#carrying?.isAway !== true) return undefined;
     const product = this.name === "redis" ? "Redis" : "RabbitMQ";
-    return `cannot reach the broker, ${product}: start it, or check its URL and the network; the log has the reason`;
+    return asWarning(
+      `cannot reach the broker, ${product}: start it, or check its URL and the network; the log has the reason`,
+    );
   }
 
   /** Returns the bytes queued for `nodeId` and not yet accepted by the broker, including message headers. */

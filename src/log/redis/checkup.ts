@@ -2,6 +2,7 @@
 import { type Clock, everyInStep } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
 import { onAbort } from "../../lib/on_abort.ts";
+import { asWarning, type Warning } from "../../lib/warning.ts";
 import { redisRemedy, redisWriteRemedy } from "../../net/redis/redis.ts";
 import { REMEDIES } from "../fullness.ts";
 import { OUT_OF_SERVICE } from "../health.ts";
@@ -40,7 +41,7 @@ export interface CheckupOptions {
   /** Rejects unless all masters serve this node. */
   probe(): Promise<unknown>;
   /** Returns the warnings of the connections. */
-  warnings(): readonly string[];
+  warnings(): readonly Warning[];
 }
 
 export class Checkup {
@@ -64,8 +65,8 @@ export class Checkup {
     this.#options = options;
   }
 
-  get outage(): string | undefined {
-    return this.#hasFailed && this.#missed > 1 ? `${OUT_OF_SERVICE}: ${this.#cause}` : undefined;
+  get outage(): Warning | undefined {
+    return this.#hasFailed && this.#missed > 1 ? asWarning(`${OUT_OF_SERVICE}: ${this.#cause}`) : undefined;
   }
 
   /** Like `outage`, but from the first failure on. */
@@ -73,13 +74,13 @@ export class Checkup {
     return this.#hasFailed ? this.#cause : undefined;
   }
 
-  get warnings(): string[] {
+  get warnings(): Warning[] {
     const { clock, tenants, warnings } = this.#options;
     return [
       warnings(),
-      tenants.hasStrangers ? STRANGERS + (tenants.isYounger ? YIELDING : "") : [],
-      clock.now() < this.#evictedAt + REMEMBER_MS ? EVICTION : [],
-      clock.now() < this.#shedAt + REMEMBER_MS ? SHEDDING : [],
+      tenants.hasStrangers ? asWarning(STRANGERS + (tenants.isYounger ? YIELDING : "")) : [],
+      clock.now() < this.#evictedAt + REMEMBER_MS ? asWarning(EVICTION) : [],
+      clock.now() < this.#shedAt + REMEMBER_MS ? asWarning(SHEDDING) : [],
     ]
       .flat();
   }

@@ -2,6 +2,7 @@
 import { reasonOf } from "../../lib/errors.ts";
 import { onAbort } from "../../lib/on_abort.ts";
 import type { Random } from "../../lib/random.ts";
+import type { Warning } from "../../lib/warning.ts";
 import { type RedisClient, type RedisServer, unlessForbidden } from "../../net/redis/redis.ts";
 import { LINGER_BYTES_MAX } from "../store.ts";
 import { fullnessOf, type Memory, shareBytesOf } from "./crowding.ts";
@@ -100,7 +101,7 @@ export class Masters {
     return [...this.#known.values()].flatMap(({ master }) => master ?? []);
   }
 
-  get warnings(): string[] {
+  get warnings(): Warning[] {
     return [...new Set([...this.#known.values()].flatMap(({ master }) => master?.replicas?.warning ?? []))];
   }
 

@@ -9,6 +9,7 @@ import { hex } from "../../lib/bytes.ts";
 import { sleep } from "../../lib/clock.ts";
 import { FlotillaError } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
+import { asWarning, type Warning } from "../../lib/warning.ts";
 import { type RedisClient, redisRemedy, type RedisServer, whyFailed } from "../../net/redis/redis.ts";
 import { ServerLink } from "./server_link.ts";
 import type { Surroundings } from "./topology.ts";
@@ -59,11 +60,13 @@ export class Replicas {
   }
 
   /** Names no server, so it may be shown to anybody. */
-  get warning(): string | undefined {
+  get warning(): Warning | undefined {
     const { wanted, clock } = this.#options;
     if ((this.#online ?? wanted) >= wanted && clock.now() >= this.#warnsUntil) return undefined;
-    return `writes get timeout, because too few replicas of Redis acknowledge them (redisReplicas is ${wanted}): ` +
-      "check that the replicas run and keep up, and that the user may run WAIT";
+    return asWarning(
+      `writes get timeout, because too few replicas of Redis acknowledge them (redisReplicas is ${wanted}): ` +
+        "check that the replicas run and keep up, and that the user may run WAIT",
+    );
   }
 
   /** Counts the replicas in the answer to INFO, so that an idle node also warns. */

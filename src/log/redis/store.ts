@@ -6,6 +6,7 @@ import type { Unsubscribe } from "../../lib/events.ts";
 import type { Logger } from "../../lib/logger.ts";
 import type { Random } from "../../lib/random.ts";
 import type { Secret } from "../../lib/secret.ts";
+import type { Warning } from "../../lib/warning.ts";
 import type { Histogram } from "../../load/tally.ts";
 import { type BrokerTls, checkBrokerTls, checkBrokerTlsFiles } from "../../net/broker_tls.ts";
 import { loadRedis } from "../../net/redis/redis.ts";
@@ -167,7 +168,7 @@ export class RedisLogStore implements LogStore, RedisAccess {
   }
 
   /** Why Redis cannot be used, and the remedy. Like `warnings`, it may be shown to anybody. */
-  get outage(): string | undefined {
+  get outage(): Warning | undefined {
     return this.#checkup.outage;
   }
 
@@ -177,7 +178,7 @@ export class RedisLogStore implements LogStore, RedisAccess {
   }
 
   /** What else an operator must mend. */
-  get warnings(): string[] {
+  get warnings(): Warning[] {
     return this.#checkup.warnings;
   }
 

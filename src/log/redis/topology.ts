@@ -2,6 +2,7 @@
 import { Backoff } from "../../lib/backoff.ts";
 import type { Clock } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
+import { asWarning, type Warning } from "../../lib/warning.ts";
 import type { Attempt } from "../../net/redis/reconnect.ts";
 import { REDIS_SILENCE_MS, type RedisServer } from "../../net/redis/redis.ts";
 import type { RedisConnection, RedisConnector } from "../../net/redis/redis_connector.ts";
@@ -45,8 +46,8 @@ export class Topology {
     return this.#connector.failovers?.isUnderWay === true;
   }
 
-  get warnings(): string[] {
-    return this.#connector.failovers?.isRefused === true ? [SENTINEL_REFUSES] : [];
+  get warnings(): Warning[] {
+    return this.#connector.failovers?.isRefused === true ? [asWarning(SENTINEL_REFUSES)] : [];
   }
 
   /**

@@ -2,6 +2,7 @@
 import { type Clock, sleep } from "../../lib/clock.ts";
 import { type FlotillaError, reasonOf } from "../../lib/errors.ts";
 import type { Logger } from "../../lib/logger.ts";
+import { asWarning, relayedWarning, type Warning } from "../../lib/warning.ts";
 import type { Recovered, WaitOptions } from "../contract.ts";
 import type { Reads } from "../map/reads.ts";
 import { type CallContext, Waits } from "../map/waits.ts";
@@ -60,10 +61,10 @@ export class Majority {
   }
 
   /** What to do about a lost majority. While the broker is away, a recovery would split a healthy cluster. */
-  get warning(): string {
+  get warning(): Warning {
     const { links, roster } = this.#context, awaited = roster.awaited().join(", ");
-    return links.outage ??
-      (awaited === "" ? MAJORITY_WARNING : `${MAJORITY_WARNING}; it waits for ${awaited}`);
+    return relayedWarning(links.outage) ??
+      asWarning(MAJORITY_WARNING + (awaited === "" ? "" : `; it waits for ${awaited}`));
   }
 
   /** Must be called every `BEAT_MS`. */

@@ -1,5 +1,6 @@
 import type { Clock } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
+import { asWarning, type Warning } from "../../lib/warning.ts";
 import type { RaftMember } from "../member/member.ts";
 import type { PeerTable } from "../peers/peer_table.ts";
 import { STATE_BYTES_MAX } from "../state/limits.ts";
@@ -20,7 +21,7 @@ interface RisksContext {
 
 /** Warns of what will stop the shared state, while all is still well. */
 export class Risks {
-  warning: string | undefined;
+  warning: Warning | undefined;
   readonly #context: RisksContext;
   #since: number | undefined;
 
@@ -37,13 +38,13 @@ export class Risks {
     this.warning = warning;
   }
 
-  #riskOf(member: RaftMember, hasWitness: boolean): string | undefined {
+  #riskOf(member: RaftMember, hasWitness: boolean): Warning | undefined {
     const { peers, voterReplaceAfterMs } = this.#context, { state, raftId } = member;
-    if (state.stateBytes > 0.8 * STATE_BYTES_MAX) return NEARLY_FULL;
+    if (state.stateBytes > 0.8 * STATE_BYTES_MAX) return asWarning(NEARLY_FULL);
     if (hasWitness || !state.hasUserData) return undefined;
     const voters = member.voters.filter((id) =>
       id === raftId || peers.awayMs(state.member(id)?.nodeId ?? "") <= voterReplaceAfterMs
     );
-    return voters.length === 2 ? TWO_VOTERS : undefined;
+    return voters.length === 2 ? asWarning(TWO_VOTERS) : undefined;
   }
 }

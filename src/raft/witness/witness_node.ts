@@ -6,6 +6,7 @@ import type { Clock } from "../../lib/clock.ts";
 import { FlotillaError, reasonOf, shown } from "../../lib/errors.ts";
 import { Emitter } from "../../lib/events.ts";
 import type { Logger } from "../../lib/logger.ts";
+import { asWarning, type Warning } from "../../lib/warning.ts";
 import { CONTROL, type Lane, type Links, type LinkService, type Session } from "../../link/contract.ts";
 import { RAFT_PORT } from "../../link/ports.ts";
 import {
@@ -93,8 +94,8 @@ export class WitnessNode implements LinkService, RaftPart {
     throw this.#unsupported("state");
   }
 
-  get warning(): string | undefined {
-    return this.#reopening.fault === null ? undefined : DISK_WARNING;
+  get warning(): Warning | undefined {
+    return this.#reopening.fault === null ? undefined : asWarning(DISK_WARNING);
   }
 
   view(): RaftView {

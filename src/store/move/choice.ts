@@ -1,5 +1,6 @@
 /** Gathers the facts for rules.ts, and warns if its choice leaves embedded logs behind. */
 import { hasCode } from "../../lib/errors.ts";
+import { asWarning, type Warning } from "../../lib/warning.ts";
 import { ALL_PREFIXES } from "../../log/archive.ts";
 import { exists } from "../../log/embedded/head.ts";
 import { isFrozen } from "../../log/embedded/move.ts";
@@ -30,8 +31,8 @@ export class Choice {
     this.#context = context;
   }
 
-  get warning(): string | undefined {
-    return this.#context.clock.wallTime() < this.#warnsUntil ? LEFT_BEHIND : undefined;
+  get warning(): Warning | undefined {
+    return this.#context.clock.wallTime() < this.#warnsUntil ? asWarning(LEFT_BEHIND) : undefined;
   }
 
   /** Must be repeated while it resolves with `unsure` or `empty`. Rejects if a store that it must ask does not answer. */

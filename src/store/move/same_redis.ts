@@ -1,4 +1,5 @@
 /** Finds out whether the peers reach the same Redis as this node. Their URLs cannot tell, so they compare an id in it. */
+import { asWarning, type Warning } from "../../lib/warning.ts";
 import type { MoveContext } from "../context.ts";
 
 /** How often a node reads the id while a peer has another, in ms. An emptied Redis has a new one. */
@@ -21,12 +22,14 @@ export class SameRedis {
     return places.members.filter((peer) => places.redisIdOf(peer) !== this.#id).map(({ nodeId }) => nodeId);
   }
 
-  get warning(): string | undefined {
+  get warning(): Warning | undefined {
     if (this.#context.clock.now() < this.#differsSince + LASTING_MS || this.#others.length === 0) {
       return undefined;
     }
-    return `these nodes have another Redis or database for their logs: ${this.#others.sort().join(", ")}; ` +
-      "give all the same logs.store (--logs) or engine";
+    return asWarning(
+      `these nodes have another Redis or database for their logs: ${this.#others.sort().join(", ")}; ` +
+        "give all the same logs.store (--logs) or engine",
+    );
   }
 
   get #others(): string[] {

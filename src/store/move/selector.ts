@@ -2,6 +2,7 @@
 import { every, type Timer } from "../../lib/clock.ts";
 import { FlotillaError, reasonOf } from "../../lib/errors.ts";
 import { JOIN_MS_MAX } from "../../lib/limits.ts";
+import { asWarning, type Warning } from "../../lib/warning.ts";
 import { isFrozen, stageOf } from "../../log/embedded/move.ts";
 import type { Place } from "../../log/embedded/places.ts";
 import { bucketOf } from "../../log/redis/keys.ts";
@@ -39,24 +40,26 @@ export class Selector {
     this.#mover = copy && new Mover({ ...context, copy, sameRedis });
   }
 
-  get warning(): string | undefined {
+  get warning(): Warning | undefined {
     const isOnRedis = this.#context.places.own === "redis";
     return this.#sameRedis.warning ?? (isOnRedis ? this.#choice.warning : this.#awaited);
   }
 
   /** Says what the move waits for. Undefined unless the embedded logs are in use. */
-  get #awaited(): string | undefined {
+  get #awaited(): Warning | undefined {
     const { places } = this.#context, trouble = this.#failure ?? places.trouble;
     if (places.own !== "embedded") return undefined;
-    if (trouble !== undefined) return `the logs cannot move to Redis: ${trouble}`;
+    if (trouble !== undefined) return asWarning(`the logs cannot move to Redis: ${trouble}`);
     const lacking = places.membersWithoutRedis.map(({ nodeId }) => nodeId).sort().join(", ");
     const absent = this.#mover?.awaited.join(", ") ?? "";
     if (lacking !== "") {
-      return `the logs move to Redis when these nodes have it in logs.store (--logs) or engine, too: ${lacking}`;
+      return asWarning(
+        `the logs move to Redis when these nodes have it in logs.store (--logs) or engine, too: ${lacking}`,
+      );
     }
-    return absent === ""
-      ? "the logs are moving to Redis"
-      : `the logs move to Redis when these members are back, or after ${this.#context.absentMs} ms: ${absent}`;
+    return absent === "" ? asWarning("the logs are moving to Redis") : asWarning(
+      `the logs move to Redis when these members are back, or after ${this.#context.absentMs} ms: ${absent}`,
+    );
   }
 
   async start(): Promise<void> {
