@@ -27,6 +27,7 @@ import { RedisIndex } from "./engine/index/redis_index.ts";
 import { checkBrokerTlsFiles } from "./net/broker_tls.ts";
 import { loadRedis } from "./net/redis/redis.ts";
 import { Observer } from "./observe/observer.ts";
+import { type DeprecatedClusterOptions, trustingIds } from "./old_options.ts";
 import { outdatedRuntime } from "./runtime/runtime.ts";
 import { QUIET_LINKS } from "./link/capabilities.ts";
 import { ClusterLinks } from "./link/links.ts";
@@ -171,8 +172,15 @@ export function raftNode(
 }
 
 /** Creates the Raft component for a witness process. */
-export function witnessNode(links: ClusterLinks, options: ResolvedOptions): WitnessNode {
-  const { nodeId, clock, random, logger, dataDir } = options;
+export function witnessNode(links: ClusterLinks, options: ResolvedOptions): WitnessNode;
+export function witnessNode(
+  links: ClusterLinks,
+  options: ResolvedOptions,
+  third?: ResolvedOptions,
+): WitnessNode {
+  // Release 0.1 passed the transport before the options, and its nodes did not name their witness.
+  if (third !== undefined) links.greeting.capabilities.add(UNNAMED_WITNESS);
+  const { nodeId, clock, random, logger, dataDir } = third ?? options;
   const openTable = async (hasFailed: boolean): Promise<RecordTable> => {
     if (dataDir === undefined) return new RecordTable();
     const { openSqliteRecords } = await import("./raft/witness/sqlite_records.ts");
@@ -243,7 +251,7 @@ export function servable(
   };
   const served = Object.assign(cluster, { serving });
   Observer.of(served);
-  return served;
+  return trustingIds(served, options as DeprecatedClusterOptions);
 }
 
 /**

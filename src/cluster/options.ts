@@ -528,6 +528,8 @@ export function resolveOptions(written: ClusterOptions): ResolvedOptions {
     logs: all.engine === undefined ? all.logs : { ...all.logs, store: all.engine },
     nodeId: options.nodeId ?? `node-${hex(all.random.bytes(5))}`,
     logger: briefLogger(all.logger, all.clock),
+    // For `servable()`, which gets only these options.
+    allowInsecure: written.allowInsecure ?? false,
   });
   const { pingIntervalMs, peerTimeoutMs, seal, dev, guest, transportType, nodes } = resolved;
   if (guest && transportType === "ws" && nodes.every((entry) => entry.trim() === "")) {

@@ -1,19 +1,12 @@
 /** The names of earlier releases whose successors have another name or take other arguments. */
 import * as transports from "../../transports/mod.ts";
 import type { DrainOptions } from "../cluster/contract.ts";
-import type { ClusterOptions as CurrentOptions } from "../cluster/options.ts";
 import type { ClusterOptions } from "../create_public.ts";
 import { FlotillaError } from "../lib/errors.ts";
 import * as parts from "../parts.ts";
-import { UNNAMED_WITNESS } from "../raft/options.ts";
 import type { HttpContext } from "../server/upgrade.ts";
 import type { MemoryHub } from "../testing.ts";
-import {
-  currentClusterOptions,
-  type DeprecatedClusterOptions,
-  trustingIds,
-  withoutAllowInsecure,
-} from "../old_options.ts";
+import type { DeprecatedClusterOptions } from "../old_options.ts";
 
 type Insecure = Pick<DeprecatedClusterOptions, "allowInsecure">;
 type Transport = transports.ClusterTransport;
@@ -46,74 +39,53 @@ export type RabbitMqTransportOptions = Earlier<transports.RabbitMqTransportOptio
 /** @deprecated Import it from `flotilla/transports`. */
 export type HybridTransportOptions = Earlier<transports.HybridTransportOptions>;
 
-function brokerOptions<Options extends BrokerOptions>(options: Options): Options & { readonly dev: boolean } {
-  return { ...withoutAllowInsecure(options), dev: options.dev ?? false };
-}
+// The following values are today's, which translate the old arguments. Only these types still show those arguments.
 
 /** @deprecated Import it from `flotilla/transports`. */
-export function createTransport(settings: TransportSettings, context: Context): Transport {
-  return transports.createTransport(withoutAllowInsecure(settings), context);
-}
-
+export const createTransport: (settings: TransportSettings, context: Context) => Transport =
+  transports.createTransport;
 /** @deprecated Import it from `flotilla/transports`. */
-export function redisTransport(options: RedisTransportOptions, context: Context): transports.BrokerTransport {
-  return transports.redisTransport(brokerOptions(options), context);
-}
-
+export const redisTransport = transports.redisTransport as (
+  options: RedisTransportOptions,
+  context: Context,
+) => BrokerTransport;
 /** @deprecated Import it from `flotilla/transports`. */
-export function rabbitMqTransport(
+export const rabbitMqTransport = transports.rabbitMqTransport as (
   options: RabbitMqTransportOptions,
   context: Context,
-): transports.BrokerTransport {
-  return transports.rabbitMqTransport(brokerOptions(options), context);
-}
-
+) => BrokerTransport;
 /** @deprecated Import it from `flotilla/transports`. */
-export function hybridTransport(
+export const hybridTransport = transports.hybridTransport as (
   options: HybridTransportOptions,
   context: Context,
-): transports.BrokerTransport {
-  return transports.hybridTransport(brokerOptions(options), context);
-}
-
+) => BrokerTransport;
 /** @deprecated Import it from `flotilla/transports`. */
 export type BrokerTransport = transports.BrokerTransport;
 /** @deprecated Import it from `flotilla/transports`. */
-// A proxy, unlike a subclass, keeps `instanceof` true for the transports that the functions above return.
-export const BrokerTransport = new Proxy(transports.BrokerTransport, {
-  construct: (current, [brokers, options, context], target) =>
-    Reflect.construct(current, [brokers, brokerOptions(options), context], target),
-}) as new (brokers: transports.Brokers, options: BrokerOptions, context: Context) => BrokerTransport;
-
-/** @deprecated Use `hub.transport(nodeId)`. */
-export function memoryTransport(hub: MemoryHub, { nodeId, clock }: Context): Transport {
-  return hub.transport(nodeId, clock);
-}
-
+export const BrokerTransport = transports.BrokerTransport as new (
+  brokers: transports.Brokers,
+  options: BrokerOptions,
+  context: Context,
+) => BrokerTransport;
 /** @deprecated Import it from `flotilla/parts`. */
-export function resolveOptions(options: ClusterOptions): parts.ResolvedOptions & Insecure {
-  const resolved = parts.resolveOptions(currentClusterOptions<CurrentOptions>(options));
-  return Object.freeze({ ...resolved, allowInsecure: options.allowInsecure ?? false });
-}
-
+export const resolveOptions = parts.resolveOptions as (
+  options: ClusterOptions,
+) => parts.ResolvedOptions & Insecure;
 /** @deprecated Import it from `flotilla/parts`. */
-export function servable(
+export const servable: (
   cluster: parts.ClusterManager,
   transport: Transport,
   options: parts.ResolvedOptions & Insecure,
   address?: parts.OwnAddress,
-): parts.ServableCluster {
-  return trustingIds(parts.servable(cluster, transport, options, address), options);
-}
-
+) => parts.ServableCluster = parts.servable;
 /** @deprecated Use `witnessNode(links, options)` of `flotilla/parts`. */
-export function witnessNode(
-  links: parts.ClusterLinks,
-  _transport: Transport,
-  options: parts.ResolvedOptions,
-): parts.WitnessNode {
-  links.greeting.capabilities.add(UNNAMED_WITNESS);
-  return parts.witnessNode(links, options);
+export const witnessNode = parts.witnessNode as
+  & typeof parts.witnessNode
+  & ((links: parts.ClusterLinks, transport: Transport, options: parts.ResolvedOptions) => parts.WitnessNode);
+
+/** @deprecated Use `hub.transport(nodeId)`. */
+export function memoryTransport(hub: MemoryHub, { nodeId, clock }: Context): Transport {
+  return hub.transport(nodeId, clock);
 }
 
 /** @deprecated Throws `unsupported`. Use `RecordTable` of `flotilla/parts`. */

@@ -2,6 +2,8 @@
 import { describe, expect, test } from "bun:test";
 import * as flotilla from "../../mod.ts";
 import * as parts from "../../src/parts.ts";
+import * as testing from "../../src/testing.ts";
+import * as transports from "../../transports/mod.ts";
 import { parseFlags } from "../../cli/node_flags.ts";
 import { serveNode } from "../support/served_node.ts";
 import { until } from "../support/until.ts";
@@ -122,6 +124,36 @@ describe("deprecated exports", () => {
     expect(names.filter((name) => typeof flotilla[name] !== "function")).toEqual([]);
     expect(flotilla.ClusterManager).toBe(parts.ClusterManager);
     expect(flotilla.CLOSE.flooding).toBe(1008);
+  });
+
+  test("a name of the main module is the same object as in the module that has it today", () => {
+    const shared = [parts, transports, testing].flatMap(Object.entries).filter(([name]) => name in flotilla);
+    expect(shared.map(([name]) => name)).toContain("BrokerTransport");
+    expect(shared.filter(([name, value]) => flotilla[name] !== value).map(([name]) => name)).toEqual([]);
+  });
+
+  test("createTransport() and BrokerTransport accept allowInsecure in the place of a secret", () => {
+    const settings = {
+      transportType: "redis",
+      redisConnectionString: "redis://127.0.0.1:1",
+      nodes: [],
+      clusterName: "c",
+    };
+    expect(() => flotilla.createTransport(settings, context)).toThrow("needs a secret");
+    expect(flotilla.createTransport({ ...settings, allowInsecure: true }, context).name).toBe("redis");
+    const broker = { packetBytesMax: 65_536 }, brokers = { name: "own", discovers: broker, carries: broker };
+    expect(new flotilla.BrokerTransport(brokers, { clusterName: "c", allowInsecure: true }, context).name)
+      .toBe("own");
+  });
+
+  test("servable() lets clients choose their ids only if resolveOptions() has got allowInsecure", () => {
+    const trustsIds = (allowInsecure) => {
+      const options = flotilla.resolveOptions({ nodeId: "a", secret, allowInsecure, logger });
+      const cluster = createCluster({ nodeId: "a", secret, logger });
+      return flotilla.servable(cluster, flotilla.createTransport(options, context), options).serving
+        .trustsIds === true;
+    };
+    expect([true, false, undefined].map(trustsIds)).toEqual([true, false, false]);
   });
 
   test("nodes meet over memoryTransport()", async () => {

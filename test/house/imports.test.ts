@@ -81,7 +81,7 @@ const ROOMS: readonly Room[] = [
   { room: "protocol events", may: ["lib", "protocol"], because: "only encodes, and reads the ids of events" },
   {
     room: "transports",
-    may: ["lib", "transport"],
+    may: ["lib", "transport", "old options"],
     because: "transports only carry packets; the links above provide all guarantees",
   },
   {
@@ -263,7 +263,7 @@ const ROOMS: readonly Room[] = [
   },
   {
     room: "deprecated",
-    may: ["lib", "old options", "raft contract", "cluster", "create", "parts", "transports", "testing"],
+    may: ["lib", "old options", "cluster", "create", "parts", "transports", "testing"],
     types: ["cluster contract", "sockets", "gateway", "server"],
     because: "gives the names of earlier releases to today's parts",
   },
