@@ -14,4 +14,13 @@ export const differences = [
     only: ["deno", "node"],
     reason: "Bun does not show unfinished messages",
   })),
+  ...[
+    "dial() does not fall back to the system's lookup if the DNS server does not answer",
+    "a node queries the DNS server for the witness's Redis host before it calls the system resolver",
+  ].map((name) => ({
+    file: "test/lib/dns.test.ts",
+    name,
+    only: ["bun", "node"],
+    reason: "Deno has threads enough for hanging lookups, so a node there uses only the system's resolver",
+  })),
 ];

@@ -117,19 +117,19 @@ test("addressesOf returns addresses in the form that URLs need", async () => {
   expect(await addressesOf("[::1]", signal)).toEqual(["[::1]"]);
 });
 
-test("dial() does not fall back to the system's lookup if the DNS server does not answer", async () => {
-  const reason = await new Promise<string>((failed) => {
-    const opened = () => ({ message() {}, close() {} });
-    dial("ws://silent.example.com.:8080", { opened, failed }, { clock: systemClock, timeoutMs: 4_500 });
+// See scripts/differences.mjs.
+if (!("Deno" in globalThis)) {
+  test("dial() does not fall back to the system's lookup if the DNS server does not answer", async () => {
+    const reason = await new Promise<string>((failed) => {
+      const opened = () => ({ message() {}, close() {} });
+      dial("ws://silent.example.com.:8080", { opened, failed }, { clock: systemClock, timeoutMs: 4_500 });
+    });
+    expect(reason).toContain("the DNS does not answer");
   });
-  // On Deno, `dial()` always uses the system resolver, so it never queries this test's DNS server.
-  if (!("Deno" in globalThis)) expect(reason).toContain("the DNS does not answer");
-});
 
-test("a node queries the DNS server for the witness's Redis host before it calls the system resolver", async () => {
-  // On Deno, a node always uses the system resolver.
-  if ("Deno" in globalThis) return;
-  const url = "redis://silent.example.com.";
-  const records = new RedisRecords({ url, clusterName: "x", clock: systemClock, logger: silentLogger });
-  await until("the question", () => asked.includes("silent.example.com")).finally(() => records.close());
-});
+  test("a node queries the DNS server for the witness's Redis host before it calls the system resolver", async () => {
+    const url = "redis://silent.example.com.";
+    const records = new RedisRecords({ url, clusterName: "x", clock: systemClock, logger: silentLogger });
+    await until("the question", () => asked.includes("silent.example.com")).finally(() => records.close());
+  });
+}
