@@ -1,7 +1,9 @@
 /**
- * Builds the npm package. npm runs this script (`prepare`) before it packs the package, when it installs the
- * package from a git URL, and after it has installed the dependencies of a clone. So the script must work on
- * Node 20, and must not fail for a type error: `npm run check` finds those.
+ * Builds the npm package. npm runs this script before it packs the package (`prepack`), and after it has
+ * installed the dependencies of a clone (`preprepare`), as it also does to install from a git URL. So the script
+ * must work on Node 20, and must not fail for a type error: `npm run check` finds those.
+ *
+ * `prepare` would cover both cases, but npm warns of it as an install script whenever it installs the tarball.
  *
  * - dist/: JavaScript and declarations, because Deno and Node do not run TypeScript in node_modules. Each
  *   exported file loads prelude.js and then its module. Most of the code is in dist/chunks/: see bundle.mjs.

@@ -2,7 +2,7 @@
 FROM node:24-slim AS build
 WORKDIR /src
 COPY . .
-RUN npm ci --ignore-scripts && npm run prepare && npm pack --ignore-scripts
+RUN npm ci --ignore-scripts && npm run prepack && npm pack --ignore-scripts
 
 FROM node:24-slim
 COPY --from=build /src/flotilla-*.tgz /tmp/flotilla.tgz

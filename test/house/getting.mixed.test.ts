@@ -75,6 +75,7 @@ describe("the npm package", () => {
   let project: Folder;
   let script: string;
   let tarball: string;
+  let installOutput: string;
   // Without `--loglevel`, npm would inherit the log level of the test run, and might print less.
   const npm = ["install", "--loglevel=notice", "--no-audit", "--no-fund", "--prefer-offline"];
 
@@ -88,6 +89,7 @@ describe("the npm package", () => {
       timeoutMs: INSTALL_TIMEOUT_MS,
     });
     expect(installed.output).toContain("added");
+    installOutput = installed.output;
     script = project.write("script.mjs", programImporting("flotilla"));
   }, INSTALL_TIMEOUT_MS);
   afterAll(() => project[Symbol.asyncDispose]());
@@ -104,6 +106,25 @@ describe("the npm package", () => {
     },
     TEST_TIMEOUT_MS,
   );
+
+  test("the npm package has no script that npm counts as an install script, so npm does not warn of one", () => {
+    expect(installOutput).not.toMatch(/npm warn.*script/i);
+    // Older versions of npm print no warning.
+    const { scripts } = JSON.parse(
+      readFileSync(join(project.path, "node_modules/flotilla/package.json"), "utf8"),
+    );
+    expect(["preinstall", "install", "postinstall", "prepare"].filter((name) => name in scripts)).toEqual([]);
+  });
+
+  test("allowScripts allows or denies each development package that has an install script", () => {
+    const { packages } = JSON.parse(textOf("package-lock.json"));
+    const { allowScripts } = JSON.parse(textOf("package.json"));
+    const names = Object.keys(packages).filter((path) =>
+      packages[path].hasInstallScript && !packages[path].os
+    )
+      .map((path) => path.split("node_modules/").at(-1));
+    expect(names.filter((name) => !(name in allowScripts))).toEqual([]);
+  });
 
   test("the npm package does not install broker clients or native addons", () => {
     const installed = readdirSync(join(project.path, "node_modules")).filter((name) => !name.startsWith("."));
