@@ -3,6 +3,7 @@ import type { ByteBudget } from "../lib/byte_budget.ts";
 import type { Clock } from "../lib/clock.ts";
 import { FlotillaError, shown } from "../lib/errors.ts";
 import { isName } from "../lib/ids.ts";
+import { within } from "../lib/within.ts";
 import type { Actor } from "./actor.ts";
 import type { Peers } from "./peers.ts";
 
@@ -45,9 +46,5 @@ export function lost(key: string, why: string): FlotillaError {
 
 /** Resolves with whether `work` has settled within `timeoutMs`. */
 export function settlesWithin(clock: Clock, timeoutMs: number, work: Promise<unknown>): Promise<boolean> {
-  return new Promise((resolve) => {
-    const timer = clock.timer(Math.max(timeoutMs, 0), () => resolve(false));
-    const settled = (): void => (timer.cancel(), resolve(true));
-    work.then(settled, settled);
-  });
+  return within(clock, timeoutMs, work.then(() => true, () => true), () => false);
 }

@@ -2,8 +2,8 @@
 import { isLoss, type Opened } from "../channel/history/open.ts";
 import type { Step } from "../channel/history/positions.ts";
 import type { Subscriber } from "../channel/history/subscriber.ts";
-import type { Clock } from "../lib/clock.ts";
 import { FlotillaError, shown } from "../lib/errors.ts";
+import { within } from "../lib/within.ts";
 import { hide } from "./codes.ts";
 import type { Gate, Place } from "./gate.ts";
 import { fromOf, messagesIn, positionOf, unrecoverable } from "./history.ts";
@@ -54,7 +54,7 @@ export class Recovery {
       ? subscriber.feed.open(from, () => gate.has(place) && outbox.open)
       : channels.histories.open(place.audience, from).catch(hide);
     const waitMs = Math.max(STORE_WAIT_MS, isServers ? 0 : since + SUBSCRIBE_MS_MAX - clock.now());
-    const opened = await within(clock, waitMs, opening);
+    const opened = await within(clock, waitMs, opening, () => undefined);
     if (opened === undefined) {
       if (isServers) return this.#late(place, request, opening);
       const name = shown(channelOf(place.audience));
@@ -143,12 +143,4 @@ export class Recovery {
     });
     return page;
   }
-}
-
-/** Settles like `promise`, or resolves with undefined after `ms`. */
-function within<Value>(clock: Clock, ms: number, promise: Promise<Value>): Promise<Value | undefined> {
-  return new Promise((resolve, reject) => {
-    const timer = clock.timer(ms, () => resolve(undefined));
-    void promise.then(resolve, reject).then(() => timer.cancel());
-  });
 }

@@ -1,4 +1,5 @@
 import type { Clock } from "../lib/clock.ts";
+import { within } from "../lib/within.ts";
 
 /** How long `authenticate` and `authorize` may take, in milliseconds. */
 export const DECISION_MS_MAX = 10_000;
@@ -13,11 +14,11 @@ export function withDeadline<Answer>(
   decide: () => Answer | Promise<Answer>,
   { unref = false }: { unref?: boolean } = {},
 ): Promise<Answer> {
-  return new Promise((resolve, reject) => {
-    const deadline = clock.timer(DECISION_MS_MAX, () => {
-      reject(new Error(`no answer within ${DECISION_MS_MAX} ms`));
-    });
-    if (unref) deadline.unref?.();
-    Promise.resolve().then(decide).then(resolve, reject).then(() => deadline.cancel());
-  });
+  return within(
+    clock,
+    DECISION_MS_MAX,
+    Promise.resolve().then(decide),
+    () => Promise.reject(new Error(`no answer within ${DECISION_MS_MAX} ms`)),
+    { unref },
+  );
 }

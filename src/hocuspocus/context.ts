@@ -1,6 +1,7 @@
 import type { ServedCluster } from "../gateway/serving.ts";
 import type { Clock } from "../lib/clock.ts";
 import { type ErrorCode, FlotillaError } from "../lib/errors.ts";
+import { within } from "../lib/within.ts";
 import type { Hocuspocus } from "../runtime/packages/yjs.ts";
 
 export interface Context {
@@ -30,16 +31,19 @@ export function refusal(reason: Reason, code: ErrorCode, message: string): Floti
 }
 
 /** Like `work`, but rejects with `timeout` after `timeoutMs`. `action` completes "cannot …". */
-export function within<Result>(
+export function inTime<Result>(
   clock: Clock,
   timeoutMs: number,
   action: string,
   work: Promise<Result>,
 ): Promise<Result> {
-  return new Promise((resolve, reject) => {
-    const timer = clock.timer(timeoutMs, () => {
-      reject(refusal("try-again-later", "timeout", `cannot ${action}: it takes more than ${timeoutMs} ms`));
-    });
-    work.then(resolve, reject).then(() => timer.cancel());
-  });
+  return within(
+    clock,
+    timeoutMs,
+    work,
+    () =>
+      Promise.reject(
+        refusal("try-again-later", "timeout", `cannot ${action}: it takes more than ${timeoutMs} ms`),
+      ),
+  );
 }

@@ -10,7 +10,7 @@ import {
   type HookPayloadByName,
   Y,
 } from "../runtime/packages/yjs.ts";
-import { type Context, refusal, within } from "./context.ts";
+import { type Context, inTime, refusal } from "./context.ts";
 import { Copy } from "./copy.ts";
 import { underLease } from "./lease.ts";
 import { CONTENT_TYPE, KINDS, piecesOf, PREFIX } from "./records.ts";
@@ -146,7 +146,7 @@ export class Copies {
     this.#copies.set(document, copy);
     await copy.load(() => run().catch((thrown) => (isOfApplication = true, Promise.reject(thrown))))
       .catch((thrown: unknown) => Promise.reject(isOfApplication ? thrown : this.#explained(thrown, name)));
-    await within(clock, PEERS_MS, "reach the other nodes", relaying.confirmed).catch(() => {});
+    await inTime(clock, PEERS_MS, "reach the other nodes", relaying.confirmed).catch(() => {});
     copy.signal.throwIfAborted();
     const release = consumers.claim(name);
     this.#relays.set(document, relaying);

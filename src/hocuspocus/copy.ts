@@ -4,7 +4,7 @@ import { hasCode, reasonOf, shown } from "../lib/errors.ts";
 import { Changes } from "../log/changes.ts";
 import { patiently, RETRY_MS } from "../log/reading.ts";
 import { type Doc, type Document, Y } from "../runtime/packages/yjs.ts";
-import { type Context, type Reason, refusal, within } from "./context.ts";
+import { type Context, inTime, type Reason, refusal } from "./context.ts";
 import { underLease } from "./lease.ts";
 import { Reader } from "./reader.ts";
 import { bodyOf, CONTENT_TYPE, KINDS, type LogRecord, PREFIX, savedUpTo, updatesIn } from "./records.ts";
@@ -75,7 +75,7 @@ export class Copy {
       const added: Uint8Array[] = [], isEmpty = this.#isEmpty, { offset = "" } = this.#reader;
       const collect = (update: Uint8Array): void => void added.push(update);
       document.on("update", collect);
-      await within(clock, hookTimeoutMs, `run onLoadDocument for ${this.#title}`, runHooks());
+      await inTime(clock, hookTimeoutMs, `run onLoadDocument for ${this.#title}`, runHooks());
       document.off("update", collect);
       document.on("update", (update, origin) => {
         if (origin === REMOTE) return;
@@ -88,7 +88,7 @@ export class Copy {
       const appended = isEmpty
         ? writer.append(KINDS.filled, bodyOf(added), `0${offset}`)
         : writer.append(KINDS.updates, bodyOf(added));
-      const end = await within(clock, hookTimeoutMs, `keep ${this.#title}`, appended);
+      const end = await inTime(clock, hookTimeoutMs, `keep ${this.#title}`, appended);
       if (end === undefined) added.forEach((update) => writer.add(update));
       // Hocuspocus does not store what it has loaded, and so a visit without an edit causes no save.
       else if (isEmpty) void writer.append(KINDS.saved, savedUpTo(end));
@@ -120,7 +120,7 @@ export class Copy {
   async save(runHooks: () => Promise<unknown>): Promise<boolean> {
     const { cluster: { serving: { clock, logger } }, hookTimeoutMs } = this.#context;
     const awhile = (work: Promise<unknown>): Promise<unknown> =>
-      within(clock, APPEND_MS, "append", work).catch((thrown: unknown) => {
+      inTime(clock, APPEND_MS, "append", work).catch((thrown: unknown) => {
         logger.debug("a save goes on without an append", {
           document: shown(this.name),
           reason: reasonOf(thrown),
@@ -132,7 +132,7 @@ export class Copy {
       await awhile(this.#compact());
       const reader = this.#reader, { offset } = reader;
       this.isEdited = false;
-      await within(clock, hookTimeoutMs, `run onStoreDocument for ${this.#title}`, runHooks());
+      await inTime(clock, hookTimeoutMs, `run onStoreDocument for ${this.#title}`, runHooks());
       if (offset === undefined || reader.offset !== offset) return;
       await awhile(this.writer.append(KINDS.saved, savedUpTo(offset)));
     });
