@@ -25,7 +25,8 @@ export function offsetOf(era: number, count: number): string {
     if (eraTexts.size >= ERA_TEXTS_MAX) eraTexts.clear();
     eraTexts.set(era, text = [String(era).padStart(DIGITS, "0"), ""].join("_"));
   }
-  const digits = String(count);
+  // V8 caches the results of `String()`, so those of a long read would all move to the old generation.
+  const digits = count.toFixed(0);
   return text + (ZEROS[digits.length] ??= "0".repeat(DIGITS - digits.length)) + digits;
 }
 
