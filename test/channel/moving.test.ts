@@ -1,5 +1,6 @@
 /** Tests publications and subscriptions that are in flight while a node is drained or shuts down. */
 import { expect, test } from "bun:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import { type Cluster, connect, type FlotillaClient, type Published, silentLogger } from "../../mod.ts";
 import { encodePublish, encodeRequest, encodeSubscribe, TOPIC } from "../../src/protocol/sdk/frames.ts";
 import { systemClock } from "../../src/lib/clock.ts";
@@ -71,10 +72,12 @@ test.each([["old", "b"], ["new", "c"]])(
 
     hub.block("a", stalled);
     const sent = [send("first")], leaving = b.cluster.shutdown();
-    // With an index, node c need not wait for a node outside the channel, so the move may be over already.
+    // With an index, node c need not wait for a node outside the channel, so the move may be over already. And until
+    // node a has announced its epoch, c's probe waits for it, which must not last until a is declared down.
+    const probe = async () => (await c.cluster.channel("news").publish("")).connections === 2;
     await until(
       "node c has subscribed the client",
-      async () => client.nodeId === "c" || (await c.cluster.channel("news").publish("")).connections === 2,
+      () => client.nodeId === "c" || Promise.race([probe(), sleep(500, true)]),
     );
     sent.push(send("second"));
     // Leaves time for a handover that does not wait for node a.
