@@ -351,6 +351,15 @@ export const scenarios = {
     onOneRuntime: true,
     short: { "test/hocuspocus/sequences.verify.ts": { env: { DOCUMENTS_SECONDS: "1" } } },
   },
+  night: {
+    claim:
+      "On each store, 50,000 clients of all kinds come and go in twenty minutes, beside deploys, kills and tunnels. " +
+      "No reader has an untold gap or a false alarm. Afterwards, the node that was never stopped and Redis hold about " +
+      "as much as after warming up.",
+    files: ["test/night/night.verify.ts"],
+    onOneRuntime: true,
+    short: { "test/night/night.verify.ts": { env: { NIGHT_SECONDS: "50" } } },
+  },
   latest: {
     claim:
       "In channels with latest, every kind of client ends with the newest value, and the SDK never goes back, through " +

@@ -16,19 +16,24 @@ export const TOKEN = "let-me-in", TEMPLATE = "[template:]";
 /** The reason with which the application refuses a document while its database fails. */
 export const REFUSAL = "the database is down";
 
+/** What the nodes run: the `file`, its `env`, and what `settingsOf(fleet)` changes in its settings. */
+const EDITING = { file: "test/hocuspocus/fleet_node.ts", env: {}, settingsOf: () => ({}) };
+
 export class Fleet {
   /** Each has its `runtime`, its `port`, and its current process as `child`. With `engine`, a `line` leads to Redis. */
   nodes = [];
   redis;
   /** The processes that have ended without being told to. */
   crashes = [];
+  #application;
   #database;
   #folder;
   #children = [];
 
   /** What it starts ends with `held`. With `engine`, Redis is `roundTripMs` away. */
-  static async start(store, held, roundTripMs) {
+  static async start(store, held, roundTripMs, application = EDITING) {
     const fleet = new Fleet(), folder = fleet.#folder = mkdtempSync(join(tmpdir(), "documents-"));
+    fleet.#application = application;
     held.defer(() => rmSync(folder, { recursive: true, force: true }));
     mkdirSync(fleet.#database = join(folder, "database"));
     if (store === "engine") fleet.redis = held.use(await startRedis(undefined, ["--dir", folder]));
@@ -45,6 +50,7 @@ export class Fleet {
 
   /** Starts a process for `node`. With `engine`, that has a new nodeId. */
   async run(node) {
+    const { file, env, settingsOf } = this.#application;
     const settings = JSON.stringify({
       ...node.line ? { engine: `redis://127.0.0.1:${node.line.port}` } : {
         nodeId: node.runtime,
@@ -61,9 +67,11 @@ export class Fleet {
       token: TOKEN,
       template: TEMPLATE,
       refusal: REFUSAL,
+      ...settingsOf(this),
     });
     const child = node.child = startChild(
-      ...commandFor(node.runtime, `${ROOT}/test/hocuspocus/fleet_node.ts`, [settings]),
+      ...commandFor(node.runtime, `${ROOT}/${file}`, [settings]),
+      { env },
     );
     this.#children.push({ runtime: node.runtime, child });
     child.ended(3_600_000).then(() => node.child === child && this.crashes.push(node.runtime), () => {});
@@ -102,6 +110,11 @@ export class Fleet {
     if (fault === undefined) return rmSync(file);
     writeFileSync(`${file}.new`, fault);
     renameSync(`${file}.new`, file);
+  }
+
+  /** Returns the path of a file in the database. */
+  pathOf(name) {
+    return join(this.#database, name);
   }
 
   /** Returns the text of a document in the database. Hocuspocus stores none that has only its template. */

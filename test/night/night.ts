@@ -1,0 +1,120 @@
+/** One night on one store: the traffic runs twice, and what the cluster holds is measured after each time. */
+import { readFileSync } from "node:fs";
+import process from "node:process";
+import { setTimeout as sleep } from "node:timers/promises";
+import { seededRandom } from "../../src/lib/random.ts";
+import { Fleet } from "../hocuspocus/fleet.ts";
+import { askRedis } from "../support/redis.ts";
+import { until } from "../support/until.ts";
+import { WAIT_MS } from "./judge.ts";
+import { trace, VISITS_PER_SECOND, World } from "./world.ts";
+
+const APPLICATION = {
+  file: "test/night/node.ts",
+  env: { NODE_OPTIONS: "--expose-gc", DENO_V8_FLAGS: "--expose-gc" },
+  settingsOf: ({ redis }) => ({ engine: redis?.url }),
+};
+const WARM_UP_SHARE = 0.15;
+/** Longer than all that a node keeps for clients that may come back. */
+const REST_MS = 45_000;
+/** How much more of each the cluster may hold after the night than after warming up. */
+const GROWTH_MAX = {
+  heapBytes: 4_000_000,
+  timers: 10,
+  handles: 5,
+  ledgerBytes: 0,
+  connections: 0,
+  keys: 100,
+  fields: 500,
+};
+
+const sum = (numbers) => numbers.reduce((sum, each) => sum + each, 0);
+
+/** Lists each key with the number of its fields or members. The entries of logs have limits of their own. */
+const LIST_KEYS = `
+  local sizeOf, list = { hash = "HLEN", set = "SCARD", zset = "ZCARD", list = "LLEN" }, {}
+  for at, key in ipairs(redis.call("KEYS", "*")) do
+    local command = sizeOf[redis.call("TYPE", key).ok]
+    list[at] = { key, command and redis.call(command, key) or 0 }
+  end
+  return list`;
+
+async function measure({ fleet, steady }) {
+  const { error, ledger, ...held } = await fleet.ask(steady, "held"), kinds = {};
+  if (error !== undefined) throw new Error(error);
+  const keys = fleet.redis ? await askRedis(fleet.redis.url, "EVAL", LIST_KEYS, "0") : [];
+  for (const [key, fields] of keys) {
+    const kind = kinds[key.replaceAll(/\{.*\}|[-\d].*/g, "")] ??= [0, 0];
+    kind[0]++, kind[1] += fields;
+  }
+  trace("held", JSON.stringify({ held, ledger, kinds }));
+  const fields = sum(keys.map(([, fields]) => fields));
+  return { ...held, ledgerBytes: sum(Object.values(ledger)), keys: keys.length, fields };
+}
+
+async function takeSnapshot({ fleet, steady }, name) {
+  const folder = process.env["NIGHT_SNAPSHOTS"];
+  if (folder !== undefined) await fleet.ask(steady, "snapshot", { path: `${folder}/${name}.heapsnapshot` });
+}
+
+/** Says what the consumer, the documents and the actors lack. */
+async function faultsInDatabase({ fleet, steady, rooms, said, edits, counters }) {
+  const faults = [], messages = new Set(), online = new Set(), rows = new Map();
+  for (const line of readFileSync(fleet.pathOf("events"), "utf8").split("\n")) {
+    const [type, subject] = line.split(" ");
+    if (type === "message") messages.add(subject);
+    if (type === "online") online.add(subject);
+    if (type === "offline") online.delete(subject);
+    if (type === "gap") faults.push("the consumer got a false alarm");
+  }
+  const kept = [...said, ...rooms.map(({ kept }) => `${kept}`)];
+  faults.push(...kept.filter((text) => !messages.has(text)).map((text) => `the consumer lacks ${text}`));
+  faults.push(...[...online].map((userId) => `the consumer takes ${userId} to be online`));
+  for (const { documentName, text } of edits) {
+    if (!rows.has(documentName)) rows.set(documentName, fleet.readRow(documentName));
+    if (!rows.get(documentName).includes(text)) faults.push(`the database lacks ${text} in ${documentName}`);
+  }
+  for (const { name, sent, acknowledged } of counters) {
+    const { count, rangAt, error } = await fleet.ask(steady, "counter", { name });
+    if (count >= acknowledged && count <= sent && rangAt === count) continue;
+    faults.push(
+      `actor ${name} has ${error ?? count}, rang at ${rangAt}, and acknowledged ${acknowledged} of ${sent}`,
+    );
+  }
+  return faults;
+}
+
+/** The node on `runtime` is never stopped. Resolves with the figures, and with all that was wrong. */
+export async function runNight(store, runtime, seed, seconds) {
+  await using held = new AsyncDisposableStack();
+  const fleet = await Fleet.start(store, held, 0, APPLICATION), source = seededRandom(seed);
+  const steady = fleet.nodes.find((node) => node.runtime === runtime);
+  const world = await World.open(fleet, steady, () => source.float(), held);
+  const visits = seconds * VISITS_PER_SECOND;
+
+  await world.run(visits * WARM_UP_SHARE);
+  await sleep(Math.min(REST_MS, seconds * 200));
+  const warm = await measure(world);
+  await takeSnapshot(world, `${store}-warm`);
+  await world.run(visits * (1 - WARM_UP_SHARE));
+
+  let faults, after;
+  await until("the database", async () => (faults = await faultsInDatabase(world)).length === 0, WAIT_MS)
+    .catch(() => {});
+  await sleep(Math.min(REST_MS, seconds * 200));
+  const grown = () => Object.keys(GROWTH_MAX).filter((name) => after[name] > warm[name] + GROWTH_MAX[name]);
+  for (let tries = 0; after = await measure(world), grown().length > 0 && tries < 8; tries++) {
+    await sleep(10_000);
+  }
+  await takeSnapshot(world, `${store}-after`);
+
+  faults = [
+    ...grown().map((name) => `${name} went from ${warm[name]} to ${after[name]}`),
+    ...fleet.crashes.map((runtime) => `the node on ${runtime} has crashed`),
+    ...world.faults,
+    ...faults,
+  ];
+  if (faults.length > 0) trace(fleet.output);
+  const changes = Object.keys(GROWTH_MAX).map((name) => [name, `${warm[name]} to ${after[name]}`]);
+  return { figures: { ...world.counts, edits: world.edits.length, ...Object.fromEntries(changes) }, faults };
+}

@@ -1,0 +1,133 @@
+/** One node of the night: an application with every feature. Its database is a folder. */
+import { CountedSignal, heldNow } from "../processes/held.ts";
+import { appendFileSync, existsSync, readdirSync, readFileSync, renameSync, writeFileSync } from "node:fs";
+import { createServer } from "node:http";
+import { join } from "node:path";
+import process from "node:process";
+import { setTimeout as sleep } from "node:timers/promises";
+import { writeHeapSnapshot } from "node:v8";
+import { Hocuspocus } from "@hocuspocus/server";
+import { Server } from "socket.io";
+import * as Y from "yjs";
+import { createCluster, serve } from "../../mod.ts";
+import { Actor, actors } from "../../src/actors/mod.ts";
+import { centrifuge } from "../../src/centrifuge/mod.ts";
+import { documents } from "../../src/hocuspocus/mod.ts";
+import { createAdapter } from "../../src/socket_io/mod.ts";
+
+const { port, controlPort, database, token, engine, nodeId, nodes, dataDir } = JSON.parse(process.argv[2]);
+/** How long the store keeps what belongs to a few visits only: an answer, or a document. */
+const KEEP_MS = 15_000, HOUR_MS = 3_600_000;
+const WORDS = ["The ", "sky ", "is ", "blue."];
+
+const cluster = createCluster({
+  secret: "s".repeat(32),
+  ...engine ? { engine } : { nodeId, nodes, dataDir },
+  channels: {
+    "room:*": { presence: true, history: { entries: 200, ageMs: HOUR_MS } },
+    "short": { history: { entries: 3 } },
+    "table:*": { presence: true },
+    "gauge:*": { latest: true },
+  },
+  users: { history: { entries: 100, ageMs: HOUR_MS } },
+  logs: { clients: true },
+});
+
+cluster.consume("archive", { events: ["message", "online", "offline"], channels: ["room:*"] }, (events) => {
+  const lines = events.map(({ type, userId, data }) => `${type} ${type === "message" ? data : userId}\n`);
+  appendFileSync(join(database, "events"), lines.join(""));
+});
+
+const hocuspocus = new Hocuspocus({
+  debounce: 300,
+  maxDebounce: 1_000,
+  async onLoadDocument({ document, documentName }) {
+    const row = join(database, documentName);
+    if (existsSync(row)) Y.applyUpdate(document, readFileSync(row));
+  },
+  async onStoreDocument({ document, documentName }) {
+    const row = join(database, documentName);
+    writeFileSync(`${row}.${port}`, Y.encodeStateAsUpdate(document));
+    renameSync(`${row}.${port}`, row);
+  },
+});
+
+class Counter extends Actor {
+  onMessage() {
+    this.storage.set("count", (this.storage.get("count") ?? 0) + 1);
+    this.broadcast(this.onRequest());
+    this.setAlarm(Date.now() + 3_000);
+  }
+  onAlarm() {
+    this.storage.set("rangAt", this.storage.get("count"));
+  }
+  onRequest(question) {
+    return String(this.storage.get(question || "count") ?? 0);
+  }
+}
+const counters = actors(cluster, { counter: Counter }, { idleMs: 2_000 });
+
+async function* answer() {
+  for (const word of WORDS) yield await sleep(20, word);
+}
+
+await serve(cluster, {
+  port,
+  hostname: "127.0.0.1",
+  apiToken: token.repeat(4),
+  httpClients: true,
+  // All visitors have one address.
+  limits: { connections: 5_000, connectionsPerAddress: 5_000, newConnectionsPerSecond: 5_000 },
+  protocols: [centrifuge(), documents(cluster, hocuspocus, { keepMs: KEEP_MS }), counters],
+  authenticate(request) {
+    const query = new URL(request.url).searchParams, room = query.get("room");
+    return query.has("token") ? { userId: query.get("token"), channels: room ? { [room]: {} } : {} } : null;
+  },
+  authorize: () => true,
+  onMessage: (connectionId, data) => cluster.routeText(connectionId, data),
+  async onRequest(connectionId, question) {
+    if (question === "stream") return (await cluster.deliverStream(connectionId, answer())).outcome;
+    await ReadableStream.from(answer()).pipeTo(cluster.log(question).writable({ ttlMs: KEEP_MS }));
+    return "written";
+  },
+});
+
+const commands = {
+  view: () => ({
+    isReady: cluster.ready,
+    up: cluster.view().nodes.filter(({ status }) => status === "up").length,
+  }),
+  async publish({ topic, text }) {
+    await (topic.startsWith("regular") ? cluster.user(topic) : cluster.channel(topic)).publish(text);
+    return {};
+  },
+  async counter({ name }) {
+    const ask = async (key) => Number(await counters.get("counter", name).request(key));
+    return { count: await ask("count"), rangAt: await ask("rangAt") };
+  },
+  async held() {
+    const { heapBytes, timers } = await heldNow(new CountedSignal()),
+      { memory, connections } = cluster.stats();
+    const handles = readdirSync("/dev/fd").length, total = Object.values(connections).reduce((a, b) => a + b);
+    return { heapBytes, timers, handles, ledger: memory, connections: total };
+  },
+  snapshot: ({ path }) => ({ path: writeHeapSnapshot(path) }),
+};
+const control = createServer(async (request, response) => {
+  const { pathname, searchParams } = new URL(request.url, "http://127.0.0.1");
+  try {
+    response.end(JSON.stringify(await commands[pathname.slice(1)](Object.fromEntries(searchParams))));
+  } catch (error) {
+    response.end(JSON.stringify({ error: `${error}` }));
+  }
+}).listen(controlPort, "127.0.0.1");
+
+const io = new Server(control, { adapter: createAdapter(cluster) });
+io.on("connection", (socket) => {
+  socket.on("join", (room, done) => (socket.join(room), done()));
+  socket.on("say", (room, text) => io.to(room).emit("said", text));
+});
+
+await cluster.start();
+process.on("SIGTERM", () => cluster.shutdown({ deadlineMs: 10_000 }).then(() => process.exit(0)));
+console.log("started");

@@ -1,0 +1,148 @@
+/** The traffic of the night: speakers, visitors, and what happens to the nodes and the network meanwhile. */
+import process from "node:process";
+import { setTimeout as sleep } from "node:timers/promises";
+import { Line } from "../alarms/line.ts";
+import { Reading, Topic, Violation } from "./judge.ts";
+import { KINDS } from "./visitors.ts";
+
+export const VISITS_PER_SECOND = 43;
+/** A machine that is too slow gets fewer visits a second, and a longer night. */
+const VISITS_AT_ONCE_MAX = 400;
+/** The kinds of twenty visits. */
+const MIX = [...Object.keys(KINDS), ...Array(6).fill("sdk"), "plain", "plain", "centrifugo", "player"];
+/** For how long after a disturbance calls may still fail. */
+const AFTERMATH_MS = 2_000;
+
+const several = (count, make) => Array.from({ length: count }, (_, at) => make(at));
+export const trace = (...words) => process.env.NIGHT_TRACE && console.log(new Date().toISOString(), ...words);
+
+export class World {
+  counts = { visits: 0, messages: 0, toldGaps: 0, failedCalls: 0, deploy: 0, kill: 0, tunnel: 0 };
+  faults = [];
+  rooms = several(12, (at) => new Topic(`room:${at}`));
+  /** A reader in a tunnel misses messages of the last one. */
+  histories = [...this.rooms, new Topic("short")];
+  gauges = several(3, (at) => new Topic(`gauge:${at}`));
+  inboxes = several(8, (at) => new Topic(`regular-${at}`));
+  /** Those that are not here now. */
+  regulars = this.inboxes.map((topic) => {
+    const items = new Map();
+    const storage = {
+      getItem: (key) => items.get(key) ?? null,
+      setItem: (key, text) => items.set(key, text),
+    };
+    return { inbox: new Reading(topic, this.counts), storage };
+  });
+  counters = several(30, (at) => ({ name: `${at}`, sent: 0, acknowledged: 0 }));
+  /** The publications of visitors that were acknowledged, and the edits that were shown as saved. */
+  said = new Set();
+  edits = [];
+  #lines = [];
+  #calmSince = 0;
+  #steps = 0;
+
+  /** `steady` is the node that is never stopped. */
+  static async open(fleet, steady, random, held) {
+    const world = Object.assign(new World(), { fleet, steady, random });
+    for (const _ of [1, 2, 3]) world.#lines.push(held.use(await Line.open(() => world.anyNode().port)));
+    return world;
+  }
+
+  pick(items) {
+    return items[Math.floor(this.random() * items.length)];
+  }
+
+  anyNode() {
+    return this.pick(this.fleet.nodes.filter(({ isRunning }) => isRunning));
+  }
+
+  /** Makes calls that may fail, but only if something has disturbed the visit. */
+  async excusing({ startedAt }, calls) {
+    try {
+      await calls();
+    } catch (thrown) {
+      if (thrown instanceof Violation || startedAt > this.#calmSince) throw thrown;
+      this.counts.failedCalls++;
+    }
+  }
+
+  /** Resolves when so many visitors have come and gone. One of each kind stays for the whole time. */
+  async run(visits) {
+    const gone = new AbortController(), last = new AbortController(), here = new Set();
+    const topics = [...this.histories, ...this.gauges, ...this.inboxes];
+    const speakers = topics.map((topic) => this.#speak(topic, gone.signal));
+    const disturbing = this.#disturb(last.signal).catch((error) => this.faults.push(`${error}`));
+    const end = new Promise((resolve) => last.signal.addEventListener("abort", resolve)).then(() =>
+      disturbing
+    );
+    const residents = Object.keys(KINDS).map((kind) => this.#visit(kind, () => end));
+    const startedAt = performance.now();
+    for (let count = 0; count < visits && this.faults.length < 20; count++) {
+      const earlyMs = startedAt + count * 1_000 / VISITS_PER_SECOND - performance.now();
+      // After a slow time, the visitors catch up at twice the rate.
+      await sleep(Math.max(earlyMs, 500 / VISITS_PER_SECOND));
+      if (here.size >= VISITS_AT_ONCE_MAX) await Promise.race(here);
+      const visit = this.#visit(this.pick(MIX), () => sleep(this.random() * 2_000));
+      here.add(visit);
+      void visit.then(() => here.delete(visit));
+    }
+    last.abort();
+    await Promise.all([...here, ...residents]);
+    gone.abort();
+    await Promise.all(speakers);
+    // Ends the idle connections of `fetch`.
+    for (const line of this.#lines) line.cut();
+  }
+
+  async #visit(kind, stay) {
+    const name = `${kind}-${this.counts.visits++}`, { port } = this.pick(this.#lines);
+    using held = new DisposableStack();
+    try {
+      await KINDS[kind]({ name, port, world: this, stay, held, startedAt: performance.now() });
+    } catch (thrown) {
+      this.faults.push(`${name}: ${thrown.message ?? JSON.stringify(thrown)}`);
+      trace(this.faults.at(-1));
+    }
+  }
+
+  async #speak(topic, signal) {
+    const pauseMs = this.inboxes.includes(topic) ? 1_000 : 500;
+    const publish = async (text) =>
+      (await this.fleet.ask(this.anyNode(), "publish", { topic: topic.name, text })).error === undefined;
+    while (!signal.aborted) {
+      await topic.speak(publish);
+      await sleep((0.5 + this.random()) * pauseMs);
+    }
+  }
+
+  async #disturb(signal) {
+    const { fleet } = this, others = fleet.nodes.filter((node) => node !== this.steady);
+    const replace = async (signalName, pauseMs) => {
+      const node = this.pick(others);
+      await fleet.stop(node, signalName);
+      await sleep(pauseMs);
+      await fleet.run(node);
+      await fleet.met();
+    };
+    const steps = Object.entries({
+      deploy: () => replace("SIGTERM", 0),
+      // The node is back before its peers have noticed its end, or after that.
+      kill: () => replace("SIGKILL", this.random() * 8_000),
+      tunnel: async () => {
+        const line = this.pick(this.#lines);
+        line.isAway = true, line.cut();
+        await sleep(4_000);
+        line.isAway = false;
+      },
+    });
+    while (await sleep(3_000 + this.random() * 10_000, true, { signal }).catch(() => false)) {
+      const [name, step] = steps[this.#steps++ % steps.length];
+      trace(name, JSON.stringify(this.counts));
+      this.#calmSince = Infinity;
+      await step();
+      // Visitors that wait for a killed node go on when its peers have declared it down.
+      this.#calmSince = performance.now() + AFTERMATH_MS + (name === "kill" ? 5_000 : 0);
+      this.counts[name]++;
+    }
+  }
+}
