@@ -3,6 +3,7 @@ import { readFileSync } from "node:fs";
 import process from "node:process";
 import { setTimeout as sleep } from "node:timers/promises";
 import { seededRandom } from "../../src/lib/random.ts";
+import { PASSING_PRODUCER_MS } from "../../src/log/store.ts";
 import { Fleet } from "../hocuspocus/fleet.ts";
 import { askRedis } from "../support/redis.ts";
 import { until } from "../support/until.ts";
@@ -16,7 +17,7 @@ const APPLICATION = {
 };
 const WARM_UP_SHARE = 0.15;
 /** Longer than all that a node keeps for clients that may come back. */
-const REST_MS = 45_000;
+const REST_MS = 90_000;
 /** How much more of each the cluster may hold after the night than after warming up. */
 const GROWTH_MAX = {
   heapBytes: 4_000_000,
@@ -24,8 +25,8 @@ const GROWTH_MAX = {
   handles: 5,
   ledgerBytes: 0,
   connections: 0,
-  keys: 100,
-  fields: 500,
+  keys: 20,
+  fields: 700,
 };
 
 const sum = (numbers) => numbers.reduce((sum, each) => sum + each, 0);
@@ -39,17 +40,27 @@ const LIST_KEYS = `
   end
   return list`;
 
+/**
+ * Three things are only cleared by later use, so they stay after a rest: the replies of the last minute, the names of
+ * the logs that expired last in each bucket, and the producers of the last minutes.
+ */
 async function measure({ fleet, steady }) {
   const { error, ledger, ...held } = await fleet.ask(steady, "held"), kinds = {};
   if (error !== undefined) throw new Error(error);
-  const keys = fleet.redis ? await askRedis(fleet.redis.url, "EVAL", LIST_KEYS, "0") : [];
-  for (const [key, fields] of keys) {
-    const kind = kinds[key.replaceAll(/\{.*\}|[-\d].*/g, "")] ??= [0, 0];
+  const list = fleet.redis ? await askRedis(fleet.redis.url, "EVAL", LIST_KEYS, "0") : [];
+  for (const [key, fields] of list) {
+    const kind = kinds[key.replaceAll(/^.*\}:|[-\d].*/g, "")] ??= [0, 0];
     kind[0]++, kind[1] += fields;
   }
   trace("held", JSON.stringify({ held, ledger, kinds }));
-  const fields = sum(keys.map(([, fields]) => fields));
-  return { ...held, ledgerBytes: sum(Object.values(ledger)), keys: keys.length, fields };
+  const fieldsOf = (pattern) => sum(list.map(([key, fields]) => pattern.test(key) ? fields : 0));
+  return {
+    ...held,
+    ledgerBytes: sum(Object.values({ ...ledger, replies: 0 })),
+    keys: list.filter(([key]) => !/\}:(names|expiries)$/.test(key)).length,
+    fields: fieldsOf(/./) - fieldsOf(/:(producers|recency):\/channels/),
+    producers: fieldsOf(/:producers:\/channels/),
+  };
 }
 
 async function takeSnapshot({ fleet, steady }, name) {
@@ -67,7 +78,7 @@ async function faultsInDatabase({ fleet, steady, rooms, said, edits, counters })
     if (type === "offline") online.delete(subject);
     if (type === "gap") faults.push("the consumer got a false alarm");
   }
-  const kept = [...said, ...rooms.map(({ kept }) => `${kept}`)];
+  const kept = [...said.keys(), ...rooms.map(({ kept }) => `${kept}`)];
   faults.push(...kept.filter((text) => !messages.has(text)).map((text) => `the consumer lacks ${text}`));
   faults.push(...[...online].map((userId) => `the consumer takes ${userId} to be online`));
   for (const { documentName, text } of edits) {
@@ -98,6 +109,11 @@ export async function runNight(store, runtime, seed, seconds) {
   await takeSnapshot(world, `${store}-warm`);
   await world.run(visits * (1 - WARM_UP_SHARE));
 
+  // A history forgets a producer after one or two such periods. Failed publications may have left one, too.
+  const since = performance.now() - 2 * PASSING_PRODUCER_MS - 10_000;
+  const producersMax = [...world.said.values()].filter((time) => time > since).length +
+    world.counts.failedCalls;
+
   let faults, after;
   await until("the database", async () => (faults = await faultsInDatabase(world)).length === 0, WAIT_MS)
     .catch(() => {});
@@ -110,11 +126,12 @@ export async function runNight(store, runtime, seed, seconds) {
 
   faults = [
     ...grown().map((name) => `${name} went from ${warm[name]} to ${after[name]}`),
+    ...after.producers > producersMax ? [`Redis has ${after.producers} producers, not ${producersMax}`] : [],
     ...fleet.crashes.map((runtime) => `the node on ${runtime} has crashed`),
     ...world.faults,
     ...faults,
   ];
   if (faults.length > 0) trace(fleet.output);
-  const changes = Object.keys(GROWTH_MAX).map((name) => [name, `${warm[name]} to ${after[name]}`]);
+  const changes = Object.keys(after).map((name) => [name, `${warm[name]} to ${after[name]}`]);
   return { figures: { ...world.counts, edits: world.edits.length, ...Object.fromEntries(changes) }, faults };
 }

@@ -57,7 +57,7 @@ const sdk = (options) => async (visit) => {
     client.channel(`table:${world.counts.visits >> 3}`).subscribe({ presence: true }),
   ]);
   await world.excusing(visit, async () => {
-    if (room.topic.name !== "short") await channel.publish(name), world.said.add(name);
+    if (room.topic.name !== "short") await channel.publish(name), world.said.set(name, performance.now());
     const wish = world.random();
     if (wish < 0.1) await channel.history({ last: 10 });
     else if (wish < 0.2) {

@@ -34,8 +34,8 @@ export class World {
     return { inbox: new Reading(topic, this.counts), storage };
   });
   counters = several(30, (at) => ({ name: `${at}`, sent: 0, acknowledged: 0 }));
-  /** The publications of visitors that were acknowledged, and the edits that were shown as saved. */
-  said = new Set();
+  /** The publications of visitors that were acknowledged, with their times, and the edits that were shown as saved. */
+  said = new Map();
   edits = [];
   #lines = [];
   #calmSince = 0;
