@@ -600,12 +600,15 @@ export class Channels {
 
   /** Yields the outboxes of the clients that are in a channel of which a partition may have hidden something. */
   *#exposedClients(): Iterable<Outbox> {
-    const { histories } = this, { isComplete } = histories.rules;
+    const { histories } = this, { isComplete, isLatest } = histories.rules;
     for (const { outbox } of this.#context.directory.localConnections()) {
-      // A gate tells of the gaps in a history. The SDK must load the members again in any case.
-      const trustsHistories = isComplete && outbox.protocol.gate !== undefined;
+      // A gate tells of the gaps in a history, and the store brings a latest value. The SDK must load the members again
+      // in any case.
+      const trustsStore = isComplete && outbox.protocol.gate !== undefined;
+      const isStored = (audience: string): boolean =>
+        isLatest(audience) || histories.subscriberOf(audience, outbox) !== undefined;
       const isExposed = (audience: string): boolean =>
-        isChannel(audience) && !(trustsHistories && histories.subscriberOf(audience, outbox) !== undefined);
+        isChannel(audience) && !(trustsStore && isStored(audience));
       if ([...this.#audiences.audiencesOf(outbox)].some(isExposed)) yield outbox;
     }
   }
