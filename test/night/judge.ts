@@ -2,6 +2,8 @@
 import { until } from "../support/until.ts";
 
 export const WAIT_MS = 60_000;
+/** A reader may hear of a gap after it has caught up with the short history, so this many messages late. */
+const ALARM_DELAY_MAX = 5;
 
 export class Topic {
   /** The highest numbers that were handed to a node, and that were acknowledged. */
@@ -14,25 +16,48 @@ export class Topic {
     this.name = name;
   }
 
-  /** `publish(text)` resolves with whether the message was acknowledged. */
+  /** Calls `publish` with the next text, and rejects if that does. */
   async speak(publish) {
     const number = ++this.sent;
-    if (await publish(`${number}`)) this.kept = number;
-    else this.doubtful.add(number);
+    try {
+      await publish(this.textOf(number));
+      this.kept = number;
+    } catch (thrown) {
+      this.doubtful.add(number);
+      throw thrown;
+    }
+  }
+
+  textOf(number) {
+    return `${number}@${this.name}`;
+  }
+
+  /** Returns the number of a speaker's text, and undefined for what a visitor has said. */
+  numberIn(text) {
+    const number = Number.parseInt(text);
+    return text === this.textOf(number) ? number : undefined;
+  }
+
+  /** Throws if a reader has got a number twice, or acknowledged ones in the wrong order. */
+  expectOrder(numbers) {
+    const sure = numbers.filter((number) => !this.doubtful.has(number));
+    const back = sure.findIndex((number, at) => number < sure[at - 1]);
+    if (back >= 0) throw new Violation(`got ${sure.slice(back - 1, back + 1)} in ${this.name}`);
+    if (new Set(numbers).size < numbers.length) throw new Violation(`got a message of ${this.name} twice`);
   }
 }
 
 /** What one reader has got of a topic with a history. It is created before the reader subscribes. */
 export class Reading {
   #numbers = [];
-  /** For each alarm, how many messages had been sent. */
+  /** For each alarm, how many numbers the reader had got. */
   #alarms = [];
-  /** The first number that the reader may get, and the first that it must get. */
-  #earliest;
+  /** The next number that the reader may get, and the first that it must get. */
+  #next;
   #first = Infinity;
 
   constructor(topic, counts) {
-    Object.assign(this, { topic, counts }).#earliest = topic.kept + 1;
+    Object.assign(this, { topic, counts }).#next = topic.kept + 1;
   }
 
   get hasBegun() {
@@ -44,31 +69,37 @@ export class Reading {
     if (!this.hasBegun) this.#first = first;
   }
 
-  /** Ignores what visitors say. */
-  got = (text) => void (/^\d+$/.test(text) && this.#numbers.push(Number(text)));
+  got = (text) => {
+    const number = this.topic.numberIn(text);
+    if (number !== undefined) this.#numbers.push(number);
+  };
 
-  told = () => void this.#alarms.push(this.topic.sent);
+  told = () => void this.#alarms.push(this.#numbers.length);
 
   /** Waits for the newest message, unless `isOver()`, and throws if anything is wrong up to there. */
   async settle(isOver = () => false) {
-    const { name, kept, doubtful } = this.topic, newest = () => this.#numbers.at(-1) ?? 0;
-    await until(`${kept} in ${name}`, () => kept < this.#first || newest() >= kept || isOver(), WAIT_MS);
-    const numbers = this.#numbers.filter((number) => !doubtful.has(number)), has = new Set(this.#numbers);
-    const lacking = [];
-    for (let number = this.#earliest; number <= newest(); number++) {
-      if (!has.has(number)) lacking.push(number);
+    const { name, kept, doubtful } = this.topic, numbers = this.#numbers, alarms = this.#alarms;
+    // Only the message after an alarm shows whether something is missing.
+    const hasAll = () => (kept < this.#first || numbers.at(-1) >= kept) && alarms.at(-1) !== numbers.length;
+    await until(`${kept} in ${name}`, () => hasAll() || isOver(), WAIT_MS);
+    this.topic.expectOrder(numbers);
+    const gaps = [], isAbout = (at, alarm) => alarm >= at && alarm <= at + ALARM_DELAY_MAX;
+    for (const [at, number] of numbers.entries()) {
+      const lacking = Array.from({ length: number - this.#next }, (_, index) => this.#next + index);
+      const missed = lacking.filter((each) => each >= this.#first && !doubtful.has(each));
+      if (missed.length > 0 && !alarms.some((alarm) => isAbout(at, alarm))) {
+        throw new Violation(`was not told that it lacks ${missed.slice(0, 9)} in ${name}`);
+      }
+      if (lacking.length > 0) gaps.push(at);
+      this.#next = Math.max(this.#next, number + 1);
     }
-    const missed = lacking.filter((number) => number >= this.#first && !doubtful.has(number));
-    const untold = missed.filter((number) => number > (this.#alarms.at(-1) ?? 0));
-    const disorder = numbers.findIndex((number, at) => number <= numbers[at - 1]);
-    if (untold.length > 0) throw new Violation(`was not told that it lacks ${untold.slice(0, 9)} in ${name}`);
-    if (disorder >= 0) throw new Violation(`got ${numbers.slice(disorder - 1, disorder + 1)} in ${name}`);
-    if (this.#alarms.length > 0 && lacking.length === 0) throw new Violation(`got a false alarm in ${name}`);
+    if (alarms.some((alarm) => !gaps.some((at) => isAbout(at, alarm)))) {
+      throw new Violation(`got a false alarm in ${name}`);
+    }
     this.counts.messages += numbers.length;
-    this.counts.toldGaps += this.#alarms.length;
+    this.counts.toldGaps += alarms.length;
     // A regular goes on from here in the next visit.
-    this.#earliest = Math.max(this.#earliest, newest() + 1);
-    this.#numbers = this.#numbers.slice(-1), this.#alarms = [];
+    this.#numbers = numbers.slice(-1), this.#alarms = [];
   }
 }
 
@@ -81,16 +112,12 @@ export class Watching {
     Object.assign(this, { topic, mayGoBack });
   }
 
-  got = (text) => void this.#numbers.push(Number(text));
+  got = (text) => void this.#numbers.push(this.topic.numberIn(text));
 
   async settle() {
-    const { name, kept, doubtful } = this.topic;
+    const { name, kept } = this.topic;
     await until(`${kept} in ${name}`, () => this.#numbers.at(-1) >= kept, WAIT_MS);
-    const numbers = this.#numbers.filter((number) => !doubtful.has(number));
-    const back = numbers.findIndex((number, at) => number <= numbers[at - 1]);
-    if (back >= 0 && !this.mayGoBack) {
-      throw new Violation(`got ${numbers.slice(back - 1, back + 1)} in ${name}`);
-    }
+    if (!this.mayGoBack) this.topic.expectOrder(this.#numbers);
   }
 }
 

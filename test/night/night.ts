@@ -78,7 +78,9 @@ async function faultsInDatabase({ fleet, steady, rooms, said, edits, counters })
     if (type === "offline") online.delete(subject);
     if (type === "gap") faults.push("the consumer got a false alarm");
   }
-  const kept = [...said.keys(), ...rooms.map(({ kept }) => `${kept}`)];
+  const spoken = (room) =>
+    Array.from({ length: room.kept }, (_, at) => room.doubtful.has(at + 1) ? [] : room.textOf(at + 1)).flat();
+  const kept = [...said.keys(), ...rooms.flatMap(spoken)];
   faults.push(...kept.filter((text) => !messages.has(text)).map((text) => `the consumer lacks ${text}`));
   faults.push(...[...online].map((userId) => `the consumer takes ${userId} to be online`));
   for (const { documentName, text } of edits) {

@@ -18,7 +18,8 @@ describe.skipIf(withoutBrokers)("the night", () => {
       report(`night on ${store}`, { seed, steady, ...figures });
       expect(faults.slice(0, 30).map((fault) => `seed ${seed}, with ${steady}: ${fault}`)).toEqual([]);
       expect(figures.visits).toBeGreaterThanOrEqual(SECONDS / 1_200 * 50_000);
-      expect(Math.min(figures.deploy, figures.kill, figures.tunnel, figures.edits)).toBeGreaterThan(0);
+      expect(Math.min(figures.deploy, figures.kill, figures.tunnel, figures.edits, figures.messages))
+        .toBeGreaterThan(0);
     }, (SECONDS * 1.25 + 500) * 1_000);
   }
 });

@@ -105,7 +105,8 @@ async function plain(visit) {
   let hasEcho = false;
   socket.on("error", () => {}).on("open", () => socket.send(`echo ${name}`)).on("message", (bytes) => {
     hasEcho ||= `${bytes}` === `echo ${name}`;
-    if (Number(bytes) > 0) room.begin(Number(bytes)), room.got(`${bytes}`);
+    const number = room.topic.numberIn(`${bytes}`);
+    if (number !== undefined) room.begin(number), room.got(`${bytes}`);
   });
   await until("the echo", () => hasEcho || isOver(), WAIT_MS);
   await stay();

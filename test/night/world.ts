@@ -107,10 +107,13 @@ export class World {
 
   async #speak(topic, signal) {
     const pauseMs = this.inboxes.includes(topic) ? 1_000 : 500;
-    const publish = async (text) =>
-      (await this.fleet.ask(this.anyNode(), "publish", { topic: topic.name, text })).error === undefined;
+    const publish = async (text) => {
+      const { error } = await this.fleet.ask(this.anyNode(), "publish", { topic: topic.name, text });
+      if (error !== undefined) throw new Error(error);
+    };
     while (!signal.aborted) {
-      await topic.speak(publish);
+      await this.excusing({ startedAt: performance.now() }, () => topic.speak(publish))
+        .catch(({ message }) => this.faults.push(`the speaker of ${topic.name}: ${message}`));
       await sleep((0.5 + this.random()) * pauseMs);
     }
   }
