@@ -160,7 +160,8 @@ async function poller({ port, world, stay, held }) {
   held.defer(() => life.abort());
   const options = { headers: { authorization: `Bearer ${TOKEN.repeat(4)}` }, signal: life.signal };
   void (async () => {
-    for (let after; !life.signal.aborted; await sleep(2 * RETRY_MS)) {
+    let after;
+    for (; !life.signal.aborted; await sleep(2 * RETRY_MS)) {
       const url = `http://127.0.0.1:${port}/api/channels/${room.topic.name}/history?`;
       const page = await fetch(url + (after ? `after=${after}` : "last=1"), options)
         .then((response) => response.json()).catch(() => ({}));
