@@ -16,8 +16,8 @@ const APPLICATION = {
   settingsOf: ({ redis }) => ({ engine: redis?.url }),
 };
 const WARM_UP_SHARE = 0.15;
-/** Longer than all that a node keeps for clients that may come back. */
-const REST_MS = 90_000;
+/** Longer than all that a node keeps for clients that may come back. The heap of Bun takes 100 s to settle. */
+const REST_MS = 120_000;
 /** How much more of each the cluster may hold after the night than after warming up. */
 const GROWTH_MAX = {
   heapBytes: 4_000_000,
