@@ -1,4 +1,5 @@
 import type { Clock } from "../../lib/clock.ts";
+import { collectAfter } from "../../runtime/garbage.ts";
 import {
   ERASED_WITHIN_MS,
   type Exported,
@@ -18,6 +19,8 @@ import { plainStep, type Step } from "./steps.ts";
 
 /** The hold of the first bucket says whether the store is claimed. It is set first and released last. */
 const [FIRST = 0, ...OTHERS] = Array.from({ length: BUCKETS }, (_, bucket) => bucket);
+/** Summarizing a log makes about as much garbage as a transfer of so many bytes. */
+const SUMMARY_BYTES = 2_048;
 
 interface Parts {
   readonly clusterName: string;
@@ -117,6 +120,7 @@ export class RedisArchive implements LogArchive {
     const found = all.filter((summary) => summary !== undefined);
     // The node that has erased may have died before its copy was complete.
     for (const { name, wipeGoal } of found) if (wipeGoal > 0) await this.#parts.wipe(name, wipeGoal);
+    collectAfter(names.length * SUMMARY_BYTES);
     return found;
   }
 
