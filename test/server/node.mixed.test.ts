@@ -248,7 +248,8 @@ test("a listener on Node keeps running when it cannot accept some connections", 
 
 test("a listener on Deno needs no permission to connect to its own port", async () => {
   const permissions = ["--no-prompt", "--allow-read", "--allow-env", "--allow-net=0.0.0.0"];
-  const args = ["run", "--no-check", ...permissions, "test/server/deno_permissions_child.ts"];
+  // Without --quiet, Deno names the packages that it downloads on a fresh machine.
+  const args = ["run", "--quiet", "--no-check", ...permissions, "test/server/deno_permissions_child.ts"];
   const { code, output } = await runChild(programOf("deno"), args, { cwd: ROOT, timeoutMs: PATIENCE_MS });
   expect([code, output.trim()]).toEqual([0, "0 logged"]);
 }, PATIENCE_MS);
