@@ -30,6 +30,8 @@ test("a page that closes before it has heard of a gap in its inbox leaves the ga
   const first = await page();
   await until("the first message", () => heard.length === 1);
   await first.close();
+  // On Deno, the socket outlives close() for a moment, and would be the one that breaks.
+  line.cut();
   await flood(ann);
   line.breaksAfterBytes = 100_000;
   const second = await page({ reconnectDelayMs: 60_000, reconnectDelayMsMax: 60_000 });
