@@ -120,7 +120,9 @@ export async function runNight(store, runtime, seed, seconds) {
   await until("the database", async () => (faults = await faultsInDatabase(world)).length === 0, WAIT_MS)
     .catch(() => {});
   await sleep(Math.min(REST_MS, seconds * 200));
-  const grown = () => Object.keys(GROWTH_MAX).filter((name) => after[name] > warm[name] + GROWTH_MAX[name]);
+  // With `engine`, each process has a new nodeId. A killed one might only be cut off, so it is called for an hour.
+  const allowed = { ...GROWTH_MAX, timers: GROWTH_MAX.timers + (fleet.redis ? world.counts.kill : 0) };
+  const grown = () => Object.keys(allowed).filter((name) => after[name] > warm[name] + allowed[name]);
   for (let tries = 0; after = await measure(world), grown().length > 0 && tries < 8; tries++) {
     await sleep(10_000);
   }

@@ -95,14 +95,14 @@ await serve(cluster, {
 const signal = new CountedSignal();
 
 /**
- * Raft's log grows by up to 8 MB of heap between two snapshots. Large writes displace the night's entries, and bring
- * about a snapshot, after which the heap is lowest.
+ * Raft's log grows by up to 8 MB of heap between two snapshots. Large writes displace the night's entries, and fill
+ * the state's recent changes. Further ones bring about a snapshot, after which the heap is lowest.
  */
 async function heldAfterSnapshot() {
   const measures = [];
-  for (let write = 0; write < 26; write++) {
+  for (let write = 0; write < 54; write++) {
     await cluster.state.set("ballast", "x".repeat(262_144));
-    if (write >= 8) measures.push(await heldNow(signal));
+    if (write >= 36) measures.push(await heldNow(signal));
   }
   return measures.reduce((lowest, each) => each.heapBytes < lowest.heapBytes ? each : lowest);
 }
