@@ -32,6 +32,8 @@ const { setImmediate, clearImmediate }: Partial<Immediates> =
   (globalThis as { process?: { getBuiltinModule?(id: string): Immediates | undefined } }).process
     ?.getBuiltinModule?.("node:timers") ?? globalThis;
 
+const STEP_MS = 60_000;
+
 /** The clock of the runtime. */
 export const systemClock: Clock = {
   now: () => performance.now(),
@@ -42,11 +44,26 @@ export const systemClock: Clock = {
       const id = setImmediate(fire);
       return { cancel: () => clearImmediate?.(id) };
     }
+    if (delayMs > STEP_MS && delayMs % STEP_MS > 0) return longTimer(delayMs, fire);
     const id = setTimeout(fire, delayMs);
     // In browsers and workers, `id` is a number.
     return { cancel: () => clearTimeout(id), unref: () => void id.unref?.() };
   },
 };
+
+/**
+ * Waits for the whole minutes first, and then for the rest. Deno keeps an object for each distinct delay until that has
+ * passed, even if the timer is cancelled. So does Node for a timer without a ref.
+ */
+function longTimer(delayMs: number, fire: () => void): Timer {
+  const restMs = delayMs % STEP_MS;
+  let hasRef = true;
+  let timer = systemClock.timer(delayMs - restMs, () => {
+    timer = systemClock.timer(restMs, fire);
+    if (!hasRef) timer.unref?.();
+  });
+  return { cancel: () => timer.cancel(), unref: () => (hasRef = false, timer.unref?.()) };
+}
 
 /**
  * Calls `fire` every `periodMs` milliseconds until cancelled. Each period starts when the previous call of

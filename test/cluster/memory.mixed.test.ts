@@ -140,3 +140,8 @@ test(
   },
   30_000,
 );
+
+test.each(["node", "deno"] as const)("a cancelled timer keeps no memory on %s", async (runtime) => {
+  await using child = startWithGc("timer_memory.ts", runtime);
+  expect(Number((await child.waitFor(/(-?\d+) bytes/))[1])).toBeLessThan(40);
+}, 30_000);

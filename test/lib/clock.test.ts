@@ -14,3 +14,23 @@ describe("systemClock", () => {
     expect(fired).toEqual(["now", "later"]);
   });
 });
+
+test("a timer of hours fires after its whole delay, unless it is cancelled in its last minute", () => {
+  const { setTimeout, clearTimeout } = globalThis, pending = new Set(), fired = [];
+  let now = 0;
+  const advanceTo = (time) => {
+    for (const timer of pending) if (timer.at <= time) pending.delete(timer), now = timer.at, timer.fire();
+  };
+  globalThis.setTimeout = (fire, ms) => [...pending.add({ fire, at: now + ms })].at(-1);
+  globalThis.clearTimeout = (timer) => void pending.delete(timer);
+  try {
+    systemClock.timer(7_212_345, () => fired.push(now));
+    const cancelled = systemClock.timer(7_212_345, () => fired.push("cancelled"));
+    advanceTo(7_212_344);
+    cancelled.cancel();
+    advanceTo(Infinity);
+  } finally {
+    Object.assign(globalThis, { setTimeout, clearTimeout });
+  }
+  expect(fired).toEqual([7_212_345]);
+});
