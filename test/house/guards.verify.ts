@@ -12,7 +12,17 @@ import { programOf, ROOT } from "../support/runtimes.ts";
 import { GUARDS } from "./guards.ts";
 
 /** The files and folders that the guards' tests need. They are copied to a temporary folder. */
-const SOURCES = ["mod.ts", "src", "transports", "test", "package.json", "deno.json", "tsconfig.json", "docs"];
+const SOURCES = [
+  "mod.ts",
+  "src",
+  "transports",
+  "test",
+  "scripts",
+  "package.json",
+  "deno.json",
+  "tsconfig.json",
+  "docs",
+];
 const PATIENCE_MS = 60_000;
 
 let copy: Folder;
