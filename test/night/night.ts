@@ -15,7 +15,8 @@ const APPLICATION = {
   env: { NODE_OPTIONS: "--expose-gc", DENO_V8_FLAGS: "--expose-gc" },
   settingsOf: ({ redis }) => ({ engine: redis?.url }),
 };
-const WARM_UP_SHARE = 0.15;
+/** Warming up takes a share of the visits, and enough of them to create each room and actor. */
+const WARM_UP_SHARE = 0.15, WARM_UP_VISITS_MIN = 600;
 /** Longer than all that a node keeps for clients that may come back. The heap of Bun takes 100 s to settle. */
 const REST_MS = 120_000;
 /** How much more of each the cluster may hold after the night than after warming up. */
@@ -105,7 +106,7 @@ export async function runNight(store, runtime, seed, seconds) {
   const world = await World.open(fleet, steady, () => source.float(), held);
   const visits = seconds * VISITS_PER_SECOND;
 
-  await world.run(visits * WARM_UP_SHARE);
+  await world.run(Math.max(visits * WARM_UP_SHARE, WARM_UP_VISITS_MIN));
   await sleep(Math.min(REST_MS, seconds * 200));
   const warm = await measure(world);
   await takeSnapshot(world, `${store}-warm`);

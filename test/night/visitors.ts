@@ -213,7 +213,8 @@ async function editor({ name, port, world, stay, held }) {
 }
 
 async function player(visit) {
-  const { world, stay } = visit, counter = world.pick(world.counters), counts = [];
+  const { world, stay } = visit, counter = world.counters.shift(), counts = [];
+  world.counters.push(counter);
   const client = sdkClient(visit, {}, `/parties/counter/${counter.name}`);
   client.on("message", (text) => counts.push(Number(text)));
   for (const _ of [1, 2]) {
