@@ -281,9 +281,11 @@ describe.skipIf(withoutBrokers)("actors in Redis", () => {
     await using redis = await someRedis();
     const stores = [{}, { engine: redis.url }];
     for (const [from, to] of [stores, stores.toReversed()]) {
-      const { kinds, run, rung } = boxes();
-      await using source = await Site.start(1, kinds, { cluster: from });
-      await run(
+      const before = boxes(), { kinds, run, rung } = boxes();
+      // On a busy machine, the alarm is due before the backup has it. It stays set while its handler fails.
+      before.hooks.onAlarm = () => Promise.reject(new Error("not here"));
+      await using source = await Site.start(1, before.kinds, { cluster: from });
+      await before.run(
         source.nodes[0],
         "1",
         (box) => (box.storage.set("x", "kept"), box.setAlarm(Date.now() + 1_000)),
@@ -292,7 +294,6 @@ describe.skipIf(withoutBrokers)("actors in Redis", () => {
       await source.stop(source.nodes[0], { force: true });
       await using target = await Site.start(1, kinds, { cluster: to });
       await target.nodes[0].cluster.restore(backup.stream());
-      rung.length = 0;
       await until("the alarm", () => rung.length > 0, 30_000);
       expect(await run(target.nodes[0], "1", ({ storage }) => storage.get("x"))).toBe("kept");
     }
