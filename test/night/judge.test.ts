@@ -10,7 +10,7 @@ async function verdictOn(story) {
     await topic.speak(() => topic.sent === 3 && Promise.reject(new Error("lost"))).catch(() => {});
   }
   for (const word of words) word === "!" ? reading.told() : reading.got(topic.textOf(word));
-  return await reading.settle().then(() => "passes", ({ message }) => message);
+  return await reading.settle(() => true).then(() => "passes", ({ message }) => message);
 }
 
 test.each([
@@ -24,4 +24,14 @@ test.each([
   ["2 1 4", "got 2,1 in room"],
 ])("the judge's verdict on a reader of '%s' is: %s", async (story, verdict) => {
   expect(await verdictOn(story)).toBe(verdict);
+});
+
+test("the judge waits for an alarm that follows the messages after a gap", async () => {
+  const topic = new Topic("room"), reading = new Reading(topic, {});
+  reading.begin();
+  while (topic.sent < 3) await topic.speak(() => {});
+  reading.got(topic.textOf(3));
+  const settled = reading.settle();
+  setTimeout(() => (reading.told(), reading.got(topic.textOf(4))), 20);
+  expect(await settled).toBe(undefined);
 });

@@ -2,8 +2,11 @@
 import { until } from "../support/until.ts";
 
 export const WAIT_MS = 60_000;
-/** A reader may hear of a gap after it has caught up with the short history, so this many messages late. */
+/** The SDK tells of a gap only when it has caught up, so an alarm may be this many messages late. */
 const ALARM_DELAY_MAX = 5;
+
+const isAbout = (gapAt, alarmAt) => alarmAt >= gapAt && alarmAt <= gapAt + ALARM_DELAY_MAX;
+const isAwaited = ({ isUntold, later }) => isUntold && later <= ALARM_DELAY_MAX;
 
 export class Topic {
   /** The highest numbers that were handed to a node, and that were acknowledged. */
@@ -78,28 +81,33 @@ export class Reading {
 
   /** Waits for the newest message, unless `isOver()`, and throws if anything is wrong up to there. */
   async settle(isOver = () => false) {
-    const { name, kept, doubtful } = this.topic, numbers = this.#numbers, alarms = this.#alarms;
+    const { name, kept } = this.topic, numbers = this.#numbers, alarms = this.#alarms;
     // Only the message after an alarm shows whether something is missing.
     const hasAll = () => (kept < this.#first || numbers.at(-1) >= kept) && alarms.at(-1) !== numbers.length;
-    await until(`${kept} in ${name}`, () => hasAll() || isOver(), WAIT_MS);
+    await until(`${kept} in ${name}`, () => (hasAll() && !this.#gaps().some(isAwaited)) || isOver(), WAIT_MS);
     this.topic.expectOrder(numbers);
-    const gaps = [], isAbout = (at, alarm) => alarm >= at && alarm <= at + ALARM_DELAY_MAX;
-    for (const [at, number] of numbers.entries()) {
-      const lacking = Array.from({ length: number - this.#next }, (_, index) => this.#next + index);
-      const missed = lacking.filter((each) => each >= this.#first && !doubtful.has(each));
-      if (missed.length > 0 && !alarms.some((alarm) => isAbout(at, alarm))) {
-        throw new Violation(`was not told that it lacks ${missed.slice(0, 9)} in ${name}`);
-      }
-      if (lacking.length > 0) gaps.push(at);
-      this.#next = Math.max(this.#next, number + 1);
-    }
-    if (alarms.some((alarm) => !gaps.some((at) => isAbout(at, alarm)))) {
+    const gaps = this.#gaps(), untold = gaps.find(({ isUntold }) => isUntold);
+    if (untold) throw new Violation(`was not told that it lacks ${untold.missed.slice(0, 9)} in ${name}`);
+    if (alarms.some((alarm) => !gaps.some(({ at }) => isAbout(at, alarm)))) {
       throw new Violation(`got a false alarm in ${name}`);
     }
+    this.#next = numbers.reduce((next, number) => Math.max(next, number + 1), this.#next);
     this.counts.messages += numbers.length;
     this.counts.toldGaps += alarms.length;
     // A regular goes on from here in the next visit.
     this.#numbers = numbers.slice(-1), this.#alarms = [];
+  }
+
+  /** Lists where numbers are lacking. Those that the reader was owed are `missed`. */
+  #gaps() {
+    let next = this.#next;
+    return this.#numbers.flatMap((number, at) => {
+      const lacking = Array.from({ length: number - next }, (_, index) => next + index);
+      const missed = lacking.filter((each) => each >= this.#first && !this.topic.doubtful.has(each));
+      const isUntold = missed.length > 0 && !this.#alarms.some((alarm) => isAbout(at, alarm));
+      next = Math.max(next, number + 1);
+      return lacking.length > 0 ? { at, missed, isUntold, later: this.#numbers.length - at } : [];
+    });
   }
 }
 
