@@ -8,12 +8,13 @@ import { getUint32, joinBytes } from "../lib/bytes.ts";
 import { sleep } from "../lib/clock.ts";
 import { ByteReader, ByteWriter } from "../lib/codec/varint.ts";
 import { FlotillaError, shown } from "../lib/errors.ts";
+import { ACTORS_PREFIX } from "../log/archive.ts";
 import { RETRY_MS } from "../log/reading.ts";
 import { isPassing, offsetOfAppend } from "../log/refusals.ts";
 import type { LogSettings, Query, Slice, Written } from "../log/store.ts";
 import { type Context, lost } from "./context.ts";
 
-export const PREFIX = "./actors/";
+export const PREFIX: string = ACTORS_PREFIX;
 const CONTENT_TYPE = "application/x-flotilla-actor.1";
 /** How long the journal of an actor without storage and alarm stays, in ms. Deleting it would not be fenced. */
 export const EMPTY_MS = 3_600_000;
@@ -59,6 +60,40 @@ export async function latestTenure(context: Context, key: string): Promise<Tenur
   return { epoch, run };
 }
 
+/** Passes on the records up to the claim of `own`. Resolves with where it has stopped, and the size of what it has read. */
+async function replay(
+  context: Context,
+  key: string,
+  own: Tenure | undefined,
+  take: (body: Uint8Array, isSnapshot: boolean) => void,
+): Promise<{ readonly stop: "claim" | "end" | "compacted"; readonly bytes: number }> {
+  let tenure: Tenure | undefined, pieces: Uint8Array[] = [], size = 0;
+  for (let offset: string | undefined;;) {
+    const { entries, isCompacted } = await read(context, key, { ...SLICE, offset });
+    if (isCompacted && offset !== undefined) return { stop: "compacted", bytes: size };
+    if (entries.length === 0) return { stop: "end", bytes: size };
+    for (const { bytes, offset: end } of entries) {
+      const entry = decodeEntry(bytes), { kind, index, piece } = entry;
+      [offset, size] = [end, size + bytes.length];
+      if (tenure === undefined || kind === KINDS.claim) tenure = entry;
+      if (entry.epoch !== tenure.epoch || entry.run !== tenure.run) continue;
+      if (entry.epoch === own?.epoch && entry.run === own.run) return { stop: "claim", bytes: size };
+      if (index === 0) pieces = [];
+      if (kind === KINDS.claim || index !== pieces.length || pieces.push(piece) < entry.count) continue;
+      take(joinBytes(pieces), kind === KINDS.snapshot);
+    }
+  }
+}
+
+/** Resolves with the body of an actor's latest record, without a claim on it. */
+export async function latestRecord(context: Context, key: string): Promise<Uint8Array | undefined> {
+  for (;;) {
+    let latest: Uint8Array | undefined;
+    const { stop } = await replay(context, key, undefined, (body) => latest = body);
+    if (stop === "end") return latest;
+  }
+}
+
 /** The journal as one instance writes it, one record at a time. */
 export class Journal implements Tenure {
   readonly epoch: number;
@@ -90,21 +125,10 @@ export class Journal implements Tenure {
 
   /** Passes on the records before this instance's claim. */
   async load(take: (body: Uint8Array, isSnapshot: boolean) => void): Promise<void> {
-    let tenure: Tenure | undefined, pieces: Uint8Array[] = [];
-    for (let offset: string | undefined; this.epoch > 0;) {
-      const { entries, isCompacted } = await read(this.#context, this.#key, { ...SLICE, offset });
-      if (entries.length === 0 || (isCompacted && offset !== undefined)) throw this.#fenced();
-      for (const { bytes, offset: end } of entries) {
-        const entry = decodeEntry(bytes), { kind, index, piece } = entry;
-        [offset, this.bytes] = [end, this.bytes + bytes.length];
-        if (tenure === undefined || kind === KINDS.claim) tenure = entry;
-        if (entry.epoch !== tenure.epoch || entry.run !== tenure.run) continue;
-        if (entry.epoch === this.epoch && entry.run === this.run) return;
-        if (index === 0) pieces = [];
-        if (kind === KINDS.claim || index !== pieces.length || pieces.push(piece) < entry.count) continue;
-        take(joinBytes(pieces), kind === KINDS.snapshot);
-      }
-    }
+    if (this.epoch === 0) return;
+    const { stop, bytes } = await replay(this.#context, this.#key, this, take);
+    if (stop !== "claim") throw this.#fenced();
+    this.bytes += bytes;
   }
 
   /** Resolves when the store has the record. A snapshot replaces all earlier ones. */

@@ -181,6 +181,11 @@ export class State implements ActorStorage {
   }
 }
 
+/** Returns the wake-up that the body of a record names. */
+export function wakeUpIn(body: Uint8Array): string | null {
+  return (decodeCbor(body) as Stored)[3];
+}
+
 function sizeOf(key: string, value: Data | undefined): number {
   if (value === undefined) return 0;
   return ITEM_BYTES + utf8Length(key) + (typeof value === "string" ? utf8Length(value) : value.length);

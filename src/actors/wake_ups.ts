@@ -5,10 +5,13 @@
 import { Bell } from "../consumer/bell.ts";
 import { hex } from "../lib/bytes.ts";
 import { reasonOf } from "../lib/errors.ts";
+import { ACTORS_RESTORED } from "../log/archive.ts";
 import { patiently } from "../log/reading.ts";
 import { offsetOfAppend } from "../log/refusals.ts";
+import type { Written } from "../log/store.ts";
 import type { Context } from "./context.ts";
-import type { State } from "./state.ts";
+import { latestRecord, PREFIX as JOURNALS } from "./journal.ts";
+import { type State, wakeUpIn } from "./state.ts";
 
 export const PREFIX = "./wake-ups/";
 export const LEASE = "(alarms)";
@@ -24,24 +27,40 @@ const WORKERS = 64;
 const timeOf = (wakeUp: string): number => Number(wakeUp.slice(0, TIME_DIGITS));
 
 /** Files a wake-up if the alarm is earlier than the filed one. The next record must wait for the result. */
-export function fileWakeUp(
-  { cluster, clock }: Context,
-  key: string,
-  state: State,
-): Promise<void> | undefined {
-  const { alarm } = state, { logs: { store }, random } = cluster.serving;
+export function fileWakeUp(context: Context, key: string, state: State): Promise<void> | undefined {
+  const { alarm } = state, { random } = context.cluster.serving;
   if (alarm === null || (state.wakeUp !== null && timeOf(state.wakeUp) <= alarm)) return undefined;
   // The id keeps a late deletion from hitting a new wake-up with the same time.
   state.wakeUp = `${String(alarm).padStart(TIME_DIGITS, "0")}-${hex(random.bytes(ID_BYTES))}`;
-  const name = `${PREFIX}${state.wakeUp}/${key}`;
-  const create = {
-    kind: "create",
-    settings: { contentType: "application/x-flotilla-wake-up.1" },
-    entries: [],
-  } as const;
-  return patiently(clock, () => store.write(name, create)).then((written) =>
-    void offsetOfAppend(written, "set an alarm")
-  );
+  return create(context, key, state.wakeUp);
+}
+
+async function create({ cluster, clock }: Context, key: string, wakeUp: string): Promise<void> {
+  const settings = { contentType: "application/x-flotilla-wake-up.1" };
+  const write = (): Promise<Written> =>
+    cluster.serving.logs.store.write(`${PREFIX}${wakeUp}/${key}`, { kind: "create", settings, entries: [] });
+  offsetOfAppend(await patiently(clock, write), "set an alarm");
+}
+
+/** Files the wake-up that each journal names. A backup lacks those that were deleted after it had read their journals. */
+async function fileAll(context: Context): Promise<void> {
+  const { store } = context.cluster.serving.logs;
+  for (let after: string | undefined = ""; after !== undefined;) {
+    const page: string[] = await store.list({ prefix: JOURNALS, after, limit: PAGE });
+    await eachOf(page, async (name) => {
+      const key = name.slice(JOURNALS.length), body = await latestRecord(context, key);
+      const wakeUp = body === undefined ? null : wakeUpIn(body);
+      if (wakeUp !== null) await create(context, key, wakeUp);
+    });
+    after = page[PAGE - 1];
+  }
+}
+
+async function eachOf(names: readonly string[], work: (name: string) => Promise<void>): Promise<void> {
+  const rest = names.values();
+  await Promise.all(Array.from({ length: Math.min(names.length, WORKERS) }, async () => {
+    for (const name of rest) await work(name);
+  }));
 }
 
 /** Wakes the actors whose alarms are near, while this node has the lease. */
@@ -82,24 +101,29 @@ export class WakeUps {
 
   async #round(): Promise<void> {
     const { clock, cluster: { serving: { logs: { store }, logger } } } = this.#context;
-    const work = async (names: Iterator<string> & Iterable<string>): Promise<void> => {
-      for (const name of names) {
-        const end = name.indexOf("/", PREFIX.length);
-        try {
-          const isOver = this.#hasLease &&
-            await this.#wake(name.slice(end + 1), name.slice(PREFIX.length, end));
-          if (isOver) await store.write(name, { kind: "delete" });
-        } catch (thrown) {
-          logger.debug("cannot wake an actor", { reason: reasonOf(thrown) });
-        }
+    const work = async (name: string): Promise<void> => {
+      try {
+        if (this.#hasLease && await this.#serve(name)) await store.write(name, { kind: "delete" });
+      } catch (thrown) {
+        logger.debug("cannot wake an actor", { reason: reasonOf(thrown) });
       }
     };
     for (let after: string | undefined = ""; after !== undefined && this.#hasLease;) {
       const page: string[] = await store.list({ prefix: PREFIX, after, limit: PAGE });
       const due = page.filter((name) => timeOf(name.slice(PREFIX.length)) <= clock.wallTime() + HORIZON_MS);
-      const names = due.values();
-      await Promise.all(Array.from({ length: Math.min(due.length, WORKERS) }, () => work(names)));
+      await eachOf(due, work);
       after = due.length === PAGE ? due.at(-1) : undefined;
     }
+  }
+
+  /** Resolves with whether the wake-up can be deleted. */
+  async #serve(name: string): Promise<boolean> {
+    const end = name.indexOf("/", PREFIX.length);
+    if (name !== ACTORS_RESTORED) {
+      return await this.#wake(name.slice(end + 1), name.slice(PREFIX.length, end));
+    }
+    await fileAll(this.#context);
+    this.bell.ring();
+    return true;
   }
 }

@@ -1,9 +1,15 @@
 import { FlotillaError, hasCode, shown } from "../lib/errors.ts";
-import { ERAS_PER_MS } from "../lib/offset.ts";
+import { ERAS_PER_MS, offsetOf } from "../lib/offset.ts";
 import { checkOptions, oneOf, type OptionRules } from "../lib/option_rules.ts";
 import { randomBelow } from "../lib/random.ts";
 import { Scheduler } from "../load/scheduler.ts";
-import type { LogArchive, Piece } from "../log/archive.ts";
+import {
+  ACTORS_PREFIX,
+  ACTORS_RESTORED,
+  type LogArchive,
+  type LogImage,
+  type Piece,
+} from "../log/archive.ts";
 import { type NamedPiece, PIECE_ENTRY_BYTES } from "../log/pieces.ts";
 import { patiently } from "../log/reading.ts";
 import { isHistory, PRODUCER_LOST } from "../log/store.ts";
@@ -124,12 +130,15 @@ class Restore {
   /** Resolves with the keys of the state when the last checksum has passed. */
   async #loadAll(): Promise<KeyValue[]> {
     const reader = this.#reader, values: KeyValue[] = [];
-    for (let round: NamedPiece[] = [], entries = 0, from = 0;;) {
+    for (let round: NamedPiece[] = [], entries = 0, from = 0, hasActors = false;;) {
       const record = await reader.next();
       if (record.kind === "header") throw reader.damage("it has a second header");
       if (record.kind === "key" && this.#state !== undefined) {
         values.push(record);
         this.#tally.add(record);
+      }
+      if (record.kind === "end" && hasActors) {
+        round.push({ name: ACTORS_RESTORED, piece: emptyLog(Math.floor(this.#context.clock.wallTime())) });
       }
       const roundBytes = reader.bytes - from + entries * PIECE_ENTRY_BYTES;
       if (round.length >= ROUND_PIECES || roundBytes >= ROUND_BYTES || record.kind === "end") {
@@ -142,6 +151,7 @@ class Restore {
       if (record.kind === "key" || this.#archive === undefined) continue;
       this.#tally.add(record);
       round.push({ name: record.name, piece: record.kind === "drop" ? null : withoutWriter(record.piece) });
+      hasActors ||= record.name.startsWith(ACTORS_PREFIX);
       if (record.kind === "piece") entries += record.piece.entries.length;
     }
   }
@@ -185,6 +195,25 @@ class Restore {
 function withoutWriter(piece: Piece): Piece {
   if (piece.image?.isHeld !== true) return piece;
   return { ...piece, image: { ...piece.image, isHeld: false, state: "failed", failure: PRODUCER_LOST } };
+}
+
+function emptyLog(now: number): Piece {
+  const era = now * ERAS_PER_MS, offset = offsetOf(era, 0);
+  const image: LogImage = {
+    settings: { contentType: "application/octet-stream" },
+    state: "open",
+    failure: null,
+    isStopRequested: false,
+    isHeld: false,
+    firstOffset: offset,
+    lastOffset: offset,
+    createdAt: now,
+    appendedAt: now,
+    writtenAt: now,
+    order: undefined,
+    producers: [],
+  };
+  return { image, era, from: 1, entries: [], isLast: true };
 }
 
 function hasData(what: string, isStateHeld = false): FlotillaError {

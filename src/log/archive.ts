@@ -19,6 +19,9 @@ export const CHANNELS_PREFIX = "/channels/";
 export const USERS_PREFIX = "/users/";
 export const HISTORY_PREFIXES: readonly string[] = [CHANNELS_PREFIX, USERS_PREFIX];
 export const ALL_PREFIXES: readonly string[] = ["", INTERNAL_PREFIX, ...HISTORY_PREFIXES];
+export const ACTORS_PREFIX = "./actors/";
+/** The empty log that a restore adds to the logs of actors, as the earliest wake-up: see ../actors/README.md. */
+export const ACTORS_RESTORED = "./wake-ups/0000000000000000-restored/";
 /** The lowest `Unreached.withinMs`. In Redis, only what a history has dropped in the last seconds outlasts an erasure. */
 export const ERASED_WITHIN_MS = 60_000;
 const SURVEY_LOGS = 1_000;

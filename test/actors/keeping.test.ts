@@ -277,26 +277,40 @@ describe("a handler", () => {
 });
 
 describe.skipIf(withoutBrokers)("actors in Redis", () => {
-  test("are restored from a backup into the other store, with their alarms", async () => {
-    await using redis = await someRedis();
-    const stores = [{}, { engine: redis.url }];
-    for (const [from, to] of [stores, stores.toReversed()]) {
+  test("are restored from a backup into the other store, with the alarms that they had in it", async () => {
+    const wakeUpsAt = ({ cluster }) =>
+      cluster.serving.logs.store.list({ prefix: "./wake-ups/", after: "", limit: 9 });
+    async function move(fromRedis) {
+      await using redis = await startRedis();
+      const stores = [{}, { engine: redis.url }], [from, to] = fromRedis ? stores.toReversed() : stores;
       const before = boxes(), { kinds, run, rung } = boxes();
-      // On a busy machine, the alarm is due before the backup has it. It stays set while its handler fails.
+      // An alarm stays set while its handler fails.
       before.hooks.onAlarm = () => Promise.reject(new Error("not here"));
       await using source = await Site.start(1, before.kinds, { cluster: from });
-      await before.run(
-        source.nodes[0],
-        "1",
-        (box) => (box.storage.set("x", "kept"), box.setAlarm(Date.now() + 1_000)),
-      );
-      const backup = await new Response(source.nodes[0].cluster.backup()).blob();
-      await source.stop(source.nodes[0], { force: true });
+      const [node] = source.nodes;
+      for (const name of ["cancelled", "set"]) {
+        await before.run(node, name, (box) => {
+          box.storage.set("x", name.repeat(100_000));
+          box.setAlarm(Date.now() + 1_000);
+        });
+      }
+      const backup = node.cluster.backup().values(), chunks = [(await backup.next()).value];
+      // The backup has the first actor, and has not yet come to the wake-ups.
+      await before.run(node, "cancelled", (box) => box.setAlarm(null));
+      await until("one wake-up to go", async () => (await wakeUpsAt(node)).length === 1, 30_000);
+      for await (const chunk of backup) chunks.push(chunk);
+      await source.stop(node, { force: true });
+
       await using target = await Site.start(1, kinds, { cluster: to });
-      await target.nodes[0].cluster.restore(backup.stream());
-      await until("the alarm", () => rung.length > 0, 30_000);
-      expect(await run(target.nodes[0], "1", ({ storage }) => storage.get("x"))).toBe("kept");
+      await target.nodes[0].cluster.restore(new Blob(chunks).stream());
+      await until("the alarms", () => rung.length >= 2, 30_000);
+      expect(rung.map(({ name }) => name).sort()).toEqual(["cancelled", "set"]);
+      expect((await wakeUpsAt(target.nodes[0])).filter((name) => !name.includes("/box/"))).toEqual([]);
+      expect(await run(target.nodes[0], "set", ({ storage }) => storage.get("x"))).toBe(
+        "set".repeat(100_000),
+      );
     }
+    await Promise.all([move(false), move(true)]);
   }, 90_000);
 
   test("have one host again after FLUSHALL, and their clients are told", async () => {
