@@ -3,12 +3,21 @@ import { Replication } from "../../src/replica/replication.ts";
 import { MemoryIndex } from "../../test/support/memory_index.ts";
 import { SimCluster, type SimClusterNode } from "../../test/support/sim_cluster.ts";
 
-export const EVENTS = ["connect", "subscribe", "join", "first publication", "publication"] as const;
+export const EVENTS = [
+  "connect",
+  "connect at rest",
+  "subscribe",
+  "join",
+  "first publication",
+  "publication",
+] as const;
 /** Each room has members on so many nodes. */
 export const ROOM_NODES = 3;
 const ROUNDS = 30;
 /** The events are this many ms apart, so that they share no packets. */
 const GAP_MS = 250;
+/** So many ms after a connect, all nodes rest from the index, and have told each other their counts. */
+const REST_MS = 25_000;
 
 export interface Cost {
   readonly packets: number;
@@ -58,15 +67,19 @@ export async function count(size: number, hasIndex: boolean): Promise<Counted> {
   const nodeOf = (round: number, place: number): SimClusterNode =>
     sim.nodes[(round + place) % size] as SimClusterNode;
   const total = (): Cost => ({ packets: packetsOf(sim), steps: index?.steps ?? 0 });
-  const measure = async (event: (round: number) => unknown): Promise<Cost> => {
+  const measure = async (
+    event: (round: number) => unknown,
+    rounds: number = ROUNDS,
+    gapMs: number = GAP_MS,
+  ): Promise<Cost> => {
     const before = total(), events: unknown[] = [];
-    for (let round = 0; round < ROUNDS; round++) {
+    for (let round = 0; round < rounds; round++) {
       events.push(event(round));
-      await clock.advance(GAP_MS);
+      await clock.advance(gapMs);
     }
     await sim.settle(Promise.all(events));
     const { packets, steps } = total();
-    return { packets: (packets - before.packets) / ROUNDS, steps: (steps - before.steps) / ROUNDS };
+    return { packets: (packets - before.packets) / rounds, steps: (steps - before.steps) / rounds };
   };
   const connect = (id: string, round: number, place: number): unknown =>
     nodeOf(round, place).connect(`${id} ${round}`, Infinity, { userId: `${id} ${round}` });
@@ -82,8 +95,11 @@ export async function count(size: number, hasIndex: boolean): Promise<Counted> {
   await clock.advance(3_000);
   const publish = (place: number) => (round: number): Promise<unknown> =>
     nodeOf(round, place).cluster.channel(`plain:${round}`).publish("hi");
+  const connects = await measure((round) => connect("new", round, 0));
+  await clock.advance(REST_MS);
   const costs = {
-    connect: await measure((round) => connect("new", round, 0)),
+    connect: connects,
+    "connect at rest": await measure((round) => connect("lone", round, 0), 1, REST_MS),
     subscribe: await measure((round) => add("new", round, 0, "plain")),
     join: await measure((round) => add("new", round, 0, "room")),
     "first publication": await measure(publish(ROOM_NODES)),

@@ -25,7 +25,9 @@ The packets between nodes, acknowledgements included, plus the names that are en
 run in memory and in virtual time, without Raft. Events come one at a time, and each room has members on ${ROOM_NODES} nodes.
 A \`subscribe\` is a node's first to a channel. A \`join\` is a further member of a channel with presence. A
 \`first publication\` comes from a node without subscribers. With \`engine\`, each node
-also calls Redis once a second.
+also calls Redis once a second, and reads the others' counts of connections. When no count has changed for ten seconds, the
+nodes rest, and get the next count over the links: that is a \`connect at rest\`. As they begin to rest, each node whose count
+has changed also tells it to all others once, which the table leaves out.
 
 | event | mode | ${SIZES.map((size) => `${size} nodes`).join(" | ")} | 100 beside 10 |
 | --- | --- | --- | --- | --- | --- |
