@@ -56,13 +56,18 @@ class Fleet extends SimLinks {
     return [one, others.find((other) => !partners.has(idOf(other))) as SimNode];
   }
 
-  /** Expects that each of `nodes`, and only for `lost`, ends its session 3.5 s to `withinMs` from now. */
+  /**
+   * Expects that each of `nodes`, and only for `lost`, ends its session within `withinMs` from now, and not before
+   * 5 s of silence. The silence began at most 1.5 s ago, unless the network has dropped the peer's last packets.
+   */
   async expectLoss(nodes: SimNode[], lost: SimNode[], withinMs: number): Promise<void> {
     const from = this.clock.now(), ids = nodes.map(idOf);
     await this.clock.advance(withinMs);
     const downs = this.downs.filter(({ by, at }) => at > from && ids.includes(by));
     expect(downs.map(({ by, of }) => `${by} ${of}`).sort())
       .toEqual(ids.flatMap((by) => lost.map((of) => `${by} ${idOf(of)}`)).sort());
+    expect(Math.min(...downs.map(({ silentMs }) => silentMs))).toBeGreaterThanOrEqual(5_000);
+    if (!this.hub.features.has("lossless")) return;
     expect(Math.min(...downs.map(({ at }) => at - from))).toBeGreaterThanOrEqual(3_400);
   }
 
@@ -128,9 +133,11 @@ describe.each(NETWORKS)("quiet links on a %s transport", (_, network) => {
 
   test("a node that pauses again and again loses no session, and causes less traffic than pings to all", async () => {
     const fleet = new Fleet(600, network), [paused] = await fleet.grow(20) as [SimNode];
+    // Up to 1.5 s of silence precede a pause, and more if the network drops a ping. Together they must stay below 5 s.
+    const pauseMs = network === LOSSLESS ? 3_400 : 2_700;
     for (let round = 0; round < 3; round++) {
       paused.clock.pause();
-      const during = await fleet.packets(3_400);
+      const during = await fleet.packets(pauseMs);
       paused.clock.resume();
       expect((during + await fleet.packets(3_400)) / 2).toBeLessThan(19 * 1.5);
     }
