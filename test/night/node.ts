@@ -94,6 +94,12 @@ await serve(cluster, {
 
 const signal = new CountedSignal();
 
+/** Bun's heap includes compiled code, which grows by more than 5 MB as functions become hot. `shrink` drops it. */
+function heldWithoutCode() {
+  globalThis.Bun?.shrink();
+  return heldNow(signal);
+}
+
 /**
  * Raft's log grows by up to 8 MB of heap between two snapshots. Large writes displace the night's entries, and fill
  * the state's recent changes. Further ones bring about a snapshot, after which the heap is lowest.
@@ -102,7 +108,7 @@ async function heldAfterSnapshot() {
   const measures = [];
   for (let write = 0; write < 54; write++) {
     await cluster.state.set("ballast", "x".repeat(262_144));
-    if (write >= 36) measures.push(await heldNow(signal));
+    if (write >= 36) measures.push(await heldWithoutCode());
   }
   return measures.reduce((lowest, each) => each.heapBytes < lowest.heapBytes ? each : lowest);
 }
@@ -121,7 +127,7 @@ const commands = {
     return { count: await ask("count"), rangAt: await ask("rangAt") };
   },
   async held() {
-    const { heapBytes, timers } = engine ? await heldNow(signal) : await heldAfterSnapshot();
+    const { heapBytes, timers } = engine ? await heldWithoutCode() : await heldAfterSnapshot();
     const { memory, connections } = cluster.stats();
     const handles = readdirSync("/dev/fd").length, total = Object.values(connections).reduce((a, b) => a + b);
     return { heapBytes, timers, handles, ledger: memory, connections: total };
