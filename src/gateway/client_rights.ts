@@ -28,7 +28,7 @@ export const ANSWER_STEPS = 20;
 /** The result of `#inTurn()` if it did not call `authorize`, because the client has ended. */
 const SKIPPED = Symbol();
 
-type Action = Exclude<ChannelAccess["action"], "connect">;
+type Action = Exclude<ChannelAccess["action"], "connect" | "write">;
 
 export type OnRefused = (error: unknown) => void;
 

@@ -231,15 +231,28 @@ export interface ChannelAccess {
    * identity is a class instance, `this` in its getters and methods is the original object.
    */
   readonly identity: Identity & { readonly connectionId: string };
-  /** `log` occurs only with the option `logs: { clients: true }`, and `actor` only with `actors()`. */
-  readonly kind: "channel" | "log" | "actor";
-  /** The name of the channel or the log, or the actor's kind and name, as in `game/42`. */
+  /**
+   * `log` occurs only with the option `logs: { clients: true }`, `actor` only with `actors()`, and `document` only with
+   * `documents()`.
+   */
+  readonly kind: "channel" | "log" | "actor" | "document";
+  /** The name of the channel, the log or the document, or the actor's kind and name, as in `game/42`. */
   readonly name: string;
   /**
    * In a channel: `subscribe`, `publish`, `presence` (to know the members, and who joins and leaves), or `history` (to
-   * page through earlier messages). In a log: `read`, `append` or `stop`. In an actor: `connect`.
+   * page through earlier messages). In a log: `read`, `append` or `stop`. In an actor: `connect`. In a document:
+   * `read`, and then `write`.
    */
-  readonly action: "subscribe" | "publish" | "presence" | "history" | "read" | "append" | "stop" | "connect";
+  readonly action:
+    | "subscribe"
+    | "publish"
+    | "presence"
+    | "history"
+    | "read"
+    | "append"
+    | "stop"
+    | "connect"
+    | "write";
 }
 
 /** What a client wants to publish: see `RouteOptions.onPublish`. */
