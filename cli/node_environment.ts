@@ -24,11 +24,11 @@ export async function readEnvironment(env: Environment, warn: Warn): Promise<Map
       continue;
     }
     if (name === "PORT" || VARIABLE_NAMES.includes(name)) {
-      if (value !== "") values.set(name, env[name] || value);
+      if (value !== "" || !values.has(name)) values.set(name, env[name] || value);
     } else if (VARIABLE_NAMES.includes(ofFile) && ofFile !== "FLOTILLA_CONFIG") {
       const path = cleanValue(name, value, false, warn).trim();
-      if (path === "") continue;
-      if (env[ofFile]) warn(`ignored ${name}, because ${ofFile} is set`);
+      if (path === "") values.set(ofFile, values.get(ofFile) ?? "");
+      else if (env[ofFile]) warn(`ignored ${name}, because ${ofFile} is set`);
       else values.set(ofFile, valueIn(path, name));
     } else {warn(
         `ignored the unknown variable ${shown(name)}; did you mean ${await nearestTo(name.toUpperCase())}?`,

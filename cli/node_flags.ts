@@ -44,7 +44,7 @@ export interface NodeSettings {
   readonly jwtPublicKey?: string;
   readonly jwksUrl?: string;
   readonly jwtIssuer?: string;
-  readonly jwtAudience?: string;
+  readonly jwtAudience?: string | false;
   readonly webhookUrl?: string;
   readonly webhookSecret?: readonly string[];
   readonly webhookEvents?: readonly string[];
@@ -243,9 +243,13 @@ const FLAGS: readonly { readonly [Name in keyof Required<NodeSettings>]: Flag<Na
     },
     { name: "jwtSecret", kind: text, help: "clients need a JSON Web Token that is signed with this secret" },
     { name: "jwtPublicKey", kind: text, help: "the same, with a public key as PEM or JWK" },
-    { name: "jwksUrl", kind: url, help: "the same, with the keys of this key server" },
+    { name: "jwksUrl", kind: url, help: "the same, with the keys of this key server; needs --jwt-audience" },
     { name: "jwtIssuer", kind: word, help: "what the claim iss must be" },
-    { name: "jwtAudience", kind: word, help: "what the claim aud must contain" },
+    {
+      name: "jwtAudience",
+      kind: { ...word, read: (value) => value.trim() !== "false" && word.read(value) },
+      help: "what the claim aud must contain; false if the keys sign for nothing else",
+    },
     { name: "webhookUrl", kind: url, help: "where events are posted" },
     {
       name: "webhookSecret",
@@ -363,9 +367,12 @@ const VERBATIM: readonly (keyof NodeSettings)[] = [
   "sendToken",
 ];
 
+/** If an empty variable counted as unset for these, the node would let everybody in. */
+const OF_SIGN_IN: readonly string[] = ["jwtSecret", "jwtPublicKey", "jwksUrl", "backendUrl", "backendSecret"];
+
 /**
  * Parses the command line. A flag that is not given falls back to its environment variable. An empty variable
- * counts as unset.
+ * counts as unset, unless it is for signing clients in.
  */
 export function parseFlags(
   args: readonly string[],
@@ -416,6 +423,9 @@ export function parseFlags(
       const value = variable === ""
         ? ""
         : cleanValue(variable, env(variable) ?? "", VERBATIM.includes(flag.name), warn);
+      if (value.trim() === "" && OF_SIGN_IN.includes(flag.name) && env(variable) !== undefined) {
+        return wrong(`${variable} is empty: give it a value, or remove the variable`);
+      }
       if (value.trim() === "") continue;
       const read = flag.kind.read(value);
       if (read === undefined) {

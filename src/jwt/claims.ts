@@ -10,12 +10,13 @@ const ACTIONS = {
   channels: ["subscribe", "publish", "presence", "history"],
   logs: ["read", "append", "stop"],
   actors: ["connect"],
+  documents: ["read", "write"],
 };
 
 /** By how many seconds the clock of the backend may be ahead, for the claim `nbf`. */
 const CLOCK_TOLERANCE_S = 30;
 /** A later time, in the year 5138, was meant as milliseconds. */
-export const TIME_S_MAX = 1e11;
+const TIME_S_MAX = 1e11;
 
 /** The values that `iss` and `aud` may have. Default: any. */
 export interface Expected {
@@ -52,13 +53,14 @@ function problemOfName(
 }
 
 function problemOfTimes(claims: JWTPayload, nowS: number): string | undefined {
-  const wrong = ["exp", "nbf"].find((claim) => typeof (claims[claim] ?? 0) !== "number");
-  if (wrong !== undefined) return `${wrong} is ${shown(claims[wrong])}, not a number of seconds since 1970`;
-  const { nbf } = claims, aheadS = Math.round((nbf ?? 0) - nowS);
+  for (const claim of ["exp", "nbf"]) {
+    const time = claims[claim] ?? 0;
+    if (typeof time !== "number") return `${claim} is ${shown(time)}, not a number of seconds since 1970`;
+    if (time > TIME_S_MAX) return `${claim} is ${time}, which seems to be milliseconds; use seconds`;
+  }
+  const aheadS = Math.round((claims.nbf ?? 0) - nowS);
   if (aheadS <= CLOCK_TOLERANCE_S) return undefined;
-  return (nbf ?? 0) > TIME_S_MAX
-    ? `nbf is ${nbf}, which seems to be milliseconds; use seconds`
-    : `nbf is ${aheadS} s ahead; compare the clocks of the backend and this node`;
+  return `nbf is ${aheadS} s ahead; compare the clocks of the backend and this node`;
 }
 
 function problemOfUser(sub: unknown): string | undefined {

@@ -15,9 +15,16 @@ import { isBytes } from "../lib/bytes.ts";
 import { type Clock, systemClock } from "../lib/clock.ts";
 import { FlotillaError, reasonOf } from "../lib/errors.ts";
 import { consoleLogger, type Logger } from "../lib/logger.ts";
-import { checkOptions, CLOCK_RULE, LOGGER_RULE, type OptionRules, text } from "../lib/option_rules.ts";
+import {
+  type Check,
+  checkOptions,
+  CLOCK_RULE,
+  LOGGER_RULE,
+  type OptionRules,
+  text,
+} from "../lib/option_rules.ts";
 import { EXPIRED } from "../net/close_codes.ts";
-import { authorize, identityOf, type JwtIdentity, problemOf, TIME_S_MAX } from "./claims.ts";
+import { authorize, identityOf, type JwtIdentity, problemOf } from "./claims.ts";
 import { type Keys, publicKey, refuse, secretKey, serverKeys } from "./keys.ts";
 import { signedClaims } from "./signature.ts";
 
@@ -32,12 +39,15 @@ export interface JwtOptions {
   readonly secret?: string | Uint8Array | undefined;
   /** The key for RSA, ECDSA and Ed25519: as PEM, in a certificate, as a JWK, a key set or a CryptoKey. Bytes are read as the text of a file. */
   readonly publicKey?: string | Uint8Array | JWK | JSONWebKeySet | CryptoKey | undefined;
-  /** The URL of a JSON Web Key Set. */
+  /** The URL of a JSON Web Key Set. Needs `audience`. */
   readonly jwksUrl?: string | URL | undefined;
   /** What the claim `iss` must be. Default: anything. */
   readonly issuer?: string | readonly string[] | undefined;
-  /** What the claim `aud` must contain. Set it if the key also signs tokens for other services. Default: anything. */
-  readonly audience?: string | readonly string[] | undefined;
+  /**
+   * What the claim `aud` must contain. False says that the keys sign for no other application. Required with `jwksUrl`.
+   * Default: anything.
+   */
+  readonly audience?: string | readonly string[] | false | undefined;
   /** The name of a cookie that has the token, if the request has neither `?token=` nor a bearer header. */
   readonly cookie?: string | undefined;
   /** Is told why tokens are refused. Default: the console. */
@@ -53,11 +63,11 @@ export interface JwtHandlers {
    * answer. SDK clients then try again.
    */
   authenticate(request: Request): Promise<JwtIdentity | null>;
-  /** Allows what the claims `channels` and `logs` list. The claim `info` is what other members see. */
+  /** Allows what the claims `channels`, `logs`, `actors` and `documents` list. The claim `info` is what other members see. */
   authorize(access: ChannelAccess): boolean | { info: unknown };
 }
 
-const NAMES = [(value: unknown) => [value].flat().every(text), "text, or a list of texts"] as const;
+const isNames: Check = (value) => Array.isArray(value) ? value.length > 0 && value.every(text) : text(value);
 const RULES: OptionRules<JwtOptions> = {
   secret: [(value) => typeof value === "string" || isBytes(value), "text or bytes"],
   publicKey: [
@@ -65,8 +75,8 @@ const RULES: OptionRules<JwtOptions> = {
     "PEM text, a JWK or a CryptoKey",
   ],
   jwksUrl: [(value) => text(value) || value instanceof URL, "a URL"],
-  issuer: NAMES,
-  audience: NAMES,
+  issuer: [isNames, "text, or a list of texts"],
+  audience: [(value) => value === false || isNames(value), "text, a list of texts, or false"],
   cookie: [text, "the name of a cookie"],
   logger: LOGGER_RULE,
   clock: CLOCK_RULE,
@@ -81,20 +91,21 @@ export function jwt(options: JwtOptions): JwtHandlers {
   checkOptions<JwtOptions>(options, RULES, ["secret", "publicKey"]);
   const { issuer, audience, cookie, logger = consoleLogger, clock = systemClock } = options;
   const keys = keysOf(options, clock, logger);
-  if (options.jwksUrl !== undefined && (issuer ?? audience) === undefined) {
-    logger.warn(
-      "jwksUrl is set without issuer and audience, so tokens that the provider makes for other applications sign in, too",
+  if (options.jwksUrl !== undefined && audience === undefined) {
+    refuse(
+      "jwksUrl needs audience, or else tokens for other applications would sign in: set it to the claim aud of your " +
+        "tokens, or to false if these keys sign for no other application",
     );
   }
   const expected = {
     ...issuer !== undefined && { issuer: [issuer].flat() },
-    ...audience !== undefined && { audience: [audience].flat() },
+    ...audience && { audience: [audience].flat() },
   };
   const loggedAt = new Map<unknown, number>();
-  const log = (kind: unknown, reason: string, message = "refused a token"): null => {
+  const log = (kind: unknown, reason: string): null => {
     if (clock.now() - (loggedAt.get(kind) ?? -Infinity) < LOG_PAUSE_MS) return null;
     loggedAt.set(kind, clock.now());
-    logger.warn(message, { reason: reason.slice(0, 300) });
+    logger.warn("refused a token", { reason: reason.slice(0, 300) });
     return null;
   };
   // The server passes this error on as the reason for its refusal. The SDK then fetches a new token.
@@ -113,10 +124,6 @@ export function jwt(options: JwtOptions): JwtHandlers {
         const claims = await signedClaims(token, keys);
         const problem = problemOf(claims, expected, clock.wallTime());
         if (problem !== undefined) return log(problem.split(" ", 1)[0], `its claim ${problem}`);
-        if ((claims.exp ?? 0) > TIME_S_MAX) {
-          const reason = `its claim exp is ${claims.exp}, which seems to be milliseconds; use seconds`;
-          log("endless", reason, "accepted a token that never expires");
-        }
         const identity = identityOf(claims);
         return (identity.expiresAt ?? Infinity) > clock.wallTime() ? identity : expired();
       } catch (thrown) {

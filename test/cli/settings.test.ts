@@ -48,6 +48,26 @@ describe("variables", () => {
     expect(await read(env)).toEqual([settings]);
   });
 
+  test.each(["JWT_SECRET", "JWT_PUBLIC_KEY", "JWKS_URL", "BACKEND_URL", "BACKEND_SECRET", "JWT_SECRET_FILE"])(
+    "an empty FLOTILLA_%s is refused",
+    async (name) => {
+      const values = await readEnvironment({ [`FLOTILLA_${name}`]: "" }, () => {});
+      expect(parseFlags([], (each) => values.get(each)).message).toMatch(/^FLOTILLA_\w+ is empty: .*remove/);
+    },
+  );
+
+  test("an empty variable gives way to its file", async () => {
+    const file = ["FLOTILLA_JWT_SECRET_FILE", folder.write("jwt", SECRET)];
+    const empty = ["FLOTILLA_JWT_SECRET", ""];
+    for (const env of [[file, empty], [empty, file]]) {
+      expect(await read(Object.fromEntries(env))).toEqual([{ jwtSecret: SECRET }]);
+    }
+  });
+
+  test("the audience false is no name", async () => {
+    expect(await read({ FLOTILLA_JWT_AUDIENCE: "false" })).toEqual([{ jwtAudience: false }]);
+  });
+
   test("an empty file for a secret is refused", async () => {
     await expect(read({ FLOTILLA_JWT_SECRET_FILE: folder.write("empty", "\n") })).rejects.toThrow("is empty");
   });

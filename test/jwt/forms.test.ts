@@ -108,15 +108,10 @@ test("null as the actions of a pattern allows nothing", async () => {
   expect([allows("a"), allows("b")]).toEqual([false, true]);
 });
 
-test("an exp in milliseconds gets a warning", async () => {
-  const { userOf, lines } = checker({ secret });
-  expect(await userOf(sign({ sub: "ann", exp: Date.now() }))).toBe("ann");
-  expect(lines).toEqual([expect.stringContaining("milliseconds")]);
-});
-
 test.each([
   ["a sub that JSON rounds", signText('{"sub":9007199254740993}'), {}, "sign it as text"],
   ["a date as exp", signText('{"exp":"2100-01-01T00:00:00Z"}'), {}, "seconds since 1970"],
+  ["an exp in milliseconds", signText('{"exp":1900000000000}'), {}, "milliseconds; use seconds"],
   ["an nbf in milliseconds", signText('{"nbf":1700000000000}'), {}, "milliseconds"],
   ["a list as its claims", signText("[]"), {}, "JSON object"],
   ["a slash after its issuer", signText('{"iss":"https://a/"}'), { issuer: "https://a" }, "https://a/"],

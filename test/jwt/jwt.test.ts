@@ -89,6 +89,20 @@ test.each([
   );
 });
 
+test("the claim documents says which documents a user may read and write", async () => {
+  const { request, userOf, lines } = checker({ secret });
+  const token = await sign({
+    documents: { "notes/*": ["read"], "notes/ann": ["write"] },
+    logs: { "*": ["read"] },
+  });
+  const identity = await request(`token=${token}`);
+  const allows = (action, name) => jwt({ secret }).authorize({ identity, kind: "document", name, action });
+  expect([allows("read", "notes/bob"), allows("write", "notes/ann")]).toEqual([true, true]);
+  expect([allows("write", "notes/bob"), allows("read", "plans")]).toEqual([false, false]);
+  expect(await userOf(sign({ sub: "ann", documents: { "*": ["edit"] } }))).toBe(null);
+  expect(lines).toEqual([expect.stringContaining("documents must map patterns to lists of read, write")]);
+});
+
 test("the token may be in the query, a bearer header or the named cookie", async () => {
   const { request } = checker({ secret: `${secret}\n`, cookie: "session" });
   const [ann, bob] = await Promise.all([sign({ sub: "ann" }), sign({ sub: "bob" })]);
@@ -188,10 +202,9 @@ describe("with a key server", () => {
     expect(keys.lines).toEqual([expect.stringContaining("https://id.example.com/certs")]);
   });
 
-  test("there is a warning if neither issuer nor audience is set", async () => {
-    await using open = await keyServer({});
-    await using closed = await keyServer({ issuer: "us" });
-    expect([open.lines, closed.lines]).toEqual([[expect.stringContaining("issuer and audience")], []]);
+  test("audience: false accepts a token whatever its aud", async () => {
+    await using keys = await keyServer({ audience: false });
+    expect([await keys.userOf(keys.rotate("one")), keys.lines]).toEqual(["one", []]);
   });
 
   test("while it is down, known keys work, other clients must come again, and it is not flooded", async () => {
@@ -218,6 +231,12 @@ test.each([
   [{ secret: `-----BEGIN PUBLIC KEY-----${secret}` }, "pass it as publicKey"],
   [{ publicKey: "-----BEGIN PRIVATE KEY-----AAAA-----END PRIVATE KEY-----" }, "is a private key"],
   [{ jwksUrl: "example.com/keys" }, "must be an https: URL"],
+  [{ jwksUrl: "https://example.com", issuer: "us" }, "jwksUrl needs audience"],
+  [{ jwksUrl: "https://example.com", audience: [] }, "audience must be"],
+  [{ jwksUrl: "", audience: "chat" }, "jwksUrl must be a URL"],
+  [{ secret: "" }, "secret has 0 bytes"],
+  [{ publicKey: "" }, "publicKey must be"],
+  [{ publicKey: new Uint8Array() }, "cannot check tokens: publicKey"],
   [{ secret, audiance: "chat" }, "audiance"],
 ].map(([options, message]) => [message, options]))("wrong options are refused: %s", (message, options) => {
   expect(() => jwt(options)).toThrow(message);
