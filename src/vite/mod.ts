@@ -43,6 +43,12 @@ const DENIED_BY_VITE = [
   "**/.git/**",
 ];
 
+/**
+ * All that a node writes into `dataDir`. Vite fixes its list before the node is loaded, so the folder's name is not known
+ * in time.
+ */
+const NODE_FILES = ["raft-*.db", "raft-*.db[-.]*", "flotilla.index*", "logs-in-redis"];
+
 const RUNNING: unique symbol = Symbol.for("flotilla.vite");
 
 /** The node of each project, by its root. It is global, because a restart may run this module again. */
@@ -53,7 +59,7 @@ const running: Map<string, Running> = (globalThis as { [RUNNING]?: Map<string, R
  * Returns a plugin that attaches a node to the port of `vite dev` and `vite preview`, and starts it. When Vite restarts,
  * the plugin calls `load` again. A new node then replaces the old one, and the same node keeps running. A build does not call `load`. In production, pass the
  * same module's exports to `runOn()` or `attach()`. Use the plugin once in a project. It keeps Vite from serving
- * folders named `.data`, so use that name for `dataDir`.
+ * the files in `dataDir`, unless that lies in `publicDir`.
  *
  * @example
  * ```ts
@@ -93,7 +99,7 @@ export function flotilla(load: () => NodeModule | Promise<NodeModule>): VitePlug
     name: "flotilla",
     // Vite appends this list to the application's.
     config: ({ server }) => ({
-      server: { fs: { deny: [...server?.fs?.deny ? [] : DENIED_BY_VITE, "**/.data/**"] } },
+      server: { fs: { deny: [...server?.fs?.deny ? [] : DENIED_BY_VITE, ...NODE_FILES] } },
     }),
     configureServer: configure,
     configurePreviewServer: configure,

@@ -33,7 +33,7 @@ function newNode(): NodeModule {
   const channels = { "room:*": { history: { entries: 100 } }, gauge: { latest: true } };
   const cluster = createCluster({
     dev: true,
-    dataDir: `${folder.path}/.data`,
+    dataDir: `${folder.path}/kept`,
     channels,
     logger: silentLogger,
   });
@@ -122,11 +122,11 @@ test("without a server, no node runs, and only a tool without hot reloading gets
   expect([nodes, warnings]).toEqual([[], [expect.stringContaining("call attach()")]]);
 });
 
-test("Vite does not serve the node's files", async () => {
+test("Vite does not serve the node's files, whatever their folder is named", async () => {
   folder.write("notes.txt", "public");
   await viteWith(newNode);
   await nodes[0]?.channel("room:1").publish("private");
-  const files = readdirSync(`${folder.path}/.data`).map((name) => `.data/${name}`);
+  const files = readdirSync(`${folder.path}/kept`).map((name) => `kept/${name}`);
   expect(files).toContainEqual(expect.stringMatching(/\.db$/));
   for (const file of ["notes.txt", ...files]) {
     for (const path of [`/${file}`, `/${file}?import&raw`, `/@fs${folder.path}/${file}`]) {
@@ -142,7 +142,8 @@ test.each([[{}], [{ deny: ["*.txt"] }]])(
   async (fs) => {
     const deniedBy = async (config: InlineConfig) => (await resolveConfig(config, "serve")).server.fs.deny;
     const config = configOf(newNode, { fs });
-    expect(await deniedBy(config)).toEqual([...await deniedBy({ ...config, plugins: [] }), "**/.data/**"]);
+    const without = await deniedBy({ ...config, plugins: [] });
+    expect((await deniedBy(config)).slice(0, without.length)).toEqual(without);
   },
 );
 
