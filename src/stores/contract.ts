@@ -36,7 +36,7 @@ export interface ProviderOptions {
   readonly url?: string | URL | readonly (string | URL)[] | undefined;
   /** See `ConnectOptions`. A function is called for each connection and renewal. With null, nothing connects. */
   readonly token?: Token | null | undefined;
-  /** Where the `token` travels: see `ConnectOptions`. Prefer `frame`. Default `url`. */
+  /** Where the `token` travels: see `ConnectOptions`. Default `frame`. */
   readonly tokenIn?: ConnectOptions["tokenIn"];
   /**
    * Who is signed in, as the server names the user. Nothing is sent as anybody else, not even on the first connection. When

@@ -108,7 +108,7 @@ export class Session {
   }
 
   #connect(): FlotillaClient {
-    const { url = "/ws", options, token, tokenIn = options?.tokenIn ?? "url" } = this.props;
+    const { url = "/ws", options, token, tokenIn = options?.tokenIn } = this.props;
     const latestToken = async (): Promise<string | null | undefined> => {
       const { token } = this.props;
       return typeof token === "function" ? await token() : token;

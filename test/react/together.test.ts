@@ -30,7 +30,7 @@ function network(page, token = "ann") {
 
 test("an optimistic message shows at once, waits through an outage and in another room, and is listed once", async () => {
   await using page = await start({ onPublish: ({ data }) => data.toUpperCase() });
-  const { seen } = page, { token, leave, comeBack } = network(page), props = { token, tokenIn: "frame" };
+  const { seen } = page, { token, leave, comeBack } = network(page), props = { token };
   const room = () => useChannel("room:1", { optimistic: true });
   page.show({ room, status: useConnection }, props);
   await until("the room", () => seen.room?.status === "ready");

@@ -28,7 +28,7 @@ function App(): ReactElement {
   }
   // If a token names another user, the provider starts anew, and so does all that is inside it.
   return (
-    <FlotillaProvider token={token} tokenIn="frame">
+    <FlotillaProvider token={token}>
       <Chat />
     </FlotillaProvider>
   );
