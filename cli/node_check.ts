@@ -53,7 +53,8 @@ function problemOf(options: NodeOptions): string | undefined {
       nodeId: "unstarted",
       logger: silentLogger,
       ...options.cluster,
-      dataDir: text(dataDir) ? undefined : dataDir,
+      // The folder must stay untouched, but counts as a store.
+      ...text(dataDir) && { dataDir: undefined, allowInMemory: true },
     } as ClusterOptions);
     const { path, tls } = checkServeOptions(cluster, options.serve);
     nodeRoutes(cluster, path);

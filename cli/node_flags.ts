@@ -32,6 +32,7 @@ export interface NodeSettings {
   readonly redisReplicas?: number;
   readonly rabbitmq?: string;
   readonly dataDir?: string;
+  readonly allowInMemory?: boolean;
   readonly history?: readonly HistorySetting[];
   readonly presence?: readonly string[];
   readonly inbox?: number;
@@ -216,8 +217,9 @@ const FLAGS: readonly { readonly [Name in keyof Required<NodeSettings>]: Flag<Na
     {
       name: "dataDir",
       kind: text,
-      help: "folder for the replicated state and the logs (default: in memory)",
+      help: "folder for the replicated state and the logs (default: none)",
     },
+    { name: "allowInMemory", kind: onOff, help: "without --data-dir or --engine: keep data only in memory" },
     {
       name: "history",
       kind: histories,
@@ -367,8 +369,16 @@ const VERBATIM: readonly (keyof NodeSettings)[] = [
   "sendToken",
 ];
 
-/** If an empty variable counted as unset for these, the node would let everybody in. */
-const OF_SIGN_IN: readonly string[] = ["jwtSecret", "jwtPublicKey", "jwksUrl", "backendUrl", "backendSecret"];
+/** If an empty variable counted as unset for these, the node would let strangers in. */
+const OF_SIGN_IN: readonly string[] = [
+  "jwtSecret",
+  "jwtPublicKey",
+  "jwksUrl",
+  "jwtIssuer",
+  "jwtAudience",
+  "backendUrl",
+  "backendSecret",
+];
 
 /**
  * Parses the command line. A flag that is not given falls back to its environment variable. An empty variable

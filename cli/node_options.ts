@@ -47,6 +47,7 @@ export const OPTION_PATHS: {
   redisReplicas: "cluster.redisReplicas",
   rabbitmq: "cluster.rabbitMQConnectionString",
   dataDir: "cluster.dataDir",
+  allowInMemory: "cluster.allowInMemory",
   inbox: "cluster.users.history.entries",
   logs: "cluster.logs.store",
   clientLogs: "cluster.logs.clients",

@@ -8,7 +8,7 @@
  * To chat as a second user, open the page (`chat.html`) in a private window. A server warns about each port in
  * `PORTS` on which no server runs, and works without it.
  *
- * Each server keeps all messages in memory, so they last until the last server stops. When a server stops, its
+ * Each server keeps all messages in the folder `DATA_DIR` (default `.data`). When a server stops, its
  * users reconnect to another one. Ctrl-C loses nothing, and neither does `kill -9` of one of three servers.
  * One of two servers is no majority: if the other is killed, the chat stands still for several seconds. Then
  * the survivor goes on with its own copy, which may lack the last messages, and the pages say so.
@@ -35,6 +35,7 @@ const cluster = createCluster({
   // would go on, and the messages of one side would be lost.
   recoverAfterMs: 6_000,
   secret: SECRET,
+  dataDir: process.env["DATA_DIR"] ?? ".data",
   // The pages learn who joins and leaves a room, and get the messages that they have missed.
   channels: {
     "room:*": { presence: true, history: { entries: 1_000, bytes: 1_000_000, ageMs: 86_400_000 } },

@@ -2,7 +2,10 @@
 import { type ChildProcess, spawn } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { once } from "node:events";
+import { mkdtempSync, rmSync } from "node:fs";
 import { type AddressInfo, connect, createServer, type Server } from "node:net";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
 import process from "node:process";
 import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
@@ -29,7 +32,10 @@ async function listen(server: Server): Promise<number> {
   return (server.address() as AddressInfo).port;
 }
 
-/** Each node runs the file `server`, and prints "ready" when it takes clients. `onLine` gets all lines that nodes print. */
+/**
+ * Each node runs the file `server`, and prints "ready" when it takes clients. `onLine` gets all lines that nodes print.
+ * Without the variable `DATA_DIR`, the nodes get a temporary folder, which `stop()` deletes.
+ */
 export async function createNodes(
   server: string,
   onLine?: (line: string, port: number) => void,
@@ -38,6 +44,8 @@ export async function createNodes(
     ports = await Promise.all(probes.map(listen));
   const secret = (): string => randomBytes(32).toString("hex");
   const secrets = { SECRET: secret(), JWT_SECRET: secret(), COOKIE_SECRET: secret() };
+  const givenFolder = process.env["DATA_DIR"];
+  const DATA_DIR = givenFolder ?? mkdtempSync(join(tmpdir(), "flotilla-example-"));
   const children = new Map<number, ChildProcess>(), ready = new Set<number>();
   let turn = 0, PAGE = "";
 
@@ -51,7 +59,7 @@ export async function createNodes(
   const start = (port: number): Promise<void> =>
     new Promise((resolve, reject) => {
       const child = spawn(pathOf("../node_modules/.bin/bun"), ["--no-orphans", server], {
-        env: { ...process.env, PORT: `${port}`, PORTS: ports.join(" "), PAGE, ...secrets },
+        env: { ...process.env, PORT: `${port}`, PORTS: ports.join(" "), PAGE, DATA_DIR, ...secrets },
         stdio: ["ignore", "pipe", "inherit"],
       });
       children.set(port, child);
@@ -89,6 +97,7 @@ export async function createNodes(
     stop() {
       balancer.close();
       for (const child of children.values()) child.kill("SIGKILL");
+      if (givenFolder === undefined) rmSync(DATA_DIR, { recursive: true, force: true, maxRetries: 3 });
     },
   };
 }

@@ -42,6 +42,7 @@ import { WitnessNode } from "./raft/witness/witness_node.ts";
 import { ClusterRouter } from "./router/router.ts";
 import { Replies } from "./gateway/replies.ts";
 import type { Serving } from "./gateway/serving.ts";
+import { demandStateStore } from "./store/in_memory.ts";
 import { openRedis } from "./store/open.ts";
 import type { ClusterTransport, ListedNode, NodeLister, SocketAcceptor } from "./transport.ts";
 
@@ -116,10 +117,7 @@ function assemble(
     : resolved.witness === nodeId
     ? witnessNode(links, resolved)
     : raftNode(links, transport, resolved, () => directory.joining && mayOverlookNodes(), claim);
-  const lacksEngine = "engine" in options && resolved.engine === undefined &&
-    resolved.dataDir === undefined &&
-    resolved.logs.store === undefined && resolved.nodes.length === 0 && !usesBroker;
-  const parts = { links, directory, router, outboxes, raft, redis, options: paced, lacksEngine };
+  const parts = { links, directory, router, outboxes, raft, redis, options: paced };
   const cluster = resolved.guest ? new Guest(parts) : new ClusterManager(parts);
   return servable(cluster, transport, resolved, address);
 }
@@ -160,6 +158,7 @@ export function raftNode(
     logger,
     options: raftOptionsOf(options),
     openStorage,
+    checkWrite: (action) => demandStateStore(options, action),
     newerFile: claim && ((clusterId, commit) => newerFile(dataDir as string, clusterId, commit)),
     stopped: () => claim?.take()?.close(),
     expected: () => expectedNodes(transport, options),

@@ -115,6 +115,8 @@ export interface ClusterTransport extends AsyncDisposable {
   readonly refusal?: string | undefined;
   /** A sentence for operators while the broker is out of reach. Other nodes then seem gone, although they may run. */
   readonly outage?: string | undefined;
+  /** Whether the network is simulated, for tests. Nodes then need no store: see the option `allowInMemory`. */
+  readonly isSimulated?: boolean;
   /** Length of the longest packet that `send()` accepts, in bytes. At least 1,200. */
   readonly packetBytesMax: number;
   /**

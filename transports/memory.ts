@@ -279,6 +279,7 @@ export class MemoryHub {
 
 class MemoryTransport implements ClusterTransport {
   readonly name = "memory";
+  readonly isSimulated = true;
   readonly nodeId: string;
   readonly inbox: Inbox;
   isDiscovering = true;

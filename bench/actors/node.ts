@@ -34,7 +34,7 @@ const cluster = createCluster({
   secret: "the secret of the node in the benchmark of actors",
   channels: { "room:*": { history: { entries: 100 } } },
   ...{
-    memory: { bootstrapExpect: 1 },
+    memory: { bootstrapExpect: 1, allowInMemory: true },
     disk: { bootstrapExpect: 1, dataDir },
     engine: { engine: redisUrl },
   }[store],

@@ -10,7 +10,9 @@ export async function startFlotillaApp({ port, urls, store = "embedded" }: Serve
     secret: NODE_SECRET,
     seal: "always",
     channels: { "r*": { presence: true, history: APP_HISTORY } },
-    ...store === "embedded" ? { nodeAddress: HOST, nodes: [...urls] } : { engine: store },
+    ...store === "embedded"
+      ? { nodeAddress: HOST, nodes: [...urls], allowInMemory: true }
+      : { engine: store },
   });
   await serve(cluster, {
     port,

@@ -35,6 +35,7 @@ const cluster = createCluster({
   nodes,
   secret: "the secret of the nodes in the benchmarks of logs",
   dataDir,
+  allowInMemory: true,
   logs: { clients: true, store },
   channels: { "room:*": { history: { entries: 1_000 } } },
 });

@@ -1,7 +1,5 @@
 /** What `editor` and `game` share: a page that Vite serves, in front of three nodes that can be killed. */
-import { mkdtempSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
-import { basename, join } from "node:path";
+import { basename } from "node:path";
 import process from "node:process";
 import { fileURLToPath } from "node:url";
 import { type Connect, createServer } from "vite";
@@ -11,9 +9,8 @@ import { createNodes } from "../platform.ts";
 export async function startPlayground(example: string, socketPath: string): Promise<void> {
   const pathOf = (file: string): string => fileURLToPath(new URL(file, example));
   const name = basename(pathOf("."));
-  const folder = process.env["DATA_DIR"] = mkdtempSync(join(tmpdir(), `flotilla-${name}-`));
   const nodes = await createNodes(pathOf("server.ts"));
-  process.on("exit", () => (nodes.stop(), rmSync(folder, { recursive: true, force: true, maxRetries: 3 })));
+  process.on("exit", nodes.stop);
   for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"]) process.on(signal, () => process.exit());
 
   /** Kills the node with this number, from 1 to 3, or starts it if it is down. */

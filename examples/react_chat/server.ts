@@ -18,7 +18,7 @@ const cluster = createCluster({
   ...ENGINE ? { engine: ENGINE } : {
     nodeId: `node-${PORT}`,
     nodes: PORTS.split(" ").map((port) => `ws://127.0.0.1:${port}`),
-    ...DATA_DIR && { dataDir: DATA_DIR },
+    dataDir: DATA_DIR,
   },
   secret: SECRET,
   // A node that leaves sends its clients back to the load balancer.

@@ -103,6 +103,7 @@ export function actors(
       "cannot add more actors: call actors() once for each node, with all kinds",
     );
   }
+  cluster.serving.logs.demandStore("run actors");
   served.add(cluster);
   const {
     path = "/parties",

@@ -75,6 +75,8 @@ class Restore {
         `it has ${header.keys} keys of the shared state, and this cluster runs without Raft; restore only "logs"`;
       throw new FlotillaError("unsupported", `cannot ${ACTION}: ${why}`);
     }
+    if (this.#archive !== undefined) this.#context.logs.demandStore(ACTION);
+    if (this.#state !== undefined && header.keys > 0) this.#context.logs.demandStateStore(ACTION);
     this.#tally.add(header);
     // The former cluster has gone on after the backup, but not by more than this many numbers in a millisecond.
     const now = Math.floor(clock.wallTime()), sinceMs = Math.max(now - header.createdAt, 1);

@@ -57,7 +57,7 @@ import { Joining } from "./joining.ts";
 import { nodeConsumers } from "./node_consumers.ts";
 import { BROADCAST, DELIVER, DETAILS, EVENTS, LIST, REQUEST, STREAM, WEIGHTS } from "./option_names.ts";
 import { type Names, warnOfUnknown, warnOfUnknownEvent } from "../lib/unknown_names.ts";
-import { asWarning, relayedWarning, type Warning } from "../lib/warning.ts";
+import { relayedWarning, type Warning } from "../lib/warning.ts";
 import { LostHosts } from "./lost_hosts.ts";
 import { NodeStatuses } from "./node_status.ts";
 import { type ResolvedOptions, routerOptionsOf, streamOptionsOf } from "./options.ts";
@@ -67,10 +67,6 @@ import type { RankWeights } from "./rank_targets.ts";
 import { Rebalance } from "./rebalance.ts";
 import { Redirects } from "./redirects.ts";
 import type { Redemption } from "./tickets.ts";
-
-const LACKS_ENGINE =
-  "the option engine is undefined, so this node is alone, and keeps histories and state only in memory: " +
-  "is an environment variable unset? If this is intended, leave the option out";
 
 /** The parts of a node, wired by `createCluster()` or by hand. */
 export interface ClusterParts {
@@ -83,8 +79,6 @@ export interface ClusterParts {
   /** The store of the logs, if it is in a Redis that other parts use too. Default: the one that the options name. */
   readonly redis?: StoreParts["redis"];
   readonly options: ResolvedOptions;
-  /** Whether the application has passed `engine: undefined`, and neither other nodes nor a folder. */
-  readonly lacksEngine?: boolean;
 }
 
 /**
@@ -290,10 +284,6 @@ export class ClusterManager implements Cluster, AsyncDisposable {
       ...this.#store.warnings(),
       ...this.#consumers.warnings,
     ];
-    // Others may list a node that lists nobody.
-    if (this.#parts.lacksEngine === true && links.peers().length === 0) {
-      warnings.push(asWarning(LACKS_ENGINE));
-    }
     return this.running ? [...new Set(warnings)].filter((warning) => warning !== undefined) : [];
   }
 
@@ -316,7 +306,6 @@ export class ClusterManager implements Cluster, AsyncDisposable {
       this.#admittance.check();
       this.#connections.checkHealth();
     });
-    if (this.#parts.lacksEngine === true) options.logger.warn(LACKS_ENGINE);
     this.#rebalance?.start();
     this.#retention?.start();
     try {

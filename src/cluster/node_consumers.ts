@@ -10,12 +10,11 @@ export function nodeConsumers(
   options: ResolvedOptions,
   node: { hasJoined(): boolean; joined(): Promise<unknown> },
 ): Consumers {
-  const { guest, dataDir, engine, logs: given, peerTimeoutMs } = options;
+  const { guest, peerTimeoutMs } = options;
   return new Consumers({
     ...options,
     ...node,
     isGuest: guest,
-    isVolatile: !guest && (dataDir ?? engine) === undefined && (given.store ?? "embedded") === "embedded",
     timeoutMs: peerTimeoutMs,
     store: logs.store,
     views: logs.archive.backlogs,
@@ -25,6 +24,7 @@ export function nodeConsumers(
     memoryShare: () => logs.archive.fullness.maxmemory ?? 0,
     hasOlderPeers: () => logs.olderPeers.length > 0,
     isYounger: () => logs.isYounger,
+    demandStore: (action) => logs.demandStore(action),
     demandUpkeep: (action) => logs.demandUpkeep(action),
   });
 }

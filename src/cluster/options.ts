@@ -10,7 +10,7 @@ import { CLIENT_MEMORY_DEFAULTS } from "../connection/client_memory.ts";
 import { OUTBOX_DEFAULTS, type OutboxOptions } from "../connection/outbox.ts";
 import { currentClusterOptions, type DeprecatedClusterOptions } from "../old_options.ts";
 import { DIRECTORY_DEFAULTS, type DirectoryOptions } from "../directory/options.ts";
-import { checkEngine, engineDefaults } from "../store/options.ts";
+import { checkEngine, checkStoredData, engineDefaults } from "../store/options.ts";
 import { BROKER_TLS_RULE, type BrokerTls, checkBrokerTls } from "../net/broker_tls.ts";
 import { type Clock, systemClock } from "../lib/clock.ts";
 import { FlotillaError } from "../lib/errors.ts";
@@ -60,6 +60,7 @@ export interface ClusterOptions extends DeprecatedClusterOptions {
    * The URL of a Redis that keeps the logs, histories, shared state and leases, so that nodes need no disk, no lasting
    * name and no majority. It also carries the packets between nodes, unless `nodes` or `transportType` is set. Written
    * as in `redisConnectionString`, but not over HTTP. Default: none, and the nodes keep all data themselves.
+   * An explicit `undefined` throws if the node would then be alone and without a store, except with `allowInMemory`.
    */
   readonly engine?: string | undefined;
   /**
@@ -283,8 +284,15 @@ export interface ClusterOptions extends DeprecatedClusterOptions {
    * port, such as Cloudflare Workers.
    */
   readonly guest?: boolean | undefined;
-  /** The folder in which SQLite stores the replicated state and the logs. Default: they are only in memory. */
+  /** The folder in which SQLite stores the replicated state and the logs. Default: none. */
   readonly dataDir?: string | undefined;
+  /**
+   * Lets a node keep data that are lost when the last node stops. Otherwise, histories, inboxes, latest values,
+   * consumers, documents, actors and writes to logs need `dataDir`, `engine` or `logs.store`, and writes to the shared
+   * state need `dataDir`, or `engine` without `raft`. Has no effect on data that have a store. Default false; always
+   * true with `dev`, and in `flotilla/testing`.
+   */
+  readonly allowInMemory?: boolean | undefined;
   /**
    * How many nodes must be connected before the first leader is elected, not counting a witness. Default:
    * this node and all nodes in `nodes`.
@@ -396,6 +404,7 @@ const DEFAULTS: Omit<ResolvedOptions, "nodeId"> = {
   raft: true,
   guest: !isServerRuntime(),
   dataDir: undefined,
+  allowInMemory: false,
   ...RAFT_NODE_DEFAULTS,
   witness: undefined,
   logger: consoleLogger,
@@ -495,6 +504,7 @@ const RULES: OptionRules<CurrentOptions> = {
   raft: [oneOf(true, false), "true or false"],
   guest: [oneOf(true, false), "true or false"],
   dataDir: [text, "a folder"],
+  allowInMemory: [oneOf(true, false), "true or false"],
   bootstrapExpect: [whole(1, LISTED_NODES_MAX), `a number of nodes from 1 to ${LISTED_NODES_MAX}`],
   electionTimeoutMs: [milliseconds, "milliseconds above 0"],
   heartbeatMs: [milliseconds, "milliseconds above 0"],
@@ -523,10 +533,12 @@ export function resolveOptions(written: ClusterOptions): ResolvedOptions {
   checkOptions<CurrentOptions>(options, RULES, SECRET_OPTIONS);
   checkEngine(options);
   const all = { ...DEFAULTS, ...engineDefaults(options), ...given(options) } as ResolvedOptions;
+  const isSimulated = typeof all.transportType === "object" && all.transportType.isSimulated === true;
   const resolved: ResolvedOptions = Object.freeze({
     ...all,
     logs: all.engine === undefined ? all.logs : { ...all.logs, store: all.engine },
     nodeId: options.nodeId ?? `node-${hex(all.random.bytes(5))}`,
+    allowInMemory: all.allowInMemory || all.dev || isSimulated,
     logger: briefLogger(all.logger, all.clock),
     // For `servable()`, which gets only these options.
     allowInsecure: written.allowInsecure ?? false,
@@ -572,6 +584,7 @@ export function resolveOptions(written: ClusterOptions): ResolvedOptions {
   if (seal === "never" && !dev) {
     throw new FlotillaError("invalid-option", 'seal must not be "never" without the option dev');
   }
+  checkStoredData(options, resolved);
   return resolved;
 }
 

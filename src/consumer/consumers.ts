@@ -23,9 +23,6 @@ import { Steward, type StewardContext } from "./steward.ts";
 export const CONSUMERS_MAX = 64;
 /** How long a shutdown waits for the handlers, and then for the store, in ms. */
 export const HANDOVER_MS = { handlers: 5_000, store: 2_000 } as const;
-const VOLATILE =
-  "when all nodes stop, a consumer loses its waiting events and never hears who has gone offline: " +
-  "set dataDir (--data-dir), or keep the logs in Redis";
 const OLDER_PEERS = "the consumers miss what happens on nodes of an older release: upgrade them";
 
 /** What the channels of a node tell its consumers. A method is set only while a consumer may want it. */
@@ -41,14 +38,14 @@ export interface Listeners {
 export interface ConsumersContext extends OwnContext, StewardContext {
   readonly nodeId: string;
   readonly isGuest: boolean;
-  /** Whether this node keeps its copy of the store only in memory. */
-  readonly isVolatile: boolean;
   /** After so many ms of silence, a node loses its leases. */
   readonly timeoutMs: number;
   readonly appendBytesMax: number;
   readonly places: Places;
   readonly listeners: Listeners;
   hasJoined(): boolean;
+  /** Throws `invalid-option` if only memory would keep the waiting events. */
+  demandStore(action: string): void;
 }
 
 export class Consumers {
@@ -120,7 +117,7 @@ export class Consumers {
     if (this.#own.size >= CONSUMERS_MAX) {
       refuse("invalid-option", `a node can have ${CONSUMERS_MAX}; use patterns in channels`);
     }
-    if (this.#context.isVolatile) this.#context.logger.warn(VOLATILE, { consumer: name });
+    this.#context.demandStore(action);
     const { timeoutMs = HANDLER_MS_DEFAULT, skipAfterMs = Infinity } = options;
     const own = new OwnConsumer(this.#context, this.#roster, {
       name,

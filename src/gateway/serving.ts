@@ -152,6 +152,7 @@ export interface Serving {
   readonly logs: Pick<
     Store["logs"],
     | "store"
+    | "demandStore"
     | "clients"
     | "appendBytesMax"
     | "log"

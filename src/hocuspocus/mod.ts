@@ -82,6 +82,7 @@ export function documents(
     const rule = "call documents() once for each node, and tell kinds of documents apart by their names";
     throw new FlotillaError("conflict", `cannot share the documents of a second Hocuspocus: ${rule}`);
   }
+  cluster.serving.logs.demandStore("share documents");
   served.add(cluster);
   const { path = "/collab", keepMs, documentBytesMax = DOCUMENT_BYTES_DEFAULT } = options;
   const { hookTimeoutMs = HOOK_TIMEOUT_MS_DEFAULT } = options;

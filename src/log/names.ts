@@ -2,6 +2,8 @@ import { utf8Length } from "../lib/codec/utf8_length.ts";
 import { FlotillaError, shown } from "../lib/errors.ts";
 
 export const LOG_NAME_BYTES_MAX = 512;
+/** The adapter for Socket.IO creates these logs when it starts, and they only matter to running servers. */
+export const SOCKET_IO_PREFIX = "socket.io/";
 
 /** Throws `invalid-option` unless `name` is a valid name of a log. Such a name is also a path in a URL. */
 export function checkLogName(name: unknown): asserts name is string {

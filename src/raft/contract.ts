@@ -202,7 +202,7 @@ export interface LeaseOptions extends WaitOptions {
  *
  * Calls reject with:
  * - `too-large`: a limit was exceeded; the message says which.
- * - `malformed` or `invalid-option`: a key, a value or an option is invalid.
+ * - `malformed` or `invalid-option`: a key, a value or an option is invalid, or a write has no store (see `allowInMemory`).
  * - `no-leader`, `backpressure` or `not-running`: nothing was changed.
  * - `unavailable`: a backup is being restored, or the Redis of `engine` is away. Nothing was changed.
  * - `store-full`: the Redis of `engine` is out of memory, and nothing was changed.

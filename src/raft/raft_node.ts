@@ -68,6 +68,8 @@ export interface RaftNodeContext {
    * to true.
    */
   readonly openStorage: (hasFailed: boolean) => RaftStorage | Promise<RaftStorage>;
+  /** See `MapContext.checkWrite`. */
+  readonly checkWrite?: ((action: string) => void) | undefined;
   /** Returns the path of a file with more committed entries, which this node would continue after a restart. */
   readonly newerFile?: ((clusterId: string, commit: number) => string | undefined) | undefined;
   /** Called when Raft stops, even if it has never opened its storage. */
@@ -217,6 +219,7 @@ export class RaftNode implements LinkService, RaftPart {
       reads: this.#reads,
       watches: this.#watches,
       holder: membership,
+      checkWrite: context.checkWrite,
     });
     this.#reopening = new Reopening({
       clock,

@@ -1,20 +1,17 @@
 import type { EngineContext } from "../engine/engine_node.ts";
 import type { ClusterLinks } from "../link/links.ts";
-import type { LogsOptions } from "../log/contract.ts";
 import type { EmbeddedLogStore } from "../log/embedded/store.ts";
 import type { RedisLogStore, RedisLogStoreOptions } from "../log/redis/store.ts";
 import type { Front } from "./front.ts";
+import type { KeepingOptions } from "./in_memory.ts";
 import type { RedisNote } from "./move/redis_note.ts";
 
 type RedisOptions = Omit<RedisLogStoreOptions, "url" | "option" | "bytesMax">;
 
 /** The part of `ResolvedOptions` that concerns stored data. */
-export interface StoreOptions extends RedisOptions, Omit<EngineContext, "links" | "store" | "isJoining"> {
-  readonly logs: LogsOptions;
-  readonly raft: boolean;
+export interface StoreOptions
+  extends RedisOptions, Omit<EngineContext, "links" | "store" | "isJoining">, KeepingOptions {
   readonly engine?: string | undefined;
-  readonly dataDir?: string | undefined;
-  readonly witness?: string | undefined;
   readonly voterReplaceAfterMs: number;
 }
 

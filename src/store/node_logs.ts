@@ -14,6 +14,7 @@ import type { StateArchive } from "../raft/annex.ts";
 import { needsUpgrade } from "../raft/membership/capabilities.ts";
 import type { StoreContext } from "./context.ts";
 import type { Front } from "./front.ts";
+import { demandLogStore, demandStateStore } from "./in_memory.ts";
 import { FORGOTTEN_REDIS } from "./move/redis_note.ts";
 
 /** A store that stays near a limit is reported in the log this often at most, in ms. */
@@ -110,6 +111,16 @@ export class NodeLogs extends Logs {
     if (state !== undefined || member === undefined) return state;
     const why = `this node does not have the shared state; use one that does, such as ${member.nodeId}`;
     throw new FlotillaError("unsupported", `cannot ${action}: ${why}`);
+  }
+
+  /** Throws `invalid-option` if only memory would keep logs, and the options do not allow that. */
+  demandStore(action: string): void {
+    demandLogStore(this.#context, action);
+  }
+
+  /** Like `demandStore()`, for the keys of the shared state. */
+  demandStateStore(action: string): void {
+    demandStateStore(this.#context, action);
   }
 
   /** Throws `unsupported` while a connected node would not understand a deletion or a restore. */

@@ -15,6 +15,7 @@ import type { RaftPart } from "../raft/contract.ts";
 import type { StoreContext, StoreOptions } from "./context.ts";
 import type { Store } from "./contract.ts";
 import { Front } from "./front.ts";
+import { logRefusals } from "./in_memory.ts";
 import { RedisNote } from "./move/redis_note.ts";
 import { Selector } from "./move/selector.ts";
 import { NodeLogs } from "./node_logs.ts";
@@ -57,7 +58,16 @@ export function openStore(parts: StoreParts, node: { hasJoined(): boolean; isRun
   const limits = resolveLogsOptions(options.logs, dataDir);
   const capacity = { bytesMax: limits.bytesMax, headBytesMax: limits.countMax * HEAD_BYTES };
   const forPeers = redis && ((): Front["inner"] => front.inner);
-  const embedded = new EmbeddedLogStore({ links, raft, clock, random, capacity, timeoutMs, front: forPeers });
+  const embedded = new EmbeddedLogStore({
+    links,
+    raft,
+    clock,
+    random,
+    capacity,
+    timeoutMs,
+    front: forPeers,
+    refusalOf: logRefusals(options),
+  });
   const front: Front = new Front(embedded, redis, clock, logger);
   const note = dataDir === undefined ? undefined : embedded.copy && new RedisNote(dataDir, logger);
   const context: StoreContext = { ...options, links, embedded, redis, front, note }, { places } = embedded;

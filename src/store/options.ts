@@ -1,8 +1,9 @@
-/** What the option `engine` means for the other options. */
-import { FlotillaError } from "../lib/errors.ts";
+/** What the options of the stores mean for the other options. */
+import { FlotillaError, shown } from "../lib/errors.ts";
 import type { LogsOptions } from "../log/contract.ts";
 import { parseRedisUrl, REDIS_FORMS } from "../net/redis/redis_url.ts";
 import { hasNodeFile } from "../raft/storage/folder.ts";
+import { demandLogStore, type KeepingOptions } from "./in_memory.ts";
 
 const RAFT_OPTIONS = ["witness", "bootstrapExpect", "recoverAfterMs"] as const;
 
@@ -18,6 +19,15 @@ interface EngineDefaults {
   readonly raft?: false;
   readonly transportType?: "ws" | "redis";
   readonly redisConnectionString?: string;
+}
+
+interface StoredDataOptions extends KeepingOptions {
+  readonly transportType: unknown;
+  readonly nodes: readonly string[];
+  readonly channels: Readonly<
+    Record<string, { readonly history?: unknown; readonly latest?: boolean | undefined }>
+  >;
+  readonly users: { readonly history?: unknown };
 }
 
 /** Returns the defaults that `engine` changes. */
@@ -48,4 +58,23 @@ export function checkEngine(options: Written): void {
     `${ofRaft} has no effect with engine, which turns Raft off: to keep the data that the nodes have, ` +
       `set raft to true; to use only the data in Redis, leave out ${ofRaft}`,
   );
+}
+
+/** Throws `invalid-option` if the options ask for stored data, and name no store. */
+export function checkStoredData(written: Written, resolved: StoredDataOptions): void {
+  const { allowInMemory, dataDir, logs, nodes, transportType, channels, users } = resolved;
+  const usesBroker = typeof transportType === "string" && transportType !== "ws";
+  const isAlone = dataDir === undefined && logs.store === undefined && nodes.length === 0 && !usesBroker;
+  if ("engine" in written && isAlone && !allowInMemory) {
+    throw new FlotillaError(
+      "invalid-option",
+      "the option engine is undefined, so this node would be alone and without a store: is an environment " +
+        "variable unset? If this is intended, leave the option out, or set allowInMemory",
+    );
+  }
+  for (const [pattern, { history, latest }] of Object.entries(channels)) {
+    if (history !== undefined) demandLogStore(resolved, `keep a history for ${shown(pattern)}`);
+    if (latest === true) demandLogStore(resolved, `keep the latest value of ${shown(pattern)}`);
+  }
+  if (users.history !== undefined) demandLogStore(resolved, "keep the inboxes of users");
 }

@@ -38,6 +38,7 @@ export class Site {
     const warn = (message, fields) => this.complaints.push(`${message} ${JSON.stringify(fields)}`);
     const cluster = createCluster({
       dev: true,
+      allowInMemory: true,
       logger: { debug() {}, info() {}, warn, error: warn },
       ...options.engine === undefined && { nodes: this.running.map(({ url }) => url) },
       ...options,

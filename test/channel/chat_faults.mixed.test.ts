@@ -1,5 +1,6 @@
 /** `examples/chat.ts` in real browsers, while its servers stop and are killed. */
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "bun:test";
+import { emptyFolder, removeFolders } from "../raft/storage/folders.ts";
 import { type BrowserPage, openBrowser, type TestBrowser, withoutBrowser } from "../support/browser.ts";
 import { type Child, startChild } from "../support/child.ts";
 import { freePort } from "../support/free_port.ts";
@@ -7,6 +8,8 @@ import { commandFor, ROOT } from "../support/runtimes.ts";
 import { NOTICE, shows, signInAt, write } from "./chat_page.ts";
 
 const PATIENCE_MS = 90_000;
+
+afterAll(removeFolders);
 
 describe.skipIf(withoutBrowser)("the servers of examples/chat.ts", () => {
   let browser: TestBrowser;
@@ -20,7 +23,7 @@ describe.skipIf(withoutBrowser)("the servers of examples/chat.ts", () => {
 
   /** Starts a server on Bun, and waits until it has joined the others. */
   async function startServer(port: number, ports: readonly number[]): Promise<Child> {
-    const env = { PORTS: ports.join(" ") };
+    const env = { PORTS: ports.join(" "), DATA_DIR: emptyFolder() };
     const server = startChild(...commandFor("bun", `${ROOT}/examples/chat.ts`, [`${port}`]), { env });
     servers.push(server);
     await server.waitFor(/Open/);
@@ -117,7 +120,7 @@ describe.skipIf(withoutBrowser)("the servers of examples/chat.ts", () => {
     PATIENCE_MS,
   );
 
-  test("a page says that messages may be missing when its only server has restarted", async () => {
+  test("a page says that messages may be missing when its only server has lost its data", async () => {
     const port = await freePort();
     const server = await startServer(port, [port]);
     await using liv = await signIn("liv", `http://127.0.0.1:${port}`);

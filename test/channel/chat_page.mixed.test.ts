@@ -2,6 +2,7 @@
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import type { Page } from "playwright-core";
 import { WebSocket } from "ws";
+import { emptyFolder, removeFolders } from "../raft/storage/folders.ts";
 import { type BrowserPage, openBrowser, type TestBrowser, withoutBrowser } from "../support/browser.ts";
 import { type Child, startChild } from "../support/child.ts";
 import { freePort } from "../support/free_port.ts";
@@ -10,6 +11,8 @@ import { until } from "../support/until.ts";
 import { NOTICE, shows, signInAt, write } from "./chat_page.ts";
 
 const PATIENCE_MS = 60_000;
+
+afterAll(removeFolders);
 
 describe.skipIf(withoutBrowser)("the chat in examples/chat.ts", () => {
   let browser: TestBrowser;
@@ -21,7 +24,7 @@ describe.skipIf(withoutBrowser)("the chat in examples/chat.ts", () => {
 
   beforeAll(async () => {
     const ports = [await freePort(), await freePort(), await freePort()];
-    const env = { PORTS: ports.join(" ") };
+    const env = { PORTS: ports.join(" "), DATA_DIR: emptyFolder() };
     for (const [index, runtime] of RUNTIMES.entries()) {
       const command = commandFor(runtime, `${ROOT}/examples/chat.ts`, [`${ports[index]}`]);
       servers.push(startChild(...command, { env }));
@@ -362,7 +365,7 @@ describe.skipIf(withoutBrowser)("the chat in examples/chat.ts", () => {
   );
 
   test("a server allows connections from its own origin even if its port is not in PORTS", async () => {
-    const env = { PORTS: new URL(urls[1] as string).port };
+    const env = { PORTS: new URL(urls[1] as string).port, DATA_DIR: emptyFolder() };
     const command = commandFor("bun", `${ROOT}/examples/chat.ts`, [`${await freePort()}`]);
     const server = startChild(...command, { env });
     servers.push(server);
@@ -374,7 +377,10 @@ describe.skipIf(withoutBrowser)("the chat in examples/chat.ts", () => {
 
   test("a server finds the others while the first server is down, and also works as localhost", async () => {
     const port = await freePort();
-    const env = { PORTS: `${await freePort()} ${new URL(urls[1] as string).port} ${port}` };
+    const env = {
+      PORTS: `${await freePort()} ${new URL(urls[1] as string).port} ${port}`,
+      DATA_DIR: emptyFolder(),
+    };
     const server = startChild(...commandFor("bun", `${ROOT}/examples/chat.ts`, [`${port}`]), { env });
     servers.push(server);
     await server.waitFor(/Open/);
@@ -385,7 +391,7 @@ describe.skipIf(withoutBrowser)("the chat in examples/chat.ts", () => {
   }, PATIENCE_MS);
 
   test("the sign-in form shows an error if its server has crashed", async () => {
-    const env = { PORTS: `${await freePort()}` };
+    const env = { PORTS: `${await freePort()}`, DATA_DIR: emptyFolder() };
     const server = startChild(...commandFor("bun", `${ROOT}/examples/chat.ts`, []), { env });
     servers.push(server);
     await using max = await browser.open((await server.waitFor(/Open (\S+)/))[1] as string);

@@ -122,7 +122,7 @@ test("a reader that falls out of the history gets what it has read ahead, and th
 });
 
 test("messages() of a history may begin long before the node starts", async () => {
-  const cluster = createCluster({ ...OPTIONS, logger: silentLogger });
+  const cluster = createCluster({ ...OPTIONS, allowInMemory: true, logger: silentLogger });
   const room = cluster.channel("room:1"), first = room.messages({ after: OFFSET.replace(/1/g, "0") }).next();
   await new Promise((resolve) => setTimeout(resolve, 20));
   await cluster.start();

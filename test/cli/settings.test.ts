@@ -48,7 +48,16 @@ describe("variables", () => {
     expect(await read(env)).toEqual([settings]);
   });
 
-  test.each(["JWT_SECRET", "JWT_PUBLIC_KEY", "JWKS_URL", "BACKEND_URL", "BACKEND_SECRET", "JWT_SECRET_FILE"])(
+  test.each([
+    "JWT_SECRET",
+    "JWT_PUBLIC_KEY",
+    "JWKS_URL",
+    "JWT_ISSUER",
+    "JWT_AUDIENCE",
+    "BACKEND_URL",
+    "BACKEND_SECRET",
+    "JWT_SECRET_FILE",
+  ])(
     "an empty FLOTILLA_%s is refused",
     async (name) => {
       const values = await readEnvironment({ [`FLOTILLA_${name}`]: "" }, () => {});
@@ -126,6 +135,13 @@ describe("--config", () => {
     expect(() => load(file.replace("100", '"1s"'), flags)).toThrow("line 1, backend.timeoutMs: ");
   });
 
+  test("a history needs a folder, which the check does not touch", () => {
+    const flags = { history: [{ pattern: "room:*", entries: 9 }] };
+    expect(() => load("{}", flags)).toThrow("--data-dir");
+    expect(load("{}", { ...flags, dataDir: "data" }).cluster.dataDir).toBe("data");
+    expect(load('{ "cluster": { "dataDir": "data", "allowInMemory": false } }', flags)).toBeDefined();
+  });
+
   test("flags replace only what they name", () => {
     const file = {
       cluster: { logs: { bytesMax: 9e6 }, channels: { "room:*": { history: { entries: 1, ageMs: 5_000 } } } },
@@ -134,6 +150,7 @@ describe("--config", () => {
     };
     const flags = {
       port: 2,
+      allowInMemory: true,
       clientLogs: true,
       monitorToken: "m",
       jwtSecret: SECRET,

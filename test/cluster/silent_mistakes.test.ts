@@ -46,16 +46,6 @@ test("an unknown key in the options of a channel is named", () => {
   );
 });
 
-test("engine: undefined is warned of only on a node that is then alone", async () => {
-  await using alone = await start({ engine: undefined });
-  expect([alone.lines, alone.cluster.warnings]).toEqual(
-    Array(2).fill([expect.stringContaining("variable unset")]),
-  );
-  await using intended = await start();
-  await using listing = await start({ engine: undefined, nodes: ["ws://127.0.0.1:1"] });
-  expect([intended, listing].flatMap(({ lines }) => lines).join()).not.toContain("engine");
-});
-
 describe.skipIf(withoutBrokers)("while Redis is away", () => {
   test("the errors of calls to other nodes name it", async () => {
     await using redis = await startRedis();

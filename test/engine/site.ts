@@ -28,7 +28,7 @@ export class Site {
   }
 
   async start(options) {
-    const node = createCluster({ ...this.options, ...options });
+    const node = createCluster({ allowInMemory: true, ...this.options, ...options });
     this.nodes.push(node);
     await node.start();
     return node;

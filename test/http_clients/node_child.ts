@@ -4,7 +4,7 @@ import { createCluster, serve } from "../../mod.ts";
 import { CLUSTER, ROUTES } from "./app.ts";
 
 const [nodeId, publicUrl, ...nodes] = process.argv.slice(2);
-const cluster = createCluster({ ...CLUSTER, nodeId, nodes, publicUrl });
+const cluster = createCluster({ ...CLUSTER, allowInMemory: true, nodeId, nodes, publicUrl });
 const { PAGE_ORIGIN } = process.env;
 const listener = await serve(cluster, { port: 0, ...ROUTES, ...PAGE_ORIGIN && { origins: [PAGE_ORIGIN] } });
 process.on("SIGTERM", async () => {

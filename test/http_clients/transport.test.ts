@@ -159,7 +159,7 @@ describe("the SDK over HTTP", () => {
   });
 
   test.each(["attach", "own server"])("works with %s, as /events does", async (host) => {
-    const cluster = createCluster({ ...QUICK_CLUSTER, nodeId: "a" });
+    const cluster = createCluster({ ...QUICK_CLUSTER, nodeId: "a", allowInMemory: true });
     const start = async (): Promise<{ port: number; close(): unknown }> => {
       if (host !== "attach") {
         const app = new Hono<ServerBindings>().route("/", flotillaRoutes(cluster, ROUTES));

@@ -15,6 +15,12 @@ const indexed = (options: ClusterOptions): ServableCluster =>
     ? createNode(options, false, index.of(options.nodeId))
     : createCluster(options);
 
+const THIS_RELEASE = {
+  createCluster: (options: ClusterOptions): ServableCluster =>
+    (withIndex ? indexed : createCluster)({ allowInMemory: true, ...options }),
+  serve,
+};
+
 /** A node in the process of the test, with a real listener. */
 export interface ServedNode extends AsyncDisposable {
   readonly cluster: ServableCluster;
@@ -23,11 +29,11 @@ export interface ServedNode extends AsyncDisposable {
   readonly url: string;
 }
 
-/** Starts a node that listens on a free port. Disposing of the node forces a shutdown. */
+/** Starts a node that listens on a free port, and needs no store. Disposing of the node forces a shutdown. */
 export async function serveNode(
   options: ClusterOptions,
   serveOptions: Partial<ServeOptions> = {},
-  release = { createCluster: withIndex ? indexed : createCluster, serve },
+  release = THIS_RELEASE,
 ): Promise<ServedNode> {
   const cluster = release.createCluster(options);
   const listener = await release.serve(cluster, { port: 0, ...serveOptions });

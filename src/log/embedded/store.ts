@@ -49,6 +49,8 @@ export interface EmbeddedContext {
   readonly timeoutMs: number;
   /** On a node with a Redis: returns the store that chooses between this one and Redis. Peers then use that. */
   readonly front?: (() => Hosted & { readonly usesRedis: boolean }) | undefined;
+  /** Returns why a write is refused, whether it comes from this node or from a peer. Default: none is. */
+  readonly refusalOf?: ((name: string, write: Write) => FlotillaError | undefined) | undefined;
 }
 
 /** The store in Raft. It uses this node's copy while that is in service, and otherwise the copy of a peer: its _host_. */
@@ -81,7 +83,7 @@ export class EmbeddedLogStore implements LogStore {
     this.#copy = attach &&
       new LogCopy({ ...context, attach, calls, changed: (name) => watchers.changed(name) });
     this.#trusted = this.#copy;
-    const copy = this.#copy, hosted = copy && hostedOf(copy, watchers);
+    const copy = this.#copy, hosted = copy && hostedOf(copy, watchers, context);
     this.places = new Places(
       links,
       calls,
@@ -179,6 +181,8 @@ export class EmbeddedLogStore implements LogStore {
   }
 
   write(name: string, change: Write): Promise<Written> {
+    const refusal = this.#context.refusalOf?.(name, change);
+    if (refusal !== undefined) return Promise.reject(refusal);
     const direct = this.#writes.isIdle ? this.#ownCopy?.writes : undefined;
     return (direct ?? this.#writes).add({ name, change });
   }
@@ -356,9 +360,12 @@ export class EmbeddedLogStore implements LogStore {
   }
 }
 
-function hostedOf(copy: LogCopy, watchers: Watchers): Hosted {
+function hostedOf(copy: LogCopy, watchers: Watchers, { refusalOf }: EmbeddedContext): Hosted {
   return {
-    write: (name, change) => copy.writes.add({ name, change }),
+    write(name, change) {
+      const refusal = refusalOf?.(name, change);
+      return refusal === undefined ? copy.writes.add({ name, change }) : Promise.reject(refusal);
+    },
     read: (name, query) => copy.read(name, query),
     list: (query) => copy.list(query),
     watch: (name, changed) => watchers.add(name, changed),

@@ -57,6 +57,8 @@ export interface MapContext {
   readonly reads: Pick<Reads, "barrier">;
   readonly watches: Pick<Watches, "watch">;
   readonly holder: { readonly member: { readonly state: MapCopy } | undefined };
+  /** Throws if keys must not be written. `action` completes "cannot …" in the error. */
+  readonly checkWrite?: ((action: string) => void) | undefined;
 }
 
 export class NodeReplicatedMap implements ReplicatedMap {
@@ -181,6 +183,7 @@ export class NodeReplicatedMap implements ReplicatedMap {
         `cannot use ${shown(name)}: ${what} must be well-formed text of at least one character`,
       );
     }
+    if ("key" in command) this.#context.checkWrite?.(`write ${shown(name)}`);
     return await this.#context.proposer.run(command, options);
   }
 

@@ -5,6 +5,7 @@ import { createCluster, serve } from "../../../mod.ts";
 const { port, ...options } = JSON.parse(process.argv[2]);
 const cluster = createCluster({
   secret: "only the nodes know",
+  allowInMemory: true,
   channels: { "room:*": { presence: true, history: { entries: 10_000_000 } } },
   ...options,
 });

@@ -82,7 +82,8 @@ test.each([["WebSockets", "disk"], ["WebSockets", "memory"], ["Redis", "disk"]])
       }
       : { nodes: urls };
     const start = async (release, at) => {
-      const OPTIONS = JSON.stringify({ nodeId: RUNTIMES[at], port: ports[at], dataDir, ...meeting });
+      const place = release === ROOT ? { dataDir, allowInMemory: true } : { dataDir };
+      const OPTIONS = JSON.stringify({ nodeId: RUNTIMES[at], port: ports[at], ...place, ...meeting });
       const command = commandFor(RUNTIMES[at], `${ROOT}/test/processes/upgrade/node.ts`);
       const node = stack.use(startChild(...command, { env: { RELEASE: release, OPTIONS } }));
       runs.push(node);

@@ -258,7 +258,8 @@ describe("the path of logs", () => {
   const headers = { authorization: "Bearer admin" };
 
   test("flotillaRoutes() serves logs only with logsPath, and attach() below apiPath", async () => {
-    const cluster = createCluster({ nodeId: "a", logger: silentLogger }), server = createServer();
+    const cluster = createCluster({ nodeId: "a", allowInMemory: true, logger: silentLogger }),
+      server = createServer();
     const attachment = attach(cluster, server, { apiTokens, apiPath: "/flotilla" });
     await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
     await cluster.start();

@@ -69,6 +69,7 @@ export class BrokerCluster implements AsyncDisposable {
       clusterName: this.#clusterName,
       secret: "known to all nodes",
       raft: false,
+      allowInMemory: true,
       logger: { debug() {}, info() {}, warn: note, error: note },
       ...options,
     });
