@@ -1,7 +1,8 @@
 /** Finds where a subscription begins in its history, and what its client has missed. */
-import { isLoss, type Opened } from "../channel/history/open.ts";
+import { type From, isLoss, type Opened } from "../channel/history/open.ts";
 import type { Step } from "../channel/history/positions.ts";
 import type { Subscriber } from "../channel/history/subscriber.ts";
+import { limitOf } from "../gateway/past.ts";
 import { FlotillaError, shown } from "../lib/errors.ts";
 import { within } from "../lib/within.ts";
 import { hide } from "./codes.ts";
@@ -38,8 +39,8 @@ export class Recovery {
     this.#gate = gate;
   }
 
-  /** `since` is when the client has asked, by `Clock.now()`. */
-  async find(place: Place, request: SubscribeRequest, since: number): Promise<Beginning> {
+  /** `since` is when the client has asked, by `Clock.now()`. `hasToken` says that a token has granted the subscription. */
+  async find(place: Place, request: SubscribeRequest, since: number, hasToken = false): Promise<Beginning> {
     const gate = this.#gate, subscriber = gate.subscriberOf(place), { renewal } = place;
     const { recover = false, flag = 0 } = request;
     if (subscriber === undefined) {
@@ -48,11 +49,11 @@ export class Recovery {
         begin: () => gate.open(place, undefined),
       };
     }
-    const { serving: { channels, clock }, outbox } = gate.link, { isServers } = place;
+    const { serving: { clock }, outbox } = gate.link, { isServers } = place;
     const from = recover ? renewal ?? fromOf(request) : { since, wasPromised: isServers };
     const opening = isServers
       ? subscriber.feed.open(from, () => gate.has(place) && outbox.open)
-      : channels.histories.open(place.audience, from).catch(hide);
+      : this.#open(subscriber, from, recover && renewal === undefined && !hasToken);
     const waitMs = Math.max(STORE_WAIT_MS, isServers ? 0 : since + SUBSCRIBE_MS_MAX - clock.now());
     const opened = await within(clock, waitMs, opening, () => undefined);
     if (opened === undefined) {
@@ -86,6 +87,15 @@ export class Recovery {
         subscriber.begin(opened, step);
       },
     };
+  }
+
+  /** These SDKs cannot carry a start. So a position that `needsRight` is only as good as the right `history`. */
+  async #open(subscriber: Subscriber, from: From, needsRight: boolean): Promise<Opened> {
+    const { serving, client } = this.#gate.link;
+    const notBefore = needsRight ? await limitOf(subscriber, client.rights) : undefined;
+    return await serving.channels.histories.open(subscriber.feed.audience, { ...from, notBefore }).catch(
+      hide,
+    );
   }
 
   /** The SDKs forget the position of a subscription that the reply to `connect` lacks. So the reply repeats it. */

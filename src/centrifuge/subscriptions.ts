@@ -79,9 +79,10 @@ export class Subscriptions {
       const place = known ?? gate.add(audience, false);
       gate.close(place);
       try {
-        const lifetime = this.#permit(place, token === "" ? undefined : await this.#check(token, channel));
+        const permit = token === "" ? undefined : await this.#check(token, channel);
+        const lifetime = this.#permit(place, permit);
         const isWatching = await this.#join(channel, request.join_leave === true);
-        const beginning = await this.#recovery.find(place, request, since);
+        const beginning = await this.#recovery.find(place, request, since, permit !== undefined);
         if (!gate.has(place)) throw removed(channel);
         send({ ...beginning.result, ...lifetime });
         this.#begin(channel, beginning, isWatching);

@@ -51,7 +51,7 @@ export interface AudiencesContext {
 
 /** Is told when a connection of this node joins or leaves an audience. */
 export interface AudienceWatcher {
-  joined(audience: string, connectionId: string, outbox: Outbox): void;
+  joined(audience: string, connectionId: string, outbox: Outbox, userId: string | null): void;
   left(audience: string, outbox: Outbox): void;
 }
 
@@ -406,7 +406,7 @@ export class Audiences {
     };
     this.#subscriptions.add(audience, subscription);
     if (earlier === undefined) {
-      for (const watcher of this.watchers) watcher.joined(audience, connectionId, outbox);
+      for (const watcher of this.watchers) watcher.joined(audience, connectionId, outbox, details.userId);
     }
     if (earlier?.userId !== details.userId) {
       this.consumers.entered?.(placeOf(audience, details.userId));

@@ -33,6 +33,7 @@ import { type ChannelPublishOptions, type ChannelsOptions, checkChannelName } fr
 import { Feeds } from "./presence/feeds.ts";
 import { Handles } from "./handles.ts";
 import { Histories, type HistoriesContext } from "./history/histories.ts";
+import { Starts, type StartsOptions } from "./history/starts.ts";
 import { Latest } from "./latest/latest.ts";
 import { stateOf } from "./member_info.ts";
 import { MemberLists } from "./member_lists.ts";
@@ -93,6 +94,7 @@ export interface ChannelsContext
   readonly logger: Logger;
   readonly options:
     & ChannelsOptions
+    & StartsOptions
     & Pick<RouterOptions, "deliveryTimeoutMs" | "messageBytesMax" | "waitingBytesMax">
     & { readonly clockSkewMaxMs: number; readonly peerTimeoutMs: number; readonly guest: boolean };
   /** Resolves once this node has joined the cluster. Calls that involve peers wait until then. */
@@ -164,7 +166,9 @@ export class Channels {
     this.#missedFrames = new MissedFrames(clock, () => this.#exposedClients());
     this.#audiences = new Audiences(context, () => this.#missedFrames.sendToAll(), account("departed"));
     this.forConsumers = this.#audiences;
-    const histories = this.histories = new Histories({ ...context, recoveries: tally.recoveries });
+    const book = new OrderBook();
+    const starts = new Starts(options, clock, book);
+    const histories = this.histories = new Histories({ ...context, recoveries: tally.recoveries, starts });
     const latest = this.latest = new Latest(context, histories);
     if (histories.rules.hasAny) this.#audiences.watchers.push(histories);
     if (histories.rules.hasLatest) this.#audiences.watchers.push(latest);
@@ -189,7 +193,6 @@ export class Channels {
       add: (args) => this.transfers.whenThawed(args.connectionId, () => this.#addHere(args)),
       remove: (args) => this.transfers.whenThawed(args.connectionId, () => this.#removeHere(args)),
     });
-    const book = new OrderBook();
     const effects = new Effects({
       book,
       directory,

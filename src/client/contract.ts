@@ -409,7 +409,7 @@ export interface ClientLog {
   stop(options?: RequestOptions): Promise<void>;
 }
 
-/** Where a subscription to a channel with `history` begins. Default: with the next message. */
+/** Where a subscription to a channel with `history` begins. Default, and without the right `history`: with the next message. */
 export interface SubscribeOptions {
   /** After the message with this offset. */
   readonly after?: string | null | undefined;
@@ -419,7 +419,7 @@ export interface SubscribeOptions {
 
 /** The options of `FlotillaClient.subscribe()`. The listeners are those of `ClientChannel.on()`. */
 export interface SubscriptionOptions {
-  /** If the channel has `history`: begins with this many earlier messages, up to 10,000 and 1 MiB. Default 0. */
+  /** If the channel has `history`: begins with this many earlier messages, up to 10,000 and 1 MiB. They need the right `history`. Default 0. */
   readonly last?: number | undefined;
   /** Called for each message. */
   readonly onMessage?: ((data: string | Bytes, info: MessageInfo) => void) | undefined;

@@ -32,6 +32,8 @@ export class Follower {
   readonly #events: FollowerEvents;
   /** Without an `offset`: with how many earlier entries to begin. */
   #last = 0;
+  /** The node's proof of where the client was admitted. With it, resuming needs no right `history`. */
+  #start = "";
   #lastToken = 0;
   /** Ignores frames until the answer to the `resume` request with this token. -1 until a request is made, or 0. */
   #awaited = 0;
@@ -63,6 +65,7 @@ export class Follower {
   seek(offset?: string, last = 0, isEarly = false): void {
     this.offset = offset;
     this.#last = last;
+    this.#start = "";
     this.#goal = undefined;
     this.isRecovered = false;
     this.#isEarly = isEarly;
@@ -110,6 +113,7 @@ export class Follower {
       if (frame.isGap) this.#events.gap?.(frame.to);
       this.isRecovered = !frame.isGap && this.offset !== undefined;
       this.#goal = frame.tail;
+      this.#start = frame.start || this.#start;
       this.#awaited = this.#last = 0;
     }
     if (this.#awaited !== 0) return;
@@ -127,6 +131,7 @@ export class Follower {
       offset: this.offset ?? "",
       count: this.#last,
       number: token,
+      data: this.#start,
     });
     this.#goal = undefined;
     this.#ask(LOG_TOPIC.resume, request, { timeoutMs: TIMER_MS_MAX }, { isOnce: true }).catch(

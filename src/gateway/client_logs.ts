@@ -1,7 +1,8 @@
 import { channelAudience } from "../channel/audiences.ts";
 import { publicationOf } from "../channel/history/page.ts";
+import type { Subscriber } from "../channel/history/subscriber.ts";
 import type { Outbox } from "../connection/outbox.ts";
-import { FlotillaError, shown } from "../lib/errors.ts";
+import { FlotillaError, hasCode, reasonOf, shown } from "../lib/errors.ts";
 import { Scheduler } from "../load/scheduler.ts";
 import { checkPageSize, offsetIn } from "../log/options.ts";
 import { SLICE_ENTRIES } from "../log/reading.ts";
@@ -10,6 +11,7 @@ import { DONE, type LogCall, type Result } from "../protocol/commands.ts";
 import type { WireEntry } from "../protocol/values.ts";
 import type { ClientRights } from "./client_rights.ts";
 import { LogReader } from "./log_reader.ts";
+import { limitOf, mayReadPast, warnOfLast } from "./past.ts";
 import type { RequestWindow } from "./request_window.ts";
 import type { Serving } from "./serving.ts";
 
@@ -60,9 +62,11 @@ export class ClientLogs {
       const audience = channelAudience(call.name);
       await rights.check(call.asSubscriber ? "subscribe" : "history", call.name);
       channels.histories.demand(audience);
+      const notBefore = call.asSubscriber ? await this.#limitOfNewest(call.name) : "";
+      if (notBefore === undefined) return { kind: "page", entries: [] };
       return await this.#page(async () =>
         (await channels.histories.page(audience, call.last, call.before, CLIENT_PAGE_BYTES_MAX))
-          .filter(({ except }) => except !== connectionId)
+          .filter(({ except, offset }) => except !== connectionId && offset > notBefore)
       );
     }
     const { name } = call;
@@ -110,17 +114,34 @@ export class ClientLogs {
     );
   }
 
-  /** Needs no right of its own: a subscriber may have all that its channel keeps. */
-  async #resume({ feed, after, last, token }: CallOf<"resume">): Promise<Result> {
+  #subscriberOf(audience: string): Subscriber | undefined {
+    const outbox = this.#client.outbox();
+    return outbox && this.#client.serving.channels.histories.subscriberOf(audience, outbox);
+  }
+
+  /** Resolves with the offset after which the client may have a channel's newest messages, or with undefined for none. */
+  async #limitOfNewest(channel: string): Promise<string | undefined> {
+    const { serving, rights } = this.#client;
+    const audience = channelAudience(channel);
+    if (serving.channels.histories.rules.isLatest(audience) || await mayReadPast(rights, channel)) return "";
+    warnOfLast(serving, channel);
+    return (await this.#subscriberOf(audience)?.findStart())?.offset;
+  }
+
+  async #resume({ feed, after, last, token, start }: CallOf<"resume">): Promise<Result> {
     if (after === undefined) checkPageSize(last, "last");
     else offsetIn(after, "after");
     await this.#admit(after === undefined ? Math.min(last, SLICE_ENTRIES) : 0);
-    const outbox = this.#client.outbox();
-    const subscriber = outbox && this.#client.serving.channels.histories.subscriberOf(feed, outbox);
+    const subscriber = this.#subscriberOf(feed);
     if (subscriber === undefined) {
       throw new FlotillaError("not-found", "cannot resume: there is no such subscription");
     }
-    subscriber.resume(after ?? "", last, token);
+    const number = ++subscriber.resumes;
+    subscriber.bring(start);
+    const notBefore = await limitOf(subscriber, this.#client.rights, after).catch(askToRepeat);
+    if (after === undefined && notBefore !== undefined) warnOfLast(this.#client.serving, feed.slice(1));
+    const from = after === undefined ? { last, notBefore } : { after, notBefore };
+    if (number === subscriber.resumes) subscriber.resume(from, token);
     return DONE;
   }
 
@@ -176,6 +197,11 @@ export class ClientLogs {
 
 function hide(thrown: unknown): never {
   throw withoutDetails(thrown);
+}
+
+/** The SDKs repeat a `resume` only after `backpressure`. A gap would be the wrong answer while `authorize` is failing. */
+function askToRepeat(thrown: unknown): never {
+  throw hasCode(thrown, "handler-failed") ? new FlotillaError("backpressure", reasonOf(thrown)) : thrown;
 }
 
 function connectionLost(): FlotillaError {

@@ -104,8 +104,10 @@ export type LogCall =
     readonly after: string | undefined;
     readonly last: number;
     readonly token: number;
+    /** That of an earlier `Position`, or empty. */
+    readonly start: string;
   }
-  /** `asSubscriber` asks for the newest page, which every subscriber may have. */
+  /** `asSubscriber` asks for the newest page. Without the right `history`, it is cut instead of refused. */
   | PageCall & { readonly kind: "history"; readonly asSubscriber: boolean }
   | PageCall & { readonly kind: "last" }
   /** A page of a history that the protocol selects itself. `asSubscriber` is for what a subscriber has missed, and for its inbox. */

@@ -128,6 +128,8 @@ export interface ChannelFrames {
 /** Without `position` and `over`, the protocol needs a `gate`. */
 export interface HistoryFrames extends Pick<FeedFrames, "entries">, Partial<Omit<FeedFrames, "entries">> {
   readonly tellsDeletions: boolean;
+  /** Whether a position may have a `start`. */
+  readonly tellsStart?: boolean;
 }
 
 /**

@@ -159,6 +159,8 @@ export interface Position {
   readonly tail: string;
   readonly token: number;
   readonly isGap: boolean;
+  /** Signed, for a later `resume`: where the client was admitted to the channel. */
+  readonly start?: string;
 }
 
 /** Says that a reader has ended, in good order if `code` is empty, or that a history's store is out of service. */

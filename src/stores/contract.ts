@@ -92,7 +92,7 @@ export interface ChannelOptions {
    * goes on with all that was published since. It is read once for each channel.
    */
   readonly initial?: readonly HistoryMessage[] | null | undefined;
-  /** If the channel has `history`: how many earlier messages to load, at first and with `loadEarlier()`. Default 50. */
+  /** If the channel has `history`: how many earlier messages to load, at first and with `loadEarlier()`. They need the right `history`. Default 50. */
   readonly last?: number | undefined;
   /** How many messages the list keeps, besides those of `loadEarlier()`. With 0, messages cause no render. Default 1,000. */
   readonly keep?: number | undefined;

@@ -99,7 +99,7 @@ describe("the id of an event", () => {
     forSeeds((random) => {
       const { id, offsets } = anyCursor(random);
       const cursor = new Cursor(fromUtf8(mutated(utf8(id), changesOf(random)).map((byte) => byte % 128)));
-      expect(/^[0-9a-z.~]*$/.test(cursor.id)).toBe(true);
+      expect(/^[\w.~-]*$/.test(cursor.id)).toBe(true);
       expect([...offsets.keys()].flatMap((key) => cursor.offsetOf(key) ?? []).every(isOffset)).toBe(true);
     });
   });

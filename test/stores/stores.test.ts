@@ -14,8 +14,7 @@ const channels = {
 const dataOf = (store) => store.get().messages.map(({ data }) => data);
 const isReady = (store) => until("the store", () => store.get().status === "ready");
 
-/** The client has no right to read histories. */
-async function start(authorize = ({ action }) => action !== "history") {
+async function start(authorize = () => true) {
   const nodes = await LogNodes.start(1, { channels }, { authorize }), [cluster] = nodes.clusters;
   const client = await nodes.client(nodes.nodes[0], {}, "ann");
   return {

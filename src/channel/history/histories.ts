@@ -35,7 +35,7 @@ import { EMPTY_RENEWAL_MS, Positions } from "./positions.ts";
 import { HistoryRules, LATEST_SETTINGS, logNameOf, type PeerStores } from "./rules.ts";
 import { Subscriber, type SubscriberContext } from "./subscriber.ts";
 
-export interface HistoriesContext extends Pick<SubscriberContext, "recoveries"> {
+export interface HistoriesContext extends Pick<SubscriberContext, "recoveries" | "starts"> {
   readonly links: Pick<Links, "nodeId" | "greeting" | "register">;
   readonly logs: Pick<Logs, "appendBytesMax"> & EditableLogs & { readonly places: PeerStores };
   /** Resolves when this node knows its peers. */
@@ -77,6 +77,7 @@ export class Histories {
     const numbering = { origin: rules.hasAny ? getUint48(random.bytes(6), 0) : 0, last: 0 };
     this.#forSubscribers = {
       recoveries: context.recoveries,
+      starts: context.starts,
       clock,
       memory,
       numbering,
@@ -193,12 +194,12 @@ export class Histories {
   }
 
   /** Must be called when a connection of this node has joined an audience. */
-  joined(audience: string, connectionId: string, outbox: Outbox): void {
+  joined(audience: string, connectionId: string, outbox: Outbox, userId: string | null): void {
     const feed = this.#use(audience);
     if (feed === undefined) return;
     const subscribers = this.#subscribers.get(outbox) ?? new OrderedNameMap();
     this.#subscribers.set(outbox, subscribers);
-    subscribers.set(audience, new Subscriber(this.#forSubscribers, feed, connectionId, outbox));
+    subscribers.set(audience, new Subscriber(this.#forSubscribers, feed, connectionId, userId, outbox));
   }
 
   /** Must be called when a connection of this node has left an audience. */
@@ -207,7 +208,7 @@ export class Histories {
     if (subscribers === undefined || subscriber === undefined) return;
     subscribers.delete(audience);
     if (subscribers.size === 0) this.#subscribers.delete(outbox);
-    subscriber.end();
+    subscriber.left();
     this.#release(subscriber.feed);
   }
 

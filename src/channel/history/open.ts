@@ -13,7 +13,7 @@ export type From =
     | { readonly since: number; readonly mayResume?: boolean; readonly wasPromised?: boolean }
     /** With so many of the newest messages. */
     | { readonly last: number }
-    /** Also reads up to `limit` entries. */
+    /** Also reads up to `limit` entries, unless it has `notBefore`. */
     | { readonly after: string; readonly limit?: number }
     /** See `Positions.atCount()`. */
     | { readonly count: number; readonly earlier: string }
@@ -21,6 +21,8 @@ export type From =
   & {
     /** Whether the reader is known to have missed something. */
     readonly hasMissed?: boolean | undefined;
+    /** The reader may have only the entries after this position. If it names an earlier one, it has a gap. */
+    readonly notBefore?: string | undefined;
   };
 
 export interface Opened extends Step {
@@ -56,15 +58,40 @@ export async function open(
   return { ...step, isGap, isMissing, isKnown, isReturning, recovered: isReturning && !isMissing };
 }
 
-async function find(positions: Positions, from: From): Promise<{ step: Step; isSure?: boolean }> {
+interface Found {
+  readonly step: Step;
+  readonly isSure?: boolean;
+}
+
+async function find(positions: Positions, from: From): Promise<Found> {
+  const { notBefore } = from;
   if ("since" in from) {
     const step = await positions.end(from.since, from.mayResume);
     return { step, isSure: !(from.wasPromised && step.isCut) };
   }
-  if ("last" in from) return { step: await positions.last(from.last) };
-  if ("after" in from) return { step: await resume(positions, from.after, from.after, from.limit) };
+  if ("last" in from) {
+    const step = await positions.last(from.last);
+    if (notBefore === undefined || step.start >= notBefore || isEmpty(step.start)) return { step };
+    return { step: await positions.after(notBefore, { limit: 0 }) };
+  }
+  if (notBefore === undefined) return await findAgain(positions, from, "after" in from ? from.limit : 0);
+  // Only the next entry shows where a position is: a made-up one can sort late and still stand for an early place.
+  const { step, isSure = true } = await findAgain(positions, from, 1);
+  const [next] = step.entries;
+  const isAllowed = next === undefined ? step.start === step.tail : next.offset > notBefore;
+  if (isAllowed) return { step: { ...step, end: step.start, entries: [] }, isSure };
+  return { step: await resume(positions, notBefore, notBefore), isSure: false };
+}
+
+/** Finds the place of a returning reader, and up to `limit` entries. */
+async function findAgain(
+  positions: Positions,
+  from: { readonly after: string } | { readonly count: number; readonly earlier: string },
+  limit: number | undefined,
+): Promise<Found> {
+  if ("after" in from) return { step: await resume(positions, from.after, from.after, limit) };
   const { offset, isSure } = await positions.atCount(from.count, from.earlier);
-  return { step: await resume(positions, from.earlier, offset), isSure };
+  return { step: await resume(positions, from.earlier, offset, limit), isSure };
 }
 
 /** `position` is what the reader has kept, and says which losses it has heard of. */

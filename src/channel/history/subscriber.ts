@@ -6,10 +6,12 @@ import { OUTAGE_MS } from "../../lib/limits.ts";
 import { withoutDetails } from "../../log/refusals.ts";
 import { type Frame, sizeOf } from "../../protocol/contract.ts";
 import type { Position } from "../../protocol/values.ts";
+import { isChannel } from "../audiences.ts";
 import type { Feed, Follower, Group } from "./feed.ts";
 import type { From, Heard, Opened } from "./open.ts";
 import type { Numbering, Page } from "./page.ts";
 import type { Step } from "./positions.ts";
+import type { Start, Starts } from "./starts.ts";
 
 /** A subscriber gets nothing more while so many bytes wait for its client, or so many of its messages. */
 const QUEUED_BYTES_MAX = 262_144;
@@ -21,6 +23,7 @@ export interface SubscriberContext {
   readonly clock: Clock;
   readonly memory: Pick<ClientMemory, "makeRoom">;
   readonly numbering: Numbering;
+  readonly starts: Starts;
   readonly recoveries: { recovered: number; gap: number };
 }
 
@@ -34,8 +37,16 @@ export class Subscriber implements Follower {
   readonly feed: Feed;
   /** Resolves when the subscriber has a position, or when the first attempt to find one has failed. */
   started: Promise<void> | undefined;
+  /** Where the client was admitted, on this connection or an earlier one. Undefined until the store has said. */
+  start: Start | undefined = undefined;
+  /** How often the client has asked to resume. Only its latest request counts. */
+  resumes = 0;
   readonly #context: SubscriberContext;
   readonly #connectionId: string;
+  readonly #userId: string | null;
+  /** When the connection has joined, by `Clock.now()`. */
+  readonly #since: number;
+  #hasLeft = false;
   readonly #outbox: Outbox;
   /** Changes whenever a pending search for a position is outdated. */
   #search = 0;
@@ -45,21 +56,58 @@ export class Subscriber implements Follower {
   /** The position at which the subscriber waits for room. */
   #behindAt: string | undefined;
 
-  constructor(context: SubscriberContext, feed: Feed, connectionId: string, outbox: Outbox) {
+  constructor(
+    context: SubscriberContext,
+    feed: Feed,
+    connectionId: string,
+    userId: string | null,
+    outbox: Outbox,
+  ) {
     this.#context = context;
     this.feed = feed;
     this.#connectionId = connectionId;
+    this.#userId = userId;
     this.#outbox = outbox;
+    this.#since = context.clock.now();
     if (outbox.protocol.gate !== undefined) return;
     // An SDK that has this very position takes it for a recovery.
-    const from = { since: context.clock.now(), mayResume: outbox.protocol.histories !== undefined };
+    const from = { since: this.#since, mayResume: outbox.protocol.histories !== undefined };
     this.started = new Promise<void>((resolve) => void this.#seek(from, 0, resolve))
       .then(() => this.started = undefined);
   }
 
-  /** Goes on after `offset`, or else with the last `count` entries. */
-  resume(offset: string, count: number, token: number): void {
-    void this.#seek(offset === "" ? { last: count } : { after: offset }, token);
+  /** `token` is repeated in the position that the client is told. */
+  resume(from: From, token: number): void {
+    if (!this.#hasLeft) void this.#seek(from, token);
+  }
+
+  /** Waits for the store if `start` is not known yet. Resolves with undefined if the connection leaves first. */
+  async findStart(): Promise<Start | undefined> {
+    if (this.start !== undefined) return this.start;
+    const opened = await this.feed.open({ since: this.#since }, () => !this.#hasLeft && !this.start);
+    if (opened !== undefined) this.startAt(opened.start);
+    return this.start;
+  }
+
+  /** Notes the end that the history had when the connection joined. */
+  startAt(offset: string): void {
+    const { clock } = this.#context;
+    this.start ??= { offset, time: clock.wallTime() - (clock.now() - this.#since) };
+  }
+
+  /** Takes the start that the client has brought from an earlier connection, if it is valid. */
+  bring(signedStart: string): void {
+    const subject = { connectionId: this.#connectionId, userId: this.#userId };
+    const brought = this.#context.starts.verify(signedStart, this.feed.audience, subject);
+    if (brought === undefined) return;
+    if (this.start === undefined || brought.offset < this.start.offset) this.start = brought;
+  }
+
+  /** Returns the text for `bring()`, or "" if there is no start. An inbox needs none. */
+  signedStart(): string {
+    const { start, feed: { audience } } = this;
+    if (start === undefined || !isChannel(audience)) return "";
+    return this.#context.starts.sign(start, audience, this.#userId);
   }
 
   /** Goes on where the history was `opened`, or after a `later` step that the client has got already. */
@@ -67,6 +115,12 @@ export class Subscriber implements Follower {
     if (opened.isReturning) this.#context.recoveries[opened.recovered ? "recovered" : "gap"]++;
     this.#behindAt = undefined;
     this.feed.begin(this, later);
+  }
+
+  /** Must be called when the connection has left the audience. */
+  left(): void {
+    this.#hasLeft = true;
+    this.end();
   }
 
   end(): void {
@@ -118,9 +172,11 @@ export class Subscriber implements Follower {
     if (!isWanted()) return;
     const opened = await (this.#opening = this.feed.open(from, isWanted, failed)), { sink } = this.#outbox;
     this.#opening = undefined;
+    if (opened !== undefined && "since" in from) this.startAt(opened.start);
     const begin = (): void => {
       if (opened === undefined || !isWanted()) return;
-      this.#tell({ from: "", to: opened.start, tail: opened.tail, token, isGap: opened.isMissing });
+      const start = this.#outbox.protocol.histories?.tellsStart === true ? this.signedStart() : "";
+      this.#tell({ from: "", to: opened.start, tail: opened.tail, token, isGap: opened.isMissing, start });
       if (opened.entries.length > 0) this.feed.beginWith(this, opened);
       else this.begin(opened);
     };

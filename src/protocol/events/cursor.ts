@@ -1,14 +1,15 @@
 /**
  * The id of an event has the client's position in each of its histories: `KEY.ERA.COUNT` in base 36, joined by `~`.
  * The key is a hash of the channel or the user, so an id has no names, and gives another user no position in an inbox.
+ * A client without the right `history` also has its signed start there: `KEY.ERA.COUNT.START`.
  */
 import { countOf, eraOf, isOffset, offsetOf } from "../../lib/offset.ts";
 
-/** How many histories an `EventSource` may follow. Each adds about 25 bytes to the id of each event. */
+/** How many histories an `EventSource` may follow. Each adds about 25 bytes, or 65 with a start, to the id of each event. */
 export const EVENT_HISTORIES_MAX = 64;
 /** Ends the id after a final close, so that the node can refuse the browser's next request. */
 export const FINAL_MARK = "!";
-const POSITION = /^([0-9a-z]{1,14})\.([0-9a-z]{1,11})\.([0-9a-z]{1,11})$/;
+const POSITION = /^([0-9a-z]{1,14})\.([0-9a-z]{1,11})\.([0-9a-z]{1,11})(?:\.([\w.-]{1,52}))?$/;
 
 export function keyOf(audience: string): string {
   let high = 0x811c9dc5, low = 0x2545f491;
@@ -30,7 +31,8 @@ export class Cursor {
   readonly isBroken: boolean;
   /** By key. Keeps those of histories that the connection has not entered yet, in case it is lost before. */
   readonly #positions = new Map<string, string>();
-  readonly #entered = new Set<string>();
+  /** By key: the text that follows each position, which is empty or a dot and a start. */
+  readonly #entered = new Map<string, string>();
 
   /** Never throws. */
   constructor(id: string) {
@@ -51,9 +53,19 @@ export class Cursor {
     return offsetIn(this.#positions.get(key) ?? "");
   }
 
+  /** Returns the start that the client has brought, or "". */
+  startOf(key: string): string {
+    return POSITION.exec(this.#positions.get(key) ?? "")?.[4] ?? "";
+  }
+
+  /** Adds a signed start to the later positions in an entered history. */
+  carry(key: string, start: string): void {
+    if (start !== "" && this.#entered.has(key)) this.#entered.set(key, `.${start}`);
+  }
+
   /** Makes room for a history. Returns false if the connection has too many. */
   enter(key: string): boolean {
-    return this.#entered.add(key).size <= EVENT_HISTORIES_MAX;
+    return this.#entered.set(key, "").size <= EVENT_HISTORIES_MAX;
   }
 
   leave(key: string): void {
@@ -63,7 +75,10 @@ export class Cursor {
 
   /** `position` comes from `positionOf()`. */
   move(key: string, position: string): void {
-    if (!this.#entered.has(key) || this.#positions.set(key, position).size <= EVENT_HISTORIES_MAX) return;
+    const suffix = this.#entered.get(key);
+    if (suffix === undefined) return;
+    this.#positions.set(key, position + suffix);
+    if (this.#positions.size <= EVENT_HISTORIES_MAX) return;
     this.#positions.delete([...this.#positions.keys()].find((each) => !this.#entered.has(each)) ?? key);
   }
 }

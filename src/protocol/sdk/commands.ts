@@ -101,7 +101,14 @@ function logCallOf(topic: number, { name, offset, number, count, data }: LogRequ
       return { kind: "publish", channel: name, data: data as Frame, once };
     }
     case LOG_TOPIC.resume:
-      return { kind: "resume", feed: name, after: at, last: count, token: number };
+      return {
+        kind: "resume",
+        feed: name,
+        after: at,
+        last: count,
+        token: number,
+        start: typeof data === "string" ? data : "",
+      };
     case LOG_TOPIC.history: {
       const asSubscriber = number === AS_SUBSCRIBER && at === undefined;
       return { kind: "history", name, last: count, before: at, asSubscriber };

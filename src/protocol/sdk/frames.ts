@@ -100,7 +100,7 @@ import {
   type ReplyFrame,
 } from "../relayed.ts";
 import type { Member, PresenceEvent, StreamHead } from "../values.ts";
-import { decodeFeedFrame, DELETED, type FeedFrame, HISTORY } from "./logs.ts";
+import { decodeFeedFrame, DELETED, type FeedFrame, HISTORY, START } from "./logs.ts";
 
 /** The name of the subprotocol. */
 export const SUBPROTOCOL = "flotilla.v1";
@@ -159,7 +159,7 @@ export const KIND = {
  * The additions to this protocol that this release knows. An unknown kind of message ends the connection, so each new
  * kind needs a name here, and may be sent only if the other side has named it. Never rename or remove one.
  */
-export const CAPABILITIES: readonly string[] = [MOVE, HISTORY, DELETED, RENEW, STATE, LATEST];
+export const CAPABILITIES: readonly string[] = [MOVE, HISTORY, DELETED, RENEW, STATE, LATEST, START];
 const CAPABILITIES_BYTES_MAX = 1_024;
 
 /** The topics of requests. A request with another topic is answered with the error `unsupported`. */
@@ -334,7 +334,7 @@ export function encodeHello(
   hasHistory = false,
   userId?: string | null,
 ): Bytes {
-  const capabilities = CAPABILITIES.filter((name) => hasHistory || (name !== HISTORY && name !== DELETED));
+  const capabilities = CAPABILITIES.filter((name) => hasHistory || ![HISTORY, DELETED, START].includes(name));
   return withText(
     headed(KIND.hello),
     JSON.stringify({ connectionId, userId, nodeId, messageBytesMax, capabilities }),

@@ -3,7 +3,7 @@
  * its length in front. A _feed_ is `c` and a channel, `u` and a userId, or `r` and the number of a log's reader.
  *
  *   entries   48 | feed | from | to | entries          what lies between the offsets `from` and `to`
- *   position  49 | feed | from | to | tail | token | 1 if something is missing
+ *   position  49 | feed | from | to | tail | token | 1 if something is missing | start, if any
  *                                                      the feed goes on after `to`. Without `from`, it begins there.
  *                                                      `token` is that of the `resume` request, or 0
  *   over      50 | feed | code | message | offset      a reader has ended; in good order if the code is empty.
@@ -25,16 +25,18 @@ import type { Over, Position, WireEntry } from "../values.ts";
 export const HISTORY = "history";
 /** The capability of an SDK for notices of deletions in `entries`. */
 export const DELETED = "deleted";
+/** The capability of an SDK for the `start` of a position. */
+export const START = "start";
 /** The reply to a subscribe request in a channel with history. */
 export const HAS_HISTORY = "history";
-/** The `number` of a `history` request for the newest page, which every subscriber may have, as with `last`. */
+/** The `number` of a `history` request for as much of the newest page as a subscriber may have, as with `last`. */
 export const AS_SUBSCRIBER = 1;
 
 export const LOG_KIND = { entries: 48, position: 49, over: 50 } as const;
 
 /** The payload of each request is a `LogRequest`. */
 export const LOG_TOPIC = {
-  /** Makes the feed `name` go on after `offset`, or else with its last `count` entries. `number` is the token. */
+  /** Makes the feed `name` go on after `offset`, or else with its last `count` entries. `number` is the token, and `data` a start. */
   resume: 16,
   /** Asks for the last `count` publications before `offset` in the channel `name`. The reply has encoded entries. */
   history: 17,
@@ -141,10 +143,11 @@ export function encodeEntries(
   return writer.take(allocate);
 }
 
-export function encodePosition({ feed, from, to, tail, token, isGap }: Position): Bytes {
+export function encodePosition({ feed, from, to, tail, token, isGap, start }: Position): Bytes {
   const writer = writerWith(LOG_KIND.position, feed, from, to, tail);
   writer.varint(token);
   writer.byte(isGap ? 1 : 0);
+  if (start) writer.text(start);
   return writer.take();
 }
 
@@ -170,6 +173,7 @@ export function decodeFeedFrame(frame: Bytes): FeedFrame | undefined {
       tail: text(),
       token: reader.varint(),
       isGap: reader.byte() === 1,
+      start: reader.done ? "" : text(),
     };
   }
   const entries: ReceivedEntry[] = [];

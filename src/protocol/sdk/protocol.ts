@@ -44,7 +44,7 @@ import {
   TOPIC,
   withoutData,
 } from "./frames.ts";
-import { DELETED, encodeEntries, encodeOver, encodePosition, HAS_HISTORY, HISTORY } from "./logs.ts";
+import { DELETED, encodeEntries, encodeOver, encodePosition, HAS_HISTORY, HISTORY, START } from "./logs.ts";
 
 const NO_SENDER = new Uint8Array(SENDER_BYTES);
 /** No release has this topic, so each SDK answers with an error. The reply matches no call. */
@@ -117,7 +117,7 @@ export function sdkProtocol(capabilities: readonly string[]): ClientProtocol {
     ...SDK,
     session: has(RENEW) ? { ...SESSION, renewed: encodeRenewed } : SESSION,
     channels: { ...CHANNELS, tellsUpdates: has(STATE) },
-    histories: has(HISTORY) ? { ...FEEDS, tellsDeletions: has(DELETED) } : undefined,
+    histories: has(HISTORY) ? { ...FEEDS, tellsDeletions: has(DELETED), tellsStart: has(START) } : undefined,
     moves: has(MOVE) ? MOVES : undefined,
     receipt: has(LATEST) ? encodeReceipt() : undefined,
   };

@@ -1,9 +1,12 @@
 /** Places one `EventSource` in each of its histories, where its id says, and tells it of subscriptions and gaps. */
 import { isChannel } from "../../channel/audiences.ts";
+import type { Opened } from "../../channel/history/open.ts";
 import type { Subscriber } from "../../channel/history/subscriber.ts";
 import type { Outbox } from "../../connection/outbox.ts";
 import type { Client } from "../../gateway/client.ts";
+import { limitOf, mayReadPast } from "../../gateway/past.ts";
 import type { Serving } from "../../gateway/serving.ts";
+import { reasonOf } from "../../lib/errors.ts";
 import { CLOSE } from "../../net/close_codes.ts";
 import type { SubscriptionGate } from "../../protocol/contract.ts";
 import { type Cursor, EVENT_HISTORIES_MAX, keyOf } from "../../protocol/events/cursor.ts";
@@ -62,18 +65,53 @@ export class EventsGate implements SubscriptionGate {
 
   /** Resolves with whether the client goes on where it was, or with undefined if it has left meanwhile. */
   async #place(audience: string, subscriber: Subscriber, since: number): Promise<boolean | undefined> {
-    const key = keyOf(audience), known = this.#cursor.offsetOf(key), { feed } = subscriber;
+    const key = keyOf(audience), known = this.#cursor.offsetOf(key);
     if (!this.#cursor.enter(key)) {
       const reason = `an EventSource may follow at most ${EVENT_HISTORIES_MAX} histories`;
       return void this.#outbox?.close(CLOSE.unauthorized, reason);
     }
     const isWanted = (): boolean => this.#subscriberOf(audience) === subscriber;
-    const from = known === undefined ? { since, hasMissed: this.#cursor.isBroken } : { after: known };
-    const opened = await feed.open(from, isWanted);
+    const opening = known === undefined
+      ? this.#openAtEnd(subscriber, since, isWanted)
+      : this.#openAfter(subscriber, known, isWanted);
+    const opened = await opening.catch((thrown) => {
+      if (isWanted()) this.#outbox?.close(CLOSE.internal, reasonOf(thrown));
+    });
     if (opened === undefined || !isWanted()) return undefined;
     this.skipped(audience, opened.start, opened.isReturning && !opened.recovered);
     subscriber.begin(opened);
     return opened.recovered;
+  }
+
+  /** Only a client without the right carries its start, because that makes each event longer. */
+  async #openAtEnd(
+    subscriber: Subscriber,
+    since: number,
+    isWanted: () => boolean,
+  ): Promise<Opened | undefined> {
+    const { feed } = subscriber;
+    const { rights } = this.client as Client;
+    const [opened, hasRight] = await Promise.all([
+      feed.open({ since, hasMissed: this.#cursor.isBroken }, isWanted),
+      !isChannel(feed.audience) || mayReadPast(rights, feed.audience.slice(1)).catch(() => false),
+    ]);
+    if (opened === undefined || hasRight) return opened;
+    subscriber.startAt(opened.start);
+    this.#cursor.carry(keyOf(feed.audience), subscriber.signedStart());
+    return opened;
+  }
+
+  /** Rejects if `authorize` fails. */
+  async #openAfter(
+    subscriber: Subscriber,
+    after: string,
+    isWanted: () => boolean,
+  ): Promise<Opened | undefined> {
+    const key = keyOf(subscriber.feed.audience);
+    subscriber.bring(this.#cursor.startOf(key));
+    const notBefore = await limitOf(subscriber, (this.client as Client).rights, after);
+    if (notBefore !== undefined) this.#cursor.carry(key, subscriber.signedStart());
+    return await subscriber.feed.open({ after, notBefore }, isWanted);
   }
 
   /** Resolves with true when the client will get the publications of all nodes. */
