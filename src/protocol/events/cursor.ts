@@ -3,7 +3,7 @@
  * The key is a hash of the channel or the user, so an id has no names, and gives another user no position in an inbox.
  * A client without the right `history` also has its signed start there: `KEY.ERA.COUNT.START`.
  */
-import { countOf, eraOf, isOffset, offsetOf } from "../../lib/offset.ts";
+import { countOf, DIGITS, eraOf, isOffset, offsetOf } from "../../lib/offset.ts";
 
 /** How many histories an `EventSource` may follow. Each adds about 25 bytes, or 65 with a start, to the id of each event. */
 export const EVENT_HISTORIES_MAX = 64;
@@ -85,7 +85,7 @@ export class Cursor {
 
 function offsetIn(position: string): string | undefined {
   const [, , era, count] = POSITION.exec(position) ?? [];
-  return era === undefined || count === undefined
-    ? undefined
-    : offsetOf(parseInt(era, 36), parseInt(count, 36));
+  // `offsetOf()` throws for a count with more digits.
+  if (era === undefined || count === undefined || parseInt(count, 36) >= 10 ** DIGITS) return undefined;
+  return offsetOf(parseInt(era, 36), parseInt(count, 36));
 }
