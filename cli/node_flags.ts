@@ -30,6 +30,7 @@ export interface NodeSettings {
   readonly secret?: readonly string[];
   readonly redis?: string;
   readonly redisReplicas?: number;
+  readonly adoptStore?: boolean;
   readonly rabbitmq?: string;
   readonly dataDir?: string;
   readonly allowInMemory?: boolean;
@@ -209,6 +210,7 @@ const FLAGS: readonly { readonly [Name in keyof Required<NodeSettings>]: Flag<Na
       kind: { ...count, must: "a whole number from 0 to 100", read: whole(0, 100) },
       help: "replicas of Redis that must have each write (default: 0)",
     },
+    { name: "adoptStore", kind: onOff, help: "once, for a lost secret: take the stopped cluster's data in Redis" },
     {
       name: "rabbitmq",
       kind: url,

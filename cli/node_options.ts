@@ -45,6 +45,7 @@ export const OPTION_PATHS: {
   secret: "cluster.secret",
   redis: "cluster.redisConnectionString",
   redisReplicas: "cluster.redisReplicas",
+  adoptStore: "cluster.adoptStore",
   rabbitmq: "cluster.rabbitMQConnectionString",
   dataDir: "cluster.dataDir",
   allowInMemory: "cluster.allowInMemory",

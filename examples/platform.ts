@@ -43,7 +43,11 @@ export async function createNodes(
   const probes = [createServer(), createServer(), createServer()],
     ports = await Promise.all(probes.map(listen));
   const secret = (): string => randomBytes(32).toString("hex");
-  const secrets = { SECRET: secret(), JWT_SECRET: secret(), COOKIE_SECRET: secret() };
+  const secrets = {
+    SECRET: process.env["SECRET"] ?? secret(),
+    JWT_SECRET: secret(),
+    COOKIE_SECRET: secret(),
+  };
   const givenFolder = process.env["DATA_DIR"];
   const DATA_DIR = givenFolder ?? mkdtempSync(join(tmpdir(), "flotilla-example-"));
   const children = new Map<number, ChildProcess>(), ready = new Set<number>();

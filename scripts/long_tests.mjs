@@ -91,7 +91,7 @@ export const LONG_TESTS = {
   "test/consumer/failures.test.ts": ["every node names", "a gap is skipped", "skipAfterMs skips nothing"],
   "test/consumer/model.test.ts": ["on the embedded store"],
   "test/consumer/redis.test.ts": [],
-  "test/consumer/strangers.test.ts": ["a younger cluster takes nothing"],
+  "test/log/redis/owner.test.ts": ["a stranger neither reads nor writes"],
   "test/backend/calls.test.ts": ["the backend signs in", "the backend decides", "each call fails"],
   "test/backend/python.mixed.test.ts": [],
 

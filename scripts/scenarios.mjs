@@ -412,6 +412,7 @@ export const scenarios = {
       "test/processes/upgrade/histories.verify.ts",
       "test/protocol/releases.verify.ts",
       "test/consumer/releases.verify.ts",
+      "test/log/redis/owner_releases.verify.ts",
       "test/http_clients/releases.verify.ts",
     ],
     short: {

@@ -23,7 +23,6 @@ export function nodeConsumers(
     listeners: audiences.consumers,
     memoryShare: () => logs.archive.fullness.maxmemory ?? 0,
     hasOlderPeers: () => logs.olderPeers.length > 0,
-    isYounger: () => logs.isYounger,
     demandStore: (action) => logs.demandStore(action),
     demandUpkeep: (action) => logs.demandUpkeep(action),
   });

@@ -122,6 +122,11 @@ export interface ClusterOptions extends DeprecatedClusterOptions {
    */
   readonly redisReplicas?: number | undefined;
   /**
+   * Takes over the data that a cluster with the same `clusterName` and another secret has in Redis, once its nodes have
+   * stopped. For a lost secret; remove the option afterwards. Default false: such a node uses no data, and is not ready.
+   */
+  readonly adoptStore?: boolean | undefined;
+  /**
    * The URL of RabbitMQ for `rabbitmq` and `hybrid`: `amqp://` or
    * `amqps://user:password@host:port/virtualHost`, or the `ws://` or `wss://` URL of a relay to RabbitMQ
    * (with `?vhost=` for a virtual host). Default none.
@@ -379,6 +384,7 @@ const DEFAULTS: Omit<ResolvedOptions, "nodeId"> = {
   rabbitMQConnectionString: undefined,
   redisTls: undefined,
   redisReplicas: 0,
+  adoptStore: false,
   rabbitMQTls: undefined,
   channelName: "/cluster",
   nodes: [],
@@ -455,6 +461,7 @@ const RULES: OptionRules<CurrentOptions> = {
   rabbitMQConnectionString: [text, "a URL"],
   redisTls: BROKER_TLS_RULE,
   redisReplicas: [whole(0, 100), "a whole number from 0 to 100"],
+  adoptStore: [oneOf(true, false), "true or false"],
   rabbitMQTls: BROKER_TLS_RULE,
   channelName: [(value) => typeof value === "string" && /^\/[\w\-./~]*$/.test(value), "a URL path"],
   nodes: [
@@ -568,10 +575,11 @@ export function resolveOptions(written: ClusterOptions): ResolvedOptions {
     if (history !== undefined) retentionOf(history, "history");
   }
   checkRedisOptions(resolved);
-  if (resolved.redisReplicas > 0 && (resolved.logs.store ?? "embedded") === "embedded") {
+  for (const option of ["redisReplicas", "adoptStore"] as const) {
+    if (!resolved[option] || (resolved.logs.store ?? "embedded") !== "embedded") continue;
     throw new FlotillaError(
       "invalid-option",
-      "redisReplicas has no effect, because no data are kept in Redis: set engine or logs.store, or leave it out",
+      `${option} has no effect, because no data are kept in Redis: set engine or logs.store, or leave it out`,
     );
   }
   // Trimming would cut this node off from the running ones, or from its files.

@@ -63,8 +63,6 @@ export class Consumers {
   #reviewed = new Notes();
   #state: "new" | "running" | "stopped" = "new";
   #leftAt = Infinity;
-  /** When this node has last had to leave the consumers to an older cluster. */
-  #yieldedAt = -Infinity;
 
   constructor(context: ConsumersContext) {
     this.#context = context;
@@ -73,7 +71,7 @@ export class Consumers {
     this.#roster = new Roster(context, {
       card: () => this.#card,
       leases: () =>
-        this.#hasLeft || context.isYounger() ? [] : [
+        this.#hasLeft ? [] : [
           STEWARD,
           ...this.runs.leases,
           ...this.#current.filter(({ wantsLease }) => wantsLease).map(({ name }) => name),
@@ -196,14 +194,7 @@ export class Consumers {
   get warnings(): Warning[] {
     const { known } = this,
       older = known.length > 0 && this.#context.hasOlderPeers() ? asWarning(OLDER_PEERS) : undefined;
-    // The minute that a deploy with a new secret waits is no fault of the consumer.
-    const ownMs = this.#context.clock.now() - this.#yieldedAt;
-    const troubles = known.map(({ backlog, ...info }) =>
-      warningOf(
-        { ...info, backlog: { ...backlog, ageMs: Math.min(backlog.ageMs, ownMs) } },
-        this.#roster.notes,
-      )
-    );
+    const troubles = known.map((info) => warningOf(info, this.#roster.notes));
     return [older, ...troubles, ...Array.from(this.#own.values(), ({ warning }) => warning)]
       .filter((warning) => warning !== undefined);
   }
@@ -276,8 +267,7 @@ export class Consumers {
   #review(): void {
     const roster = this.#roster, { notes } = roster;
     if (this.#state !== "running") return;
-    if (this.#context.isYounger()) this.#yieldedAt = this.#context.clock.now();
-    else void reinstateLost(this.#context, this.#reviewed, notes);
+    void reinstateLost(this.#context, this.#reviewed, notes);
     this.#reviewed = notes;
     if (notes.claimsVersion !== this.#claimsVersion) this.#renewClaims(false);
     this.#claims.resume();

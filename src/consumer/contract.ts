@@ -125,7 +125,7 @@ export interface Consumer {
   readonly name: string;
   /**
    * Resolves when the store has the consumer, so that it records all later events. Waits for as long as the store is out
-   * of service, or the cluster has nodes of an older release, or an older cluster in the same Redis lacks such a consumer.
+   * of service, or the cluster has nodes of an older release.
    * Rejects with `not-running` if the consumer stops first.
    */
   readonly ready: Promise<void>;

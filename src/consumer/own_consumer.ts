@@ -16,8 +16,6 @@ export interface OwnContext extends Context {
   joined(): Promise<unknown>;
   /** Throws `unsupported` while a connected node is of a release that records no events. */
   demandUpkeep(action: string): void;
-  /** Whether an older cluster with another secret uses the same store. The consumers are then that cluster's. */
-  isYounger(): boolean;
 }
 
 export class OwnConsumer {
@@ -55,13 +53,8 @@ export class OwnConsumer {
     return this.#ready.promise;
   }
 
-  /** Whether this node can run the consumer. */
-  get isCurrent(): boolean {
-    return this.#isRegistered && !this.#context.isYounger();
-  }
-
   /** Whether the store has this node's terms. During a deploy, it may have those of another release. */
-  get #isRegistered(): boolean {
+  get isCurrent(): boolean {
     return this.#roster.notes.consumers.get(this.name)?.terms === this.terms;
   }
 
@@ -86,7 +79,7 @@ export class OwnConsumer {
     const registration = notes.consumers.get(this.name);
     const isRun = [...notes.cards.values()].some(({ runs }) => runs.some(([name]) => name === this.name));
     this.#seenId = registration?.id ?? this.#seenId;
-    this.#orphanedAt = this.#isRegistered || isRun ? Infinity : Math.min(this.#orphanedAt, now);
+    this.#orphanedAt = this.isCurrent || isRun ? Infinity : Math.min(this.#orphanedAt, now);
     this.runner.review();
     if (registration === undefined || now > Math.max(this.#orphanedAt, steadySince) + timeoutMs) {
       void this.register();
@@ -96,17 +89,15 @@ export class OwnConsumer {
   /** The first write is made at once, so that the store has it before this node's next publication. */
   async register(): Promise<void> {
     if (this.#isRegistering || this.#isStopping) return;
-    const { clock, logger, isYounger } = this.#context;
-    let since = clock.now();
+    const { clock, logger } = this.#context;
+    const since = clock.now();
     this.#isRegistering = true;
     while (!this.#isStopping) {
       try {
-        // An application may wait for `ready` before it serves, and a deploy with a new secret for that.
-        if (!(isYounger() && this.#isRegistered)) await this.#register();
+        await this.#register();
         this.#ready.resolve();
         break;
       } catch (thrown) {
-        if (isYounger()) [since, this.warning] = [clock.now(), undefined];
         const why = hasCode(thrown, "unsupported")
           ? "all nodes must run this release"
           : "its store does not answer";

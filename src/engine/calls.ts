@@ -1,7 +1,6 @@
 /** The reads and writes of the application, with their deadlines and signals. */
 import type { Clock } from "../lib/clock.ts";
 import type { FlotillaError } from "../lib/errors.ts";
-import type { RedisLogStore } from "../log/redis/store.ts";
 import type { WaitOptions } from "../raft/contract.ts";
 import { READS_MAX } from "../raft/map/reads.ts";
 import { Waits } from "../raft/map/waits.ts";
@@ -15,7 +14,6 @@ export interface CallsContext {
   readonly clock: Clock;
   readonly remote: RemoteState;
   readonly mirror: Mirror;
-  readonly tenants: RedisLogStore["tenants"];
   timeoutMs(): number;
   /** Why calls must wait; undefined if they need not. */
   obstacle(): string | undefined;
@@ -42,14 +40,10 @@ export class Calls {
 
   /** Resolves when this node's copy has the change. */
   async run(command: Command, options: WaitOptions = {}): Promise<Result> {
-    const { remote, mirror, tenants } = this.#context;
+    const { remote, mirror } = this.#context;
     // Refuses the same arguments as Raft does.
     encodeEnvelope({ session: 0, sequence: 0, doneBelow: 0, command });
     return await this.write(options, async (): Promise<Result> => {
-      const takesLease = command.kind === "acquire-lease" || command.kind === "renew-lease";
-      if (takesLease && (tenants.isYounger ?? await tenants.attend())) {
-        return { kind: "held", holder: "", token: 0 };
-      }
       const result = await remote.execute(command);
       if (result.kind !== "done" || !("key" in command)) return result;
       mirror.apply({ value: null, ...command, revision: result.revision });

@@ -7,7 +7,6 @@ import type { Logger } from "../lib/logger.ts";
 import { asWarning, type Warning } from "../lib/warning.ts";
 import type { Links } from "../link/contract.ts";
 import type { RedisLogStore } from "../log/redis/store.ts";
-import { YOUNGER } from "../log/redis/tenants.ts";
 import type { StateArchive } from "../raft/annex.ts";
 import {
   NO_KNOWLEDGE,
@@ -106,7 +105,6 @@ export class EngineNode implements RaftPart {
         clock,
         remote,
         mirror,
-        tenants: store.tenants,
         timeoutMs,
         obstacle: () => (this.#want(), obstacle()),
       });
@@ -159,7 +157,7 @@ export class EngineNode implements RaftPart {
       commitIndex: null,
       status: leaderId === null ? "off" : "on",
       reason: leaderId !== null ? null : this.#outage ?? this.#misplacement ??
-        (this.#context.store.tenants.isYounger ? YOUNGER : "no node has the leader's lease in Redis"),
+        "no node has the leader's lease in Redis",
       storageFault: null,
       members: [],
     };
@@ -246,9 +244,8 @@ export class EngineNode implements RaftPart {
   }
 
   get #wish(): Bid["wish"] {
-    const { links, guest, store } = this.#context;
+    const { links, guest } = this.#context;
     if (!this.placement.check() || guest || this.#phase === "left") return "resign";
-    if (store.tenants.isYounger !== false) return "resign";
     if (this.#phase !== "running") return this.isLeader ? "keep" : "resign";
     const isDraining = (nodeId: string): boolean => this.knowledge.describe(nodeId).draining;
     return !isDraining(links.nodeId) || this.#hosts.every(isDraining) ? "claim" : "keep";

@@ -240,7 +240,7 @@ export interface ReplicatedMap {
    * `afterRevision`.
    */
   watch(options?: WatchOptions): AsyncIterableIterator<StateChange>;
-  /** Acquires the lease `name`. Resolves to undefined while another holder has it, or an older cluster uses the same Redis. */
+  /** Acquires the lease `name`. Resolves to undefined while another holder has it. */
   acquireLease(name: string, options: LeaseOptions): Promise<Lease | undefined>;
   /** The revision of the last change that this node has applied. */
   readonly revision: number;

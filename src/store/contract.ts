@@ -9,7 +9,7 @@ export interface Store {
   readonly state: RaftPart | undefined;
   /** Set if `state` is in Redis, which answers even while no other node runs. */
   readonly engine: { hasLeader(): Promise<boolean> } | undefined;
-  /** False while this node catches up, and while the other nodes keep the shared state elsewhere. */
+  /** False while this node catches up, while the other nodes keep the shared state elsewhere, and in another cluster's Redis. */
   isReady(): boolean;
   warnings(): (Warning | undefined)[];
   /** Why Redis cannot be used, if it has the logs. */

@@ -63,11 +63,6 @@ export class NodeLogs extends Logs {
     return this.#context.redis?.roundTripMs;
   }
 
-  /** Whether the store in use is a Redis whose consumers belong to an older cluster. */
-  get isYounger(): boolean {
-    return this.#context.redis?.tenants.isYounger === true && this.#context.front.inner.usesRedis;
-  }
-
   /** `ofMove` is `Selector.warning`. */
   warnings(ofMove: Warning | undefined): (Warning | undefined)[] {
     const { links, witness, embedded, redis, front } = this.#context;

@@ -92,7 +92,7 @@ export function openStore(parts: StoreParts, node: { hasJoined(): boolean; isRun
     logs,
     state,
     engine,
-    isReady: () => state?.isCatchingUp !== true && placement?.check() !== false,
+    isReady: () => state?.isCatchingUp !== true && placement?.check() !== false && redis?.isReady !== false,
     warnings: () => [placement?.warning, relayedWarning(state?.warning), ...logs.warnings(selector?.warning)],
     outage: () => redis?.failure,
     async start() {

@@ -24,6 +24,7 @@ import type { Master, Masters } from "./masters.ts";
 import { LENGTH_BYTES, NOTICE_BYTES_MAX } from "./notice.ts";
 import { APPEND_SCRIPT, SCRIPT, scriptOf } from "./script.ts";
 import type { Reply, Step } from "./steps.ts";
+import type { Tenants } from "./tenants.ts";
 import { RETRY_MS, type Surroundings, type Topology } from "./topology.ts";
 
 /** How long a step waits for a master, in milliseconds. */
@@ -41,6 +42,8 @@ export interface BucketOptions extends Surroundings {
   readonly masters: Masters;
   readonly runScript: typeof runScript;
   readonly appends: Appends;
+  /** Undefined for the space in which the owner is found. */
+  readonly tenants: Pick<Tenants, "isOwner" | "admit"> | undefined;
   /** A random name of the store object. */
   readonly storeId: string;
   readonly bytesMax: number;
@@ -104,12 +107,16 @@ export class Bucket {
   }
 
   async #sendAll(): Promise<void> {
-    const { clock, masters, signal, trouble } = this.#options;
+    const { clock, masters, tenants, signal, trouble } = this.#options;
     this.#isSending = true;
     while (this.#queue.size > 0 && !signal.aborted) {
       const master = masters.ready(this.prefix);
       if (master?.objection !== undefined) {
         this.#rejectUntil(Infinity, "unsupported", master.objection);
+      } else if (master !== undefined && tenants !== undefined && tenants.isOwner !== true) {
+        await tenants.admit().catch(({ code, reason }: StoreError) =>
+          this.#rejectUntil(Infinity, code, reason)
+        );
       } else if ((master === undefined || !await this.#sendInTurn(master)) && !signal.aborted) {
         this.#rejectUntil(clock.now(), "unavailable", trouble());
         await sleep(clock, master === undefined ? POLL_MS : RETRY_MS);

@@ -22,7 +22,6 @@ const CODES = /\b(WRONGPASS|NOAUTH|NOPERM|READONLY|MISCONF|NOREPLICAS|OOM|LOADIN
 const STRANGERS =
   "a cluster with another secret has the same clusterName in this Redis, so both share their histories, inboxes and " +
   "logs: give each cluster its own clusterName";
-const YIELDING = "; meanwhile this one, which is younger, runs no consumer and takes no lease";
 const EVICTION =
   `Redis is full and has evicted keys, so logs and histories that expire may be lost: ${REMEDIES.maxmemory}`;
 const SHEDDING =
@@ -66,19 +65,21 @@ export class Checkup {
   }
 
   get outage(): Warning | undefined {
-    return this.#hasFailed && this.#missed > 1 ? asWarning(`${OUT_OF_SERVICE}: ${this.#cause}`) : undefined;
+    const isLasting = this.#hasFailed && this.#missed > 1;
+    return this.#options.tenants.refusal ??
+      (isLasting ? asWarning(`${OUT_OF_SERVICE}: ${this.#cause}`) : undefined);
   }
 
   /** Like `outage`, but from the first failure on. */
   get failure(): string | undefined {
-    return this.#hasFailed ? this.#cause : undefined;
+    return this.#options.tenants.refusal ?? (this.#hasFailed ? this.#cause : undefined);
   }
 
   get warnings(): Warning[] {
     const { clock, tenants, warnings } = this.#options;
     return [
       warnings(),
-      tenants.hasStrangers ? asWarning(STRANGERS + (tenants.isYounger ? YIELDING : "")) : [],
+      tenants.hasStrangers ? asWarning(STRANGERS) : [],
       clock.now() < this.#evictedAt + REMEMBER_MS ? asWarning(EVICTION) : [],
       clock.now() < this.#shedAt + REMEMBER_MS ? asWarning(SHEDDING) : [],
     ]
@@ -137,9 +138,10 @@ export class Checkup {
       canaries.wereEvicted().then((were) => were && this.evicted());
     const results = await Promise.allSettled([tenants.attend(), probe(), counted]);
     this.#isChecking = false;
-    this.#hasFailed = results.some(({ status }) => status === "rejected");
+    // A stranger's calls fail although Redis works.
+    this.#hasFailed = tenants.isOwner !== false && results.some(({ status }) => status === "rejected");
     if (!this.#hasFailed) this.#missed = 0;
-    for (const warning of this.warnings) {
+    for (const warning of this.warnings.concat(tenants.refusal ?? [])) {
       if (clock.now() < (this.#loggedAt.get(warning) ?? -Infinity) + REMEMBER_MS) continue;
       this.#loggedAt.set(warning, clock.now());
       logger.warn(warning);

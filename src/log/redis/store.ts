@@ -1,11 +1,8 @@
 /** Keeps logs in Redis or Valkey: on one server, behind sentinels, or in a Redis Cluster. See README.md. */
 import { fromUtf8, hex } from "../../lib/bytes.ts";
 import type { Clock } from "../../lib/clock.ts";
-import { FlotillaError } from "../../lib/errors.ts";
 import type { Unsubscribe } from "../../lib/events.ts";
-import type { Logger } from "../../lib/logger.ts";
 import type { Random } from "../../lib/random.ts";
-import type { Secret } from "../../lib/secret.ts";
 import type { Warning } from "../../lib/warning.ts";
 import type { Histogram } from "../../load/tally.ts";
 import { type BrokerTls, checkBrokerTls, checkBrokerTlsFiles } from "../../net/broker_tls.ts";
@@ -49,7 +46,7 @@ import {
   WriteStep,
 } from "./steps.ts";
 import { Subscriptions } from "./subscriptions.ts";
-import { Tenants, YOUNGER } from "./tenants.ts";
+import { Tenants, type TenantsOptions } from "./tenants.ts";
 import { type Surroundings, Topology } from "./topology.ts";
 import { type Peers, Verdicts } from "./verdicts.ts";
 import { Writers } from "./writers.ts";
@@ -66,7 +63,7 @@ const NO_PEERS: Peers = { isGuest: false, timeoutMs: 5_000, hasOlder: () => fals
 const PROBE: Step = plainStep(undefined, { kind: "probe" }, () => {});
 const ONLY_INFO: Query = { direction: "forward", limit: 0, bytesMax: 0, isFresh: true };
 
-export interface RedisLogStoreOptions {
+export interface RedisLogStoreOptions extends TenantsOptions {
   /** The URL of one server, of servers of a Redis Cluster, or of sentinels. */
   readonly url: string;
   readonly redisTls?: BrokerTls | undefined;
@@ -74,14 +71,10 @@ export interface RedisLogStoreOptions {
   readonly redisReplicas?: number | undefined;
   /** The name of the option that has the URL, for errors. Default `logs.store`. */
   readonly option?: string;
-  readonly clusterName: string;
-  /** Only tells this cluster from another one with the same name. */
-  readonly secret?: Secret | undefined;
   /** The maximum size of the entries of one log. Redis's own `maxmemory` bounds all logs together. */
   readonly bytesMax: number;
   readonly clock: Clock;
   readonly random: Random;
-  readonly logger: Logger;
 }
 
 export class RedisLogStore implements LogStore, RedisAccess {
@@ -114,9 +107,10 @@ export class RedisLogStore implements LogStore, RedisAccess {
     const { url, option = "logs.store", redisTls, clock, random, logger } = this.#options = options;
     checkBrokerTls(redisTls, "redisTls");
     const parsed = parseRedisUrl(url, option, `"embedded", ${REDIS_FORMS}`);
-    const { signal } = this.#life, tenants = new Tenants(this, options.clusterName, options.secret, logger);
+    const { signal } = this.#life;
+    const tenants = new Tenants({ open: (space) => this.#open(space, undefined) }, options);
     this.#tenants = tenants;
-    this.#writers = new Writers(hex(random.bytes(STORE_ID_BYTES)), tenants.run);
+    this.#writers = new Writers(hex(random.bytes(STORE_ID_BYTES)), tenants.runAsOwner);
     const probe = (): Promise<void> => this.#probe();
     const canaries = new Canaries(this, options.clusterName);
     this.#checkup = new Checkup({
@@ -182,9 +176,9 @@ export class RedisLogStore implements LogStore, RedisAccess {
     return this.#checkup.warnings;
   }
 
-  /** Says whether an older cluster with another secret uses the same keys. */
-  get tenants(): Pick<Tenants, "isYounger" | "attend"> {
-    return this.#tenants;
+  /** False until Redis has said that the data belong to this cluster, unless Redis is away. */
+  get isReady(): boolean {
+    return this.#tenants.isOwner ?? this.failure !== undefined;
   }
 
   get roundTripMs(): Histogram {
@@ -198,7 +192,7 @@ export class RedisLogStore implements LogStore, RedisAccess {
 
   /** Lets the verdicts count on this node's peers. Must run before the store and the links start. */
   join(context: PeerLinksContext): void {
-    this.#writers = new Writers(context.links.incarnation, this.#tenants.run);
+    this.#writers = new Writers(context.links.incarnation, this.#tenants.runAsOwner);
     this.#peers = new PeerLinks(context, this.#writers, this.#started.promise);
   }
 
@@ -230,6 +224,7 @@ export class RedisLogStore implements LogStore, RedisAccess {
       appends: new Appends({ ...forCalls, clock, evaluate }),
       topology: this.#topology,
       masters: this.#masters,
+      tenants: this.#tenants,
       runScript,
       trouble: () => this.#checkup.trouble,
       evicted: () => this.#checkup.evicted(),
@@ -260,9 +255,6 @@ export class RedisLogStore implements LogStore, RedisAccess {
   }
 
   write(name: string, write: Write): Promise<Written> {
-    if (write.kind === "enrol" && this.#tenants.isYounger === true) {
-      return Promise.reject(new FlotillaError("conflict", `cannot change a consumer: ${YOUNGER}`));
-    }
     if (isBacklogWrite(write)) return this.#backlogs.write(name, write);
     if (
       write.kind === "erase" || write.kind === "clear" || write.kind === "configure" || write.kind === "trim"
@@ -278,7 +270,8 @@ export class RedisLogStore implements LogStore, RedisAccess {
   }
 
   peek(name: string, query: Query): Slice | undefined {
-    return this.#watches.peek(name, query);
+    // The notices of a log have its entries, and reach a stranger, too.
+    return this.#tenants.isOwner === true ? this.#watches.peek(name, query) : undefined;
   }
 
   timeOf(name: string): number | undefined {
@@ -314,13 +307,7 @@ export class RedisLogStore implements LogStore, RedisAccess {
   }
 
   open(space: Space): RunStep {
-    let bucket: Bucket | undefined;
-    const create = (shared: BucketOptions): Bucket => {
-      const created = new Bucket(space.prefix, shared, space);
-      created.continuity.changed = (_, before) => before && this.#verdicts?.survey();
-      return created;
-    };
-    return (step) => this.#runIn(bucket ??= this.#shared && create(this.#shared), step);
+    return this.#open(space, this.#tenants);
   }
 
   subscribe(subscription: Subscription): Unsubscribe {
@@ -329,6 +316,16 @@ export class RedisLogStore implements LogStore, RedisAccess {
       received: (message) => subscription.received(fromUtf8(message)),
     });
     return () => this.#subscriptions.remove(subscription.channel);
+  }
+
+  #open(space: Space, tenants: Tenants | undefined): RunStep {
+    let bucket: Bucket | undefined;
+    const create = (shared: BucketOptions): Bucket => {
+      const created = new Bucket(space.prefix, { ...shared, tenants }, space);
+      created.continuity.changed = (_, before) => before && this.#verdicts?.survey();
+      return created;
+    };
+    return (step) => this.#runIn(bucket ??= this.#shared && create(this.#shared), step);
   }
 
   #read(name: string, query: Query): Promise<DueSlice> {

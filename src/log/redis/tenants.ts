@@ -1,139 +1,104 @@
 /**
- * Finds out whether another cluster uses the same keys. Each running node regularly notes the time under the
- * fingerprints of its secrets. Two nodes belong to one cluster if they have a fingerprint in common. Each
- * fingerprint also has the time at which its cluster was first seen, which says who is older.
+ * Keeps a cluster away from the data of another one with the same name. Two nodes belong to one cluster if the
+ * fingerprints of their secrets have one in common, and Redis remembers those of the _owner_. See README.md.
  */
 import { hex } from "../../lib/bytes.ts";
 import { derivedBits } from "../../lib/derived_bits.ts";
+import { StoreError } from "../../lib/errors.ts";
 import type { Logger } from "../../lib/logger.ts";
 import { type Secret, secretsOf } from "../../lib/secret.ts";
+import { asWarning, type Warning } from "../../lib/warning.ts";
 import type { RedisAccess, RunStep } from "./access.ts";
 import { clusterPrefix } from "./keys.ts";
+import { type Attendance, type Attended, TENANTS_KEYS, TENANTS_LUA } from "./script_tenants.ts";
 import { plainStep } from "./steps.ts";
-import { WRITERS_KEY, WRITERS_LUA } from "./writers.ts";
+import { WRITERS_LUA } from "./writers.ts";
 
-/** A cluster is forgotten this many milliseconds after its last node has stopped. */
-const TENANT_MS = 60_000;
-/** It is warned of only for so many ms, because a deploy with a new secret may have replaced it. */
-const RUNNING_MS = 10_000;
-/** How long the time at which it was first seen is kept afterwards, and how often that is prolonged, in ms. */
-const FIRST_SEEN_MS = { kept: 30 * 86_400_000, prolonged: 3_600_000 };
-/** Of the time between two answers, at most so many ms count as an absence of the older cluster. */
-const STEP_MS_MAX = 6_000;
 const FINGERPRINT_BYTES = 4;
-/** The name of each hash ends in the version of its format. */
-const SEEN_KEY = "seen:1";
-const FIRST_KEY = "first:1";
-export const YOUNGER: string =
-  "a cluster with another secret has used this Redis under the same name, earlier than this one " +
-  "and within the last minute";
+const FOREIGN_STORE: Warning = asWarning(
+  "the data in Redis belong to a cluster with another secret: give each cluster its own clusterName " +
+    "(--cluster-name). Change a secret in rounds, beginning with the old and the new one. If the old one is lost, " +
+    "stop the old nodes, and start the new ones once with adoptStore (--adopt-store)",
+);
+const ADOPTED =
+  "this node may take the data in Redis from any stopped cluster of its name: they belong to its own now, so " +
+  "remove adoptStore (--adopt-store)";
 
-const LUA = `
-function steps.attend(step)
-  local records, earliest, latest = {}, now, 0
-  local fields = redis.call('HGETALL', OWN[3])
-  for at = 1, #fields, 2 do
-    local first, last = fields[at + 1]:match('(%d+) (%d+)')
-    first, last = tonumber(first), tonumber(last)
-    if now - last > ${
-  FIRST_SEEN_MS.kept + FIRST_SEEN_MS.prolonged
-} then redis.call('HDEL', OWN[3], fields[at])
-    else records[fields[at]], earliest, latest = { first, last }, math.min(earliest, first), math.max(latest, first) end
-  end
-  -- Gives all fingerprints of a node the earliest time that one of them has, and returns that.
-  local function inherit(fingerprints, first, default)
-    for each in fingerprints:gmatch('%S+') do
-      if records[each] then first = math.min(first or math.huge, records[each][1]) end
-    end
-    first = first or default
-    if not first then return end
-    for each in fingerprints:gmatch('%S+') do
-      local record = records[each]
-      if not record or record[1] ~= first or now - record[2] > ${FIRST_SEEN_MS.prolonged} then
-        records[each], earliest = { first, now }, math.min(earliest, first)
-        redis.pcall('HSET', OWN[3], each, whole(first) .. ' ' .. whole(now))
-      end
-    end
-    return first
-  end
-
-  -- No two clusters get the same time. So equal times mean that one has come from the other, by a change of the secret.
-  local first = inherit(step.fingerprints, step.first, math.max(now, latest + 1))
-  local answer, isNew = { now, first, 0 }, first >= now
-  fields = redis.call('HGETALL', OWN[1])
-  for at = 1, #fields, 2 do
-    local time = tonumber(fields[at + 1])
-    if now - time > ${TENANT_MS} then redis.call('HDEL', OWN[1], fields[at])
-    else
-      -- Only a node of release 0.4 leaves no record. It stays the older after its upgrade only if it was here first.
-      if (inherit(fields[at], nil, isNew and earliest - 1) or 0) < first then answer[3] = math.max(answer[3], time + ${TENANT_MS} - now) end
-      if time > math.max(step.since or now, now - ${RUNNING_MS}) then table.insert(answer, fields[at]) end
-    end
-  end
-  redis.pcall('HSET', OWN[1], step.fingerprints, whole(now))
-  return answer
-end
-`;
+export interface TenantsOptions {
+  readonly clusterName: string;
+  /** Only tells this cluster from another one with the same name. */
+  readonly secret?: Secret | undefined;
+  /** See `ClusterOptions.adoptStore`. Default false. */
+  readonly adoptStore?: boolean | undefined;
+  readonly logger: Logger;
+}
 
 export class Tenants {
-  /** Whether another cluster has run since this node's start, and still does. */
+  /** Whether this node may use the data. Undefined until Redis has answered. */
+  isOwner: boolean | undefined;
+  /** Whether nodes without a common secret have used the data since this node's start, and still do. */
   hasStrangers = false;
-  /** Whether this cluster must leave consumers and leases to an older one. Undefined until Redis has answered. */
-  isYounger: boolean | undefined;
-  /** Also runs the steps of `Writers`, so that a checkup takes one call for both. */
-  readonly run: RunStep;
   readonly prefix: string;
-  readonly #clusterName: string;
-  readonly #secret: Secret | undefined;
-  readonly #logger: Logger;
-  #fingerprints: readonly string[] | undefined;
-  /** When this node first attended, by Redis's clock. Nodes that had stopped by then are its predecessors. */
-  #since: number | undefined;
-  /** The latest answer. The node remembers it, because Redis may lose its records, or keep the older cluster out. */
-  #latest: { readonly now: number; readonly first: number; readonly waitMs: number } | undefined;
+  readonly #options: TenantsOptions;
+  readonly #run: RunStep;
+  #fingerprints: string | undefined;
+  #attending: Promise<void> | undefined;
+  /** What Redis has said. The node remembers it, because Redis may lose its records. */
+  #memory: Pick<Attendance, "since" | "first" | "ownedAt"> = {};
 
-  constructor(
-    access: Pick<RedisAccess, "open">,
-    clusterName: string,
-    secret: Secret | undefined,
-    logger: Logger,
-  ) {
-    const prefix = this.prefix = `${clusterPrefix(clusterName)}{tenants}:`;
-    this.run = access.open({ prefix, keys: [SEEN_KEY, WRITERS_KEY, FIRST_KEY], lua: LUA + WRITERS_LUA });
-    this.#clusterName = clusterName;
-    this.#secret = secret;
-    this.#logger = logger;
+  /** `access` must not wait for `admit()` itself. */
+  constructor(access: Pick<RedisAccess, "open">, options: TenantsOptions) {
+    this.prefix = `${clusterPrefix(options.clusterName)}{tenants}:`;
+    this.#run = access.open({ prefix: this.prefix, keys: TENANTS_KEYS, lua: TENANTS_LUA + WRITERS_LUA });
+    this.#options = options;
   }
 
-  /** Resolves with `isYounger`. */
-  async attend(): Promise<boolean> {
-    const own = this.#fingerprints ??= await Promise.all(
-      secretsOf(this.#secret).map(async (secret) =>
-        hex((await derivedBits(this.#clusterName, secret, "tenant of Redis")).subarray(0, FINGERPRINT_BYTES))
-      ),
-    );
-    const fields = {
+  /** Why this node may not use the data. Anybody may see it. */
+  get refusal(): Warning | undefined {
+    return this.isOwner === false ? FOREIGN_STORE : undefined;
+  }
+
+  /** Runs the steps of `Writers`, so that a checkup takes one call for both. No verdict must wait for a stranger. */
+  readonly runAsOwner: RunStep = async (step) => {
+    if (this.isOwner !== true) await this.admit();
+    return await this.#run(step);
+  };
+
+  /** Rejects with a `StoreError` unless this node may use the data. Asks Redis only if that has never answered. */
+  async admit(): Promise<void> {
+    if (this.isOwner === undefined) await this.attend();
+    if (this.isOwner === true) return;
+    throw new StoreError("unavailable", `cannot use Redis: ${FOREIGN_STORE}`, FOREIGN_STORE);
+  }
+
+  /** Asks Redis who owns the data, and claims them if nobody does. Must be called regularly. */
+  attend(): Promise<void> {
+    this.#attending ??= this.#attend().finally(() => this.#attending = undefined);
+    return this.#attending;
+  }
+
+  async #attend(): Promise<void> {
+    const { adoptStore, logger } = this.#options;
+    this.#fingerprints ??= await fingerprintsOf(this.#options);
+    const attendance: Attendance = {
       kind: "attend",
-      fingerprints: own.join(" "),
-      since: this.#since,
-      first: this.#latest?.first,
+      fingerprints: this.#fingerprints,
+      adopts: adoptStore,
+      wasRefused: this.isOwner === false,
+      ...this.#memory,
     };
-    const step = plainStep(undefined, fields, (answer) => answer as [number, number, number, ...string[]]);
-    const [now, first, leftMs, ...running] = await this.run(step), before = this.#latest;
-    const rememberedMs = before === undefined
-      ? 0
-      : before.waitMs - Math.min(Math.abs(now - before.now), STEP_MS_MAX);
-    const waitMs = Math.max(leftMs, rememberedMs), isYounger = waitMs > 0;
-    this.#latest = { now, first, waitMs };
-    this.#since ??= now;
-    this.hasStrangers = running.some((other) => !own.some((fingerprint) => other.includes(fingerprint)));
-    if (isYounger !== (this.isYounger ?? false)) {
-      this.#logger.info(
-        isYounger
-          ? `this node runs no consumer and takes no lease for now: ${YOUNGER}`
-          : "the older cluster has left this Redis, so this node runs consumers and takes leases",
-      );
-    }
-    return this.isYounger = isYounger;
+    const step = plainStep(undefined, attendance, (answer) => answer as Attended);
+    const { now, isOwner, first, hasStrangers = false } = await this.#run(step);
+    if (isOwner && this.isOwner !== true && adoptStore === true) logger.warn(ADOPTED);
+    this.#memory = isOwner ? { since: this.#memory.since ?? now, first, ownedAt: now } : {};
+    this.isOwner = isOwner;
+    this.hasStrangers = hasStrangers;
   }
+}
+
+async function fingerprintsOf({ clusterName, secret }: TenantsOptions): Promise<string> {
+  const digests = await Promise.all(
+    secretsOf(secret).map((each) => derivedBits(clusterName, each, "tenant of Redis")),
+  );
+  return digests.map((digest) => hex(digest.subarray(0, FINGERPRINT_BYTES))).join(" ");
 }

@@ -121,8 +121,6 @@ export class Selector {
     const place = hasMoved ? "moved" : isSettled ? before : await this.#choice.next();
     const entersRedis = place !== before && (place === "redis" || place === "moved");
     const marker = entersRedis ? await redis.moveTarget.marker() : undefined;
-    // The registration of a consumer may be among the calls that wait.
-    if (entersRedis && redis.tenants.isYounger === undefined) await redis.tenants.attend();
     if (this.#isStopped) return;
     this.#failure = undefined;
     if (place !== before && (entersRedis || place === "embedded")) this.#context.note?.set(place === "redis");
