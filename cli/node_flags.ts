@@ -210,7 +210,15 @@ const FLAGS: readonly { readonly [Name in keyof Required<NodeSettings>]: Flag<Na
       kind: { ...count, must: "a whole number from 0 to 100", read: whole(0, 100) },
       help: "replicas of Redis that must have each write (default: 0)",
     },
+<<<<<<< HEAD
     { name: "adoptStore", kind: onOff, help: "once, for a lost secret: take the stopped cluster's data in Redis" },
+=======
+    {
+      name: "adoptStore",
+      kind: onOff,
+      help: "once, after a lost secret: take over the data in Redis",
+    },
+>>>>>>> cdb2010b (fixup! Give a stranger no access to the data in Redis)
     {
       name: "rabbitmq",
       kind: url,
@@ -221,7 +229,7 @@ const FLAGS: readonly { readonly [Name in keyof Required<NodeSettings>]: Flag<Na
       kind: text,
       help: "folder for the replicated state and the logs (default: none)",
     },
-    { name: "allowInMemory", kind: onOff, help: "without --data-dir or --engine: keep data only in memory" },
+    { name: "allowInMemory", kind: onOff, help: "without a store: keep data only in memory" },
     {
       name: "history",
       kind: histories,
@@ -252,7 +260,7 @@ const FLAGS: readonly { readonly [Name in keyof Required<NodeSettings>]: Flag<Na
     {
       name: "jwtAudience",
       kind: { ...word, read: (value) => value.trim() !== "false" && word.read(value) },
-      help: "what the claim aud must contain; false if the keys sign for nothing else",
+      help: "what the claim aud must contain; false: the keys sign for no other app",
     },
     { name: "webhookUrl", kind: url, help: "where events are posted" },
     {
