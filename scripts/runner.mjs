@@ -121,6 +121,7 @@ const RUNS_ON_ALL = [
   /^test\/server\/(bun_\w+|deno_\w+|ws_\w+|\w+_sockets|\w+_writes)\./,
   /^test\/backend\/posting\./,
   /^test\/operations\/folders\./,
+  /^test\/raft\/storage\/modes\./,
   /^test\/stream\/source\./,
   /^test\/transports\/(ws_sockets|brokers\/(broker_tls|tls))\./,
 ];

@@ -8,6 +8,9 @@
  */
 import { FlotillaError, reasonOf } from "../../lib/errors.ts";
 
+/** Only their owner may use the files and folders that a node creates. */
+export const FILE_MODE = 0o600;
+export const FOLDER_MODE = 0o700;
 const INDEX = "flotilla.index";
 const INDEX_FORMAT = 1;
 const INDEX_BUSY_MS = 10_000;
@@ -24,12 +27,13 @@ interface BuiltIns {
   readonly "node:fs": {
     existsSync(path: string): boolean;
     readdirSync(path: string): string[];
-    writeFileSync(path: string, text: string): void;
+    writeFileSync(path: string, text: string, options: { flag?: string; mode: number }): void;
+    chmodSync(path: string, mode: number): void;
     rmSync(path: string): void;
     statSync(
       path: string,
       options?: { throwIfNoEntry: false },
-    ): { size: number; mtimeMs: number } | undefined;
+    ): { size: number; mtimeMs: number; mode: number } | undefined;
   };
   readonly "node:path": {
     resolve(...parts: string[]): string;
@@ -141,7 +145,24 @@ export function hasFile(dataDir: string, name: string): boolean {
 export function putFile(dataDir: string, name: string, text: string | null): void {
   const { writeFileSync, rmSync } = builtIn("node:fs"), path = builtIn("node:path").resolve(dataDir, name);
   if (text === null) rmSync(path);
-  else writeFileSync(path, text);
+  else writeFileSync(path, text, { mode: FILE_MODE });
+}
+
+/**
+ * Closes the database `path` to other users, and creates it if it is missing. SQLite would let everybody read a new
+ * one, and gives its journals the mode of the database. Opens no existing file, because that would release its locks.
+ */
+export function makePrivate(path: string): void {
+  const { chmodSync, existsSync, statSync, writeFileSync } = builtIn("node:fs");
+  try {
+    if (!existsSync(path)) writeFileSync(path, "", { flag: "wx", mode: FILE_MODE });
+    for (const file of [path, `${path}-wal`]) {
+      const mode = statSync(file, { throwIfNoEntry: false })?.mode ?? 0;
+      if ((mode & 0o077) !== 0) chmodSync(file, mode & FILE_MODE);
+    }
+  } catch {
+    // The file may belong to another user, or to a file system without modes. SQLite reports if it cannot use it.
+  }
 }
 
 export function isBusy(thrown: unknown): boolean {
@@ -221,7 +242,9 @@ function locked(path: string): Database {
 }
 
 function withIndex<Result>(dataDir: string, use: (index: Database) => Result): Result {
-  const index = new (builtIn("node:sqlite").DatabaseSync)(builtIn("node:path").resolve(dataDir, INDEX));
+  const path = builtIn("node:path").resolve(dataDir, INDEX);
+  makePrivate(path);
+  const index = new (builtIn("node:sqlite").DatabaseSync)(path);
   try {
     index.exec(`PRAGMA busy_timeout = ${INDEX_BUSY_MS}; BEGIN EXCLUSIVE`);
     if (index.prepare("PRAGMA user_version").get()?.["user_version"] === 0) {

@@ -10,7 +10,7 @@ import { isNodeId } from "../../lib/ids.ts";
 import type { Logger } from "../../lib/logger.ts";
 import type { Random } from "../../lib/random.ts";
 import { demandDatabase, demandNoOrphan, demandRoom, fileNameOf, preparedPath } from "./sqlite_file.ts";
-import { type FileClaim, isBusy } from "./folder.ts";
+import { type FileClaim, isBusy, makePrivate } from "./folder.ts";
 import type { Connect } from "./sqlite_keeper.ts";
 import { migrate } from "./sqlite_migration.ts";
 import { APPLICATION_ID, createMember, readMember, SHELF_FORMAT, TRIM_FORMAT } from "./sqlite_tables.ts";
@@ -99,6 +99,7 @@ export async function openSqlite<Used>(
     demandDatabase(path);
     demandRoom(path, ROOM_BYTES_MIN);
   }
+  makePrivate(path);
   const connect: Connect = (file) => new DatabaseSync(file);
   for (const from = systemClock.now();;) {
     let db: DatabaseSync | undefined;

@@ -14,6 +14,7 @@ import {
 import { dirname, join, resolve } from "node:path";
 import { hex, utf8 } from "../../lib/bytes.ts";
 import { FlotillaError, reasonOf } from "../../lib/errors.ts";
+import { FILE_MODE, FOLDER_MODE, makePrivate } from "./folder.ts";
 
 /** Matches nodeIds that are safe in file names, even on a case-insensitive file system. */
 const PLAIN_NAME = /^[a-z0-9][a-z0-9._-]{0,63}$/;
@@ -68,7 +69,7 @@ function makeFolder(folder: string): void {
   const parent = dirname(folder);
   makeFolder(parent);
   try {
-    mkdirSync(folder);
+    mkdirSync(folder, FOLDER_MODE);
   } catch (thrown) {
     // Another node on this machine may have created the folder in the meantime.
     if (!existsSync(folder)) throw thrown;
@@ -113,7 +114,7 @@ export function demandDatabase(path: string): void {
 export function demandRoom(path: string, bytes: number): void {
   const trial = `${path}.trial`;
   try {
-    const file = openSync(trial, "w");
+    const file = openSync(trial, "w", FILE_MODE);
     try {
       writeFileSync(file, new Uint8Array(bytes));
       fsyncSync(file);
@@ -162,6 +163,7 @@ export function writeWhole(path: string, write: (draft: string) => void): void {
   const draft = `${path}.draft`;
   // A crash may have left these temporary files behind.
   for (const left of [draft, `${draft}-journal`]) rmSync(left, { force: true });
+  makePrivate(draft);
   write(draft);
   renameSync(draft, path);
   syncFolder(dirname(path));
