@@ -5,7 +5,7 @@
 import type { TransportName } from "../mod.ts";
 import { shown } from "../src/lib/errors.ts";
 import { VERSION } from "../src/lib/version.ts";
-import { cleanValue, type Warn } from "./node_values.ts";
+import { cleanValue, isPlaceholder, type Warn } from "./node_values.ts";
 
 /** How many messages each channel keeps whose name matches `pattern`. */
 export interface HistorySetting {
@@ -210,15 +210,7 @@ const FLAGS: readonly { readonly [Name in keyof Required<NodeSettings>]: Flag<Na
       kind: { ...count, must: "a whole number from 0 to 100", read: whole(0, 100) },
       help: "replicas of Redis that must have each write (default: 0)",
     },
-<<<<<<< HEAD
-    { name: "adoptStore", kind: onOff, help: "once, for a lost secret: take the stopped cluster's data in Redis" },
-=======
-    {
-      name: "adoptStore",
-      kind: onOff,
-      help: "once, after a lost secret: take over the data in Redis",
-    },
->>>>>>> cdb2010b (fixup! Give a stranger no access to the data in Redis)
+    { name: "adoptStore", kind: onOff, help: "once, after a lost secret: take over the data in Redis" },
     {
       name: "rabbitmq",
       kind: url,
@@ -390,6 +382,9 @@ const OF_SIGN_IN: readonly string[] = [
   "backendSecret",
 ];
 
+const PLACEHOLDER_REMEDY =
+  "is a placeholder that nothing has replaced, which anybody could guess: write the value itself";
+
 /**
  * Parses the command line. A flag that is not given falls back to its environment variable. An empty variable
  * counts as unset, unless it is for signing clients in.
@@ -428,6 +423,7 @@ export function parseFlags(
         return wrong(`${written} needs a value: ${flag.kind.must}`);
       }
     }
+    if (isGuessable(flag.name, value)) return wrong(`${written} ${PLACEHOLDER_REMEDY}`);
     const read = flag.kind.read(cleanValue(written, value, VERBATIM.includes(flag.name), warn));
     if (read === undefined) {
       return wrong(`${written} must be ${flag.kind.must}, not ${shown(value)}`);
@@ -447,6 +443,7 @@ export function parseFlags(
         return wrong(`${variable} is empty: give it a value, or remove the variable`);
       }
       if (value.trim() === "") continue;
+      if (isGuessable(flag.name, value)) return wrong(`${variable} ${PLACEHOLDER_REMEDY}`);
       const read = flag.kind.read(value);
       if (read === undefined) {
         return wrong(`${variable} must be ${flag.kind.must}, not ${shown(value)}`);
@@ -483,6 +480,10 @@ function helpText(): string {
     "",
     ...table,
   ].join("\n");
+}
+
+function isGuessable(name: string, value: string): boolean {
+  return /(secret|token)$/i.test(name) && value.split(",").some(isPlaceholder);
 }
 
 function readHistory(text: string): HistorySetting | undefined {

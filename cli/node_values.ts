@@ -7,6 +7,12 @@ const QUOTES = /(^\s*|,\s*)(["'])(.*?)\2(?=\s*([,=]|$))/gs;
 const COMMENT = /(?<!,\s*)\s+#.*\s*$/;
 /** A reference to another variable, a command, or the host name of systemd. */
 const REFERENCE = /\$\{\w+.*\}|\$\([\w -]+\)|(^|\/\/)(\$[A-Z_]+|%H)\b/;
+const PLACEHOLDER = /^\s*["']?(\$\{\w+.*\}|\$\(.+\)|\$[A-Z][A-Z\d_]*)["']?\s*$/;
+
+/** Whether `value` is only a reference that nothing has replaced. */
+export function isPlaceholder(value: string): boolean {
+  return PLACEHOLDER.test(value);
+}
 
 /**
  * Returns `value` without quotes and without a comment at its end. If `isVerbatim`, only warns of these. Warnings

@@ -15,7 +15,6 @@ import { needsUpgrade } from "../raft/membership/capabilities.ts";
 import type { StoreContext } from "./context.ts";
 import type { Front } from "./front.ts";
 import { demandLogStore, demandStateStore } from "./in_memory.ts";
-import { FORGOTTEN_REDIS } from "./move/redis_note.ts";
 
 /** A store that stays near a limit is reported in the log this often at most, in ms. */
 const REMIND_MS = 3_600_000;
@@ -78,9 +77,7 @@ export class NodeLogs extends Logs {
   }
 
   get #lackOfRedis(): Warning | undefined {
-    const { embedded, redis, note } = this.#context;
-    if (embedded.lacksRedis) return asWarning(MOVED);
-    return redis === undefined && note?.exists === true ? asWarning(FORGOTTEN_REDIS) : undefined;
+    return this.#context.embedded.lacksRedis ? asWarning(MOVED) : undefined;
   }
 
   /** See `EditableLogs.former`. */

@@ -70,6 +70,7 @@ export function openStore(parts: StoreParts, node: { hasJoined(): boolean; isRun
   });
   const front: Front = new Front(embedded, redis, clock, logger);
   const note = dataDir === undefined ? undefined : embedded.copy && new RedisNote(dataDir, logger);
+  if (redis === undefined) note?.demandNone();
   const context: StoreContext = { ...options, links, embedded, redis, front, note }, { places } = embedded;
   front.peersWithoutTrim = () => places.without(TRIM);
   // With an engine, no member of Raft is expected back.

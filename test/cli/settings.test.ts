@@ -65,6 +65,19 @@ describe("variables", () => {
     },
   );
 
+  test.each(["SECRET", "JWT_SECRET", "API_TOKEN", "READ_TOKEN", "BACKEND_SECRET"])(
+    "a placeholder in the place of FLOTILLA_%s is refused",
+    (name) => {
+      for (const value of ["${SOME_LONG_SECRET_NAME}", '"${TOKEN:?unset}"', "$TOKEN", "$(cat token)"]) {
+        const parsed = parseFlags([], (each) => each === `FLOTILLA_${name}` ? value : undefined);
+        expect(parsed.message).toMatch(/^FLOTILLA_\w+ is a placeholder/);
+      }
+      expect(parseFlags(["--api-token", "$(TOKEN)"], () => undefined).message).toMatch(
+        /^--api-token is a placeholder/,
+      );
+    },
+  );
+
   test("an empty variable gives way to its file", async () => {
     const file = ["FLOTILLA_JWT_SECRET_FILE", folder.write("jwt", SECRET)];
     const empty = ["FLOTILLA_JWT_SECRET", ""];
@@ -84,7 +97,7 @@ describe("variables", () => {
   test.each([["quotes", `"${SECRET}"`], ["a comment", `${SECRET} # new`], [
     "a carriage return",
     `${SECRET}\r`,
-  ], ["a placeholder", "${hush}"]])(
+  ], ["a placeholder", "${hush}-2"]])(
     "a secret with %s keeps its value, and causes a warning that does not show it",
     async (cause, jwtSecret) => {
       const [settings, warning] = await read({ FLOTILLA_JWT_SECRET: jwtSecret });

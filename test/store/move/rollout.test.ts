@@ -1,6 +1,6 @@
 import { afterAll, describe, expect, test } from "bun:test";
 import { Buffer } from "node:buffer";
-import { cpSync, readdirSync, readFileSync } from "node:fs";
+import { cpSync, readdirSync, readFileSync, renameSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
@@ -379,19 +379,24 @@ describe.skipIf(withoutBrokers)("a cluster that moves to Redis", () => {
 
 describe.skipIf(withoutBrokers)("a cluster that is on Redis already", () => {
   test(
-    "warns when it runs without the option, returns to Redis with it, and erases in both stores",
+    "starts without the option only once the note is deleted, returns to Redis with it, and erases in both stores",
     async () => {
       await using site = await Site.open(1);
       await site.restart("a");
       await site.any.channel("room").publish("in Redis");
+      const note = `${site.dataDir}/logs-in-redis`;
+      await expect(site.restart("a", {})).rejects.toThrow(/has kept its logs in Redis.*delete the file/);
+      renameSync(note, `${note}.away`);
       await site.restart("a", {});
-      await site.warned(/has kept its logs in Redis/);
       await site.any.channel("room").publish("embedded");
       await site.any.user("ann").publish("private");
+      // Release 0.5 has written such logs beside the note.
+      renameSync(`${note}.away`, note);
       await site.restart("a");
       expect(await textsOf(site.any.channel("room"))).toEqual(["in Redis"]);
       await site.warned(/embedded logs are not moved/);
       await site.any.user("ann").erase();
+      rmSync(note);
       await site.restart("a", {});
       expect([await textsOf(site.any.channel("room")), await textsOf(site.any.user("ann"))]).toEqual([[
         "embedded",
