@@ -19,7 +19,13 @@ describe.skipIf(withoutBrokers)("the test of rights", () => {
       isEarly: true,
     }],
     ["a ban reaches a user who is being moved", "embedded", { fault: "movingPastCut", action: "ban" }],
-  ])("%s", async (_, store, round) => {
-    expect((await runSequence(store, firstSeed(1), [round])).probes).toBeGreaterThan(1);
+    ["reauthorize() reaches a user who is being moved", "server", { fault: "moving", action: "reauthorize" }],
+    [
+      "each order has its place among the publications",
+      "server",
+      ["ban", "remove", "reauthorize", "closeEach"].map((action) => ({ action, awaits: false })),
+    ],
+  ])("%s", async (_, store, rounds) => {
+    expect((await runSequence(store, firstSeed(1), [rounds].flat())).probes).toBeGreaterThan(1);
   }, 170_000);
 });

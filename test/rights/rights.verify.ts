@@ -14,13 +14,15 @@ describe.skipIf(withoutBrokers)("the test of rights", () => {
     test(
       `on the store '${store}', a ban holds, and no late order throws out who was let back in`,
       async () => {
-        const seed = firstSeed(1), figures = { seed, seeds: 0, rounds: 0 };
+        const seed = firstSeed(1), figures = { seed, seeds: 0, rounds: 0, ordered: 0 };
         for (
           const endsAt = performance.now() + SECONDS * 1_000;
           performance.now() < endsAt;
           figures.seeds++
         ) {
-          figures.rounds += (await runSequence(store, seed + figures.seeds)).rounds;
+          const { rounds, ordered } = await runSequence(store, seed + figures.seeds);
+          figures.rounds += rounds;
+          figures.ordered += ordered;
         }
         report(`rights on ${store}`, figures);
         expect(figures.rounds).toBeGreaterThan(0);

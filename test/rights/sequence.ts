@@ -1,6 +1,7 @@
 /**
  * One seeded sequence. In each round, a new user loses her rights during a fault. Once the nodes reach each other
  * again, she must neither read nor write. Once she is let back in, no late order may throw her out, or anybody else.
+ * In a round without a fault, the order must also have its place among the publications around it.
  */
 import process from "node:process";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -8,15 +9,19 @@ import { seededRandom } from "../../src/lib/random.ts";
 import { Line } from "../alarms/line.ts";
 import { startStore } from "../alarms/stores.ts";
 import { until } from "../support/until.ts";
-import { connectAll, LOG, ROOMS } from "./clients.ts";
+import { connectAll } from "./clients.ts";
 import { PEER_TIMEOUT_MS, Site, WAIT_MS } from "./site.ts";
+import { LOG, OPEN, ROOMS } from "./topics.ts";
 
 /** How long a client is watched for a message that the others have got, and how long an order may take. */
 const QUIET_MS = 150, ORDER_MS = 8_000;
+/** If an order and the publications behind it take longer, a node was too slow for them to be in order. */
+const PROMPT_MS = 450;
+const CALM_ROUNDS = 4;
 
 /**
- * Runs the `rounds`, or else one for each fault. A round is `{ fault, action, isLong, isEarly }`, and the seed chooses
- * what it lacks. With `isEarly`, she is let back in during the fault. Rejects with the first violation.
+ * Runs the `rounds`, or else one for each fault and a few without. A round is `{ fault, action, isLong, isEarly }` or
+ * `{ action, awaits }`, and the seed chooses what it lacks. With `isEarly`, she is let back in during the fault. Rejects with the first violation.
  */
 export async function runSequence(storeName, seed, rounds) {
   const source = seededRandom(seed), random = () => source.float();
@@ -24,11 +29,14 @@ export async function runSequence(storeName, seed, rounds) {
   const shuffled = (items) =>
     items.map((item) => [random(), item]).sort(([a], [b]) => a - b).map(([, it]) => it);
   await using held = new AsyncDisposableStack();
+  // Each y-websocket listens for the end of the process.
+  held.adopt(process.getMaxListeners(), (before) => process.setMaxListeners(before));
+  process.setMaxListeners(0);
   const store = await startStore(storeName, held, random);
   const line = storeName === "server" && held.use(await Line.open(() => Number(new URL(store.url).port)));
   const site = held.use(new Site()), taken = [];
   await site.start(line ? `redis://127.0.0.1:${line.port}` : store.url, random);
-  let probes = 0;
+  let probes = 0, ordered = 0;
 
   const cut = (...pairs) => {
     site.set({ cuts: pairs.map((pair) => pair.map(({ nodeId }) => nodeId)) });
@@ -82,8 +90,13 @@ export async function runSequence(storeName, seed, rounds) {
   const closeUser = async (
     { caller, user },
   ) => [await site.ask(caller, "DELETE", `/api/users/${user}?code=4001`)];
-  const connected = (clients) => clients.filter(({ topics }) => !topics.includes(LOG));
-  /** Each takes a user's rights away, and resolves with the answers. `hits` returns the clients that must be out. */
+  const connected = (clients) => clients.filter(({ isInRooms }) => isInRooms);
+  const only = (clients, isKept) =>
+    clients.map((client) => ({ ...client, topics: client.topics.filter(isKept) }));
+  /**
+   * Each takes a user's rights away, and resolves with the answers. `hits` returns the clients that must be out. With
+   * `sparesOpen`, they stay in the channel of another workspace.
+   */
   const actions = {
     ban: { list: "banned", hits: (clients) => clients, order: closeUser },
     erase: { list: "banned", hits: (clients) => clients, order: closeUser },
@@ -93,8 +106,15 @@ export async function runSequence(storeName, seed, rounds) {
       order: ({ caller }, clients) =>
         Promise.all(clients.map(({ id }) => site.ask(caller, "DELETE", `/api/connections/${id}?code=4001`))),
     },
+    reauthorize: {
+      list: "refused",
+      sparesOpen: true,
+      hits: (clients) => clients,
+      order: async ({ caller, user }) => [await site.ask(caller, "POST", `/api/users/${user}/reauthorize`)],
+    },
     remove: {
       list: "removed",
+      sparesOpen: true,
       hits: connected,
       order: ({ caller }, clients) =>
         Promise.all(
@@ -110,12 +130,14 @@ export async function runSequence(storeName, seed, rounds) {
     const text = (topic) => `${topic}-${probes}`,
       lacks = ({ topics, got }) => topics.some((it) => !got.has(text(it)));
     probes++;
-    for (const room of ROOMS) await site.insist(node, "POST", `/api/channels/${room}`, text(room));
-    await site.insist(node, "PUT", `/logs/${LOG}`);
-    await site.insist(node, "POST", `/logs/${LOG}`, text(LOG));
+    await until("all topics", async () => (await site.backend(node, "say", { label: probes })).status < 300, WAIT_MS);
     await until("the messages", () => !inside.some(lacks), 1_000).catch(() => {});
     await sleep(QUIET_MS);
-    const writes = (client) => client.publish?.(`by ${client.id}`).then(() => true, () => false);
+    const writes = ({ id, publish, edit }) => {
+      const text = `${probes} by ${id}`, isKept = async () => (await site.backend(node, "has", { text })).has;
+      edit?.(text);
+      return (edit ? until("the edit", isKept, 500) : publish?.(text))?.then(() => true, () => false);
+    };
     const wrong = await Promise.all([
       ...inside.map(async (client) =>
         (lacks(client) || await writes(client) === false) && `${client.id} is out`
@@ -137,6 +159,47 @@ export async function runSequence(storeName, seed, rounds) {
 
   function fail(why) {
     throw new Error(`${storeName}, seed ${seed}, after ${JSON.stringify(taken)}:\n${why}`);
+  }
+
+  /** Returns the clients that must go on reading, and those that must be out. */
+  function sides({ sparesOpen }, clients) {
+    if (!sparesOpen) return [[], clients];
+    const readers = clients.filter(({ topics }) => topics.includes(OPEN)).map(({ id, got }) => ({ id, got, topics: [OPEN] }));
+    return [readers, only(clients, (topic) => topic !== OPEN)];
+  }
+
+  /** Her messages wait for a slow `onPublish`, and the backend publishes right before and after its order. */
+  async function calmRound(given, bystanders) {
+    const { action = pick(Object.keys(actions)), awaits = random() < 0.3 } = given;
+    taken.push(`calm ${action}${awaits ? " awaited" : ""}`);
+    if (process.env.RIGHTS_TRACE) console.log(new Date().toISOString(), taken.at(-1));
+    using own = new DisposableStack();
+    const user = `eve${taken.length}`, label = taken.length, caller = pick(site.nodes);
+    const clients = actions[action].hits(await connectAll(pick(site.nodes), `${user}.old`, own));
+    const [spared, outside] = sides(actions[action], clients);
+    await expectSoon("before the order", caller, [...bystanders, ...clients], []);
+    const spams = () => [...bystanders[0].got].filter((text) => text.startsWith(`spam ${user}`)).length;
+    for (const { id, spam } of clients) for (let at = 0; at < 50; at++) spam?.(`spam ${id} ${at}`);
+    await until("her first messages", () => spams() >= 3, WAIT_MS);
+
+    site.set({ [actions[action].list]: [user] });
+    const ids = clients.map(({ id }) => id);
+    const answer = await site.backend(caller, "amid", { action, label, awaits, user, ids });
+    if (answer.status !== 200) fail(`the order has failed: ${answer.error}`);
+    await expectSoon("after the order", caller, [...bystanders, ...spared], outside);
+    const spammed = spams();
+    await sleep(QUIET_MS);
+    if (spams() > spammed || spammed > 120) fail(`her waiting messages are still published: ${spams()}`);
+    site.set({ [actions[action].list]: [] });
+    if (answer.tookMs > PROMPT_MS) return;
+    ordered++;
+    const wrong = outside.flatMap(({ id, topics, got }) =>
+      topics.flatMap((topic) => [
+        got.has(`${topic}-after-${label}`) ? `${id} reads the later message in ${topic}` : [],
+        ROOMS.includes(topic) && !got.has(`${topic}-before-${label}`) ? `${id} lacks the earlier one in ${topic}` : [],
+      ]).flat()
+    );
+    if (wrong.length > 0) fail(wrong.join(", "));
   }
 
   async function round(given, bystanders) {
@@ -172,10 +235,12 @@ export async function runSequence(storeName, seed, rounds) {
     await end();
     await site.met();
     after = await after;
-    // With her rights back, a reader of a log reconnects by itself, and a removed client may publish.
-    const outside = after.length === 0 ? before : connected(before)
+    const [spared, hit] = sides(actions[action], before);
+    // With her rights back, a reader of a log reconnects by itself, a removed client may publish, and none is refused.
+    const stillHit = action === "reauthorize" ? [] : connected(hit)
       .map((client) => action === "remove" ? { ...client, publish: undefined } : client);
-    await expectSoon("after the fault", pick(site.nodes), [...bystanders, ...after], outside);
+    const outside = after.length === 0 ? hit : stillHit;
+    await expectSoon("after the fault", pick(site.nodes), [...bystanders, ...after, ...spared], outside);
     if (action === "erase") await site.insist(caller, "POST", `/api/users/${user}/erase`);
 
     site.set({ [list]: [] });
@@ -188,9 +253,11 @@ export async function runSequence(storeName, seed, rounds) {
   }
 
   await site.insist(site.nodes[0], "PUT", `/logs/${LOG}`);
+  await site.insist(site.nodes[0], "POST", `/logs/${LOG}`, "first");
   const bystanders = await connectAll(site.nodes[0], "ann.only", held);
-  for (const each of rounds ?? shuffled(Object.keys(faults)).map((fault) => ({ fault }))) {
-    await round(each, bystanders);
+  const calm = Array.from({ length: CALM_ROUNDS }, () => ({}));
+  for (const each of rounds ?? shuffled([...Object.keys(faults).map((fault) => ({ fault })), ...calm])) {
+    await (each.fault === undefined ? calmRound : round)(each, bystanders);
   }
-  return { rounds: taken.length, probes };
+  return { rounds: taken.length, probes, ordered };
 }

@@ -12,7 +12,7 @@ const API_TOKEN = "t0ken-t0ken-t0ken-42";
 
 export class Site {
   nodes = [];
-  #database = { banned: [], removed: [], cuts: [] };
+  #database = { banned: [], removed: [], refused: [], cuts: [] };
   #folder = mkdtempSync(join(tmpdir(), "rights-"));
   #random;
   #starts = 0;
@@ -58,6 +58,11 @@ export class Site {
     );
   }
 
+  /** Calls the application's code on a node: see `backend` in node.ts. */
+  backend({ backendPort }, name, args) {
+    return this.ask({ port: backendPort }, "POST", `/${name}`, JSON.stringify(args));
+  }
+
   /** Waits until all nodes reach each other. */
   async met() {
     for (const node of this.nodes) {
@@ -82,10 +87,12 @@ export class Site {
 
   async #run(node) {
     node.nodeId = node.options.nodeId ?? `run${++this.#starts}`;
+    node.backendPort = await freePort();
     const settings = JSON.stringify({
       ...node.options,
       nodeId: node.nodeId,
       port: node.port,
+      backendPort: node.backendPort,
       peerTimeoutMs: PEER_TIMEOUT_MS,
       skewMs: Math.round((this.#random() - 0.5) * 20_000),
       file: join(this.#folder, "database.json"),
