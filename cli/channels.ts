@@ -84,3 +84,16 @@ export async function close(
     : "";
   await report(options, answer, `Closed ${count} connection${count === 1 ? "" : "s"}.${rest}`);
 }
+
+export async function reauthorize(api: Api, userId: string, options: { json?: boolean }): Promise<void> {
+  const answer = await api.json<{ asked: number; unknown: number }>(
+    `/api/users/${part(userId)}/reauthorize`,
+    {
+      method: "POST",
+      isLong: true,
+    },
+  );
+  const { asked, unknown } = answer;
+  const rest = unknown > 0 ? ` ${notReached(unknown)}. A node asks for the rest when it returns.` : "";
+  await report(options, answer, `Asked again for ${asked} connection${asked === 1 ? "" : "s"}.${rest}`);
+}

@@ -4,7 +4,7 @@ import { Command, InvalidArgumentError, Option } from "commander";
 import { VERSION } from "../src/lib/version.ts";
 import { Api } from "./api.ts";
 import { backup, restore } from "./backup.ts";
-import { channels, close } from "./channels.ts";
+import { channels, close, reauthorize } from "./channels.ts";
 import { completionFor, SHELLS } from "./completion.ts";
 import { consumers } from "./consumers.ts";
 import { clearHistory, deleteMessage, eraseUser, histories, history } from "./histories.ts";
@@ -67,6 +67,7 @@ talking("channels [prefix]", "list the channels that have subscribers", channels
 talking("close <id>", "close a connection", close).option("--user", "the id is a user's")
   .option("--code <code>", "the close code; after 4001, the SDK does not reconnect", whole)
   .option("--reason <text>", "the close reason");
+talking("reauthorize <user>", "ask again for all that a user has open, and end what is refused", reauthorize);
 talking("send <id> [text]", "send a message to a connection; without text, the standard input", send)
   .option("--user", "the id is a user's");
 talking("publish <channel> [text]", "publish in a channel; without text, the standard input", publish)

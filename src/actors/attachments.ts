@@ -1,4 +1,4 @@
-import type { ConnectionSink } from "../connection/sink.ts";
+import type { ClientSink } from "../gateway/channel_uses.ts";
 import { NOT_HANDLED } from "../gateway/client.ts";
 import { Backoff } from "../lib/backoff.ts";
 import { hex } from "../lib/bytes.ts";
@@ -21,7 +21,7 @@ const NO_SUCH_KIND = 4404;
 export interface Arrival
   extends Pick<Hello, "connectionId" | "userId" | "info" | "url" | "headers" | "hasMoved"> {
   readonly key: string;
-  readonly sink: Pick<ConnectionSink, "close">;
+  readonly sink: Pick<ClientSink, "close" | "standing">;
   /** Throws if the client may not create another actor. */
   readonly beforeCreating?: (() => void) | undefined;
 }
@@ -128,6 +128,9 @@ export class Attachment {
       try {
         const found = this.#locator.hostOf(key, beforeCreating),
           host = typeof found === "string" ? found : await found;
+        const { standing } = this.arrival.sink;
+        if (standing?.decision !== undefined) await standing.decision;
+        if (standing?.hasLostRights === true) this.#dropWaiting();
         if (!this.#hasWork) break;
         const batch = this.#batchFor(host);
         this.#isPoked = false;
@@ -182,13 +185,17 @@ export class Attachment {
     if (needsHello === true) this.poke();
     if (close === undefined) return;
     if (this.#state === "open") this.arrival.sink.close(...close);
-    if (isFinal === true) { for (const { reject } of this.#waiting.splice(0)) reject(NOT_HANDLED); }
+    if (isFinal === true) this.#dropWaiting();
+  }
+
+  #dropWaiting(): void {
+    for (const { reject } of this.#waiting.splice(0)) reject(NOT_HANDLED);
   }
 
   #giveUp(closing: Closing): void {
     if (this.#state === "open" && this.#end === undefined) this.arrival.sink.close(...closing);
     this.#state = "over";
-    for (const { reject } of this.#waiting.splice(0)) reject(NOT_HANDLED);
+    this.#dropWaiting();
     this.#over();
   }
 }

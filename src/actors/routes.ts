@@ -1,12 +1,10 @@
-import { infoOf } from "../channel/member_info.ts";
 import type { Admission } from "../gateway/admission.ts";
 import type { ClientHooks } from "../gateway/client.ts";
 import { withConnectionId } from "../gateway/client_rights.ts";
+import { permissionFor } from "../gateway/permission.ts";
 import type { RouteOptions, ServedCluster } from "../gateway/serving.ts";
-import { withDeadline } from "../gateway/with_deadline.ts";
 import { hex } from "../lib/bytes.ts";
 import { describeThrown, FlotillaError, shown } from "../lib/errors.ts";
-import { isPlainObject } from "../lib/plain_object.ts";
 import { CLOSE } from "../net/close_codes.ts";
 import { Hono, type HonoApp } from "../runtime/packages/hono.ts";
 import { clientRoute } from "../server/client_route.ts";
@@ -23,6 +21,15 @@ import type { ActorNode } from "./node.ts";
 const HOUR_MS = 3_600_000;
 /** Of so many users and addresses, a node counts the new actors. Beyond that, it begins anew. */
 const CREATORS_MAX = 100_000;
+const LONG_PATH: Admission = {
+  admitted: false,
+  kind: "bad-request",
+  code: CLOSE.unauthorized,
+  reason:
+    "the path goes on behind the actor's name: write a slash in a name as %2F, with encodeURIComponent()",
+};
+
+const REFUSING: ClientHooks = { screen: () => Promise.resolve(LONG_PATH) };
 
 /** Serves the clients of actors at `path/KIND/NAME`, as ordinary connections. */
 export class Routes {
@@ -49,8 +56,11 @@ export class Routes {
     app.get(`${path}*`, async (c, next) => {
       if (!wantsWebSocket(c)) return await next();
       const { url, headers } = c.req.raw, { pathname } = new URL(url);
-      // The application may have mounted the routes below a path of its own. partysocket may add to the path.
-      const [kind = "", name = ""] = pathname.slice(pathname.indexOf(path) + path.length).split("/");
+      // The application may have mounted the routes below a path of its own.
+      const [kind = "", name = "", ...rest] = pathname.slice(pathname.indexOf(path) + path.length).split("/");
+      if (rest.join("/") !== "") {
+        return await clientRoute(this.#cluster, { ...options, ...REFUSING })(c);
+      }
       const address = networkOf(requestContext(c)?.remote.address ?? "");
       const hooks = this.#hooks(keyOf(kind, decoded(name) ?? ""), options, url, [...headers], address);
       return await clientRoute(this.#cluster, { ...options, ...hooks })(c);
@@ -69,12 +79,12 @@ export class Routes {
     return {
       // The attachment keeps the order.
       concurrency: Infinity,
+      takes: "addressed",
       screen: (admission) => this.#screen(admission, key, authorize, (given) => info = given),
       onOpen: (sink, hasMoved) => {
         const { connectionId, identity: { userId = null } } = sink;
         const beforeCreating = (): void =>
           this.#countNew(userId === null ? `address ${address}` : `user ${userId}`);
-        this.#cluster.serving.channels.addressedOnly(connectionId);
         attachment = this.#node.attachments.open({
           key,
           connectionId,
@@ -101,19 +111,17 @@ export class Routes {
     takeInfo: (info: string | undefined) => void,
   ): Promise<Admission> {
     if (!admission.admitted) return admission;
-    const { clock, dev, logger, random } = this.#cluster.serving, connectionId = hex(random.bytes(16));
-    const ask = (): unknown =>
-      authorize === undefined ? dev : authorize({
+    const { serving } = this.#cluster, { logger, random } = serving, connectionId = hex(random.bytes(16));
+    try {
+      const grant = await permissionFor(serving, authorize, {
         identity: withConnectionId(admission.identity.original, connectionId),
         kind: "actor",
         name,
         action: "connect",
       });
-    try {
-      const answer = await withDeadline(clock, ask);
-      if (answer === true || (isPlainObject(answer) && "info" in answer)) {
-        if (answer !== true) takeInfo(infoOf(answer));
-        const identity = { ...admission.identity, connectionId: undefined };
+      if (grant !== undefined) {
+        if (grant.info !== undefined) takeInfo(grant.info);
+        const identity = { ...admission.identity, connectionId: undefined, channels: undefined };
         return { admitted: true, connectionId, ownId: false, identity };
       }
       const reason = authorize === undefined

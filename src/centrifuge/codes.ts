@@ -24,6 +24,9 @@ export const UNSUBSCRIBE = { byServer: 2000, insufficientState: 2500, expired: 2
 /** The close code after which a client connects again, and asks whether the subscriptions of the server recover. */
 export const INSUFFICIENT_STATE = 3010;
 
+/** After this close, an SDK fetches new tokens for its connection and its subscriptions. */
+export const STATE_INVALIDATED = { code: 3014, reason: "state invalidated" } as const;
+
 /** An error for which the protocol has a code of its own. */
 class Refusal extends FlotillaError {
   readonly number: number;

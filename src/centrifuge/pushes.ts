@@ -7,7 +7,7 @@ import type { StoredMember } from "../protocol/members.ts";
 import { decodePublication } from "../protocol/relayed.ts";
 import type { WireEntry } from "../protocol/values.ts";
 import { type Codec, FRAME_COMMANDS_MAX, malformed } from "./codec.ts";
-import { UNSUBSCRIBE } from "./codes.ts";
+import { STATE_INVALIDATED, UNSUBSCRIBE } from "./codes.ts";
 import { textIn } from "./json.ts";
 import type { ClientInfo, Publication, Push, Reply } from "./schema.ts";
 
@@ -68,6 +68,7 @@ export function protocolOf({ frame, command }: Codec, findMember?: FindMember): 
         }));
       },
     },
+    closeToRenew: STATE_INVALIDATED,
     hasStreams: false,
   };
 }

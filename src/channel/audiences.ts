@@ -31,6 +31,9 @@ import { type MemberChange, type Subscription, Subscriptions, subscriptionWeight
 /** On Node.js, a subscription takes about as long as encoding this many characters of a member list. */
 const SUBSCRIPTION_COST = 6_000;
 
+/** The `info` of a user's connection that takes only what is sent to its id, such as an actor's socket. */
+export const ADDRESSED = "addressed";
+
 export const channelAudience = (name: string): string => `c${name}`;
 export const userAudience = (userId: string): string => `u${userId}`;
 export const internalAudience = (name: string): string => `i${name}`;
@@ -419,6 +422,11 @@ export class Audiences {
     }
     if (this.#hasPresence(audience)) this.#presence.put(audience.slice(1), subscription);
     return earlier === undefined ? outbox.protocol.gate?.entered(audience) : undefined;
+  }
+
+  joinUser(userId: string, connection: LocalConnection): void {
+    const info = connection.outbox.sink.takes === undefined ? null : ADDRESSED;
+    this.join(userAudience(userId), connection, JSON.stringify(info));
   }
 
   #changeOf(

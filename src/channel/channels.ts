@@ -11,6 +11,7 @@ import { routeName } from "../directory/ids.ts";
 import type { ByteBudget } from "../lib/byte_budget.ts";
 import { type Clock, sleep } from "../lib/clock.ts";
 import { FlotillaError, shown } from "../lib/errors.ts";
+import type { Fence } from "../lib/fence.ts";
 import type { Logger } from "../lib/logger.ts";
 import { nextMoment } from "../lib/moment.ts";
 import type { Random } from "../lib/random.ts";
@@ -26,7 +27,14 @@ import type { MembersEncoder, StateChange } from "../protocol/commands.ts";
 import type { Frame } from "../protocol/contract.ts";
 import type { Joined, Published, PublishOptions, RouterOptions } from "../router/contract.ts";
 import { EVERYONE, Publisher, type Sender } from "../router/publisher.ts";
-import { Audiences, channelAudience, type ChannelPresence, isChannel, userAudience } from "./audiences.ts";
+import {
+  ADDRESSED,
+  Audiences,
+  channelAudience,
+  type ChannelPresence,
+  isChannel,
+  userAudience,
+} from "./audiences.ts";
 import { ChannelList, type ChannelQuery, type ListedChannel } from "./channel_list.ts";
 import { ChannelRequests } from "./channel_requests.ts";
 import { type ChannelPublishOptions, type ChannelsOptions, checkChannelName } from "./contract.ts";
@@ -42,7 +50,7 @@ import { MessageListeners } from "./message_listeners.ts";
 import { MissedFrames } from "./missed_frames.ts";
 import { Bans } from "./orders/bans.ts";
 import { OrderBook } from "./orders/book.ts";
-import type { Close, Hosts } from "./orders/contract.ts";
+import { CATCH_UP_MS, type Close, type Hosts } from "./orders/contract.ts";
 import { Effects } from "./orders/effects.ts";
 import { Orders } from "./orders/orders.ts";
 import { type Membership, noConnection, OwnerRequests, type OwnerRequestsContext } from "./owner_requests.ts";
@@ -78,6 +86,8 @@ export interface ChannelsContext
     "nodeId" | "greeting" | "incarnation" | "peer" | "register" | "session" | "sessions"
   >;
   readonly hosts: Hosts;
+  /** Raised by bans. Publications and the store's writes wait for it. */
+  readonly fence: Fence;
   /** Throws an error of a call, with the outage that may have caused it. */
   readonly explain: (thrown: unknown) => never;
   /** See `ClusterRouter.closeConnection`. */
@@ -188,20 +198,24 @@ export class Channels {
       clock,
       options,
       joined,
+      fence: context.fence,
     });
     this.#ownerRequests = new OwnerRequests(context, {
       add: (args) => this.transfers.whenThawed(args.connectionId, () => this.#addHere(args)),
-      remove: (args) => this.transfers.whenThawed(args.connectionId, () => this.#removeHere(args)),
+      remove: (args) => this.transfers.whenThawed(args.connectionId, () => this.#removeAfterEarlier(args)),
     });
     const effects = new Effects({
       book,
+      clock,
       directory,
+      histories,
       audiences: this.#audiences,
       remove: (outbox, name) => this.#removeAndNotify(outbox, name, "application"),
     });
     this.orders = new Orders(context, book, effects, this.#audiences);
     this.bans = new Bans({
       orders: this.orders,
+      directory,
       ownerRequests: this.#ownerRequests,
       scheduler: this.#scheduler,
       closeAtOwner: context.closeAtOwner,
@@ -348,6 +362,12 @@ export class Channels {
     return list;
   }
 
+  /** Resolves with the ids of the connections that get what is sent to a user. */
+  async receiversOf(userId: string): Promise<string[]> {
+    const connections = await this.#memberLists.ofUser(userId);
+    return connections.filter(({ info }) => info !== ADDRESSED).map(({ connectionId }) => connectionId);
+  }
+
   /** See `Presence.disconnectedWeight`. */
   get disconnectedWeight(): number {
     return this.#audiences.disconnectedWeight;
@@ -384,7 +404,7 @@ export class Channels {
   /** Must be called after a local connection is registered. */
   opened(connection: LocalConnection): void {
     const { userId } = connection.details;
-    if (userId !== null) this.#audiences.join(userAudience(userId), connection, "null");
+    if (userId !== null) this.#audiences.joinUser(userId, connection);
     this.orders.effects.catchUp(connection);
   }
 
@@ -588,6 +608,10 @@ export class Channels {
     wantsPresence: boolean,
     change?: MemberChange,
   ): Promise<void> | undefined {
+    if (connection.outbox.sink.takes !== undefined) {
+      const why = "the socket of an actor or of documents has no channels; use a second client for them";
+      throw new FlotillaError("unsupported", `cannot subscribe to channel ${shown(name)}: ${why}`);
+    }
     const presence = wantsPresence ? this.#presenceOf(name) : undefined;
     const audience = channelAudience(name);
     const isKnown = change?.state === this.#audiences.subscriptionOf(audience, connection.outbox)?.state;
@@ -598,6 +622,7 @@ export class Channels {
 
   #leave(audience: string, outbox: Outbox, isFinal: boolean): boolean {
     if (isChannel(audience)) this.#feeds.remove(audience.slice(1), outbox.sink);
+    outbox.discard(audience);
     return this.#audiences.leave(audience, outbox, isFinal);
   }
 
@@ -634,6 +659,19 @@ export class Channels {
     this.#waitingAdds++;
     const confirmed = this.#confirmed(name, connection.outbox);
     return (told === undefined ? confirmed : confirmed.then(() => told)).finally(this.#endAdd);
+  }
+
+  /** First gives the client the earlier messages of a history. Later calls of `add()` and `remove()` wait meanwhile. */
+  #removeAfterEarlier(membership: Membership): boolean | Promise<boolean> {
+    const { connectionId, name } = membership;
+    const outbox = this.#context.directory.localConnection(connectionId)?.outbox;
+    const earlier = outbox && this.histories.catchUp(outbox, CATCH_UP_MS, channelAudience(name));
+    if (earlier === undefined) return this.#removeHere(membership);
+    const thaw = this.transfers.freeze(connectionId);
+    return earlier.then(() => {
+      thaw();
+      return this.transfers.whenThawed(connectionId, () => this.#removeHere(membership));
+    });
   }
 
   #removeHere({ connectionId, name }: Membership): boolean {

@@ -276,7 +276,8 @@ export interface UserHandle {
    * Rejects with `backpressure` if 100,000 calls are already waiting for one node. The user may then still be
    * connected to that node, so call again. On a guest, rejects with `node-lost` if it has reached no node.
    *
-   * Also ends the user's reads of logs over HTTP, and refuses handshakes in progress with the same code. A
+   * What this node publishes after the call does not reach her, and what she has sent and is not handled yet is dropped.
+   * Also ends her shared documents, which are counted, and her reads of logs over HTTP, and refuses handshakes in progress with the same code. A
    * reconnecting SDK client retries a refused handshake unless the code is 4001. After a redirect to an origin
    * that was not passed to `connect()`, the client retries even after 4001. To ban a user, also refuse the user
    * in `authenticate`.
@@ -291,6 +292,18 @@ export interface UserHandle {
    * connection too. To allow only one connection per user, return the userId as `connectionId` as well.
    */
   close(code?: number, reason?: string): Promise<number>;
+  /**
+   * Asks again whether the user may have her channels, logs, actors and documents, and ends those that are refused. Call
+   * it after you have taken rights away. What this node publishes after the call reaches her only where she may stay.
+   * Memberships that `add()` has made stay.
+   *
+   * If her identity has more than ids, `tags` and `expiresAt`, such as the claims of a token, `authenticate` is asked
+   * first, with new credentials. A client that cannot renew them is closed as if they had expired.
+   *
+   * Resolves with the number of her connections and documents, when `authorize` has answered for them or after
+   * `deliveryTimeoutMs`. Travels and rejects like `close()`.
+   */
+  reauthorize(): Promise<number>;
 }
 
 /** Whether `value` is valid for the `channels` option. */

@@ -124,6 +124,7 @@ export class Handles {
       connections: () => this.#parts.memberLists.ofUser(userId),
       close: (code = 1000, reason = "") =>
         this.#parts.bans.ofUser(userId, { code, reason }).then(({ count }) => count),
+      reauthorize: () => this.#parts.bans.ofUser(userId, { reauthorize: true }).then(({ count }) => count),
     };
   }
 

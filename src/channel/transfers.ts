@@ -1,7 +1,7 @@
 import type { LocalConnection } from "../connection/local_connection.ts";
 import type { Outbox } from "../connection/outbox.ts";
 import type { Clock } from "../lib/clock.ts";
-import { type Audiences, channelAudience, isChannel, userAudience } from "./audiences.ts";
+import { type Audiences, channelAudience, isChannel } from "./audiences.ts";
 import type { Feeds } from "./presence/feeds.ts";
 import type { MemberChange } from "./subscriptions.ts";
 
@@ -114,7 +114,7 @@ export class Transfers {
     const { details: { userId }, outbox } = connection;
     outbox.signedInAt = Math.min(outbox.signedInAt, askedAt - ageMs);
     this.#standbys.add(connection);
-    if (userId !== null) this.#audiences.join(userAudience(userId), connection, "null");
+    if (userId !== null) this.#audiences.joinUser(userId, connection);
     for (const { channel, info, wish, ageMs = 0, ...times } of subscriptions) {
       const brought = { ...times, admittedAt: askedAt - ageMs };
       this.#audiences.join(channelAudience(channel), connection, info, brought);

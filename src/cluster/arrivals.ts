@@ -69,7 +69,10 @@ export class Arrivals {
     this.#standbys.set(connectionId, standby);
     const unfollow = this.#parts.directory.follow(connectionId);
     try {
-      await channels.transfers.standBy(standby, redeemed);
+      const confirmed = channels.transfers.standBy(standby, redeemed);
+      // The standby gets publications from now on.
+      channels.orders.effects.catchUp(standby, redeemed.survived);
+      await confirmed;
       await requests.call(issuerOf(ticket), "release", ticket, { timeoutMs: HANDOVER_MS_MAX });
       channels.orders.effects.catchUp(standby, redeemed.survived);
       if (!standby.outbox.open || !takesClients()) {

@@ -195,6 +195,9 @@ export class Departures {
     const givenId = ownId || outbox.sink.hasGivenId === true ? connectionId : null;
     if (!isSameUser(redemption, { userId, givenId })) throw invalidTicket();
     const { channels: { orders, transfers }, clock } = this.#parts;
+    if (orders.effects.isUndecided(departure.connection)) {
+      throw new FlotillaError("timeout", "cannot move: the client's rights are being checked; try again");
+    }
     attempt.heir = redemption.nodeId;
     attempt.thaw = transfers.freeze(connectionId);
     this.#after(departure, HANDOVER_MS_MAX, () => this.#retry(departure));
@@ -238,11 +241,12 @@ export class Departures {
     this.#handedOver.set(outbox.sink, connection);
     // The socket may carry a stream for a long time, and orders only find registered connections.
     outbox.whenClosed(
-      channels.orders.book.onClose(
-        subjectOf(connection),
-        outbox.signedInAt,
-        ({ code, reason }) => outbox.close(code, reason),
-      ),
+      channels.orders.book.watch(subjectOf(connection), outbox.signedInAt, {
+        isCounted: false,
+        close: ({ code, reason }) => outbox.close(code, reason),
+        // Nothing on this socket depends on `authorize` any more.
+        reauthorize() {},
+      }),
     );
     this.#sweeps ??= every(clock, SWEEP_MS, () => this.#sweep());
     return true;

@@ -17,6 +17,7 @@ import { Tally } from "../load/tally.ts";
 import { CLOSE, NOWHERE } from "../net/close_codes.ts";
 import { describeThrown, FlotillaError, notRunning, shown } from "../lib/errors.ts";
 import { Emitter, type Unsubscribe } from "../lib/events.ts";
+import { Fence } from "../lib/fence.ts";
 import { silentLogger } from "../lib/logger.ts";
 import type { ClusterLinks } from "../link/links.ts";
 import { GREETING_PORT, MOVES_PORT, NODE_REQUESTS_PORT, STATUS_PORT } from "../link/ports.ts";
@@ -121,7 +122,8 @@ export class ClusterManager implements Cluster, AsyncDisposable {
       options: streamOptionsOf(options),
     });
     const routerOptions = { ...ROUTER_DEFAULTS, ...routerOptionsOf(options) };
-    const node = { hasJoined: () => this.#joining.isDone, isRunning: () => this.running };
+    const fence = new Fence();
+    const node = { fence, hasJoined: () => this.#joining.isDone, isRunning: () => this.running };
     const { logs, state: raft, engine } = this.#store = openStore(parts, node);
     const statuses = this.#statuses = new NodeStatuses(links, !this.#takesNoClients);
     const hosts = new LostHosts(links, clock, statuses);
@@ -133,6 +135,7 @@ export class ClusterManager implements Cluster, AsyncDisposable {
     const channels: Channels = this.#channels = new Channels({
       ...common,
       hosts,
+      fence,
       explain: this.#explain,
       closeAtOwner: (connectionId, { code, reason }) =>
         parts.router.closeConnection(connectionId, code, reason),
@@ -144,6 +147,8 @@ export class ClusterManager implements Cluster, AsyncDisposable {
       missingHost: (silentPeers) => this.#statuses.missingHost(silentPeers),
       redact: (unwanted) => this.#consumers.redaction.erase(unwanted),
     });
+    parts.router.closeOutbox = (outbox, code, reason) =>
+      channels.orders.effects.close(outbox, { code, reason });
     this.#consumers = nodeConsumers(logs, this.#channels, options, {
       hasJoined: node.hasJoined,
       joined: () => this.#joined("use consumers"),
@@ -412,8 +417,7 @@ export class ClusterManager implements Cluster, AsyncDisposable {
   readonly channel: Cluster["channel"] = (name) => this.#channels.handles.channel(name);
   readonly user: Cluster["user"] = (userId) => {
     const user = this.#channels.handles.user(userId);
-    const ids = async (): Promise<string[]> =>
-      (await user.connections()).map(({ connectionId }) => connectionId);
+    const ids = (): Promise<string[]> => this.#channels.receiversOf(userId);
     return { ...user, stream: async (source, options) => this.deliverStreams(await ids(), source, options) };
   };
 

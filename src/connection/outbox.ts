@@ -4,8 +4,8 @@ import { CLOSE } from "../net/close_codes.ts";
 import { Deque } from "../lib/collections/deque.ts";
 import type { Unsubscribe } from "../lib/events.ts";
 import { nextMoment } from "../lib/moment.ts";
-import { type ClientProtocol, type Frame, sizeOf } from "../protocol/contract.ts";
-import { ADDRESSED_ONLY, PLAIN } from "../protocol/plain/protocol.ts";
+import { type ClientProtocol, type Frame, sizeOf, withoutPublications } from "../protocol/contract.ts";
+import { PLAIN } from "../protocol/plain/protocol.ts";
 import { type ClientMemory, type Consumer, SLOW_MS } from "./client_memory.ts";
 import { Fill, type Pace } from "./fill.ts";
 import { impliedProtocol } from "./implied_protocol.ts";
@@ -96,6 +96,12 @@ interface Entry {
   end: number;
 }
 
+/** The messages that wait until the client's rights are known, each with the audience that it is for, if any. */
+interface Hold {
+  holders: number;
+  waiting: { readonly entry: Entry; readonly audience: string | undefined }[];
+}
+
 /**
  * Sends messages to one client of this node in order, limits how many bytes may wait, and reports the outcome
  * of each message.
@@ -121,7 +127,8 @@ export class Outbox implements Consumer {
   #handed = NOTHING_QUEUED;
   /** Messages not yet handed to the socket, oldest first. */
   #queue = NOTHING_QUEUED;
-  #isAddressedOnly = false;
+  #hold: Hold | undefined = undefined;
+  #isAddressedOnly: boolean;
   #handedBytes = 0;
   /** The value of `#handedBytes` after the last offered message. 0 if its bytes are counted or gone. */
   #offeredEnd = 0;
@@ -152,6 +159,7 @@ export class Outbox implements Consumer {
   ) {
     this.sink = sink;
     this.signedInAt = sink.signedInAt ?? nextMoment(clock);
+    this.#isAddressedOnly = sink.takes !== undefined;
     this.options = options;
     this.#clock = clock;
     this.#counters = counters;
@@ -160,12 +168,51 @@ export class Outbox implements Consumer {
 
   /** What the client understands. May change when the client names its capabilities. */
   get protocol(): ClientProtocol {
-    return this.#isAddressedOnly ? ADDRESSED_ONLY : this.sink.protocol ?? impliedProtocol(this.sink);
+    const protocol = this.sink.protocol ?? impliedProtocol(this.sink);
+    return this.#isAddressedOnly ? withoutPublications(protocol) : protocol;
   }
 
   /** Keeps publications from a client that could not tell them from the messages that are addressed to it. */
   addressedOnly(): void {
     if (this.protocol === PLAIN) this.#isAddressedOnly = true;
+  }
+
+  /**
+   * Lets no further message leave until the returned function is called once. They count like any that wait. If the
+   * outbox ends first, they are lost.
+   */
+  hold(): () => void {
+    if (!this.open) return ignore;
+    const hold = this.#hold ??= { holders: 0, waiting: [] };
+    hold.holders++;
+    return () => {
+      hold.holders--;
+      if (hold.holders > 0 || this.#hold !== hold) return;
+      this.#hold = undefined;
+      this.#makeQueues();
+      for (const { entry } of hold.waiting) this.#queue.pushBack(entry);
+      this.#pump(this.options.sinkBytesMax);
+      this.#tellIfWritable();
+    };
+  }
+
+  get isHeld(): boolean {
+    return this.#hold !== undefined;
+  }
+
+  /** Drops the held messages that were sent for `audience`. */
+  discard(audience: string): void {
+    const hold = this.#hold;
+    if (hold === undefined) return;
+    const dropped = hold.waiting.filter((each) => each.audience === audience);
+    hold.waiting = hold.waiting.filter((each) => each.audience !== audience);
+    for (const { entry } of dropped) this.#settle(entry, "closed");
+  }
+
+  #loseHeld(): void {
+    const waiting = this.#hold?.waiting ?? [];
+    this.#hold = undefined;
+    for (const { entry } of waiting) this.#settle(entry, "closed");
   }
 
   /** Created on first use, to save memory. */
@@ -206,7 +253,7 @@ export class Outbox implements Consumer {
    * the outbox after `remainingMs` ends with the outcome `timeout`.
    *
    * With `bounded: false` the message is accepted even when the queue is full, and does not count towards
-   * `full`. The caller must then limit how many bytes it sends.
+   * `full`. The caller must then limit how many bytes it sends. For `audience`, see `discard()`.
    */
   send(
     data: string | Bytes,
@@ -214,11 +261,12 @@ export class Outbox implements Consumer {
     done: (outcome: SendOutcome) => void,
     remainingMs: number = Infinity,
     bounded = true,
+    audience?: string,
   ): void {
     if (this.#state !== "open") return done("closed");
     // With the policy `wait`, the sender retries a refused message, so the message needs no burst.
     const pace = this.options.slowConsumer === "wait" ? "single" : "burst";
-    this.#accept(data, bytes, done, remainingMs, bounded, pace);
+    this.#accept(data, bytes, done, remainingMs, bounded, pace, false, audience);
   }
 
   /**
@@ -231,9 +279,10 @@ export class Outbox implements Consumer {
     done: (outcome: SendOutcome) => void,
     pace: Pace = "burst",
     mayUseReserve = false,
+    audience?: string,
   ): void {
     if (this.#state !== "open") return done("closed");
-    this.#accept(data, bytes, done, Infinity, true, pace, mayUseReserve);
+    this.#accept(data, bytes, done, Infinity, true, pace, mayUseReserve, audience);
   }
 
   /**
@@ -243,7 +292,7 @@ export class Outbox implements Consumer {
   offer(data: string | Bytes, bytes: number): boolean {
     const memory = this.#memory;
     if (this.#state !== "open" || this.#heldBytes > 0 || memory.used * 2 > memory.bytesMax) return false;
-    if (this.sink.offer?.(data, bytes) !== true) return false;
+    if (this.#hold !== undefined || this.sink.offer?.(data, bytes) !== true) return false;
     this.#makeQueues();
     this.#counters.messagesOut++;
     this.#counters.bytesOut += bytes;
@@ -279,6 +328,7 @@ export class Outbox implements Consumer {
     bounded: boolean,
     pace: Pace = "single",
     mayUseReserve = false,
+    audience?: string,
   ): void {
     const state = this.#state;
     if (bounded && !this.#fill.admits(pace)) return this.#refuse(done);
@@ -294,9 +344,12 @@ export class Outbox implements Consumer {
     const room = this.#handed.size === 0 || this.#bufferedBytes < this.options.sinkBytesMax;
     // After `finish()`, the message goes straight to the socket even if the socket's buffer is full. The
     // outbox is about to close, and `close()` would drop a queued message.
-    if ((room || this.departing) && this.#queue.size === 0) return this.#hand(entry);
+    if ((room || this.departing) && this.#queue.size === 0 && this.#hold === undefined) {
+      return this.#hand(entry);
+    }
     entry.expiresAt = this.#clock.now() + remainingMs;
     if (typeof data !== "string") entry.data = compactBytes(data);
+    if (this.#hold !== undefined) return void this.#hold.waiting.push({ entry, audience });
     this.#makeQueues();
     this.#queue.pushBack(entry);
   }
@@ -386,6 +439,7 @@ export class Outbox implements Consumer {
   finish(): void {
     if (this.#state !== "open") return;
     this.#state = "finished";
+    this.#loseHeld();
     this.#pump(Infinity);
     this.#tellClosed();
   }
@@ -400,6 +454,7 @@ export class Outbox implements Consumer {
     // socket closes.
     this.#state = "closing";
     this.#lose(this.#queue);
+    this.#loseHeld();
     this.#tellClosed();
   }
 
@@ -413,6 +468,7 @@ export class Outbox implements Consumer {
     this.sink.onDrain = undefined;
     this.#lose(this.#handed);
     this.#lose(this.#queue);
+    this.#loseHeld();
     this.#tellClosed();
   }
 

@@ -23,6 +23,15 @@ export interface ConnectionSink
    * the client had at the moment `issuedAt`, and check a subscription again that depends on its rights.
    */
   doubtRights?(channel: string, issuedAt: number): void;
+  /** Called when the application closes the connection. What the client has sent must not be handled any more. */
+  banned?(): void;
+  /** Must check all rights of the client again, and deliver nothing that depends on them meanwhile. Never rejects. */
+  reauthorize?(): Promise<void>;
+  /**
+   * With `addressed`, the connection gets only what is sent to its id, and joins no channel. With `nothing`, not even that.
+   * Default: all.
+   */
+  readonly takes?: "addressed" | "nothing" | undefined;
   /** The moment at which the client's handshake began. Default: when the connection is registered. */
   readonly signedInAt?: number | undefined;
   /** Returns what the client has asked for in a channel. Undefined unless the subscription depends on its rights. */

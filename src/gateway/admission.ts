@@ -222,16 +222,24 @@ export async function identify(
     const rule = "set the option authenticate, or dev for development (--jwt-secret, --dev)";
     return refused("unauthorized", CLOSE.unauthorized, `?id= needs authentication on this server: ${rule}`);
   }
-  const admission = await withDeadline(serving.clock, () => authenticate(request, remote))
-    .then(
-      (identity) => admissionOf(identity, wished, serving),
-      (thrown) =>
-        thrown instanceof FlotillaError && thrown.code === "unauthorized" && thrown.message === EXPIRED
-          ? refused("unauthorized", CLOSE.unauthorized, EXPIRED)
-          : failed("authenticate failed", describeThrown(thrown), serving),
-    );
+  const admission = await authenticated(() => authenticate(request, remote), wished, serving);
   if (!admission.admitted || wished === null || admission.ownId) return admission;
   return refused("unauthorized", CLOSE.unauthorized, "the id belongs to another user");
+}
+
+/** Like `admissionOf()`, for what a call of the application's `authenticate` returns. Never rejects. */
+export function authenticated(
+  authenticate: () => Identity | null | Promise<Identity | null>,
+  wished: string | null,
+  serving: Serving,
+): Promise<Admission> {
+  return withDeadline(serving.clock, authenticate).then(
+    (identity) => admissionOf(identity, wished, serving),
+    (thrown) =>
+      thrown instanceof FlotillaError && thrown.code === "unauthorized" && thrown.message === EXPIRED
+        ? refused("unauthorized", CLOSE.unauthorized, EXPIRED)
+        : failed("authenticate failed", describeThrown(thrown), serving),
+  );
 }
 
 /**
@@ -272,6 +280,12 @@ function failed(problem: string, fields: LogFields, { logger }: Serving): Admiss
 }
 
 const IDENTITY_NAMES = ["connectionId", "userId", "channels", "tags", "expiresAt"];
+
+/** Whether an identity says more than who the client is, as with `channels`, claims or roles. Its rights may depend on that. */
+export function carriesRights({ original }: IdentityCopy): boolean {
+  return !isPlainObject(original) ||
+    Object.keys(original).some((name) => name === "channels" || !IDENTITY_NAMES.includes(name));
+}
 
 function checked(identity: Identity | null, wished: string | null, serving: Serving): Admission {
   const invalid = (problem: string, fields: LogFields): Admission =>

@@ -15,6 +15,7 @@ import type { RequestKey } from "./publication_ids.ts";
 import type { PublishGate } from "./publish_gate.ts";
 import type { RequestWindow } from "./request_window.ts";
 import type { Serving } from "./serving.ts";
+import type { Standing } from "./standing.ts";
 
 /**
  * How many copies of a client's publications may be under way. All channels share one queue on each node, so further
@@ -49,13 +50,18 @@ interface PublishCheck {
   share(): Promise<unknown>;
 }
 
+export interface ClientSink extends ConnectionSink {
+  /** Undefined while no order has come, and the client has not gone. */
+  readonly standing?: Standing | undefined;
+}
+
 interface ChannelUser {
   readonly serving: Serving;
   readonly rights: ClientRights;
   /** Undefined without `onPublish`. */
   readonly gate: PublishGate | undefined;
   readonly window: RequestWindow;
-  readonly sink: ConnectionSink;
+  readonly sink: ClientSink;
   readonly sender: { readonly connectionId: string; readonly userId: string | null };
   /** Resolves when the client's pending subscription to `channel` is granted or refused. */
   decisionOn(channel: string): Promise<void> | undefined;
@@ -68,6 +74,12 @@ export class ChannelUses {
   readonly #underWay = new Semaphore(COPIES_MAX);
   /** How many publications wait for a check, for `onPublish` or for their turn. Later ones must wait behind them. */
   #held = 0;
+  /** Counts the events that may have taken a right away. A held publication is checked again if this has changed. */
+  #doubts = 0;
+  /** For each channel from which the client was removed while publications were held: `#doubts` after that. */
+  #removals: OrderedNameMap<number> | undefined;
+  /** Keeps the order of the publications that are checked again, and of those behind them. */
+  readonly #confirming = new Semaphore(1);
   /** A connection has only one, because a history remembers each. */
   #producerId: string | undefined;
   #recentCopies = COPIES_RANGE.first;
@@ -117,19 +129,62 @@ export class ChannelUses {
     check?: Promise<unknown>,
   ): Promise<Result> {
     const { channel, isEphemeral } = call, { serving, gate } = this.#client;
-    let data: string | Uint8Array = call.data, copies: number;
+    const doubts = this.#doubts;
+    const confirm = (): Promise<void> | undefined =>
+      this.#isDoubted(doubts) ? this.#confirm(channel, doubts) : undefined;
+    let data: string | Uint8Array = call.data, copies = 0;
     this.#held++;
     try {
       await check;
       if (isEphemeral) serving.channels.demand(channel, "ephemeral");
-      if (gate !== undefined) data = await gate.pass(call, request);
+      if (gate !== undefined) data = await gate.pass(call, request, confirm);
       await this.#underWay.take(copies = this.#recentCopies);
+      if (this.#isDoubted(doubts) || !this.#confirming.isIdle) {
+        await this.#confirming.take(1);
+        try {
+          await confirm();
+        } finally {
+          this.#confirming.give(1);
+        }
+      }
     } catch (thrown) {
-      return this.#ended(length, 0, channelFailure(thrown));
+      return this.#ended(length, copies, channelFailure(thrown));
     } finally {
       this.#held--;
+      if (this.#held === 0) this.#removals = undefined;
     }
     return this.#send(call, length, request, data, copies);
+  }
+
+  /** Must be called when the client may have lost a right. Its held publications to `removedFrom` are dropped. */
+  doubt(removedFrom?: string): void {
+    this.#doubts++;
+    if (removedFrom === undefined || this.#held === 0) return;
+    this.#removals ??= new OrderedNameMap();
+    this.#removals.set(removedFrom, this.#doubts);
+  }
+
+  /** `doubts` is what `#doubts` was when a publication arrived. */
+  #isDoubted(doubts: number): boolean {
+    return doubts !== this.#doubts || this.#client.sink.standing?.hasLostRights === true;
+  }
+
+  /** Rejects unless the client may still publish in `channel`. */
+  async #confirm(channel: string, doubts: number): Promise<void> {
+    const { sink } = this.#client;
+    const demandRight = (): void => {
+      const isRemoved = (this.#removals?.get(channel) ?? 0) > doubts;
+      if (!isRemoved && sink.standing?.hasLostRights !== true) return;
+      const why = "the server has taken that right away while the message waited";
+      throw new FlotillaError("unauthorized", `cannot ${VERBS.publish} ${shown(channel)}: ${why}`);
+    };
+    for (let checked = -1; checked !== this.#doubts;) {
+      checked = this.#doubts;
+      await sink.standing?.decision;
+      demandRight();
+      await this.#client.rights.check("publish", channel);
+    }
+    demandRight();
   }
 
   /** The callbacks do not keep the message in memory. */

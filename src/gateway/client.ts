@@ -1,20 +1,23 @@
+import type { Close, Subject } from "../channel/orders/contract.ts";
 import type { CarriedSubscription } from "../channel/transfers.ts";
 import type { ConnectionSink, RemovedBy } from "../connection/sink.ts";
 import type { Bytes } from "../lib/bytes.ts";
 import type { Happening } from "../load/traces.ts";
-import { ABNORMAL, CLOSE } from "../net/close_codes.ts";
+import { ABNORMAL, CLOSE, EXPIRED } from "../net/close_codes.ts";
 import { describeThrown, FlotillaError, reasonOf } from "../lib/errors.ts";
+import { nextMoment } from "../lib/moment.ts";
 import type { Socket, SocketEvents } from "../net/socket.ts";
 import { isLonger } from "../lib/codec/utf8_length.ts";
 import { type Call, type Command, DONE, failed, type Request, type Result } from "../protocol/commands.ts";
 import { type ClientProtocol, type Frame, type RequestFrames, sizeOf } from "../protocol/contract.ts";
 import { replyOf } from "../protocol/values.ts";
-import type { Admission, IdentityCopy } from "./admission.ts";
+import { type Admission, carriesRights, type IdentityCopy } from "./admission.ts";
 import { channelFailure } from "./channel_errors.ts";
 import { ClientChannels } from "./client_channels.ts";
 import type { Expiry } from "./expiry.ts";
 import type { RouteOptions, ServedCluster } from "./serving.ts";
 import { tooLongReason } from "../sockets/server_socket.ts";
+import { Standing } from "./standing.ts";
 import { Turns } from "./turns.ts";
 
 /**
@@ -23,10 +26,15 @@ import { Turns } from "./turns.ts";
  */
 const REMEMBERED: readonly Call["kind"][] = ["message", "application", "publish", "append"];
 
-/** The application's handlers for client messages and requests. */
+/** The calls that need no right, and so do not wait while the client's rights are checked again. */
+const UNGUARDED: readonly Call["kind"][] = ["invalid", "fence", "message", "application"];
+const CLOSE_TO_RENEW: Close = { code: CLOSE.unauthorized, reason: EXPIRED };
+
 /** How another part of the library takes charge of the clients of its route. */
 export interface ClientHooks {
-  /** May refuse or change what `authenticate` has admitted, also in a renewal. */
+  /** See `ConnectionSink.takes`. */
+  readonly takes?: "addressed";
+  /** May refuse or change what `authenticate` has admitted, also in a renewal and after `reauthorize()`. */
   readonly screen?: (admission: Admission) => Promise<Admission>;
   readonly onOpen?: (client: Client, hasMoved: boolean) => void;
   readonly onMovedAway?: () => void;
@@ -39,6 +47,7 @@ export const NOT_HANDLED: FlotillaError = new FlotillaError(
   "cannot handle a message: its connection is closed",
 );
 
+/** The application's handlers for client messages and requests. */
 export type ClientHandlers = Pick<
   RouteOptions,
   "onMessage" | "onRequest" | "onPublish" | "concurrency" | "authorize"
@@ -78,8 +87,10 @@ export class Client implements ConnectionSink {
   /** Undefined if the client's credentials neither expire nor can be renewed. */
   expiry: Expiry | undefined = undefined;
   readonly requestUrl: string | undefined;
-  /** That of the latest credentials. */
+  /** That of the latest credentials, or of the latest check of all rights. */
   signedInAt: number;
+  /** Created on first use, to save memory. */
+  standing: Standing | undefined = undefined;
   readonly #cluster: ServedCluster;
   readonly #options: ClientHandlers & ClientHooks;
   readonly #connectionId: string;
@@ -145,6 +156,10 @@ export class Client implements ConnectionSink {
     return this.#identity.connectionId !== undefined;
   }
 
+  get takes(): ClientHooks["takes"] {
+    return this.#options.takes;
+  }
+
   get isPaused(): boolean {
     return this.#socket.isPaused === true;
   }
@@ -163,6 +178,7 @@ export class Client implements ConnectionSink {
   }
 
   close(code: number, reason: string): void {
+    this.#standing.hasGone = true;
     this.#socket.close(code, reason);
     // The backlog of a replaced client is still handled, but `remove()` and `user().close()` no longer find the
     // client. So it must not keep its cached rights.
@@ -252,14 +268,10 @@ export class Client implements ConnectionSink {
    * asynchronously, so that the socket can apply backpressure. Stream frames bypass the queue.
    */
   #message(data: string | Uint8Array<ArrayBuffer>): unknown {
-    const { onMessage } = this.#options;
     this.#trace("received", data);
-    if (onMessage === undefined) return;
+    if (this.#options.onMessage === undefined) return;
     try {
-      const handled = this.#inTurn(() =>
-        onMessage(this.#connectionId, data, this.#cluster, this.#identity.original)
-      )
-        ?.catch((thrown) => this.#failed(thrown));
+      const handled = this.#inTurn(() => this.#passOn(data))?.catch((thrown) => this.#failed(thrown));
       if (handled !== undefined) this.#cluster.serving.handling(handled);
       return handled;
     } catch (thrown) {
@@ -273,8 +285,7 @@ export class Client implements ConnectionSink {
    * connection.
    */
   async #confirmed(data: string | Bytes): Promise<void> {
-    const call = async (): Promise<unknown> =>
-      await this.#options.onMessage?.(this.#connectionId, data, this.#cluster, this.#identity.original);
+    const call = async (): Promise<unknown> => await this.#passOn(data);
     let results: PromiseSettledResult<unknown>[] = [];
     await this.#inTurn(async () => {
       results = await Promise.allSettled([call()]);
@@ -289,6 +300,11 @@ export class Client implements ConnectionSink {
     if (result.status === "rejected") throw result.reason;
   }
 
+  #passOn(data: string | Bytes): unknown {
+    if (this.standing?.isBanned === true) throw NOT_HANDLED;
+    return this.#options.onMessage?.(this.#connectionId, data, this.#cluster, this.#identity.original);
+  }
+
   #inTurn(handle: () => unknown): Promise<void> | undefined {
     this.#turns ??= new Turns(this.#options.concurrency ?? 1);
     return this.#turns.take(handle);
@@ -297,11 +313,12 @@ export class Client implements ConnectionSink {
   /**
    * Increments `messagesIn` and checks the length of a message. If the message is too long, closes the socket and
    * returns false. The socket itself may accept slightly longer messages, to leave room for the protocol's framing.
+   * Also returns false once the client is banned.
    */
   accepts(data: string | Bytes): boolean {
     this.messagesIn++;
     this.#count(data);
-    if (!isLonger(data, this.#messageBytesMax)) return true;
+    if (!isLonger(data, this.#messageBytesMax)) return this.standing?.isBanned !== true;
     this.#socket.close(CLOSE.tooLarge, tooLongReason(this.#messageBytesMax));
     return false;
   }
@@ -325,6 +342,8 @@ export class Client implements ConnectionSink {
   /** Never rejects. A protocol that sends its replies itself calls this after `accepts()`. */
   answer(request: Omit<Request, "kind" | "ageMs">): Promise<Result> {
     const { call, payload } = request, { onMessage, onRequest } = this.#options;
+    const decision = this.standing?.decision;
+    if (decision !== undefined && !UNGUARDED.includes(call.kind)) return this.#answerAfter(decision, request);
     switch (call.kind) {
       case "invalid":
         return Promise.resolve(failed(call.error));
@@ -345,6 +364,10 @@ export class Client implements ConnectionSink {
       default:
         return this.#channels.answer(call, payload.length).catch(channelFailure);
     }
+  }
+
+  #answerAfter(decision: Promise<void>, request: Omit<Request, "kind" | "ageMs">): Promise<Result> {
+    return decision.then(() => this.#standing.hasLostRights ? failed(NOT_HANDLED) : this.answer(request));
   }
 
   /** Resolves with what a handler of the application answers. */
@@ -401,6 +424,7 @@ export class Client implements ConnectionSink {
   }
 
   movedAway(): void {
+    this.#standing.hasGone = true;
     this.#options.onMovedAway?.();
     this.#channels.ended();
   }
@@ -427,7 +451,51 @@ export class Client implements ConnectionSink {
     void channels?.renewed(identity, removed);
   }
 
+  // --- Orders ---
+
+  get #standing(): Standing {
+    return this.standing ??= new Standing(this.#cluster.serving, this);
+  }
+
+  get subject(): Subject {
+    return { connectionId: this.#connectionId, userId: this.#identity.userId ?? null };
+  }
+
+  banned(): void {
+    this.#standing.ban();
+    this.#ownChannels?.doubtAll();
+    this.#ownChannels?.ended();
+  }
+
+  reauthorize(): Promise<void> {
+    this.#ownChannels?.doubtAll();
+    return this.#standing.reauthorize();
+  }
+
+  /** See `Questioned.askAgain`. */
+  async askAgain(): Promise<Close | undefined> {
+    const startedAt = nextMoment(this.#cluster.serving.clock);
+    const needsRenewal = carriesRights(this.#identity) || this.#ownChannels?.rights.hasVouched === true;
+    if (needsRenewal) {
+      const isRenewed = await this.expiry?.demand();
+      if (isRenewed !== true) return this.protocol.closeToRenew ?? CLOSE_TO_RENEW;
+    } else {
+      const admission = {
+        admitted: true,
+        connectionId: this.#connectionId,
+        ownId: false,
+        identity: this.#identity,
+      } as const;
+      const screened = await this.#options.screen?.(admission);
+      if (screened?.admitted === false) return screened;
+    }
+    await this.#ownChannels?.recheckAll();
+    this.signedInAt = Math.max(this.signedInAt, startedAt);
+    return undefined;
+  }
+
   ended(code: number, reason: string = ""): void {
+    this.#standing.hasGone = true;
     this.#options.onClose?.(code, reason);
     this.expiry?.end();
     this.#cluster.serving.tally.countClose(code);

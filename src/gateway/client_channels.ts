@@ -2,7 +2,7 @@ import { channelAudience } from "../channel/audiences.ts";
 import { checkChannelName } from "../channel/contract.ts";
 import type { MemberChange } from "../channel/subscriptions.ts";
 import type { CarriedSubscription } from "../channel/transfers.ts";
-import type { ConnectionSink, RemovedBy } from "../connection/sink.ts";
+import type { RemovedBy } from "../connection/sink.ts";
 import { OrderedNameMap } from "../lib/collections/name_map.ts";
 import { FlotillaError, hasCode, reasonOf, shown } from "../lib/errors.ts";
 import { Scheduler } from "../load/scheduler.ts";
@@ -19,7 +19,7 @@ import {
 } from "../protocol/commands.ts";
 import type { Grant, IdentityCopy } from "./admission.ts";
 import { asChannelError } from "./channel_errors.ts";
-import { ChannelUses } from "./channel_uses.ts";
+import { ChannelUses, type ClientSink } from "./channel_uses.ts";
 import { ClientLogs } from "./client_logs.ts";
 import { ClientRights, type LateRemoval, type OnRefused, VERBS } from "./client_rights.ts";
 import type { RequestKey } from "./publication_ids.ts";
@@ -83,7 +83,7 @@ interface EnterOptions {
 export class ClientChannels {
   readonly #serving: Serving;
   readonly #connectionId: string;
-  readonly #sink: ConnectionSink;
+  readonly #sink: ClientSink;
   readonly #rights: ClientRights;
   readonly #scheduler: Scheduler;
   readonly #window: RequestWindow;
@@ -105,7 +105,7 @@ export class ClientChannels {
     serving: Serving,
     authorize: RouteOptions["authorize"],
     connectionId: string,
-    sink: ConnectionSink,
+    sink: ClientSink,
     identity: IdentityCopy,
     judge?: JudgePublication,
   ) {
@@ -287,6 +287,7 @@ export class ClientChannels {
       connectionId: this.#connectionId,
       outbox: () =>
         this.#hasEnded ? undefined : this.#serving.channels.outboxOf(this.#connectionId, this.#sink),
+      decision: () => this.#sink.standing?.decision,
     });
   }
 
@@ -428,7 +429,7 @@ export class ClientChannels {
     this.#rights.requests.charge(channels.presenceSteps(channel));
   }
 
-  get rights(): Pick<ClientRights, "check" | "vouch" | "requests"> {
+  get rights(): Pick<ClientRights, "check" | "vouch" | "hasVouched" | "requests"> {
     return this.#rights;
   }
 
@@ -455,14 +456,36 @@ export class ClientChannels {
   /** See `ConnectionSink.doubtRights`. */
   doubt(channel: string, removal: LateRemoval): void {
     this.#rights.revoke(channel, removal);
+    this.#ownUses?.doubt();
     const wish = this.#subscribed.get(channel);
     if (wish !== undefined) void this.#enterOrRevoke(channel, wish);
+  }
+
+  /** Forgets all rights that `authorize` has given, also those of publications that wait. */
+  doubtAll(): void {
+    this.#rights.doubt();
+    this.#ownUses?.doubt();
+  }
+
+  /** Ends the subscriptions and the readers of logs that are no longer allowed. Fails like `renewed()`. */
+  async recheckAll(): Promise<void> {
+    const { channels } = this.#serving;
+    const due = [...this.#subscribed].filter(([channel, { requests }]) =>
+      requests > 0 || channels.isSubscribed(this.#connectionId, channel)
+    );
+    await Promise.all([
+      this.#ownLogs?.recheck(),
+      this.#startEach(due, this.#rights.rechecks, ([channel, wish]) => this.#enterOrRevoke(channel, wish)),
+    ]);
   }
 
   /** See `ConnectionSink.removedFrom`. */
   removedFrom(channel: string, by: RemovedBy): boolean {
     // After a renewal, all remaining rights come from the new credentials, so the client keeps them.
-    if (by === "application") this.#rights.revoke(channel);
+    if (by === "application") {
+      this.#rights.revoke(channel);
+      this.#ownUses?.doubt(channel);
+    }
     return this.#subscribed.delete(channel);
   }
 
@@ -490,7 +513,7 @@ export class ClientChannels {
       // A full node never refuses the channels of an identity.
       this.#wishFor(channel).isExtra = false;
     }
-    this.#ownLogs?.renewed();
+    void this.#ownLogs?.recheck();
     // Rechecks the existing subscriptions before adding new ones, so that revoked subscriptions no longer
     // count towards the subscription limit.
     for (const wishes of [earlier, added]) {

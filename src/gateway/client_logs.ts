@@ -32,6 +32,8 @@ interface LogUser {
   readonly connectionId: string;
   /** Undefined once the connection has ended. */
   outbox(): Outbox | undefined;
+  /** See `Standing.decision`. */
+  decision(): Promise<void> | undefined;
 }
 
 /** Handles one client's requests about histories and logs. */
@@ -52,21 +54,25 @@ export class ClientLogs {
     const { serving: { channels, logs }, rights, connectionId } = this.#client;
     if (call.kind === "resume") return await this.#resume(call);
     if (call.kind === "select") {
-      if (!call.asSubscriber) {
-        await rights.check("history", call.name);
-        channels.histories.demand(channelAudience(call.name));
-      }
-      return await this.#page(call.read);
+      if (call.asSubscriber) return await this.#page(call.read);
+      const checkRight = (): Promise<unknown> => rights.check("history", call.name);
+      await checkRight();
+      channels.histories.demand(channelAudience(call.name));
+      return await this.#page(call.read, checkRight);
     }
     if (call.kind === "history") {
       const audience = channelAudience(call.name);
-      await rights.check(call.asSubscriber ? "subscribe" : "history", call.name);
+      const checkRight = (): Promise<unknown> =>
+        rights.check(call.asSubscriber ? "subscribe" : "history", call.name);
+      await checkRight();
       channels.histories.demand(audience);
       const notBefore = call.asSubscriber ? await this.#limitOfNewest(call.name) : "";
       if (notBefore === undefined) return { kind: "page", entries: [] };
-      return await this.#page(async () =>
-        (await channels.histories.page(audience, call.last, call.before, CLIENT_PAGE_BYTES_MAX))
-          .filter(({ except, offset }) => except !== connectionId && offset > notBefore)
+      return await this.#page(
+        async () =>
+          (await channels.histories.page(audience, call.last, call.before, CLIENT_PAGE_BYTES_MAX))
+            .filter(({ except, offset }) => except !== connectionId && offset > notBefore),
+        checkRight,
       );
     }
     const { name } = call;
@@ -81,11 +87,15 @@ export class ClientLogs {
         if (call.bytes === 0) this.#readers.get(call.reader)?.end();
         else this.#readers.get(call.reader)?.credit(call.bytes);
         return DONE;
-      case "last":
-        await rights.check("read", name);
-        return await this.#page(async () =>
-          (await logs.page(name, call.last, call.before, CLIENT_PAGE_BYTES_MAX)).map(publicationOf)
+      case "last": {
+        const checkRight = (): Promise<unknown> => rights.check("read", name);
+        await checkRight();
+        return await this.#page(
+          async () =>
+            (await logs.page(name, call.last, call.before, CLIENT_PAGE_BYTES_MAX)).map(publicationOf),
+          checkRight,
         );
+      }
       case "append":
         return await this.#append(call);
       case "stop":
@@ -95,11 +105,14 @@ export class ClientLogs {
     }
   }
 
-  /** Must be called when the client has new credentials. Ends the readers that these do not allow. */
-  renewed(): void {
-    for (const reader of this.#readers.values()) {
-      this.#client.rights.check("read", reader.name).catch((error: FlotillaError) => reader.end(error));
-    }
+  /** Must be called when the client's rights may have changed. Ends the readers that are no longer allowed. */
+  async recheck(): Promise<void> {
+    const checks = Array.from(
+      this.#readers.values(),
+      (reader) =>
+        this.#client.rights.check("read", reader.name).catch((error: FlotillaError) => reader.end(error)),
+    );
+    await Promise.all(checks);
   }
 
   ended(): void {
@@ -145,13 +158,16 @@ export class ClientLogs {
     return DONE;
   }
 
-  #page(read: () => Promise<readonly WireEntry[]>): Promise<Result> {
+  /** A page may wait for long, so `checkRight` is called when it has been read. */
+  #page(read: () => Promise<readonly WireEntry[]>, checkRight?: () => Promise<unknown>): Promise<Result> {
     const page = this.#paging.then(async (): Promise<Result> => {
       await this.#admit();
       if (this.#client.outbox() === undefined) throw connectionLost();
       const entries = await read().catch(hide);
       const bytes = entries.reduce((sum, { payload }) => sum + payload.byteLength, 0);
       this.#client.rights.requests.charge((entries.length + (bytes >> 10)) * PAGE_STEPS);
+      await this.#client.decision();
+      await checkRight?.();
       return { kind: "page", entries };
     });
     this.#paging = page.then(() => {}, () => {});

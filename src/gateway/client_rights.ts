@@ -89,7 +89,7 @@ export class ClientRights {
   #entryChecks = 0;
   /** The waiting checks, by salted channel name. They are kept apart from `#rights`, because that cache may evict them. */
   readonly #waiting = new Map<string, WaitingChecks>();
-  /** How many times the client has sent new credentials. */
+  /** How many times the client has sent new credentials, or all its rights were doubted. */
   #renewals = 0;
   /**
    * The channels listed in the client's identity. Subscribing to them needs no `authorize` call. A revoked
@@ -152,6 +152,17 @@ export class ClientRights {
     this.#trim();
   }
 
+  /** Forgets what `authorize` has allowed, and asks again for the answers that are on their way. */
+  doubt(): void {
+    this.#renewals++;
+    this.#forgetAll();
+  }
+
+  /** Whether a subscription rests on a token of its own. */
+  get hasVouched(): boolean {
+    return (this.#vouched?.size ?? 0) > 0;
+  }
+
   /** Must be called when the client's socket has closed. From then on, no rights are cached. */
   ended(): void {
     this.#hasEnded = true;
@@ -168,8 +179,7 @@ export class ClientRights {
   renew(identity: IdentityCopy, removed: Iterable<string>): string[] {
     const earlier = this.#given;
     this.#identity = identity.original;
-    this.#renewals++;
-    this.#forgetAll();
+    this.doubt();
     this.#given = givenBy(identity);
     for (const channel of removed) {
       if (earlier.has(channel)) this.revoke(channel);

@@ -2,11 +2,13 @@ import type { Timer } from "../lib/clock.ts";
 import { CLOSE, EXPIRED, USER_CHANGED } from "../net/close_codes.ts";
 import { nextMoment } from "../lib/moment.ts";
 import { withParameters } from "../lib/query.ts";
+import { within } from "../lib/within.ts";
 import { RateLimit } from "../load/rate_limit.ts";
 import type { Socket } from "../net/socket.ts";
 import type { Frame } from "../protocol/contract.ts";
 import { type Admission, type IdentityCopy, refusalOfUrl } from "./admission.ts";
 import type { Serving } from "./serving.ts";
+import { DECISION_MS_MAX } from "./with_deadline.ts";
 
 /**
  * The server asks a client to renew its credentials this many ms before they expire. For short-lived
@@ -95,6 +97,8 @@ export class Expiry {
   /** For each renewal in progress, the channels from which the client was removed since the renewal began. */
   #removals: Set<string>[] = [];
   #unasked: RateLimit | undefined;
+  /** Set while `demand()` waits for the client. */
+  #demand: ((isAccepted: boolean | Promise<boolean>) => void) | undefined;
   #ended = false;
 
   constructor(
@@ -119,7 +123,19 @@ export class Expiry {
     else if (!mayVolunteer || !(this.#unasked ??= new RateLimit(UNASKED)).allows(this.#serving.clock.now())) {
       return undefined;
     }
-    return this.#renew(query);
+    const renewal = this.#renew(query);
+    this.#demand?.(renewal);
+    this.#demand = undefined;
+    return renewal;
+  }
+
+  /** Asks for new credentials now. Resolves with whether they are accepted in time. One call may be pending at a time. */
+  async demand(): Promise<boolean> {
+    const { request, identify } = this.#authorization;
+    if (request === undefined || identify === undefined || !this.#socket.send(request)) return false;
+    if (this.#unanswered < SAVED_RENEWALS_MAX) this.#unanswered++;
+    const answered = new Promise<boolean>((resolve) => this.#demand = resolve);
+    return await within(this.#serving.clock, DECISION_MS_MAX, answered, () => false, { unref: true });
   }
 
   /** In milliseconds since the Unix epoch. */
@@ -130,6 +146,7 @@ export class Expiry {
   /** Must be called when the socket has closed. */
   end(): void {
     this.#ended = true;
+    this.#demand?.(false);
     this.#timer?.cancel();
   }
 

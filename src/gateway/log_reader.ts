@@ -87,7 +87,8 @@ export class LogReader {
   }
 
   get #hasRoom(): boolean {
-    return !this.#ended.signal.aborted && this.#credit > 0 && this.#outbox.queuedBytes < QUEUED_BYTES_MAX;
+    return !this.#ended.signal.aborted && this.#credit > 0 && !this.#outbox.isHeld &&
+      this.#outbox.queuedBytes < QUEUED_BYTES_MAX;
   }
 
   /** Waits until the reader may have room again, or has ended. */

@@ -102,7 +102,8 @@ function admit(
     return NO_EVENTS;
   }
   const { url, protocol, remote, messageBytesMax } = arrival, { session } = protocol;
-  const names = session !== undefined ? [] : channelsIn(url);
+  const hasChannels = options.takes === undefined;
+  const names = session === undefined && hasChannels ? channelsIn(url) : [];
   if (names === undefined) {
     cluster.serving.countRejection("bad-request");
     socket.close(CLOSE.unauthorized, "cannot use a channel: its name must be percent-encoded UTF-8");
@@ -129,7 +130,7 @@ function admit(
   }
   // The `hello` frame must reach the client first, so it is sent before the client is registered.
   if (session !== undefined) {
-    const hasHistory = cluster.serving.channels.histories.rules.hasAny;
+    const hasHistory = hasChannels && cluster.serving.channels.histories.rules.hasAny;
     socket.send(session.hello({ connectionId, userId, nodeId: cluster.nodeId, messageBytesMax, hasHistory }));
   }
   const confirmation = arrival.token === "frame" ? protocol.signIn.confirmation?.(userId) : undefined;

@@ -4,6 +4,7 @@ import { describeThrown, FlotillaError, shown } from "../lib/errors.ts";
 import { isPromise } from "../lib/is_promise.ts";
 import { Scheduler } from "../load/scheduler.ts";
 import type { PublishCall } from "../protocol/commands.ts";
+import { asChannelError } from "./channel_errors.ts";
 import { ANSWER_STEPS, type ClientRights, VERBS } from "./client_rights.ts";
 import { PublicationIds, type RequestKey } from "./publication_ids.ts";
 import type { ClientPublication, Serving } from "./serving.ts";
@@ -30,10 +31,18 @@ export class PublishGate {
     this.#judge = judge;
   }
 
-  /** Resolves with what is to be published. Rejects with `unauthorized` or `handler-failed`. */
-  async pass(call: PublishCall, request: RequestKey): Promise<string | Uint8Array> {
+  /**
+   * Resolves with what is to be published. Rejects with `unauthorized` or `handler-failed`. When it is the publication's
+   * turn, `confirm` may still refuse it, so that `onPublish` does not see it.
+   */
+  async pass(
+    call: PublishCall,
+    request: RequestKey,
+    confirm: () => Promise<void> | undefined,
+  ): Promise<string | Uint8Array> {
+    const judge = (): Promise<string | Uint8Array | FlotillaError> => this.#verdictOn(call, request);
     // A task of `Slots` that rejected would take the waiting ones with it.
-    const verdict = await this.#turns.run("", 1, () => this.#verdictOn(call, request));
+    const verdict = await this.#turns.run("", 1, () => confirm()?.then(judge, asChannelError) ?? judge());
     if (!(verdict instanceof FlotillaError)) return verdict;
     this.#serving.countRejection(verdict.code === "unauthorized" ? "unauthorized" : "handler-failed");
     throw verdict;

@@ -312,11 +312,11 @@ export interface RouteOptions {
   ) => Identity | null | Promise<Identity | null>;
   /**
    * Decides whether a client may subscribe to a channel, publish in it, list its members, page through its
-   * history, or use a log. Returns true or
+   * history, or use a log, an actor or a shared document. Returns true or
    * false. `{ info }` allows any action, like true. For `subscribe`, other clients see it as the member's info.
    * The client is refused if the function returns anything else, throws, or takes more than 10 s.
    *
-   * The server caches granted permissions until the client renews its credentials, or until
+   * The server caches granted permissions until the client renews its credentials, until `user().reauthorize()`, or until
    * `channel.remove()` removes the client from the channel. After a renewal, the client's subscriptions are
    * checked again. If the function then throws or times out, the connection closes with 1011, and the SDK
    * reconnects.

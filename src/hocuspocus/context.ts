@@ -4,18 +4,24 @@ import { type ErrorCode, FlotillaError } from "../lib/errors.ts";
 import { within } from "../lib/within.ts";
 import type { Hocuspocus } from "../runtime/packages/yjs.ts";
 
+/** What the hooks of Hocuspocus have returned for one client of one document. */
+export type HookContext = Readonly<Record<string, unknown>>;
+
 export interface Context {
   readonly cluster: ServedCluster;
   readonly hocuspocus: Hocuspocus;
   readonly keepMs: number | undefined;
   readonly documentBytesMax: number;
   readonly hookTimeoutMs: number;
+  /** Finds the user in what `onAuthenticate` has returned. */
+  readonly userIdOf: (context: HookContext) => unknown;
 }
 
 /** Why a client's document has ended. Hocuspocus's provider gets the key, and y-websocket the close code. */
 export const REASONS = {
   "malformed-update": 4400,
   "invalid-name": 4400,
+  "access-revoked": 4403,
   "document-erased": 4410,
   "document-too-large": 4413,
   "too-many-documents": 4429,

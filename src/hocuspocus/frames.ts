@@ -35,7 +35,7 @@ export function frameOf(...parts: readonly (string | number)[]): Bytes {
   return writer.take();
 }
 
-/** Returns the reason in a frame that closes or denies a document. */
-export function reasonIn({ type, body }: Frame): string {
-  return new ByteReader(body.subarray(type === TYPES.auth ? 1 : 0), "a reason").text(Infinity, 0);
+/** Returns the token of a client's `auth`, or the reason in a frame that closes or denies a document. Throws `malformed`. */
+export function textIn({ type, body }: Frame): string {
+  return new ByteReader(body.subarray(type === TYPES.auth ? 1 : 0), "a token or a reason").text(Infinity, 0);
 }

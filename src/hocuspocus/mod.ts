@@ -7,19 +7,21 @@
  * import { Hocuspocus } from "@hocuspocus/server";
  * import { documents } from "flotilla/hocuspocus";
  *
- * await serve(cluster, { port: 8080, protocols: [documents(cluster, new Hocuspocus())] });
+ * await serve(cluster, { port: 8080, authenticate, authorize, protocols: [documents(cluster, new Hocuspocus())] });
  * ```
  * @module
  */
 import type { ServedCluster } from "../gateway/serving.ts";
 import { FlotillaError, shown } from "../lib/errors.ts";
 import { TIMER_MS_MAX } from "../lib/limits.ts";
-import { checkOptions, having, whole } from "../lib/option_rules.ts";
+import { callable, checkOptions, having, whole } from "../lib/option_rules.ts";
 import type { Hocuspocus } from "../runtime/packages/yjs.ts";
 import type { ServedProtocol } from "../server/protocols.ts";
 import { PLAIN_PATH } from "../server/routes.ts";
+import type { HookContext } from "./context.ts";
 import { Copies } from "./copies.ts";
 import { ADDRESS_BYTES_MAX } from "./frames.ts";
+import { Gate } from "./gate.ts";
 import { routesOf } from "./routes.ts";
 
 const DOCUMENT_BYTES_DEFAULT = 16 * 1_048_576;
@@ -30,7 +32,7 @@ const HOOK_TIMEOUT_MS_DEFAULT = 30_000;
 const served = new WeakSet<ServedCluster>();
 
 /** The options of `documents()`. Use the same values on all nodes. */
-export interface DocumentsOptions {
+export interface DocumentsOptions<Context = HookContext> {
   /** Where Hocuspocus's providers connect. Those of y-websocket add the document's name, which is not possible below `/`. Default `/collab`. */
   readonly path?: string | undefined;
   /**
@@ -42,6 +44,11 @@ export interface DocumentsOptions {
   readonly documentBytesMax?: number | undefined;
   /** A call of `onLoadDocument` or `onStoreDocument` that takes longer than this many milliseconds counts as failed. Default 30,000. */
   readonly hookTimeoutMs?: number | undefined;
+  /**
+   * Finds the user in the context that `onAuthenticate` has returned, so that `user().close()` and `reauthorize()` reach
+   * her documents. Default: `context.userId ?? context.user?.id`.
+   */
+  readonly userId?: ((context: Context) => string | number | null | undefined) | undefined;
 }
 
 /** The shared documents of a cluster. Pass this object in the option `protocols`. */
@@ -54,17 +61,17 @@ export interface Documents extends ServedProtocol {
 }
 
 /**
- * Joins a Hocuspocus 4 to those of the other nodes. Call it once for each node, before any document is opened. The hooks of
- * `hocuspocus` decide on rights; `authenticate` and `authorize` are not called for its clients.
+ * Joins a Hocuspocus 4 to those of the other nodes. Call it once for each node, before any document is opened. If it has
+ * the hook `onAuthenticate`, that decides who may open a document. Otherwise `authenticate` and `authorize` do.
  *
  * @throws FlotillaError `invalid-option`, or `conflict` if the node has documents already
  */
-export function documents(
+export function documents<Context>(
   cluster: ServedCluster,
-  hocuspocus: Hocuspocus,
-  options: DocumentsOptions = {},
+  hocuspocus: Hocuspocus<Context>,
+  options: DocumentsOptions<Context> = {},
 ): Documents {
-  checkOptions<DocumentsOptions>(options, {
+  checkOptions<DocumentsOptions<Context>>(options, {
     path: [
       (value) => value === "/" || (typeof value === "string" && PLAIN_PATH.test(value)),
       'a path like "/collab", without a slash at the end',
@@ -72,6 +79,7 @@ export function documents(
     keepMs: [whole(1_000, Number.MAX_SAFE_INTEGER), "whole milliseconds from 1000"],
     documentBytesMax: [whole(1, DOCUMENT_BYTES_LIMIT), `bytes from 1 to ${DOCUMENT_BYTES_LIMIT}`],
     hookTimeoutMs: [whole(1, TIMER_MS_MAX), "whole milliseconds above 0"],
+    userId: [callable, "a function"],
   });
   if (!having("handleConnection", "flushPendingStores")(hocuspocus) || hocuspocus.documents.size > 0) {
     const rule =
@@ -86,14 +94,20 @@ export function documents(
   served.add(cluster);
   const { path = "/collab", keepMs, documentBytesMax = DOCUMENT_BYTES_DEFAULT } = options;
   const { hookTimeoutMs = HOOK_TIMEOUT_MS_DEFAULT } = options;
-  const context = { cluster, hocuspocus, keepMs, documentBytesMax, hookTimeoutMs },
-    copies = new Copies(context);
+  const userIdOf = (options.userId ?? usualUserId) as (context: HookContext) => unknown;
+  const context = { cluster, hocuspocus, keepMs, documentBytesMax, hookTimeoutMs, userIdOf };
+  const copies = new Copies(context);
+  const gate = new Gate(context);
   return {
     paths: path === "/" ? [path] : [path, `${path}/*`],
     onlyUpgrades: true,
     messageBytesMax: documentBytesMax + ADDRESS_BYTES_MAX,
-    routes: (_cluster, given) => routesOf(context, copies, path, given),
+    routes: (_cluster, given) => routesOf(context, copies, gate, path, given),
     signedIn: (identity) => identity,
     erase: (name) => copies.erase(name),
   };
+}
+
+function usualUserId({ userId, user }: HookContext): unknown {
+  return userId ?? (user as { readonly id?: unknown } | null | undefined)?.id;
 }

@@ -2,7 +2,7 @@ import { CLOSE } from "../net/close_codes.ts";
 import { NO_EVENTS } from "../net/socket.ts";
 import { Hono, type HonoApp } from "../runtime/packages/hono.ts";
 import { refusalOfCrowd, refusalOfPage } from "../server/client_route.ts";
-import type { ClientRouteOptions } from "../server/protocols.ts";
+import { type ClientRouteOptions, withProtocols } from "../server/protocols.ts";
 import { firstOffer, type HttpContext, requestContext, upgrade, wantsWebSocket } from "../server/upgrade.ts";
 import { hostAndPort } from "../sockets/address.ts";
 import type { OpenSocket, ServerBindings } from "../sockets/contract.ts";
@@ -11,25 +11,35 @@ import { decoded } from "../sockets/plain_path.ts";
 import { type Context, REASONS } from "./context.ts";
 import type { Copies } from "./copies.ts";
 import { ADDRESS_BYTES_MAX } from "./frames.ts";
+import type { Gate } from "./gate.ts";
 import { Session } from "./session.ts";
 
 /** Returns the routes of the sockets at `path` and `path/NAME`. Other requests go on to the application. */
 export function routesOf(
   context: Context,
   copies: Copies,
+  gate: Gate,
   path: string,
-  options: ClientRouteOptions,
+  given: ClientRouteOptions,
 ): HonoApp<ServerBindings> {
   const app = new Hono<ServerBindings>(), { cluster } = context;
+  const options = withProtocols(given);
   app.onError((thrown) => thrownResponse(thrown, cluster.serving.logger));
   app.get(path === "/" ? path : `${path}/*`, async (c, next) => {
     if (!wantsWebSocket(c)) return await next();
-    return refusalOfPage(c, cluster, options) ?? accept(c, context, copies, path);
+    return refusalOfPage(c, cluster, options) ?? accept(c, context, copies, gate, path, options);
   });
   return app;
 }
 
-function accept(c: HttpContext, context: Context, copies: Copies, path: string): Response {
+function accept(
+  c: HttpContext,
+  context: Context,
+  copies: Copies,
+  gate: Gate,
+  path: string,
+  options: ClientRouteOptions,
+): Response {
   const { serving } = context.cluster, listener = requestContext(c), { url, headers } = c.req.raw;
   // `upgrade()` reports the error.
   if (listener === undefined) return upgrade(c, () => NO_EVENTS, { messageBytesMax: 0 });
@@ -50,9 +60,10 @@ function accept(c: HttpContext, context: Context, copies: Copies, path: string):
   // Deno cannot read the headers of a request after its upgrade.
   const request = new Request(url, { headers: new Headers(headers) });
   const details = { endpoint, remoteAddress: hostAndPort(listener.remote.address, listener.remote.port) };
+  const arrival = { request, details, plain, remote: listener.remote, options };
   const open: OpenSocket = (socket) => {
     const goodbye = serving.turnAway(endpoint, null);
-    if (goodbye === null) return new Session(context, copies, socket, request, details, plain);
+    if (goodbye === null) return new Session(context, copies, gate, socket, arrival);
     socket.close(CLOSE.leaving, goodbye);
     return NO_EVENTS;
   };

@@ -1,15 +1,18 @@
 import type { Outbox, SendOutcome } from "../connection/outbox.ts";
 import type { ConnectionDetails, ConnectionSink } from "../connection/sink.ts";
+import { DECISION_MS_MAX } from "../gateway/with_deadline.ts";
 import { type Bytes, concatBytes, hex } from "../lib/bytes.ts";
 import { reasonOf } from "../lib/errors.ts";
+import { within } from "../lib/within.ts";
 import { CLOSE } from "../net/close_codes.ts";
 import type { Socket, SocketEvents } from "../net/socket.ts";
-import { ADDRESSED_ONLY } from "../protocol/plain/protocol.ts";
 import type { Connection, Hocuspocus } from "../runtime/packages/yjs.ts";
 import { type Context, type Reason, REASONS } from "./context.ts";
 import type { Copies, Watcher } from "./copies.ts";
 import type { Copy } from "./copy.ts";
-import { AUTH, decodeFrame, type Frame, frameOf, reasonIn, TYPES } from "./frames.ts";
+import { AUTH, decodeFrame, type Frame, frameOf, textIn, TYPES } from "./frames.ts";
+import type { Gate } from "./gate.ts";
+import type { Visitor } from "./pass.ts";
 
 export const SOCKET_DOCUMENTS_MAX = 100;
 /** How much a socket may send ahead of its documents' tokens. Hocuspocus would keep 5 MiB for any stranger. */
@@ -26,6 +29,13 @@ export interface PlainClient {
   readonly token: string;
 }
 
+/** The handshake of a socket, and what decides on its rights. */
+export interface Arrival extends Pick<Visitor, "remote" | "options"> {
+  readonly request: Request;
+  readonly details: Partial<ConnectionDetails>;
+  readonly plain: PlainClient | undefined;
+}
+
 /** One document of a socket. */
 interface Part {
   /** Resolves when the document is open, or has ended. */
@@ -33,6 +43,10 @@ interface Part {
   hasToken?: boolean;
   isAccepted?: boolean;
   open?: { readonly connection: Connection; readonly copy: Copy };
+  /** The cursors that Hocuspocus sends right before the document is open. An order may have come during its load. */
+  cursors?: Bytes | undefined;
+  /** Set while the client is asked for a new token. */
+  takeToken?: ((token: string | undefined) => void) | undefined;
   hasAnswered?: boolean;
   isSynced?: boolean;
   /** How many "saved" frames Hocuspocus has sent, and how many of them the client has got. */
@@ -41,11 +55,13 @@ interface Part {
 }
 
 /** Stands between one socket and Hocuspocus. It holds back each "saved" until the store has the edit. */
-export class Session implements SocketEvents, Watcher {
+export class Session implements SocketEvents, Visitor, Watcher {
+  readonly id: string;
+  readonly remote: Visitor["remote"];
+  readonly options: Visitor["options"];
   readonly #context: Context;
   readonly #socket: Socket;
   readonly #plain: PlainClient | undefined;
-  readonly #id: string;
   readonly #sink: ConnectionSink;
   readonly #outbox: Outbox | undefined;
   readonly #client: ReturnType<Hocuspocus["handleConnection"]>;
@@ -67,18 +83,19 @@ export class Session implements SocketEvents, Watcher {
   constructor(
     context: Context,
     copies: Copies,
+    gate: Gate,
     socket: Socket,
-    request: Request,
-    details: Partial<ConnectionDetails>,
-    plain: PlainClient | undefined,
+    { request, details, plain, remote, options }: Arrival,
   ) {
     const { cluster, hocuspocus } = context, { random, channels, tally } = cluster.serving;
     this.#context = context;
     this.#socket = socket;
     this.#plain = plain;
-    this.#id = hex(random.bytes(16));
+    this.id = hex(random.bytes(16));
+    this.remote = remote;
+    this.options = options;
     this.#sink = {
-      protocol: ADDRESSED_ONLY,
+      takes: "nothing",
       onDrain: undefined,
       get bufferedBytes() {
         return socket.bufferedBytes;
@@ -87,10 +104,11 @@ export class Session implements SocketEvents, Watcher {
       close: (code, reason) => socket.close(code, reason),
       terminate: () => socket.terminate(),
     };
-    cluster.registerConnection(this.#id, details, this.#sink);
+    cluster.registerConnection(this.id, details, this.#sink);
     tally.opened++;
-    this.#outbox = channels.outboxOf(this.#id, this.#sink);
+    this.#outbox = channels.outboxOf(this.id, this.#sink);
     copies.watchers.set(this.#wire, this);
+    gate.visitors.set(request, this);
     this.#client = hocuspocus.handleConnection(this.#wire, request);
     this.#signIn();
   }
@@ -119,6 +137,7 @@ export class Session implements SocketEvents, Watcher {
     let frame: Frame;
     try {
       frame = decodeFrame(data);
+      if (this.#takesToken(frame)) return undefined;
     } catch (thrown) {
       return void this.#hangUp(UNREADABLE, reasonOf(thrown));
     }
@@ -142,6 +161,16 @@ export class Session implements SocketEvents, Watcher {
     return part.hasToken ? this.#handled(part, type === TYPES.sync) : undefined;
   }
 
+  /** Returns true if the frame has the token that a pass waits for. Throws `malformed`. */
+  #takesToken(frame: Frame): boolean {
+    const takeToken = this.#parts.get(frame.address)?.takeToken;
+    // A provider that is leaving the document would never answer.
+    if (frame.type === TYPES.close) takeToken?.(undefined);
+    if (frame.type !== TYPES.auth || takeToken === undefined) return false;
+    takeToken(textIn(frame));
+    return true;
+  }
+
   async #handled(part: Part, mayEdit: boolean): Promise<void> {
     if (part.open === undefined) await part.settled.promise;
     await part.open?.connection.waitForPendingMessages();
@@ -156,9 +185,33 @@ export class Session implements SocketEvents, Watcher {
     const { cluster } = this.#context;
     this.#wire.readyState = CLOSED;
     cluster.serving.tally.countClose(code);
-    cluster.unregisterConnection(this.#id, this.#sink);
+    cluster.unregisterConnection(this.id, this.#sink);
     this.#client.handleClose({ code, reason });
-    for (const { settled } of this.#parts.values()) settled.resolve();
+    for (const { settled, takeToken } of this.#parts.values()) {
+      settled.resolve();
+      takeToken?.(undefined);
+    }
+  }
+
+  // --- For the passes ---
+
+  hold(): () => void {
+    return this.#outbox?.hold() ?? (() => {});
+  }
+
+  get canRenew(): boolean {
+    return this.#plain === undefined;
+  }
+
+  async renew(address: string): Promise<string | undefined> {
+    const part = this.#parts.get(address);
+    // The outbox is held.
+    if (part === undefined || !this.#socket.send(frameOf(address, TYPES.auth, AUTH.token))) return undefined;
+    const answered = new Promise<string | undefined>((resolve) => part.takeToken = resolve);
+    const { clock } = this.#context.cluster.serving;
+    const token = await within(clock, DECISION_MS_MAX, answered, () => undefined, { unref: true });
+    part.takeToken = undefined;
+    return token;
   }
 
   // --- From Hocuspocus ---
@@ -166,9 +219,12 @@ export class Session implements SocketEvents, Watcher {
   connected(connection: Connection, copy: Copy): void {
     const part = this.#parts.get(connection.messageAddress);
     // The document was unloaded while this client was joining it.
-    if (copy.signal.aborted) return this.#sendAway();
-    if (part !== undefined) part.open = { connection, copy };
-    part?.settled.resolve();
+    if (copy.signal.aborted) return this.sendAway();
+    if (part === undefined) return;
+    part.open = { connection, copy };
+    part.settled.resolve();
+    if (part.cursors !== undefined) this.#fromServer(part.cursors);
+    part.cursors = undefined;
   }
 
   answered(connection: Connection): void {
@@ -185,11 +241,14 @@ export class Session implements SocketEvents, Watcher {
     if (type === TYPES.auth && body[0] === AUTH.accepted && part !== undefined) {
       [part.isAccepted, this.#earlyBytes] = [true, 0];
     }
+    if (type === TYPES.awareness && part !== undefined && part.open === undefined) {
+      return void (part.cursors = data);
+    }
     if (plain === undefined) {
-      return type === TYPES.saved && body[0] === 1 ? this.#confirm(part, data) : this.#send(data);
+      return type === TYPES.saved && body[0] === 1 ? this.#confirm(part, data) : this.#send(data, address);
     }
     if (type === TYPES.sync || type === TYPES.awareness) {
-      this.#send(data.subarray(data.length - body.length - 1));
+      this.#send(data.subarray(data.length - body.length - 1), address);
     } else if (type === TYPES.auth && body[0] === AUTH.token) this.#signIn();
   }
 
@@ -206,17 +265,20 @@ export class Session implements SocketEvents, Watcher {
       for (; part.isSynced && part.open !== undefined && part.confirmed < applied; part.confirmed++) {
         this.#send(saved);
       }
-    }, () => part.open === undefined || this.#sendAway());
+    }, () => part.open === undefined || this.sendAway());
   }
 
   #end(frame: Frame, data: Bytes): void {
-    const { address } = frame, reason = reasonIn(frame), part = this.#parts.get(address);
+    const { address } = frame, reason = textIn(frame), part = this.#parts.get(address);
     const code = Object.hasOwn(REASONS, reason) ? REASONS[reason as Reason] : undefined;
     this.#parts.delete(address);
     if (this.#ended.size >= SOCKET_DOCUMENTS_MAX) this.#ended.clear();
     this.#ended.add(address);
     part?.settled.resolve();
     if (part !== undefined) delete part.open;
+    part?.takeToken?.(undefined);
+    // What is held for this document will never be allowed now.
+    this.#outbox?.discard(address);
     // So that the limits for new connections also hold for guessing tokens.
     if (part?.isAccepted !== true && ++this.#refusals > SOCKET_DOCUMENTS_MAX) {
       this.#hangUp(RESET, "Reset Connection");
@@ -226,8 +288,9 @@ export class Session implements SocketEvents, Watcher {
 
   // --- To the client ---
 
-  #send(frame: Bytes): void {
-    this.#outbox?.sendOnce(frame, frame.length, this.#sent);
+  /** A frame with the content of a document names its `address`, so that it can be discarded. */
+  #send(frame: Bytes, address?: string): void {
+    this.#outbox?.sendOnce(frame, frame.length, this.#sent, "burst", false, address);
   }
 
   /** A client cannot do without any frame, whatever the option `slowConsumer` says. */
@@ -235,7 +298,7 @@ export class Session implements SocketEvents, Watcher {
     if (outcome === "backpressure") this.#hangUp(CLOSE.slowConsumer, "the client reads too slowly");
   };
 
-  #sendAway(): void {
+  sendAway(): void {
     this.#hangUp(CLOSE.tryAgainLater, "try-again-later" satisfies Reason);
   }
 

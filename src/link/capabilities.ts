@@ -27,6 +27,7 @@ export const MEMBER_STATE = "member-state";
 export const QUIET_LINKS = "quiet-links";
 export const CHACHA = "chacha";
 export const ORDERS = "orders";
+export const REAUTHORIZE = "reauthorize";
 
 /**
  * The capabilities of this release. Never rename or remove one. A name that begins with `raft:` must also be
@@ -36,6 +37,7 @@ export const ORDERS = "orders";
  * - `patient-learner`: as a learner, waits twice as long for its leader, so that fewer heartbeats do.
  * - `quiet-links`: has the port `QUIET_PORT`, and reads the delay of an acknowledgement.
  * - `orders`: has the ports `ORDERS_PORT` and `TRANSIT_PORT`.
+ * - `reauthorize`: knows the orders of `reauthorize()`, and those that close a document.
  * - `chacha`: opens packets of the type `PACKET.chacha`, and prefers them. Only on Deno.
  */
 export const CAPABILITIES: readonly string[] = [
@@ -45,6 +47,7 @@ export const CAPABILITIES: readonly string[] = [
   MEMBER_STATE,
   QUIET_LINKS,
   ORDERS,
+  REAUTHORIZE,
   ...PREFERS_CHACHA ? [CHACHA] : [],
 ];
 

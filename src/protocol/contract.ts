@@ -42,6 +42,8 @@ export interface ClientProtocol {
   readonly gate?: SubscriptionGate | undefined;
   /** Asks the client to say when it has read all before this frame. Without it, latest values are paced by its socket. */
   readonly receipt?: Bytes | undefined;
+  /** The close after which the client returns with new credentials. Default: the one for expired credentials. */
+  readonly closeToRenew?: { readonly code: number; readonly reason: string } | undefined;
   /** Whether the client takes the stream frames of sdk/frames.ts, which nodes pass on unchanged. */
   readonly hasStreams: boolean;
 }
@@ -160,6 +162,17 @@ export interface MoveFrames {
   readonly move: (url: string, ticket: string) => Frame;
   /** The new node has taken the connection over. */
   readonly moved: Frame;
+}
+
+const addressedOnly = new WeakMap<ClientProtocol, ClientProtocol>();
+
+/** Returns the protocol for a client that must get only the messages that are addressed to it. */
+export function withoutPublications(protocol: ClientProtocol): ClientProtocol {
+  const known = addressedOnly.get(protocol);
+  if (known !== undefined) return known;
+  const created = { ...protocol, publication: undefined };
+  addressedOnly.set(protocol, created);
+  return created;
 }
 
 export function sizeOf(frame: Frame): number {

@@ -234,7 +234,7 @@ export class FanOut {
           // Sends without a deadline: the message is already counted as accepted, so it must not expire in
           // the outbox.
           const pace = this.#queue.size > 0 ? "delayed" : "burst";
-          outbox.sendOnce(copy.frame, copy.bytes, tally.done, pace, mayUseReserve);
+          outbox.sendOnce(copy.frame, copy.bytes, tally.done, pace, mayUseReserve, copies.to.audience);
         } else (waiting ??= []).push(connection);
       }
       if (steps > taken) this.#countInTurn(steps - taken, copies.bytes + head.byteLength);

@@ -34,6 +34,7 @@ export class LocalDelivery implements Carrier {
   readonly nodeId: string;
   readonly budget: ByteBudget;
   readonly clientCalls: ClientCalls;
+  closeOutbox = (outbox: Outbox, code: number, reason: string): void => outbox.close(code, reason);
   readonly #directory: Directory;
   readonly #clock: Pick<Clock, "now">;
   readonly #options: RouterOptions;
@@ -103,7 +104,7 @@ export class LocalDelivery implements Carrier {
   /** Closes one of this node's own connections. Returns false if this node does not have the connection. */
   close(handle: number, code: number, reason: string): boolean {
     const outbox = this.#outbox(handle);
-    outbox?.close(code, reason);
+    if (outbox !== undefined) this.closeOutbox(outbox, code, reason);
     return outbox !== undefined;
   }
 
@@ -121,6 +122,7 @@ export class LocalDelivery implements Carrier {
   ): void {
     const outbox = this.#outbox(handle);
     if (outbox === undefined) return done("not-found");
+    if (outbox.sink.takes === "nothing") return done("unauthorized");
     if (message.bytes > this.#options.messageBytesMax) return done("too-large");
     if (peer !== undefined && this.#holds.size > 0 && this.#isHeld(handle, peer, starts)) return done("held");
     const { messageId } = message;

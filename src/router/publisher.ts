@@ -15,6 +15,7 @@ import { encodePublicationHead } from "../protocol/relayed.ts";
 import type { MessageInfo } from "../protocol/values.ts";
 import { type Bytes, compactBytes, getUint48, unhex } from "../lib/bytes.ts";
 import { FlotillaError } from "../lib/errors.ts";
+import type { Fence } from "../lib/fence.ts";
 import { isPromise } from "../lib/is_promise.ts";
 import { CONNECTION_ID_BYTES_MAX } from "../lib/limits.ts";
 import { ByteReader, ByteWriter } from "../lib/codec/varint.ts";
@@ -79,6 +80,8 @@ export interface PublisherContext extends FanOutContext {
   readonly options: Pick<RouterOptions, "deliveryTimeoutMs" | "messageBytesMax" | "waitingBytesMax">;
   /** Resolves when this node has discovered its peers. Publications wait for it. */
   readonly joined: Joined;
+  /** Publications wait for it, so that none overtakes a ban. */
+  readonly fence: Pick<Fence, "turn">;
 }
 
 /** Says which nodes get a publication. */
@@ -143,8 +146,9 @@ export class Publisher implements LinkService {
       ? slabUtf8(data)
       : new Uint8Array(message.payload);
     const earlierLosses = this.#losses;
+    const { turn } = this.#context.fence;
     message.remainingMs = await this.#context.joined(options) ?? message.remainingMs;
-    const found = reach.find?.(address.audience);
+    const found = turn === undefined ? reach.find?.(address.audience) : findAfter(turn, reach, address);
     // Clients drop a publication whose number is lower than an earlier one's, so none may overtake.
     if (found !== undefined || this.#finding > 0) {
       const since = this.#context.clock.now(), known = found ?? reach;
@@ -334,6 +338,11 @@ export class Publisher implements LinkService {
     const hasAllAnswers = reason === "left" && !session.cutLanes.includes(CONTROL);
     answerAll(peer.unanswered, hasAllAnswers ? NOBODY : UNCONFIRMED);
   }
+}
+
+async function findAfter(turn: Promise<void>, reach: Reach, { audience }: Address): Promise<Reach> {
+  await turn;
+  return await reach.find?.(audience) ?? reach;
 }
 
 function joiner(head: Bytes, payload: Bytes): () => Bytes {

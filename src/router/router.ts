@@ -253,6 +253,11 @@ export class ClusterRouter implements LinkService {
     this.#flows.onUndelivered = listener;
   }
 
+  /** Replaces how this node closes one of its connections for `closeConnection()`. */
+  set closeOutbox(close: LocalDelivery["closeOutbox"]) {
+    this.#local.closeOutbox = close;
+  }
+
   /** How many of this node's messages have ended with each outcome, counted once per target connection. */
   get routed(): Readonly<Record<Outcome, number>> {
     return this.#flows.routed;

@@ -8,6 +8,7 @@ import { Deque } from "../lib/collections/deque.ts";
 import { OrderedNameMap } from "../lib/collections/name_map.ts";
 import { FlotillaError, hasCondition, notRunning } from "../lib/errors.ts";
 import type { Unsubscribe } from "../lib/events.ts";
+import type { Fence } from "../lib/fence.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { LogArchive } from "../log/archive.ts";
 import { StoreHealth } from "../log/health.ts";
@@ -39,6 +40,8 @@ interface Watch {
 export class Front implements LogStore {
   /** Returns the nodeIds of the peers that do not know `trim`. */
   peersWithoutTrim: () => readonly string[] = () => [];
+  /** Writes wait for it, so that none overtakes a ban. */
+  fence: Pick<Fence, "turn"> = { turn: undefined };
   /** Counts this node's writes by what became of them. */
   readonly writes: { answered: number; full: number; failed: number } = { answered: 0, full: 0, failed: 0 };
   readonly health: StoreHealth;
@@ -55,6 +58,7 @@ export class Front implements LogStore {
   #side: Side | undefined;
   #isFrozen = false;
   #embeddedWrites = 0;
+  #fencedWrites = 0;
   #waitingBytes = 0;
   /** The reads that have begun in this microtask, by their query. */
   #reads = new OrderedNameMap<Promise<Slice>>();
@@ -98,9 +102,9 @@ export class Front implements LogStore {
     this.health = new StoreHealth(this.inner, clock, logger);
   }
 
-  /** Whether calls wait for the end of a move. */
+  /** Whether calls wait for the end of a move, or for a ban. */
   get isHolding(): boolean {
-    return this.#isFrozen && this.#waitingBytes > 0;
+    return (this.#isFrozen && this.#waitingBytes > 0) || this.#fencedWrites > 0;
   }
 
   start(): Promise<void> {
@@ -119,9 +123,18 @@ export class Front implements LogStore {
     if (write.kind === "trim" && this.peersWithoutTrim().length > 0) {
       return Promise.reject(needsUpgrade("trim a log", this.peersWithoutTrim()));
     }
-    const written = this.#route.write(name, write);
+    const { turn } = this.fence;
+    const written = turn === undefined ? this.#route.write(name, write) : this.#writeAfter(turn, name, write);
     written.then(this.#countAnswer, this.#countFailure);
     return written;
+  }
+
+  #writeAfter(turn: Promise<void>, name: string, write: Write): Promise<Written> {
+    this.#fencedWrites++;
+    return turn.then(() => {
+      this.#fencedWrites--;
+      return this.#route.write(name, write);
+    });
   }
 
   /** Equal reads that begin together share one result. All readers at the end of a log do so when it changes. */

@@ -3,6 +3,7 @@ import { EngineNode } from "../engine/engine_node.ts";
 import { Placement, RAFT_PLACE } from "../engine/placement.ts";
 import { everyInStep, type Timer } from "../lib/clock.ts";
 import { relayedWarning } from "../lib/warning.ts";
+import type { Fence } from "../lib/fence.ts";
 import { ERA_FLOOR, TRIM } from "../link/capabilities.ts";
 import type { ClusterLinks } from "../link/links.ts";
 import { RAFT_PORT } from "../link/ports.ts";
@@ -33,7 +34,10 @@ export interface StoreParts {
 }
 
 /** Must run before Raft and the links start. */
-export function openStore(parts: StoreParts, node: { hasJoined(): boolean; isRunning(): boolean }): Store {
+export function openStore(
+  parts: StoreParts,
+  node: { readonly fence: Fence; hasJoined(): boolean; isRunning(): boolean },
+): Store {
   const { links, directory, raft, options } = parts, { hasJoined } = node;
   const { clock, random, logger, dataDir, guest: isGuest, proposalTimeoutMs: timeoutMs } = options;
   const isWitness = options.witness === links.nodeId, redis = parts.redis ?? openRedis(options);
@@ -72,6 +76,7 @@ export function openStore(parts: StoreParts, node: { hasJoined(): boolean; isRun
   const note = dataDir === undefined ? undefined : embedded.copy && new RedisNote(dataDir, logger);
   if (redis === undefined) note?.demandNone();
   const context: StoreContext = { ...options, links, embedded, redis, front, note }, { places } = embedded;
+  front.fence = node.fence;
   front.peersWithoutTrim = () => places.without(TRIM);
   // With an engine, no member of Raft is expected back.
   const absentMs = engine !== undefined ? 0 : options.voterReplaceAfterMs;

@@ -225,6 +225,9 @@ export class Receiver implements TargetHost {
     const outbox = this.#local.outbox(handle);
     if (outbox === undefined) return this.#refuse(index, "not-found", "");
     if (!outbox.open) return this.#refuse(index, "closed", "the connection is closing");
+    if (outbox.sink.takes === "nothing") {
+      return this.#refuse(index, "unauthorized", "the socket has only documents");
+    }
     const { hasStreams } = outbox.protocol;
     const delivery = this.#opening.delivery ?? (hasStreams ? "framed" : "message");
     if (delivery === "framed" && !hasStreams) {

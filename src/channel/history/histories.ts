@@ -10,6 +10,7 @@ import type { Logger } from "../../lib/logger.ts";
 import { onAbort } from "../../lib/on_abort.ts";
 import type { Random } from "../../lib/random.ts";
 import { allocate, slabUtf8 } from "../../lib/slab.ts";
+import { within } from "../../lib/within.ts";
 import type { Links } from "../../link/contract.ts";
 import { isMessage } from "../../log/deletions.ts";
 import { dataOf, encodeEntry } from "../../log/entry.ts";
@@ -195,7 +196,7 @@ export class Histories {
 
   /** Must be called when a connection of this node has joined an audience. */
   joined(audience: string, connectionId: string, outbox: Outbox, userId: string | null): void {
-    const feed = this.#use(audience);
+    const feed = outbox.sink.takes === undefined ? this.#use(audience) : undefined;
     if (feed === undefined) return;
     const subscribers = this.#subscribers.get(outbox) ?? new OrderedNameMap();
     this.#subscribers.set(outbox, subscribers);
@@ -214,6 +215,21 @@ export class Histories {
 
   subscriberOf(audience: string, outbox: Outbox): Subscriber | undefined {
     return this.#subscribers.get(outbox)?.get(audience);
+  }
+
+  /**
+   * Resolves when a connection has been given what is in its histories, or in that of `audience`, or else after `limitMs`.
+   * Never rejects. Returns undefined if there is nothing to wait for.
+   */
+  catchUp(outbox: Outbox, limitMs: number, audience?: string): Promise<unknown> | undefined {
+    const { clock } = this.#context;
+    const subscribers = [...this.#subscribers.get(outbox) ?? []].filter(([each]) =>
+      each === (audience ?? each)
+    );
+    if (subscribers.length === 0 || limitMs <= 0 || !outbox.open) return undefined;
+    const deadline = clock.now() + limitMs;
+    const all = Promise.allSettled(subscribers.map(([, subscriber]) => subscriber.catchUp(deadline)));
+    return within(clock, Math.ceil(limitMs), all, () => {});
   }
 
   /** Calls `listener` for each later publication of a history. Returns undefined if the audience has none. */

@@ -1,6 +1,6 @@
 import type { ClientMemory } from "../../connection/client_memory.ts";
 import { MESSAGE_MEMORY_BYTES, type Outbox } from "../../connection/outbox.ts";
-import type { Clock } from "../../lib/clock.ts";
+import { type Clock, sleep } from "../../lib/clock.ts";
 import { FlotillaError } from "../../lib/errors.ts";
 import { OUTAGE_MS } from "../../lib/limits.ts";
 import { withoutDetails } from "../../log/refusals.ts";
@@ -10,7 +10,7 @@ import { isChannel } from "../audiences.ts";
 import type { Feed, Follower, Group } from "./feed.ts";
 import type { From, Heard, Opened } from "./open.ts";
 import type { Numbering, Page } from "./page.ts";
-import type { Step } from "./positions.ts";
+import { isEmpty, type Step } from "./positions.ts";
 import type { Start, Starts } from "./starts.ts";
 
 /** A subscriber gets nothing more while so many bytes wait for its client, or so many of its messages. */
@@ -18,6 +18,8 @@ const QUEUED_BYTES_MAX = 262_144;
 const IN_FLIGHT_MAX = 1_000;
 /** How often a subscriber looks for room that others have taken, in ms. */
 const ROOM_MS = 50;
+/** How often `catchUp()` looks how far the feed has come, in ms. */
+const CATCH_UP_MS = 1;
 
 export interface SubscriberContext {
   readonly clock: Clock;
@@ -55,6 +57,8 @@ export class Subscriber implements Follower {
   #inFlight = 0;
   /** The position at which the subscriber waits for room. */
   #behindAt: string | undefined;
+  /** The position up to which the feed has served this subscriber. */
+  #reached = "";
 
   constructor(
     context: SubscriberContext,
@@ -114,6 +118,7 @@ export class Subscriber implements Follower {
   begin(opened: Opened, later: Step = opened): void {
     if (opened.isReturning) this.#context.recoveries[opened.recovered ? "recovered" : "gap"]++;
     this.#behindAt = undefined;
+    this.#reached = later.end;
     this.feed.begin(this, later);
   }
 
@@ -121,6 +126,19 @@ export class Subscriber implements Follower {
   left(): void {
     this.#hasLeft = true;
     this.end();
+  }
+
+  /**
+   * Resolves when the client has been given all that any node has published so far, has no room for more, or the clock
+   * has reached `deadline`. Rejects like `LogStore.read()`.
+   */
+  async catchUp(deadline: number): Promise<void> {
+    const { clock } = this.#context;
+    const { lastOffset } = await this.feed.positions.newest();
+    if (isEmpty(lastOffset)) return;
+    while (this.#reached < lastOffset && this.#hasRoom && clock.now() < deadline) {
+      await sleep(clock, CATCH_UP_MS);
+    }
   }
 
   end(): void {
@@ -135,6 +153,7 @@ export class Subscriber implements Follower {
       this.end();
       return -1;
     }
+    this.#reached = page.to;
     if (histories !== undefined) {
       return this.#hasRoom && this.#offer(page.frameFor(this.#connectionId, histories))
         ? publications.length
@@ -150,11 +169,13 @@ export class Subscriber implements Follower {
 
   fellBehind(offset: string): void {
     this.#behindAt = offset;
+    this.#reached = offset;
     if (this.#inFlight === 0) this.#context.clock.timer(ROOM_MS, () => this.#goOn());
   }
 
   skipped(from: string, { start, tail, isGap }: Step, isLoss: boolean): void {
     const { histories, publication, gate } = this.#outbox.protocol;
+    this.#reached = start;
     if (gate !== undefined) gate.skipped(this.feed.audience, start, isGap || isLoss);
     else if (histories !== undefined) this.#tell({ from, to: start, tail, token: 0, isGap: isGap || isLoss });
     else if (publication !== undefined && isGap) this.#outbox.overrun();
@@ -199,7 +220,8 @@ export class Subscriber implements Follower {
 
   get #hasRoom(): boolean {
     const outbox = this.#outbox;
-    return outbox.open && outbox.queuedBytes < QUEUED_BYTES_MAX && this.#inFlight < IN_FLIGHT_MAX;
+    return outbox.open && !outbox.isHeld && outbox.queuedBytes < QUEUED_BYTES_MAX &&
+      this.#inFlight < IN_FLIGHT_MAX;
   }
 
   #offer(message: Frame, bytes: number = sizeOf(message)): boolean {

@@ -80,7 +80,8 @@ export class Pacer implements Watcher {
     for (const slot of this.#due) {
       if (receipt !== undefined && !this.#window.hasRoom()) break;
       if (
-        outbox.queuedBytes >= QUEUED_BYTES_MAX || !this.#context.memory.makeRoom(MESSAGE_MEMORY_BYTES, false)
+        outbox.isHeld || outbox.queuedBytes >= QUEUED_BYTES_MAX ||
+        !this.#context.memory.makeRoom(MESSAGE_MEMORY_BYTES, false)
       ) {
         this.#later(RETRY_MS);
         break;

@@ -1,8 +1,11 @@
+import type { Directory } from "../../directory/directory.ts";
 import { hasCode } from "../../lib/errors.ts";
+import { isConnectionId } from "../../lib/ids.ts";
 import type { Scheduler } from "../../load/scheduler.ts";
+import { CLOSE } from "../../net/close_codes.ts";
 import { checkClose } from "../../router/checks.ts";
 import type { OwnerRequests } from "../owner_requests.ts";
-import type { Close, Order, Ordered, Removal } from "./contract.ts";
+import type { Close, Effect, Order, Ordered } from "./contract.ts";
 import type { Orders } from "./orders.ts";
 
 /** What became of a call for one connection. */
@@ -17,6 +20,7 @@ export interface Attempt {
 
 interface Parts {
   readonly orders: Orders;
+  readonly directory: Pick<Directory, "lookup">;
   readonly ownerRequests: OwnerRequests;
   readonly scheduler: Scheduler;
   /** See `ClusterRouter.closeConnection`. */
@@ -34,15 +38,21 @@ export class Bans {
     this.#parts = parts;
   }
 
-  /** Closes or removes the connections of a user, `except` some. Nodes of older releases only close all of them. */
-  async ofUser(userId: string, effect: Close | Removal, except: readonly string[] = []): Promise<Ordered> {
+  /** Closes, removes or asks again for the connections of a user, `except` some. Nodes of older releases only close all of them. */
+  async ofUser(userId: string, effect: Effect, except: readonly string[] = []): Promise<Ordered> {
     if ("code" in effect) checkClose(effect.code, effect.reason);
     const order = { userId, ...effect, ...except.length > 0 && { except } };
     return await this.#parts.scheduler.after(this.#parts.orders.issue(order));
   }
 
+  /** Ends a shared document for all its clients. */
+  closeDocument(document: string): Promise<Ordered> {
+    return this.#parts.orders.issue({ document, code: CLOSE.normal, reason: "" });
+  }
+
   closeConnection(connectionId: string, close: Close): Promise<Attempt> {
     return this.#attempt(
+      connectionId,
       () => this.#parts.closeAtOwner(connectionId, close),
       () => ({ connectionId, ...close }),
     );
@@ -64,20 +74,26 @@ export class Bans {
         throw thrown;
       }
     };
-    return scheduler.after(this.#attempt(ask, () => ({ connectionId, channel, rightsOnly })));
+    return scheduler.after(this.#attempt(connectionId, ask, () => ({ connectionId, channel, rightsOnly })));
   }
 
-  async #attempt(ask: () => Promise<boolean>, order: () => Order): Promise<Attempt> {
-    const { orders } = this.#parts, issuedAt = orders.now();
+  async #attempt(connectionId: string, ask: () => Promise<boolean>, order: () => Order): Promise<Attempt> {
+    const { directory, orders } = this.#parts, issuedAt = orders.now();
+    const lowerFence = orders.raiseFence();
+    // `ask` refuses an invalid id.
+    const owner = isConnectionId(connectionId) ? directory.lookup(connectionId)?.nodeId : undefined;
+    if (owner !== undefined && orders.isSilent(owner)) lowerFence();
     let isDone = false, failure: unknown;
     try {
       isDone = await ask();
     } catch (thrown) {
+      lowerFence();
       if (hasCode(thrown, "invalid-option") || hasCode(thrown, "not-running")) throw thrown;
       failure = thrown;
     }
-    const issued = order(), ordered = orders.issue(issued, issuedAt);
+    const issued = order(), ordered = orders.issue(issued, issuedAt, lowerFence);
     if ("rightsOnly" in issued && issued.rightsOnly) {
+      lowerFence();
       ordered.catch(() => {});
       return { isDone, ordered };
     }

@@ -1,24 +1,31 @@
 import { NameMap } from "../../lib/collections/name_map.ts";
 import type { Unsubscribe } from "../../lib/events.ts";
 import { CLOSE } from "../../net/close_codes.ts";
-import { type Addressee, type Close, type KnownOrder, ORDERS_MAX, type Subject } from "./contract.ts";
+import {
+  type Addressee,
+  type Close,
+  type KnownOrder,
+  ORDERS_MAX,
+  type Subject,
+  type Watcher,
+} from "./contract.ts";
 
 /** The SDK reconnects after this code, so `authenticate` decides again. */
 const RETRY: Close = { code: CLOSE.internal, reason: "the handshake took too long; connect again" };
 
-interface Watcher {
+interface Watch {
   readonly subject: Subject;
   readonly signedInAt: number;
-  readonly listener: (close: Close) => void;
+  readonly watcher: Watcher;
 }
 
 /** Remembers the latest orders, so that each takes effect once, and also on handshakes and moves that were under way. */
 export class OrderBook {
-  /** By id, oldest first. Closes and removals are apart, so that a flood of one kind cannot displace the other. */
+  /** By id, oldest first. Closes and the other orders are apart, so that a flood of one kind cannot displace the other. */
   readonly #closes = new Map<string, KnownOrder>();
   readonly #removals = new Map<string, KnownOrder>();
   readonly #orders = new Index<KnownOrder>();
-  readonly #watchers = new Index<Watcher>();
+  readonly #watches = new Index<Watch>();
   /** When the latest of the forgotten closes was issued. */
   #forgottenAt = -Infinity;
 
@@ -35,10 +42,12 @@ export class OrderBook {
     ("code" in order ? this.#closes : this.#removals).set(id, known);
     this.#orders.add(keyOf(order), known);
     if (this.#closes.size + this.#removals.size > ORDERS_MAX) this.#forgetOne();
-    if (!("code" in order)) return;
-    for (const { subject, signedInAt, listener } of this.#watchers.of([keyOf(order)])) {
-      if (concerns(known, subject, signedInAt)) listener(order);
-    }
+  }
+
+  watchersOf(known: KnownOrder): Watcher[] {
+    return this.#watches.of([keyOf(known.order)])
+      .filter(({ subject, signedInAt }) => concerns(known, subject, signedInAt))
+      .map(({ watcher }) => watcher);
   }
 
   /** Returns the orders for `subject` that were issued after `signedInAt`, oldest first. */
@@ -53,11 +62,16 @@ export class OrderBook {
     return subject.userId !== null && this.#forgottenAt > startedAt ? RETRY : undefined;
   }
 
-  /** Calls `listener` for each further close that concerns something other than a registered connection. */
-  onClose(subject: Subject, signedInAt: number, listener: Watcher["listener"]): Unsubscribe {
-    const watcher = { subject, signedInAt, listener };
-    for (const key of keysOf(subject)) this.#watchers.add(key, watcher);
-    return () => keysOf(subject).forEach((key) => this.#watchers.delete(key, watcher));
+  /** Whether `reauthorize()` was called for the subject's user after `signedInAt`. */
+  isDoubted(subject: Subject, signedInAt: number): boolean {
+    return this.concerning(subject, signedInAt).some(({ order }) => "reauthorize" in order);
+  }
+
+  /** Has `watcher` carry out the further orders for `subject`. */
+  watch(subject: Subject, signedInAt: number, watcher: Watcher): Unsubscribe {
+    const watch = { subject, signedInAt, watcher };
+    for (const key of keysOf(subject)) this.#watches.add(key, watch);
+    return () => keysOf(subject).forEach((key) => this.#watches.delete(key, watch));
   }
 
   #forgetOne(): void {
@@ -76,11 +90,15 @@ export function concerns({ order, issuedAt }: KnownOrder, subject: Subject, sign
 }
 
 function keyOf(addressee: Addressee): string {
+  if ("document" in addressee) return `d${addressee.document}`;
   return "userId" in addressee ? `u${addressee.userId}` : `c${addressee.connectionId}`;
 }
 
-function keysOf({ connectionId, userId }: Subject): string[] {
-  return [keyOf({ connectionId }), ...userId === null ? [] : [keyOf({ userId })]];
+function keysOf({ connectionId, userId, document }: Subject): string[] {
+  const keys = [keyOf({ connectionId })];
+  if (userId !== null) keys.push(keyOf({ userId }));
+  if (document !== undefined) keys.push(keyOf({ document }));
+  return keys;
 }
 
 /** Several values for each key. */

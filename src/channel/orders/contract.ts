@@ -9,6 +9,14 @@ export const ORDERS_MAX = 10_000;
 /** The maximum number of connections that an order for a user spares. */
 export const EXCEPTIONS_MAX = 32;
 
+/** How long a call, and the publications behind it, wait for a node's answer, in ms. */
+export const ANSWER_WAIT_MS = 500;
+/**
+ * How long after the call a connection may still be given the earlier messages of its histories, in ms. The caller's
+ * later publications must still be waiting then.
+ */
+export const CATCH_UP_MS: number = ANSWER_WAIT_MS / 2;
+
 export interface Close {
   readonly code: number;
   readonly reason: string;
@@ -20,13 +28,20 @@ export interface Removal {
   readonly rightsOnly?: boolean;
 }
 
-/** One connection, or those of a user, `except` some connectionIds. */
+export interface Reauthorization {
+  readonly reauthorize: true;
+}
+
+export type Effect = Close | Removal | Reauthorization;
+
+/** One connection, the clients of a shared document, or all that a user has, `except` some connectionIds. */
 export type Addressee =
   | { readonly connectionId: string }
+  | { readonly document: string }
   | { readonly userId: string; readonly except?: readonly string[] };
 
 /** Travels as JSON. */
-export type Order = Addressee & (Close | Removal);
+export type Order = Addressee & Effect;
 
 /** An order that this node knows. */
 export interface KnownOrder {
@@ -36,19 +51,33 @@ export interface KnownOrder {
   readonly issuedAt: number;
   /** The nodes that some node could not reach with the order. Only grows, so that nodes cannot pass it in circles. */
   missed: readonly string[];
-  /** How many connections the order has closed or removed on this node. */
+  /** How many connections the order has closed, removed or asked again on this node. */
   count: number;
+  /** Resolves when the order has taken effect on this node. Undefined from then on. */
+  pending?: Promise<void> | undefined;
+  /** Resolves when the application has also answered what the order has asked. Undefined from then on. */
+  undecided?: Promise<void> | undefined;
 }
 
-/** A connection, a handshake or a read over HTTP. */
+/** A connection, a handshake, a request over HTTP, or one document of a socket. */
 export interface Subject {
   readonly connectionId: string;
   readonly userId: string | null;
+  readonly document?: string;
+}
+
+/** Carries out the orders for a subject that is no registered connection. */
+export interface Watcher {
+  /** Whether the caller of an order counts it as a connection. */
+  readonly isCounted: boolean;
+  close(order: Addressee & Close): void;
+  /** See `ConnectionSink.reauthorize`. */
+  reauthorize(): Promise<void> | void;
 }
 
 /** What became of an order. */
 export interface Ordered {
-  /** How many connections the nodes that answered have closed or removed. */
+  /** How many connections the nodes that answered have closed, removed or asked again. */
   readonly count: number;
   /** How many nodes were not reached. They get the order when they are. */
   readonly unknown: number;

@@ -1,14 +1,25 @@
 import type { LocalConnection } from "../../connection/local_connection.ts";
 import type { Outbox } from "../../connection/outbox.ts";
 import type { Directory } from "../../directory/directory.ts";
+import type { Clock } from "../../lib/clock.ts";
 import { type Audiences, channelAudience, userAudience } from "../audiences.ts";
+import type { Histories } from "../history/histories.ts";
 import { concerns, type OrderBook } from "./book.ts";
-import type { KnownOrder, Subject } from "./contract.ts";
+import {
+  CATCH_UP_MS,
+  type Close,
+  type KnownOrder,
+  type Order,
+  type Removal,
+  type Subject,
+} from "./contract.ts";
 
 interface Parts {
   readonly book: OrderBook;
+  readonly clock: Pick<Clock, "now">;
   readonly directory: Pick<Directory, "localConnection">;
   readonly audiences: Pick<Audiences, "of" | "subscriptionOf">;
+  readonly histories: Pick<Histories, "catchUp">;
   /** Ends a membership, and tells the client. */
   readonly remove: (outbox: Outbox, channel: string) => void;
 }
@@ -21,26 +32,51 @@ export class Effects {
     this.#parts = parts;
   }
 
-  /** Returns how many connections a new order has closed or removed. */
-  carryOut(known: KnownOrder): number {
-    const { order } = known, { audiences, directory } = this.#parts;
-    const connection = "connectionId" in order ? directory.localConnection(order.connectionId) : undefined;
-    const addressed = "userId" in order
-      ? [...audiences.of(userAudience(order.userId))]
-      : connection === undefined
-      ? []
-      : [subjectOf(connection)];
-    return addressed.filter((each) =>
-      concerns(known, each, each.outbox.signedInAt) && this.#apply(known, each.outbox)
-    ).length;
+  /** Carries out a new order, and sets its `count`, `pending` and `undecided`. */
+  carryOut(known: KnownOrder): void {
+    const { order } = known;
+    const decisions: (Promise<void> | void)[] = [];
+    const waits: Promise<void>[] = [];
+    for (const watcher of this.#parts.book.watchersOf(known)) {
+      if ("channel" in order) break;
+      if (watcher.isCounted) known.count++;
+      if ("code" in order) watcher.close(order);
+      else decisions.push(watcher.reauthorize());
+    }
+    for (const connection of this.#addressed(order)) {
+      const { outbox } = connection;
+      if (!concerns(known, connection, outbox.signedInAt)) continue;
+      const apply = (): void => {
+        if (this.#apply(known, outbox, decisions)) known.count++;
+      };
+      const earlier = this.#deliverEarlier(known, outbox);
+      if (earlier === undefined) apply();
+      else waits.push(earlier.then(apply));
+    }
+    if (waits.length > 0) known.pending = Promise.all(waits).then(() => known.pending = undefined);
+    if (known.pending === undefined && decisions.length === 0) return;
+    known.undecided = Promise.all(waits).then(() => Promise.all(decisions)).then(() =>
+      known.undecided = undefined
+    );
+  }
+
+  /** Closes a connection like an order that has just been issued. */
+  close(outbox: Outbox, { code, reason }: Close): void {
+    outbox.sink.banned?.();
+    const earlier = this.#parts.histories.catchUp(outbox, CATCH_UP_MS);
+    if (earlier === undefined) outbox.close(code, reason);
+    else void earlier.then(() => outbox.close(code, reason));
   }
 
   /** Applies the orders that came while a connection was signing in or moving here, except those that it has `survived`. */
   catchUp(connection: LocalConnection, survived: readonly string[] = []): void {
     const { outbox } = connection, skipped = new Set(survived);
     for (const known of this.#parts.book.concerning(subjectOf(connection), outbox.signedInAt)) {
-      if (!skipped.has(known.id)) this.#apply(known, outbox);
-      else if ("channel" in known.order) outbox.sink.doubtRights?.(known.order.channel, known.issuedAt);
+      const { id, order, issuedAt } = known;
+      // The old node has asked again, but this one may have got its identity earlier.
+      const hasStaleIdentity = "reauthorize" in order && (outbox.sink.signedInAt ?? Infinity) < issuedAt;
+      if (!skipped.has(id) || hasStaleIdentity) this.#apply(known, outbox, []);
+      else if ("channel" in order) outbox.sink.doubtRights?.(order.channel, issuedAt);
     }
   }
 
@@ -52,12 +88,39 @@ export class Effects {
     return this.#parts.book.concerning(subjectOf(connection), -Infinity).map(({ id }) => id);
   }
 
-  #apply({ order, issuedAt }: KnownOrder, outbox: Outbox): boolean {
-    if ("code" in order) {
-      outbox.close(order.code, order.reason);
-      return true;
-    }
-    const { audiences, remove } = this.#parts, { channel, rightsOnly = false } = order;
+  /** Whether it is not known yet what an order leaves of a connection. */
+  isUndecided(connection: LocalConnection): boolean {
+    const { outbox } = connection;
+    const orders = this.#parts.book.concerning(subjectOf(connection), outbox.signedInAt);
+    return outbox.isHeld || orders.some(({ pending }) => pending !== undefined);
+  }
+
+  #addressed(order: Order): (Subject & { outbox: Outbox })[] {
+    const { audiences, directory } = this.#parts;
+    if ("userId" in order) return [...audiences.of(userAudience(order.userId))];
+    const connection = "connectionId" in order ? directory.localConnection(order.connectionId) : undefined;
+    return connection === undefined ? [] : [subjectOf(connection)];
+  }
+
+  /** A publication with history is confirmed before this node has read it. It must still arrive before the order. */
+  #deliverEarlier({ order, issuedAt }: KnownOrder, outbox: Outbox): Promise<unknown> | undefined {
+    const { clock, histories } = this.#parts;
+    const limitMs = issuedAt + CATCH_UP_MS - clock.now();
+    if ("code" in order) outbox.sink.banned?.();
+    if (!("channel" in order)) return histories.catchUp(outbox, limitMs);
+    return order.rightsOnly ? undefined : histories.catchUp(outbox, limitMs, channelAudience(order.channel));
+  }
+
+  /** Returns whether the connection counts. */
+  #apply({ order, issuedAt }: KnownOrder, outbox: Outbox, decisions: (Promise<void> | void)[]): boolean {
+    if ("channel" in order) return this.#remove(order, issuedAt, outbox);
+    if ("code" in order) outbox.close(order.code, order.reason);
+    else decisions.push(outbox.sink.reauthorize?.());
+    return true;
+  }
+
+  #remove({ channel, rightsOnly = false }: Removal, issuedAt: number, outbox: Outbox): boolean {
+    const { audiences, remove } = this.#parts;
     const isOlder = !rightsOnly &&
       (audiences.subscriptionOf(channelAudience(channel), outbox)?.admittedAt ?? Infinity) < issuedAt;
     if (isOlder) remove(outbox, channel);

@@ -1,16 +1,19 @@
 import { hex } from "../../lib/bytes.ts";
 import type { Clock, Timer } from "../../lib/clock.ts";
 import { FlotillaError, hasCode, shown } from "../../lib/errors.ts";
+import type { Fence } from "../../lib/fence.ts";
 import { nextMoment } from "../../lib/moment.ts";
 import type { Random } from "../../lib/random.ts";
-import { ORDERS } from "../../link/capabilities.ts";
+import { ORDERS, REAUTHORIZE } from "../../link/capabilities.ts";
 import type { Links, Session } from "../../link/contract.ts";
 import { CLOSE_NOTICES_PORT, CLOSE_REQUESTS_PORT, ORDERS_PORT } from "../../link/ports.ts";
+import { CLOSE, EXPIRED } from "../../net/close_codes.ts";
 import type { NodeRequestsContext } from "../../router/node_requests.ts";
 import { type Audiences, userAudience } from "../audiences.ts";
 import { ChannelRequests } from "../channel_requests.ts";
 import type { OrderBook } from "./book.ts";
 import {
+  ANSWER_WAIT_MS,
   type Close,
   type Hosts,
   HOUR_MS,
@@ -24,8 +27,6 @@ import { Courier, type Receipt, WAITING_ORDERS_MAX } from "./courier.ts";
 import type { Effects } from "./effects.ts";
 import { Transit } from "./transit.ts";
 
-/** How long a call waits for a node that has no known connection of the user, in ms. */
-const ANSWER_WAIT_MS = 500;
 /** A request that times out leaves its queue, so this is far longer than a busy link needs, in ms. */
 const BATCH_TIMEOUT_MS = 60_000;
 const ID_BYTES = 12;
@@ -40,7 +41,11 @@ interface Parcel {
   readonly orders: readonly (Pick<KnownOrder, "id" | "order" | "missed"> & { readonly ageMs: number })[];
 }
 
-type OrderRequests = ChannelRequests<{ readonly pass: (parcel: Parcel) => Promise<Receipt> }>;
+type OrderRequests = ChannelRequests<{
+  readonly pass: (parcel: Parcel) => Promise<Receipt>;
+  /** See `KnownOrder.undecided`. */
+  readonly decided: (id: string) => Promise<void> | undefined;
+}>;
 
 /** How nodes without the capability close users. */
 type OldRequests = ChannelRequests<{
@@ -51,13 +56,14 @@ export interface OrdersContext extends Omit<NodeRequestsContext, "port"> {
   readonly links: Pick<Links, "nodeId" | "peer" | "register" | "session" | "sessions">;
   readonly random: Random;
   readonly hosts: Hosts;
+  readonly fence: Fence;
   readonly options: NodeRequestsContext["options"] & {
     readonly peerTimeoutMs: number;
     readonly guest: boolean;
   };
 }
 
-/** Takes closes and removals to all nodes, also to those that return later: see "Orders" in ../README.md. */
+/** Takes orders to all nodes, also to those that return later: see "Orders" in ../README.md. */
 export class Orders {
   readonly book: OrderBook;
   readonly effects: Effects;
@@ -89,6 +95,7 @@ export class Orders {
     const options = { ...context.options, waitingBytesMax: Infinity };
     this.#requests = new ChannelRequests({ ...context, options, port: ORDERS_PORT }, {
       pass: (parcel: Parcel) => this.#receive(parcel),
+      decided: (id: string) => book.get(id)?.undecided,
     });
     const oldRequests = (port: number): OldRequests =>
       new ChannelRequests({ ...context, options, port }, {
@@ -102,12 +109,32 @@ export class Orders {
     return nextMoment(this.#clock);
   }
 
+  /** Makes this node's later publications wait for an order, until the returned function is called or the time is up. */
+  raiseFence(): () => void {
+    const { fence, joined } = this.#context;
+    const lowered = Promise.withResolvers<void>();
+    fence.raise(joined().then(() => this.#wait(ANSWER_WAIT_MS, lowered.promise)));
+    return lowered.resolve;
+  }
+
+  /** Whether a node is known not to answer for now. Publications do not wait for it. */
+  isSilent(nodeId: string): boolean {
+    const { links } = this.#context;
+    const session = links.session(nodeId);
+    return links.peer(nodeId)?.status === "suspect" ||
+      (session !== undefined && this.#courierTo(session).isOverdue);
+  }
+
   /** Resolves when all nodes have carried the order out, or have had their time. Rejects with `backpressure`, and on a guest that has reached no node with `node-lost`. */
-  async issue(order: Order, issuedAt: number = this.now()): Promise<Ordered> {
+  async issue(
+    order: Order,
+    issuedAt: number = this.now(),
+    lowerFence: () => void = this.raiseFence(),
+  ): Promise<Ordered> {
     const { hosts, joined, links, options } = this.#context;
     // Also defers the order. The caller may be a listener, which runs while a publication is delivered to the members.
     await joined();
-    const known = this.#learn(order, issuedAt), counts = new Map([[links.nodeId, known.count]]);
+    const known = this.#learn(order, issuedAt), counts = new Map<string, number>();
     const peers = [...links.sessions()].filter(({ nodeId }) => hosts.mayBeHost(nodeId));
     const full = peers.find((peer) => this.#courierTo(peer).isFull), unreached = new Set<string>();
     const answers = new Map(peers.map((peer) => [
@@ -117,10 +144,17 @@ export class Orders {
         for (const nodeId of answer?.unreached ?? []) unreached.add(nodeId);
       }),
     ]));
+    const prompt = peers.filter(({ nodeId }) => !this.isSilent(nodeId)).map(({ nodeId }) =>
+      answers.get(nodeId)
+    );
+    void Promise.all([known.pending, ...prompt]).then(lowerFence);
     if (!await this.#wait(ANSWER_WAIT_MS, Promise.all(answers.values())) && "userId" in order) {
       const owners = await this.#audiences.allNodesOf(userAudience(order.userId));
       await this.#wait(options.deliveryTimeoutMs, Promise.all(owners.map((nodeId) => answers.get(nodeId))));
     }
+    await known.pending;
+    if ("reauthorize" in order) await this.#decisions(known, counts);
+    counts.set(links.nodeId, known.count);
     // Rejects if this node has stopped meanwhile.
     await joined();
     const missed = [...new Set([...answers.keys(), ...unreached, ...hosts.unreached(HOUR_MS)])]
@@ -172,21 +206,33 @@ export class Orders {
     for (const end of this.#waits) end();
   }
 
+  /** Waits until the application has answered on the nodes that have asked it. `counts` are the peers' answers. */
+  #decisions({ id, undecided }: KnownOrder, counts: ReadonlyMap<string, number>): Promise<unknown> {
+    const { links, options } = this.#context;
+    const asking = [...counts].filter(([nodeId, count]) =>
+      count > 0 && links.session(nodeId)?.capabilities.has(REAUTHORIZE)
+    );
+    const decisions = asking.map(([nodeId]) => this.#requests.call(nodeId, "decided", id));
+    return this.#wait(options.deliveryTimeoutMs, Promise.allSettled([undecided, ...decisions]));
+  }
+
   /** Carries out an order that is new to this node. */
   #learn(order: Order, issuedAt: number, id: string = hex(this.#context.random.bytes(ID_BYTES))): KnownOrder {
     const known = { id, order, issuedAt, missed: this.#context.hosts.unreached(PASSED_MS_MAX), count: 0 };
     this.book.add(known);
-    known.count = this.effects.carryOut(known);
+    this.effects.carryOut(known);
     return known;
   }
 
   #send(peer: Session, known: KnownOrder): ReturnType<Courier["send"]> | undefined {
+    if ("document" in known.order && !peer.capabilities.has(REAUTHORIZE)) return undefined;
     const courier = this.#courierTo(peer);
     return courier.isFull ? undefined : courier.send(known);
   }
 
   #courierTo(peer: Session): Courier {
-    const courier = this.#couriers.get(peer) ?? new Courier((orders) => this.#deliver(peer, orders));
+    const courier = this.#couriers.get(peer) ??
+      new Courier(this.#clock, (orders) => this.#deliver(peer, orders));
     this.#couriers.set(peer, courier);
     return courier;
   }
@@ -197,7 +243,7 @@ export class Orders {
     if (takesOrders(peer)) {
       const orders = batch.map(({ id, order, missed, issuedAt }) => ({
         id,
-        order,
+        order: orderFor(peer, order),
         missed,
         ageMs: sentAt - issuedAt,
       }));
@@ -223,7 +269,7 @@ export class Orders {
     const { hosts, links } = this.#context, receivedAt = this.now();
     const isNews = parcel.orders.some(({ id }) => this.book.get(id) === undefined);
     const sentAt = isNews ? await this.#sendingTime(parcel, receivedAt) : receivedAt;
-    const counts = parcel.orders.map(({ id, order, missed, ageMs }) => {
+    const all = parcel.orders.map(({ id, order, missed, ageMs }) => {
       const issuedAt = Math.min(sentAt - ageMs * (1 - DRIFT_SHARE) + COARSE_MS, receivedAt);
       const earlier = this.book.get(id), known = earlier ?? this.#learn(order, issuedAt, id);
       const added = addMissed(known, missed);
@@ -231,9 +277,10 @@ export class Orders {
         const peer = links.session(nodeId);
         if (peer !== undefined && takesOrders(peer)) void this.#send(peer, known);
       }
-      return known.count;
+      return known;
     });
-    return { counts, unreached: hosts.unreached(HOUR_MS) };
+    await Promise.all(all.map(({ pending }) => pending));
+    return { counts: all.map(({ count }) => count), unreached: hosts.unreached(HOUR_MS) };
   }
 
   /**
@@ -270,6 +317,12 @@ export class Orders {
 
 function takesOrders({ capabilities }: Session): boolean {
   return capabilities.has(ORDERS);
+}
+
+/** A node that cannot ask again closes the user's connections, so that they sign in again. */
+function orderFor({ capabilities }: Session, order: Order): Order {
+  if (!("reauthorize" in order && "userId" in order) || capabilities.has(REAUTHORIZE)) return order;
+  return { userId: order.userId, code: CLOSE.unauthorized, reason: EXPIRED };
 }
 
 /** Returns those of `nodeIds` that are new. */

@@ -244,7 +244,8 @@ export class Feeds {
       client.hasMissed = false;
       if (client.frames.missed !== undefined) this.#sendTo(client, client.frames.missed);
     }
-    if (client.outbox.protocol.gate?.isOpen(channelAudience(watcher.feed.channel)) === false) {
+    const audience = channelAudience(watcher.feed.channel);
+    if (client.outbox.protocol.gate?.isOpen(audience) === false) {
       watcher.position = watcher.feed.end;
     }
     let frames = 0;
@@ -255,12 +256,13 @@ export class Feeds {
       this.#sendTo(
         client,
         known.get(presence) ?? known.set(presence, presence(watcher.feed.channel, kind, member)),
+        audience,
       );
     }
     return frames;
   }
 
-  #sendTo(client: Client, frame: Frame): void {
+  #sendTo(client: Client, frame: Frame, audience?: string): void {
     const size = sizeOf(frame), bytes = size + EVENT_OVERHEAD_BYTES;
     client.queuedBytes += bytes;
     const done = (): void => {
@@ -273,7 +275,7 @@ export class Feeds {
       queueMicrotask(() => this.#scheduler.run("delivery", this.#resume()));
     };
     // Bypasses the outbox's own limit, at which an event would close the connection.
-    client.outbox.send(frame, size, done, Infinity, false);
+    client.outbox.send(frame, size, done, Infinity, false, audience);
   }
 
   #hasRoom({ outbox, queuedBytes }: Client): boolean {

@@ -18,6 +18,3 @@ export const PLAIN: ClientProtocol = {
   publication: ({ data }) => data,
   hasStreams: false,
 };
-
-/** For a plain client that speaks a protocol of the application, to which a publication would be a fault. */
-export const ADDRESSED_ONLY: ClientProtocol = { ...PLAIN, publication: undefined };

@@ -2,6 +2,7 @@ import type { ChannelPublishOptions } from "../../channel/contract.ts";
 import { FlotillaError, shown } from "../../lib/errors.ts";
 import { errorResponse } from "../../sockets/errors.ts";
 import type { ServedCluster } from "../../gateway/serving.ts";
+import { allowSilence } from "../hosting.ts";
 import type { HttpContext } from "../upgrade.ts";
 import { closeOf, responseTo } from "./connections.ts";
 import { summaryOf } from "./history.ts";
@@ -97,6 +98,14 @@ export async function closeUser(c: HttpContext, cluster: ServedCluster): Promise
   const close = closeOf(c), { userId } = cluster.user(c.req.param("flotillaId") ?? "");
   const { count, unknown } = await cluster.serving.channels.bans.ofUser(userId, close);
   return Response.json({ closed: count, unknown });
+}
+
+/** `POST /api/users/:id/reauthorize`: asks again for all that a user has open, and ends what is refused. */
+export async function reauthorizeUser(c: HttpContext, cluster: ServedCluster): Promise<Response> {
+  const { userId } = cluster.user(c.req.param("flotillaId") ?? "");
+  allowSilence(c);
+  const { count, unknown } = await cluster.serving.channels.bans.ofUser(userId, { reauthorize: true });
+  return Response.json({ asked: count, unknown });
 }
 
 function publishOptionsOf(c: HttpContext): ChannelPublishOptions {

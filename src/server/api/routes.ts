@@ -20,6 +20,7 @@ import {
   postToUser,
   publishInChannel,
   putMember,
+  reauthorizeUser,
 } from "./channels.ts";
 import { deleteConnection, getConnection, listConnections } from "./connections.ts";
 import { deleteConsumer, listConsumers } from "./consumers.ts";
@@ -94,6 +95,7 @@ function unguardedRoutes(cluster: ServedCluster, options: RouteOptions): HonoApp
   app.put("/users/:flotillaId", (c) => putToUser(c, cluster));
   app.post("/users/:flotillaId", (c) => postToUser(c, cluster));
   app.delete("/users/:flotillaId", (c) => closeUser(c, cluster));
+  app.post("/users/:flotillaId/reauthorize", (c) => reauthorizeUser(c, cluster));
   app.post("/users/:flotillaId/erase", (c) => eraseUser(c, cluster));
   for (const kind of ["channel", "user"] as const) {
     const path = `/${kind}s/:flotillaName/history` as const;

@@ -17,8 +17,10 @@ export interface Caller {
   readonly isClient: boolean;
   /** When the caller's credentials expire, in milliseconds since the Unix epoch. */
   readonly expiresAt: number;
-  /** Calls `end` when the caller's user is closed. Undefined for a backend. */
-  readonly whenClosed?: (end: () => void) => Unsubscribe;
+  /** Resolves with a refusal if an order has taken the right away since the request began. Undefined for a backend. */
+  readonly confirm?: () => Promise<Response | undefined>;
+  /** Calls `end` when the caller's user is closed or reauthorized. Undefined for a backend. */
+  readonly whenDoubted?: (end: () => void) => Unsubscribe;
 }
 
 const BACKEND: Caller = { isClient: false, expiresAt: Infinity };
@@ -82,11 +84,19 @@ export class LogAccess {
       await rights.check(action, name);
       const { connectionId, identity: { userId = null, expiresAt = Infinity } } = admission;
       const subject = { connectionId, userId };
-      if (orders.book.closeOf(subject, startedAt) !== undefined) {
-        const message = `cannot use the log ${shown(name)}: the server has closed this user; sign in again`;
-        return errorResponse(401, "unauthorized", message, { "www-authenticate": "Bearer" });
-      }
-      return { isClient: true, expiresAt, whenClosed: (end) => orders.book.onClose(subject, startedAt, end) };
+      const confirm = async (): Promise<Response | undefined> => {
+        if (orders.book.closeOf(subject, startedAt) !== undefined) {
+          const message = `cannot use the log ${shown(name)}: the server has closed this user; sign in again`;
+          return errorResponse(401, "unauthorized", message, { "www-authenticate": "Bearer" });
+        }
+        const again = orders.book.isDoubted(subject, startedAt)
+          ? await this.callerOf(c, action, name)
+          : undefined;
+        return again instanceof Response ? again : undefined;
+      };
+      const whenDoubted = (end: () => void): Unsubscribe =>
+        orders.book.watch(subject, startedAt, { isCounted: false, close: end, reauthorize: end });
+      return await confirm() ?? { isClient: true, expiresAt, confirm, whenDoubted };
     } catch (thrown) {
       if (!hasCode(thrown, "unauthorized")) throw thrown;
       return errorResponse(403, "unauthorized", (thrown as FlotillaError).message);

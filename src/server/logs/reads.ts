@@ -38,19 +38,22 @@ export class LogReads {
     return new Response(null, { headers });
   }
 
-  /** A live read ends when the caller's credentials expire, and when the caller's user is closed. */
+  /** A live read ends when the caller's credentials expire, and when an order concerns its user. The client then asks again. */
   async get(name: string, query: URLSearchParams, headers: Headers, caller: Caller): Promise<Response> {
     const mode = query.get("live"), isEvents = mode === "sse";
     const offset = (isEvents ? lastEventIn(headers) : undefined) ?? offsetIn(query);
     const knownTags = offset === "now" ? undefined : headers.get("if-none-match") ?? "";
-    if (mode === null) return pageResponse(await this.#pages.catchUp(name, offset), knownTags, {});
+    if (mode === null) {
+      const page = await this.#pages.catchUp(name, offset);
+      return await caller.confirm?.() ?? pageResponse(page, knownTags, {});
+    }
     if (!query.has("offset") || (!isEvents && mode !== "long-poll")) {
       const rule = "live must be long-poll or sse, and needs an offset such as -1 or now";
       throw new FlotillaError("malformed", `cannot read with live=${shown(mode)}: ${rule}`);
     }
     const leftMs = caller.expiresAt - this.#serving.clock.wallTime();
     const live = this.#liveReads.begin(name, Math.min(isEvents ? EVENT_STREAM_MS : LONG_POLL_MS, leftMs));
-    const unwatch = caller.whenClosed?.(live.end);
+    const unwatch = caller.whenDoubted?.(live.end);
     if (unwatch !== undefined) live.signal.addEventListener("abort", unwatch);
     const read = (after: string | undefined, isFresh: boolean): Promise<Page> =>
       this.#pages.read(name, after, isFresh);
@@ -58,7 +61,7 @@ export class LogReads {
     let page: Page;
     try {
       page = await read(offset, true);
-      if (isEvents) return eventResponse(page, { live, read, cursor });
+      if (isEvents && !live.signal.aborted) return eventResponse(page, { live, read, cursor });
       while (page.entries.length === 0 && !page.isLast && await live.changed()) {
         page = await read(page.end, false);
       }
@@ -67,6 +70,9 @@ export class LogReads {
       throw thrown;
     }
     live.end();
+    const refusal = await caller.confirm?.();
+    if (refusal !== undefined) return refusal;
+    if (isEvents) return eventResponse(page, { live, read, cursor });
     const more: Record<string, string> = page.isLast ? {} : { "stream-cursor": cursor() };
     if (page.entries.length > 0) return pageResponse(page, knownTags, more);
     return new Response(null, { status: 204, headers: { ...headersOf(page), ...more } });

@@ -111,9 +111,10 @@ export class LogRoute {
     }
     try {
       const body = await readBody(request, limits.bodyBytes, clock);
-      return body instanceof Response
-        ? body
-        : await (method === "PUT" ? create : append)(store, name, request, body, limits, clock);
+      if (body instanceof Response) return body;
+      // The body may have taken long.
+      const refusal = await caller.confirm?.();
+      return refusal ?? await (method === "PUT" ? create : append)(store, name, request, body, limits, clock);
     } finally {
       this.#clientBodies.give(bytes);
     }

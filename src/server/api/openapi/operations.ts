@@ -148,6 +148,7 @@ export const OPERATIONS: Readonly<Record<string, Readonly<Record<string, Operati
       answer: answer({ userId: text, online: flag, connections: list(object({ connectionId: text, nodeId: text, connectedAt: time })), unknown: UNREACHED }),
     },
     "DELETE /users/{userId}": { id: "closeUser", summary: "Close all connections of a user", right: "all", query: CLOSE, answer: answer({ closed: about(whole, "How many."), unknown: UNREACHED }) },
+    "POST /users/{userId}/reauthorize": { id: "reauthorizeUser", summary: "Ask again for all that a user has open, and end what is refused", right: "all", answer: answer({ asked: about(whole, "How many connections and documents."), unknown: UNREACHED }) },
   },
   Channels: {
     "GET /channels": { id: "listChannels", summary: "List the channels that have subscribers", right: "read", query: PAGE, answer: pageOf("channels", object({ name: text, members: whole })) },
