@@ -113,7 +113,9 @@ function hocuspocus(url, token, document) {
 }
 
 function yWebsocket(url, token, doc) {
-  return [new WebsocketProvider(url, DOCUMENT, doc, { params: { token }, disableBc: true, maxBackoffTime: 200 })];
+  return [
+    new WebsocketProvider(url, DOCUMENT, doc, { params: { token }, disableBc: true, maxBackoffTime: 200 }),
+  ];
 }
 
 /** Their token is their connectionId. */

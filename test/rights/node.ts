@@ -66,7 +66,11 @@ const listener = await serve(cluster, {
   },
   authorize({ identity: { userId }, kind, name }) {
     const { banned, removed, refused } = database();
-    const lists = name === OPEN ? [banned] : kind === "channel" ? [banned, removed, refused] : [banned, refused];
+    const lists = name === OPEN
+      ? [banned]
+      : kind === "channel"
+      ? [banned, removed, refused]
+      : [banned, refused];
     return late(!lists.flat().includes(userId));
   },
   onPublish: ({ data }) => data.includes("spam") ? sleep(40, true) : true,
@@ -98,7 +102,8 @@ const orders = {
   ban: closeUser,
   erase: closeUser,
   closeEach: ({ ids }) => Promise.all(ids.map((id) => cluster.closeConnection(id, 4001))),
-  remove: ({ ids }) => Promise.all(ids.flatMap((id) => ROOMS.map((room) => cluster.channel(room).remove(id)))),
+  remove: ({ ids }) =>
+    Promise.all(ids.flatMap((id) => ROOMS.map((room) => cluster.channel(room).remove(id)))),
   reauthorize: ({ user }) => cluster.user(user).reauthorize(),
 };
 /** What the application's own code does on this node. */

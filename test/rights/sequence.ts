@@ -130,7 +130,11 @@ export async function runSequence(storeName, seed, rounds) {
     const text = (topic) => `${topic}-${probes}`,
       lacks = ({ topics, got }) => topics.some((it) => !got.has(text(it)));
     probes++;
-    await until("all topics", async () => (await site.backend(node, "say", { label: probes })).status < 300, WAIT_MS);
+    await until(
+      "all topics",
+      async () => (await site.backend(node, "say", { label: probes })).status < 300,
+      WAIT_MS,
+    );
     await until("the messages", () => !inside.some(lacks), 1_000).catch(() => {});
     await sleep(QUIET_MS);
     const writes = ({ id, publish, edit }) => {
@@ -164,7 +168,11 @@ export async function runSequence(storeName, seed, rounds) {
   /** Returns the clients that must go on reading, and those that must be out. */
   function sides({ sparesOpen }, clients) {
     if (!sparesOpen) return [[], clients];
-    const readers = clients.filter(({ topics }) => topics.includes(OPEN)).map(({ id, got }) => ({ id, got, topics: [OPEN] }));
+    const readers = clients.filter(({ topics }) => topics.includes(OPEN)).map(({ id, got }) => ({
+      id,
+      got,
+      topics: [OPEN],
+    }));
     return [readers, only(clients, (topic) => topic !== OPEN)];
   }
 
@@ -196,7 +204,9 @@ export async function runSequence(storeName, seed, rounds) {
     const wrong = outside.flatMap(({ id, topics, got }) =>
       topics.flatMap((topic) => [
         got.has(`${topic}-after-${label}`) ? `${id} reads the later message in ${topic}` : [],
-        ROOMS.includes(topic) && !got.has(`${topic}-before-${label}`) ? `${id} lacks the earlier one in ${topic}` : [],
+        ROOMS.includes(topic) && !got.has(`${topic}-before-${label}`)
+          ? `${id} lacks the earlier one in ${topic}`
+          : [],
       ]).flat()
     );
     if (wrong.length > 0) fail(wrong.join(", "));
