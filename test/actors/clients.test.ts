@@ -200,7 +200,61 @@ describe("the clients of an actor", () => {
   });
 });
 
+describe("the socket of an actor", () => {
+  test("gets no inbox message, broadcast or stream to its user, and swallows none", async () => {
+    const cluster = { users: { history: { entries: 10 } } };
+    await using site = await Site.start(2, rooms().kinds, { cluster });
+    const [a, b] = site.nodes;
+    const plain = site.plain(a, "room/1?user=ann");
+    const sdk = await site.sdk(b, "room/1?user=ann");
+    await plain.hears(1);
+    for (const { cluster } of site.nodes) {
+      await cluster.user("ann").publish("for the inbox");
+      await cluster.broadcast("for all");
+      expect((await cluster.user("ann").stream(new Blob(["for ann"]).stream())).size).toBe(0);
+    }
+    await sdk.client.send("last", { acknowledge: true });
+    await until("the last message", () => [plain, sdk].every(({ heard }) => heard.includes("ann: last")));
+    expect([plain.heard, sdk.heard]).toEqual(Array(2).fill(["1 ann 0", "ann: last"]));
+    const inbox = await a.cluster.user("ann").history();
+    expect(inbox.map(({ data }) => data)).toEqual(["for the inbox", "for the inbox"]);
+  });
+
+  test("cannot subscribe to a channel", async () => {
+    await using site = await Site.start(1, rooms().kinds);
+    const [a] = site.nodes;
+    const ann = await site.sdk(a, "room/1?user=ann");
+    expect(await failureOf(ann.client.channel("news").subscribe())).toMatchObject({
+      code: "unsupported",
+      message: expect.stringContaining("actor"),
+    });
+  });
+
+  test("is closed by reauthorize() if authorize now refuses its actor", async () => {
+    const allowed = new Set(["room/1", "room/2"]);
+    await using site = await Site.start(1, rooms().kinds, {
+      serve: { authorize: ({ name }) => allowed.has(name) },
+    });
+    const [a] = site.nodes;
+    const [kept, ended] = ["1", "2"].map((name) => site.plain(a, `room/${name}?user=ann`));
+    await Promise.all([kept.hears(1), ended.hears(1)]);
+    allowed.delete("room/2");
+    await a.cluster.user("ann").reauthorize();
+    expect((await ended.closed)[0]).toBe(4001);
+    kept.socket.send("still here");
+    await kept.hears(2);
+    expect(kept.heard[1]).toBe("ann: still here");
+  });
+});
+
 describe("a client that may not connect", () => {
+  test("is refused if its path goes on behind the actor's name", async () => {
+    await using site = await Site.start(1, rooms().kinds);
+    const [a] = site.nodes;
+    expect(await site.plain(a, "room/acme/42").closed).toEqual([4001, expect.stringContaining("%2F")]);
+    expect(await site.logs()).toEqual([]);
+  });
+
   test("is refused without authorize, and nothing is written", async () => {
     const cluster = { dev: false, secret: "0123456789abcdef0123456789abcdef" };
     await using site = await Site.start(1, rooms().kinds, { cluster });
