@@ -9,7 +9,7 @@ describe.skipIf(withoutBrokers)("the judge of alarms", () => {
     "all readers hear of a loss in Redis and of a history that has moved on, and not of a restart",
     async () => {
       const steps = ["restart", "historyMovesOn", "olderSnapshot"];
-      const { missed, alarms } = await runSequence("server", firstSeed(1), steps);
+      const { missed, alarms } = await runSequence("server", firstSeed(1), steps, ["histories"]);
       expect([missed > 0, alarms > 0]).toEqual([true, true]);
     },
     170_000,

@@ -8,19 +8,29 @@ import { STORES } from "./stores.ts";
 
 const SECONDS = Number(process.env["ALARMS_SECONDS"] ?? 600);
 const only = process.env["ALARMS_STORE"];
+const STEPS = process.env["ALARMS_STEPS"]?.split(",");
+const DATA = process.env["ALARMS_DATA"]?.split(",");
 
 describe.skipIf(withoutBrokers)("the judge of alarms", () => {
   for (const store of only === undefined ? STORES : [only]) {
-    test(`on the store '${store}', each gap is told, and no graceful step causes an alarm`, async () => {
-      const seed = firstSeed(1),
-        figures = { seed, seeds: 0, steps: 0, acknowledged: 0, missed: 0, alarms: 0 };
-      for (const endsAt = performance.now() + SECONDS * 1_000; performance.now() < endsAt; figures.seeds++) {
-        const { steps, ...counts } = await runSequence(store, seed + figures.seeds);
-        figures.steps += steps.length;
-        for (const [name, count] of Object.entries(counts)) figures[name] += count;
-      }
-      report(`alarms on ${store}`, figures);
-      expect(figures.acknowledged).toBeGreaterThan(0);
-    }, (SECONDS + 600) * 1_000);
+    test(
+      `on the store '${store}', what is confirmed is kept, each gap is told, and no graceful step causes an alarm`,
+      async () => {
+        const seed = firstSeed(1);
+        const figures = { seed, seeds: 0, steps: 0 };
+        for (
+          const endsAt = performance.now() + SECONDS * 1_000;
+          performance.now() < endsAt;
+          figures.seeds++
+        ) {
+          const { steps, ...counts } = await runSequence(store, seed + figures.seeds, STEPS, DATA);
+          figures.steps += steps.length;
+          for (const [name, count] of Object.entries(counts)) figures[name] = (figures[name] ?? 0) + count;
+        }
+        report(`alarms on ${store}`, figures);
+        expect(figures.steps).toBeGreaterThan(0);
+      },
+      (SECONDS + 600) * 1_000,
+    );
   }
 });

@@ -7,9 +7,14 @@ export const idOf = (text) => Number(/^m(\d+)/.exec(text)?.[1]);
 
 export class Judge {
   records = [];
-  counts = { acknowledged: 0, missed: 0, alarms: 0 };
+  counts;
   /** By id: `{ topic, isAcknowledged }`. The ids also serve as the time. */
   #messages = [];
+  #searchedTo = 0;
+
+  constructor(counts) {
+    this.counts = Object.assign(counts, { acknowledged: 0, missed: 0, alarms: 0 });
+  }
 
   /** Calls `write` with a new text. Never rejects. */
   async publish(topic, write, bytes = 0) {
@@ -52,6 +57,13 @@ export class Judge {
       record.excuses = EXCUSED_CHECKS;
       if (record.keepsOffsets) record.lossAt = this.#messages.length;
     }
+  }
+
+  /** Returns the ids that were acknowledged in `topics` since the last call, and are not `kept`. */
+  lost(topics, kept) {
+    const lost = this.#missing({ topics, has: kept, checkedTo: this.#searchedTo });
+    this.#searchedTo = this.#messages.length;
+    return lost;
   }
 
   /** Says what a reader still has to get or to hear, if anything. `kept` has the ids that the store has now. */

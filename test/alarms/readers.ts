@@ -12,9 +12,10 @@ import { Line } from "./line.ts";
 export const ROOMS = ["room:1", "room:2", "short"], INBOX = "inbox", LOG = "log", LIVE = "live";
 export const USER = "ann", API_TOKEN = "t0ken-t0ken-t0ken-42";
 export const START_MS = 20_000;
+export const SETTLE_MS = 40_000;
 
 /** A line that stays with one node for as long as that runs, or until the client is sent to another. */
-async function lineTo(site) {
+export async function lineTo(site) {
   const line = await Line.open(() => {
     if (!site.nodes.some(({ port }) => port === line.nodePort)) line.nodePort = site.anyNode()?.port;
     return line.nodePort;
@@ -22,7 +23,7 @@ async function lineTo(site) {
   return line;
 }
 
-async function sdkClient(line, options) {
+export async function sdkClient(line, options, path = "/ws") {
   class OverLine extends WebSocket {
     constructor(url, protocols) {
       const diverted = new URL(url);
@@ -31,7 +32,7 @@ async function sdkClient(line, options) {
       super(diverted.href, protocols);
     }
   }
-  return await connect(`ws://127.0.0.1:${line.port}/ws`, {
+  return await connect(`ws://127.0.0.1:${line.port}${path}`, {
     token: USER,
     WebSocket: OverLine,
     reconnectDelayMs: 20,

@@ -1,74 +1,57 @@
-/** Three nodes whose clocks are seconds apart, with a consumer. They can be deployed and crashed. */
+/** Three nodes with default options, whose clocks are seconds apart. They can be deployed, crashed and cut off. */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createCluster, serve, silentLogger } from "../../mod.ts";
-import { centrifuge } from "../../src/centrifuge/mod.ts";
 import { systemClock } from "../../src/lib/clock.ts";
+import { LINK_DEFAULTS } from "../../src/link/options.ts";
 import { freePort } from "../support/free_port.ts";
 import { until } from "../support/until.ts";
-import { API_TOKEN, INBOX, LIVE, LOG, ROOMS, START_MS, USER } from "./readers.ts";
+import { Network } from "./network.ts";
+import { API_TOKEN, START_MS, USER } from "./readers.ts";
 
-export const PEER_TIMEOUT_MS = 3_000;
-const HISTORY = { entries: 1_000, ageMs: 3_600_000 };
-const OPTIONS = {
-  secret: "s".repeat(32),
-  channels: { "room:*": { history: HISTORY }, short: { history: { entries: 60 } } },
-  users: { history: HISTORY },
-  logs: { clients: true },
-  peerTimeoutMs: PEER_TIMEOUT_MS,
-  logger: silentLogger,
-};
+export const PEER_TIMEOUT_MS = LINK_DEFAULTS.peerTimeoutMs;
 
 export class Site {
-  /** Those that take calls. */
+  /** Those that take calls: `{ cluster, port, life, skewMs }`. `life` is a signal that fires when the node stops. */
   nodes = [];
   #random;
-  #consumer;
+  #kinds;
   #options;
   #folder;
-  #places;
+  #network;
 
-  /** Without `engine`, the nodes keep the logs on their disks. `consumer` is a record of the judge. */
-  static async start(engine, random, consumer) {
-    const site = new Site(), ports = [await freePort(), await freePort(), await freePort()];
-    site.#random = random;
-    site.#consumer = consumer;
-    site.#folder = mkdtempSync(join(tmpdir(), "alarms-"));
-    site.#options = engine ? { engine } : { nodes: ports.map((port) => `ws://127.0.0.1:${port}`) };
-    site.#places = ports.map((port, at) =>
-      engine ? { port: 0 } : { port, nodeId: `n${at}`, dataDir: join(site.#folder, `${at}`) }
+  constructor(random) {
+    this.#random = random;
+  }
+
+  /** Without `engine`, the nodes keep the logs on their disks. `kinds` are the kinds of data. */
+  async start(engine, kinds) {
+    const ports = [await freePort(), await freePort(), await freePort()];
+    this.#kinds = kinds;
+    this.#network = new Network();
+    this.#folder = mkdtempSync(join(tmpdir(), "alarms-"));
+    this.#options = {
+      secret: "s".repeat(32),
+      logger: silentLogger,
+      ...engine ? { engine } : { nodes: ports.map((port) => `ws://127.0.0.1:${port}`) },
+      ...Object.assign({}, ...kinds.map(({ options }) => options)),
+      channels: Object.assign({}, ...kinds.map(({ options }) => options?.channels)),
+    };
+    const places = ports.map((port, at) =>
+      engine ? { port: 0 } : { port, nodeId: `n${at}`, dataDir: join(this.#folder, `${at}`) }
     );
-    await Promise.all(site.#places.map((place) => site.#add(place)));
-    await site.#met();
-    await site.anyNode().cluster.log(LOG).append("first");
-    return site;
+    await Promise.all(places.map((place) => this.#add(place)));
+    await this.#met();
   }
 
-  anyNode() {
-    return this.nodes[Math.floor(this.#random() * this.nodes.length)];
+  /** The nodes that reach each other. */
+  get connected() {
+    return this.nodes.filter(({ cluster }) => cluster.nodeId !== this.#network.cutOff);
   }
 
-  /** Returns the function that publishes a text in `topic`. */
-  writerOf(topic) {
-    const { cluster } = this.anyNode();
-    if (topic === LOG) return (text) => cluster.log(LOG).append(text);
-    return (text) => (topic === INBOX ? cluster.user(USER) : cluster.channel(topic)).publish(text);
-  }
-
-  /** Resolves with the texts that the store has. */
-  async kept() {
-    const { cluster } = this.anyNode(), { histories } = cluster.serving.channels;
-    const audiences = [...ROOMS.map((name) => `c${name}`), `u${USER}`];
-    const pages = await Promise.all(
-      audiences.map((audience) => histories.page(audience, 1_000, undefined, 1e8)),
-    );
-    const entries = await Array.fromAsync(cluster.log(LOG).read({ live: false }));
-    const decoder = new TextDecoder();
-    return [
-      ...pages.flat().map(({ payload }) => decoder.decode(payload.subarray(0, 12))),
-      ...entries.map(({ data }) => data),
-    ];
+  anyNode(nodes = this.nodes) {
+    return nodes[Math.floor(this.#random() * nodes.length)];
   }
 
   /** Stops a node, in good order or by `force`, and starts one in its place. */
@@ -79,44 +62,62 @@ export class Site {
     await this.#met();
   }
 
+  /** Cuts a node off from its peers until `meanwhile()` has settled. */
+  async cutOff(node, meanwhile) {
+    this.#network.cutOff = node.cluster.nodeId;
+    try {
+      await meanwhile();
+    } finally {
+      this.#network.cutOff = undefined;
+    }
+    await this.#met();
+  }
+
+  /** Sets the clock of each node anew, forwards or backwards. */
+  setClocks(spreadMs) {
+    for (const node of this.nodes) node.skewMs = this.#anySkew(spreadMs);
+  }
+
   async [Symbol.asyncDispose]() {
     await Promise.all(this.nodes.splice(0).map((node) => node.stop({ force: true })));
-    rmSync(this.#folder, { recursive: true, force: true });
+    this.#network?.[Symbol.dispose]();
+    if (this.#folder !== undefined) rmSync(this.#folder, { recursive: true, force: true });
+  }
+
+  #anySkew(spreadMs) {
+    return Math.round((this.#random() - 0.5) * spreadMs);
   }
 
   #met() {
     const hasMet = ({ cluster }) => cluster.ready && cluster.view().nodes.filter(isUp).length === 3;
-    return until("the nodes to meet", () => this.nodes.every(hasMet), START_MS);
+    return until("the nodes to meet", () => this.nodes.every(hasMet), 2 * START_MS);
   }
 
   async #add(place) {
-    const { port, ...own } = place, skewMs = Math.round((this.#random() - 0.5) * 6_000);
-    const clock = { ...systemClock, wallTime: () => Date.now() + skewMs };
-    const cluster = createCluster({ ...OPTIONS, ...this.#options, ...own, clock }),
-      life = new AbortController();
-    const terms = { events: ["message"], channels: [...ROOMS, LIVE] };
-    const consumer = cluster.consume("backend", terms, (events) => {
-      for (const event of events) {
-        event.type === "gap" ? this.#consumer.told() : this.#consumer.got(event.data);
-      }
-    });
+    const { port, ...own } = place;
+    const life = new AbortController();
+    const node = { place, life: life.signal, skewMs: this.#anySkew(6_000) };
+    const clock = { ...systemClock, wallTime: () => Date.now() + node.skewMs };
+    const cluster = node.cluster = createCluster({ ...this.#options, ...own, clock });
+    const parts = this.#kinds.map((kind) => kind.equip?.(node) ?? {});
     const listener = await serve(cluster, {
       port,
       hostname: "127.0.0.1",
       apiToken: API_TOKEN,
       httpClients: true,
-      protocols: [centrifuge()],
-      authenticate: () => ({ userId: USER }),
+      protocols: parts.flatMap(({ protocols = [] }) => protocols),
+      authenticate: (request) => ({ userId: new URL(request.url).searchParams.get("user") ?? USER }),
       authorize: () => true,
     });
-    const stop = async (options) => {
+    node.port = Number(new URL(listener.url).port);
+    node.stop = async (options) => {
       life.abort();
       await cluster.shutdown(options);
       await listener.close();
     };
     await cluster.start();
-    await consumer.ready;
-    this.nodes.push({ cluster, place, port: Number(new URL(listener.url).port), life: life.signal, stop });
+    await Promise.all(parts.map(({ ready }) => ready));
+    this.nodes.push(node);
   }
 }
 

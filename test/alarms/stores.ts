@@ -1,6 +1,7 @@
 /**
- * The life of a real Redis. Each setup resolves with `{ url, graceful, sudden }`: the steps after which no alarm is
- * allowed, and those that may lose writes. A step calls `traffic()` where it wants messages to be published.
+ * The life of a real Redis. Each setup resolves with `{ url, graceful, replicated, sudden }`: the steps after which no
+ * alarm is allowed, the failures that a replica must make up for, and those that may lose writes. A step calls
+ * `traffic()` where it wants writes. It may resolve with corrections of what it allows, such as `{ mayLose: true }`.
  */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -45,6 +46,53 @@ async function killAhead(master, traffic) {
   process.kill(master.server.pid, "SIGKILL");
 }
 
+/** Gives the nodes the time to find a replica, and to see that it has caught up. */
+const noticeReplica = () => sleep(2_500);
+
+/** Stalls a replica for longer than the nodes wait for it. */
+async function stall(replica, traffic) {
+  await noticeReplica();
+  await ask(replica, "CLIENT", "PAUSE", "2500", "WRITE");
+  await Promise.all([traffic(), sleep(2_500)]);
+}
+
+/** Stalls the replica of `master` for a moment, and kills the master before the replica has caught up. */
+async function killBeforeStalled(master, replica, traffic) {
+  await noticeReplica();
+  const stalledAt = performance.now();
+  await ask(replica, "CLIENT", "PAUSE", `${STEP_MS}`, "WRITE");
+  const written = traffic();
+  await sleep(400);
+  process.kill(master.server.pid, "SIGKILL");
+  // After a second, the nodes go on without the replica. A busy machine can take that long to get here.
+  const mayLose = performance.now() > stalledAt + 900;
+  await until("the replica to notice", () => says(replica, "master_link_status:down", "INFO"), STEP_MS);
+  await ask(replica, "CLIENT", "UNPAUSE");
+  return { written, mayLose };
+}
+
+/** The steps in which a master dies. `replace(master, replica)` resolves when the setup is whole again. */
+function failures(roles, replace) {
+  return {
+    replicated: {
+      async failoverToStalledReplica(traffic) {
+        const [master, replica] = await roles();
+        const { written, mayLose } = await killBeforeStalled(master, replica, traffic);
+        await replace(master, replica);
+        await written;
+        return { mayLose };
+      },
+    },
+    sudden: {
+      async suddenFailover(traffic) {
+        const [master, replica] = await roles();
+        await killAhead(master, traffic);
+        await replace(master, replica);
+      },
+    },
+  };
+}
+
 /** The steps of every setup. `masterOf()` resolves with the master of a room. */
 function commonSteps(masterOf, folder) {
   return {
@@ -84,14 +132,23 @@ async function oneAddress(held, folder, random) {
   };
   let master = await start();
   const address = held.use(await Line.open(() => Number(portOf(master)), random() < 0.5 ? 20 : 0));
+  const { replicated, sudden } = failures(async () => [master, await startReplica()], async (_, replica) => {
+    await ask(replica, "REPLICAOF", "NO", "ONE");
+    master = replica;
+  });
   return {
     url: `redis://127.0.0.1:${address.port}`,
+    replicated,
     graceful: {
       ...commonSteps(() => master, folder),
       restart: () => restartInOrder(master, random() < 0.3 ? 4_000 : 0),
       async newReplica() {
         await using _replica = await startReplica();
         await sleep(1_200);
+      },
+      async stalledReplica(traffic) {
+        await using replica = await startReplica();
+        await stall(replica, traffic);
       },
       async plannedFailover(traffic) {
         const former = master, replica = await startReplica();
@@ -109,12 +166,7 @@ async function oneAddress(held, folder, random) {
         await traffic();
         await master.server.restart();
       },
-      async suddenFailover(traffic) {
-        const replica = await startReplica();
-        await killAhead(master, traffic);
-        await ask(replica, "REPLICAOF", "NO", "ONE");
-        master = replica;
-      },
+      ...sudden,
     },
   };
 }
@@ -147,6 +199,7 @@ async function sentinel(held, folder) {
     url: group.url,
     graceful: {
       ...commonSteps(() => group.masterOf(""), folder),
+      stalledReplica: async (traffic) => stall((await roles())[1], traffic),
       async plannedFailover() {
         const [master, replica] = await roles();
         await until(
@@ -157,16 +210,12 @@ async function sentinel(held, folder) {
         await settled(replica, master);
       },
     },
-    sudden: {
-      async suddenFailover(traffic) {
-        const [master, replica] = await roles();
-        await killAhead(master, traffic);
-        await leads(replica);
-        await master.server.restart();
-        await ask(master, "REPLICAOF", "127.0.0.1", portOf(replica));
-        await settled(replica, master);
-      },
-    },
+    ...failures(roles, async (master, replica) => {
+      await leads(replica);
+      await master.server.restart();
+      await ask(master, "REPLICAOF", "127.0.0.1", portOf(replica));
+      await settled(replica, master);
+    }),
   };
 }
 
@@ -185,6 +234,7 @@ async function cluster(held, folder, random) {
     url: group.url,
     graceful: {
       ...commonSteps(() => group.masterOf(anyKey()), folder),
+      stalledReplica: async (traffic) => stall((await roles())[1], traffic),
       async plannedFailover() {
         const [master, replica] = await roles();
         await ask(replica, "CLUSTER", "FAILOVER");
@@ -209,21 +259,22 @@ async function cluster(held, folder, random) {
         await untilWhole(group);
       },
     },
-    sudden: {
-      async suddenFailover(traffic) {
-        const [master, replica] = await roles();
-        await killAhead(master, traffic);
-        await leads(replica);
-        await master.server.restart();
-        await ask(master, "CONFIG", "SET", "maxmemory", "1gb");
-        await follows(master);
-        await untilWhole(group);
-      },
-    },
+    ...failures(roles, async (master, replica) => {
+      await leads(replica);
+      await master.server.restart();
+      await ask(master, "CONFIG", "SET", "maxmemory", "1gb");
+      await follows(master);
+      await untilWhole(group);
+    }),
   };
 }
 
-const SETUPS = { server: oneAddress, sentinel, cluster, embedded: () => ({ graceful: {}, sudden: {} }) };
+const SETUPS = {
+  server: oneAddress,
+  sentinel,
+  cluster,
+  embedded: () => ({ graceful: {}, replicated: {}, sudden: {} }),
+};
 export const STORES = Object.keys(SETUPS);
 
 /** What it starts ends with `held`. */
