@@ -29,7 +29,7 @@ export const LONG_TESTS = {
   "test/cli/deploy_engine.mixed.test.ts": [],
   "test/server/hot_reload.mixed.test.ts": [],
   "test/processes/ends_by_itself.mixed.test.ts": ["the process of a node on bun"],
-  "test/rights/rights.mixed.test.ts": ["a ban holds although", "being moved"],
+  "test/rights/rights.mixed.test.ts": ["a ban holds although", "a ban reaches", "its place among"],
   "test/stores/stores.test.ts": [
     "calls its listener at once",
     "in random sequences",

@@ -16,6 +16,40 @@ export interface Guard {
 }
 
 export const GUARDS: readonly Guard[] = [
+  // --- The gate ---
+  {
+    harm: "a reader edits a document",
+    file: "src/hocuspocus/sign_in.ts",
+    guard: ' || !await may("write")',
+    instead: "",
+    testFile: "test/hocuspocus/rights.test.ts",
+    testName: "a user who may only read sees edits, and changes nothing",
+  },
+  {
+    harm: "a banned user's waiting edits are applied",
+    file: "src/hocuspocus/pass.ts",
+    guard: "if (!this.#isRevoked) return;",
+    instead: "return;",
+    testFile: "test/hocuspocus/rights.test.ts",
+    testName: "a ban drops the edits that wait for a slow hook",
+  },
+  {
+    harm: "a banned user's waiting messages are handled",
+    file: "src/gateway/client.ts",
+    guard: "if (this.standing?.isBanned === true) throw NOT_HANDLED;",
+    instead: "",
+    testFile: "test/rights/reauthorize.test.ts",
+    testName: "the messages that wait for onMessage",
+  },
+  {
+    harm: "a publication overtakes a ban",
+    file: "src/channel/orders/orders.ts",
+    guard: "fence.raise(joined().then(() => this.#wait(ANSWER_WAIT_MS, lowered.promise)));",
+    instead: "",
+    testFile: "test/rights/reauthorize.test.ts",
+    testName: "nothing that is published after an unawaited remove() reaches her",
+    titlePart: "nothing that is published after an unawaited",
+  },
   // --- Actors ---
   {
     harm: "two nodes run one actor",

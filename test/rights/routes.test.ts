@@ -7,7 +7,7 @@ import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { readdirSync, readFileSync } from "node:fs";
 import process from "node:process";
 import { setTimeout as sleep } from "node:timers/promises";
-import { createCluster, flotillaRoutes, listen, silentLogger } from "../../mod.ts";
+import { createCluster, flotillaRoutes, listen, serve, silentLogger } from "../../mod.ts";
 import { Actor, actors } from "../../src/actors/mod.ts";
 import { centrifuge } from "../../src/centrifuge/mod.ts";
 import { documents } from "../../src/hocuspocus/mod.ts";
@@ -201,15 +201,12 @@ test("the public routes show no user and no data", async () => {
 });
 
 test("a node with another secret reaches nobody", async () => {
-  const warnings = [], warn = (message) => warnings.push(message);
-  const logger = { ...silentLogger, warn, error: warn };
-  await using stranger = createCluster({
-    secret: "x".repeat(32),
-    nodes: [`ws://${site.address}`],
-    raft: false,
-    logger,
-  });
+  const options = { secret: "x".repeat(32), nodes: [`ws://${site.address}`], raft: false };
+  await using stranger = createCluster({ ...options, logger: silentLogger });
+  const listener = await serve(stranger, { port: 0 });
+  await using held = new AsyncDisposableStack();
+  held.defer(() => listener.close());
   await stranger.start();
-  await until("the refusal", () => warnings.some((text) => text.includes("secret")), WAIT_MS);
+  await until("the refusal", () => site.cluster.stats().links.refused["wrong-secret"] > 0, WAIT_MS);
   expect(site.cluster.view().nodes.filter(({ status }) => status === "up").length).toBe(1);
 });
