@@ -20,9 +20,10 @@ const cluster = createCluster({
 
 // The cluster keeps the documents, so `onStoreDocument` is only needed for a copy in your own database.
 const hocuspocus = new Hocuspocus({
-  // Check the user's `token` here. In this example, anybody may edit one document.
-  async onAuthenticate({ documentName }) {
+  // Check the user's `token` here, and return her id. In this example, any guest may edit one document.
+  async onAuthenticate({ documentName, socketId }) {
     if (documentName !== "logbook") throw new Error("there is no such document");
+    return { userId: `guest-${socketId}` };
   },
   // A new document is filled once, even if it is opened on all nodes at the same time.
   async onLoadDocument({ document }) {

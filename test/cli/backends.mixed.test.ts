@@ -31,6 +31,7 @@ test("an operator finds a channel and its members, and closes a connection and a
   expect(await flotilla("channels", "--limit", "1")).toContain("There are more");
   expect(await flotilla("channels", "--members")).toMatch(/^2 .*name of a channel/);
   const [, id] = /^(\S+) +ann +a /m.exec(await flotilla("channels", name, "--members"));
+  expect(await flotilla("reauthorize", "bob")).toBe("0 Asked again for 2 connections.");
   expect(await flotilla("close", "nobody")).toMatch(/^1 no node has the connection/);
   expect(await flotilla("close", "--", id)).toBe("0 Closed 1 connection.");
   expect(await flotilla("close", "--user", "bob", "--code", "4001", "--reason", "banned")).toBe(

@@ -488,8 +488,8 @@ export const GUARDS: readonly Guard[] = [
   {
     harm: "a client reads a history without the right",
     file: "src/gateway/client_logs.ts",
-    guard: 'await rights.check(call.asSubscriber ? "subscribe" : "history", call.name);',
-    instead: "",
+    guard: 'rights.check(call.asSubscriber ? "subscribe" : "history", call.name);',
+    instead: "Promise.resolve();",
     testFile: "test/channel/history.test.ts",
     testName:
       "history() needs its own right and the option, and earlier messages need the right to subscribe",

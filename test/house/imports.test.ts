@@ -303,8 +303,8 @@ const ROOMS: readonly Room[] = [
   },
   {
     room: "hocuspocus",
-    may: ["lib", "protocol plain", "connection", "consumer", "log", "sockets", "server"],
-    types: ["gateway"],
+    may: ["lib", "protocol plain", "connection", "consumer", "log", "sockets", "gateway", "server"],
+    types: ["channel"],
     because: "joins the documents of an application's Hocuspocus through logs",
   },
   {

@@ -207,6 +207,6 @@ test("a node with another secret reaches nobody", async () => {
   await using held = new AsyncDisposableStack();
   held.defer(() => listener.close());
   await stranger.start();
-  await until("the refusal", () => site.cluster.stats().links.refused["wrong-secret"] > 0, WAIT_MS);
+  await until("the refusal", () => stranger.warnings.some((text) => text.includes("secret")), WAIT_MS);
   expect(site.cluster.view().nodes.filter(({ status }) => status === "up").length).toBe(1);
 });

@@ -70,7 +70,8 @@ declare global {
   const readable: ReadableStream<Uint8Array<ArrayBuffer>>;
   function askModel(question: string, signal: AbortSignal): Promise<AsyncIterable<{ text: string }>>;
   const token: string;
-  function mayEdit(token: string, name: string): Promise<boolean>;
+  function mayEdit(userId: string, name: string): Promise<boolean>;
+  function removeFromWorkspace(userId: string, workspace: string): Promise<void>;
   function fetchState(name: string): Promise<Uint8Array | undefined>;
   function storeState(name: string, state: Uint8Array): Promise<void>;
   function userOf(token: string | null): Promise<{ name: string } | undefined>;

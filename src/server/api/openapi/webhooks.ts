@@ -80,7 +80,7 @@ export const WEBHOOKS: Fields = {
   ),
   ...call(
     "authorize", "May this client use a channel or a log?",
-    { ...CALLER, kind: words("channel", "log"), name: text, action: words("subscribe", "publish", "presence", "history", "read", "append", "stop") },
+    { ...CALLER, kind: words("channel", "log", "actor", "document"), name: text, action: words("subscribe", "publish", "presence", "history", "read", "append", "stop", "connect", "write") },
     { allow: flag, "info?": anything },
   ),
   ...call(
