@@ -208,7 +208,7 @@ const FLAGS: readonly { readonly [Name in keyof Required<NodeSettings>]: Flag<Na
     {
       name: "redisReplicas",
       kind: { ...count, must: "a whole number from 0 to 100", read: whole(0, 100) },
-      help: "replicas of Redis that must have each write (default: 0)",
+      help: "replicas that must have each write (default: 1, if one works)",
     },
     { name: "adoptStore", kind: onOff, help: "once, after a lost secret: take over the data in Redis" },
     {

@@ -170,7 +170,11 @@ export const LONG_TESTS = {
   "test/log/redis/cluster_faults.test.ts": [],
   "test/log/redis/new_master.test.ts": ["all leave the former master"],
   "test/log/redis/planned_failover.test.ts": ["loses no message, key"],
-  "test/log/redis/replicas.test.ts": ["writes and their retries get timeout", "has a flag and a variable"],
+  "test/log/redis/replicas.test.ts": [
+    "writes and their retries get timeout",
+    "loses its connection gets timeout",
+    "has a flag and a variable",
+  ],
   "test/log/redis/verdicts.test.ts": ["a loss is told once", "a backup of Redis"],
   "test/log/redis/providers.test.ts": [],
   "test/latest/latest.test.ts": ["current value once", "has little on its way", "format 1"],

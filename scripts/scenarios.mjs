@@ -375,8 +375,8 @@ export const scenarios = {
   },
   "redis-replicas": {
     claim:
-      "With redisReplicas: 1, twenty kills of a master whose replica lags lose no acknowledged message. Without the option, they lose some.",
-    files: ["test/log/redis/master_kills.test.ts"],
+      "By default, twenty kills of a master whose replica lags lose no acknowledged message, move of an actor or edit of a document, and a frozen replica delays no write for two seconds. With redisReplicas: 0, the kills lose some.",
+    files: ["test/log/redis/master_kills.test.ts", "test/log/redis/master_kills.verify.ts"],
   },
   "socket.io": {
     claim: "The adapter for Socket.IO passes the tests that Socket.IO has for adapters, on three nodes.",

@@ -118,7 +118,8 @@ export interface ClusterOptions extends DeprecatedClusterOptions {
   /**
    * How many replicas of Redis must have a write before it is acknowledged, with `engine` or a `logs.store` in Redis.
    * Applies to logs, histories and the shared state, but not to leases. With too few replicas, writes reject with
-   * `timeout`. Default 0: a sudden failover can lose the latest writes.
+   * `timeout`; 0 never waits. Default: a write waits for one replica if the master has one, and goes on without if none
+   * answers within a second.
    */
   readonly redisReplicas?: number | undefined;
   /**
@@ -352,6 +353,7 @@ type Optional =
   | "nodeUrl"
   | "nodeTls"
   | "redisTls"
+  | "redisReplicas"
   | "rabbitMQTls"
   | "publicUrl"
   | "dataDir"
@@ -383,7 +385,7 @@ const DEFAULTS: Omit<ResolvedOptions, "nodeId"> = {
   redisConnectionString: undefined,
   rabbitMQConnectionString: undefined,
   redisTls: undefined,
-  redisReplicas: 0,
+  redisReplicas: undefined,
   adoptStore: false,
   rabbitMQTls: undefined,
   channelName: "/cluster",

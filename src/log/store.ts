@@ -134,6 +134,8 @@ export interface Append {
    * is refused if that has a `holdMs` already and does not know the producer.
    */
   readonly holdMs?: number | undefined;
+  /** Whether a client has published the entries. A store may make room early for a flood of these. */
+  readonly isFromClient?: boolean | undefined;
   readonly close?: Closing | undefined;
 }
 

@@ -11,12 +11,20 @@ export class HistoryAppend implements Append {
   readonly replacesSettings = true;
   readonly producer: Append["producer"];
   readonly once: Append["once"];
+  readonly isFromClient: boolean;
 
-  constructor(entry: Uint8Array, settings: LogSettings, producer: Append["producer"], once: Append["once"]) {
+  constructor(
+    entry: Uint8Array,
+    settings: LogSettings,
+    producer: Append["producer"],
+    once: Append["once"],
+    isFromClient: boolean,
+  ) {
     this.entries = Array.of(entry);
     this.settings = settings;
     this.producer = producer;
     this.once = once;
+    this.isFromClient = isFromClient;
   }
 
   /** Throws if the store has refused the write. `action` completes "cannot …" in the error. */

@@ -123,6 +123,7 @@ export class Histories {
       settings,
       producer,
       once,
+      (sender?.connectionId ?? "") !== "",
     );
     const writing = this.#within(options, logs.store.write(logNameOf(audience), append), action);
     return this.rules.isMixed

@@ -207,7 +207,7 @@ const APPEND_KIND = Uint8Array.of(0);
 const ONCE_KIND = Uint8Array.of(255);
 const ONCE = record({ key: TEXT, checksum: NUMBER });
 const OF_BACKLOG = { shard: NUMBER, consumer: TEXT };
-const CHANGE = union<Exclude<Change, Append> | Omit<Append, "once">, "kind">("kind", {
+const CHANGE = union<Exclude<Change, Append> | Omit<Append, "once" | "isFromClient">, "kind">("kind", {
   append: APPEND,
   create: { settings: SETTINGS, entries: list(BYTES), close: CLOSE },
   touch: {},

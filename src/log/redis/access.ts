@@ -26,7 +26,7 @@ export interface Space {
    * `stamp` and `boundaries:1` are taken.
    */
   readonly lua: string;
-  /** The kinds of steps that wait for the replicas, with the option `redisReplicas`. Default: none. */
+  /** The kinds of steps that wait for the replicas. Default: none. */
   readonly replicatedKinds?: readonly string[];
 }
 

@@ -133,7 +133,7 @@ export class Bucket {
     try {
       if (!master.client.isReady || this.#options.topology.isHeld) return false;
       const call = this.#nextCall(), now = this.#options.clock.now();
-      const appended = call.reduce((sum, { step }) => sum + (step.isAppend ? step.bytes : 0), 0);
+      const appended = call.reduce((sum, { step }) => sum + (step.isFromClient === true ? step.bytes : 0), 0);
       this.#floodShare = this.#inflow.add(appended, now, master);
       // The short script has one share for all buckets.
       const isFlooding = this.#floodShare > 0 && shareBytesOf(master, now, this.#floodShare) !== undefined;
@@ -236,10 +236,10 @@ export class Bucket {
     ) {
       return result;
     }
-    return replicas.confirm(this.prefix).then((reason) => {
+    return replicas.confirm(this.prefix)?.then((reason) => {
       if (reason === undefined) return result;
       throw failure(step, "timeout", reason);
-    });
+    }) ?? result;
   }
 
   #runScript(master: Master, call: readonly Waiting[], expected: Expectation): Promise<ScriptResult> {

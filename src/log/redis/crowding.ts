@@ -57,7 +57,7 @@ export function countChange(master: Memory, bytes: number): void {
   master.link.check();
 }
 
-/** What this node has lately appended in one bucket. */
+/** What this node's clients have lately published in one bucket. An import by the application is no flood. */
 export class Inflow {
   /** Fades, so that a steady flow keeps it at the bytes of `FLOOD.aheadMs`. */
   #bytes = 0;

@@ -33,7 +33,7 @@ export interface Master extends Memory {
   readonly serverClock: ServerClock;
   /** That of `Masters`. */
   readonly roundTripMs: Histogram;
-  /** Undefined if writes wait for no replica. */
+  /** Undefined with `redisReplicas: 0`. */
   readonly replicas: Replicas | undefined;
   /**
    * Changes when the server has restarted or was promoted, after which it may lack the latest writes. Undefined if the
@@ -58,7 +58,7 @@ export interface Master extends Memory {
 
 export interface MastersOptions {
   /** The option `redisReplicas`. */
-  readonly replicas: number;
+  readonly replicas: number | undefined;
   readonly visitMarker: VisitMarker;
   /** Must lead to a visit to all buckets, and then to `visited()`. */
   survey(): void;
@@ -130,7 +130,7 @@ export class Masters {
 
   #open(server: RedisServer): void {
     const { clock, complain } = this.#surroundings, { isCluster } = this.#topology;
-    const { replicas, visitMarker, survey } = this.#options;
+    const { replicas: wanted, visitMarker, survey } = this.#options;
     const known = { master: undefined as Master | undefined, retryAt: Infinity };
     this.#known.set(server.address, known);
     let mayHaveInfo = true;
@@ -150,6 +150,7 @@ export class Masters {
       mayHaveInfo = info !== "";
       const text = info.includes("redis_version") ? info : `${info}\n${await helloOf(client)}`;
       const { isReplica, version, ...facts } = factsIn(text, isCluster);
+      await replicas?.check(info);
       if (link.signal.aborted) return;
       if (isReplica || known.master?.isDemoted === true) return link.end("READONLY this server is a replica");
       if (facts.objection !== undefined && known.master?.objection === undefined) {
@@ -167,9 +168,7 @@ export class Masters {
             markers: new Markers(client, version, this.#random),
             serverClock: new ServerClock(),
             roundTripMs: this.roundTripMs,
-            replicas: replicas === 0
-              ? undefined
-              : new Replicas({ wanted: replicas, server, link, clock, random: this.#random }),
+            replicas,
             fullAt: -Infinity,
             unsampledBytes: 0,
             isFirstVisit,
@@ -178,8 +177,10 @@ export class Masters {
           },
         facts,
       );
-      known.master.replicas?.count(info);
     });
+    const replicas = wanted === 0
+      ? undefined
+      : new Replicas({ wanted, server, link, clock, random: this.#random });
     onAbort(link.signal, () => known.master && this.#topology.lost(server));
     onAbort(link.signal, () => Object.assign(known, { master: undefined, retryAt: clock.now() + RETRY_MS }));
   }
@@ -219,6 +220,8 @@ function factsIn(info: string, isCluster: boolean): Facts {
     : !/^(noeviction|volatile-)/.test(policy) && fact("maxmemory") !== "0"
     ? `this Redis could drop any key, because its maxmemory-policy is ${policy}; set it to noeviction or volatile-lru`
     : undefined;
+  // Redis does not count the buffers of its replicas and of its append-only file against `maxmemory`.
+  const usedBytes = Number(fact("used_memory") ?? 0) - Number(fact("mem_not_counted_for_evict") ?? 0);
   return {
     isReplica: /^(slave|replica)$/.test(fact("role") ?? ""),
     version,
@@ -231,7 +234,7 @@ function factsIn(info: string, isCluster: boolean): Facts {
       LINGER_BYTES_MAX,
     ),
     maxmemory: Number(fact("maxmemory")) || 0,
-    fullness: Number(fact("used_memory") ?? 0) / (Number(fact("maxmemory")) || Infinity),
+    fullness: usedBytes / (Number(fact("maxmemory")) || Infinity),
   };
 }
 

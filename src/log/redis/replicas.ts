@@ -11,6 +11,7 @@ import { FlotillaError } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
 import { asWarning, type Warning } from "../../lib/warning.ts";
 import { type RedisClient, redisRemedy, type RedisServer, whyFailed } from "../../net/redis/redis.ts";
+import { ReplicaCount, replicasIn, sendWait } from "./replica_count.ts";
 import { ServerLink } from "./server_link.ts";
 import type { Surroundings } from "./topology.ts";
 
@@ -18,7 +19,12 @@ import type { Surroundings } from "./topology.ts";
 const REPLICAS_WAIT_MS_MAX = 1_000;
 /** How long a failed WAIT is warned of, unless a later one succeeds, in milliseconds. */
 const WARNING_MS = 10_000;
+/** Without INFO, a replica that has been silent for so many ms counts as gone. Redis drops it then by default. */
+const GONE_MS = 60_000;
 const TOKEN_BYTES = 8;
+const STALLED =
+  "a failover of Redis could lose writes, because no replica acknowledges them in time: check that the replicas " +
+  "run and keep up, and that the user may run WAIT";
 
 /** The first DEL lets the script write even if Redis is full. The expiry removes a key that nobody takes. */
 const LEAVE = "redis.call('DEL', KEYS[1]) redis.call('SET', KEYS[1], '', 'PX', 10000)";
@@ -26,8 +32,8 @@ const TAKE = "return redis.call('DEL', KEYS[1])";
 const BARRIER = `${LEAVE} ${TAKE}`;
 
 export interface ReplicasOptions {
-  /** How many replicas must have a write. */
-  readonly wanted: number;
+  /** How many replicas must have a write. Undefined: one, as long as one is online and answers. */
+  readonly wanted: number | undefined;
   readonly server: RedisServer;
   /** The connection on which the writes run. */
   readonly link: ServerLink;
@@ -50,9 +56,18 @@ export class Replicas {
   #own: ServerLink | undefined;
   #next: Round | undefined;
   #latest: Promise<unknown> = Promise.resolve();
+  /** How many rounds have not ended. */
+  #rounds = 0;
   /** Undefined if the server does not tell. */
   #online: number | undefined;
+  #count: ReplicaCount | undefined;
   #warnsUntil = -Infinity;
+  /** Since when writes go on without a replica, because none has answered. */
+  #stalledAt: number | undefined;
+  #isWaitRefused = false;
+  #isProbing = false;
+  /** That of the latest write, for a barrier that follows none. */
+  #prefix = "";
 
   constructor(options: ReplicasOptions) {
     this.#options = options;
@@ -62,6 +77,7 @@ export class Replicas {
   /** Names no server, so it may be shown to anybody. */
   get warning(): Warning | undefined {
     const { wanted, clock } = this.#options;
+    if (wanted === undefined) return this.#stalledAt === undefined ? undefined : asWarning(STALLED);
     if ((this.#online ?? wanted) >= wanted && clock.now() >= this.#warnsUntil) return undefined;
     return asWarning(
       `writes get timeout, because too few replicas of Redis acknowledge them (redisReplicas is ${wanted}): ` +
@@ -69,68 +85,108 @@ export class Replicas {
     );
   }
 
-  /** Counts the replicas in the answer to INFO, so that an idle node also warns. */
-  count(info: string): void {
-    const hasList = /^slave\d+:|^connected_slaves:0/m.test(info);
-    this.#online = hasList ? info.match(/^slave\d+:.*state=online/gm)?.length ?? 0 : undefined;
+  get #mustWait(): boolean {
+    return this.#options.wanted !== undefined || ((this.#online ?? 0) > 0 && this.#stalledAt === undefined);
+  }
+
+  /** Must be called regularly, with the answer to INFO. Writes must not begin before it has resolved once. */
+  async check(info: string): Promise<void> {
+    const listed = replicasIn(info);
+    if (this.#options.wanted !== undefined || listed !== undefined) this.#online = listed;
+    else await this.#countWithoutInfo();
+    if (this.#online === 0) this.#stalledAt = undefined;
+    if (this.#stalledAt !== undefined && !this.#isProbing && !this.#isWaitRefused) void this.#probe();
   }
 
   /**
    * Resolves with undefined when enough replicas have all writes that the master has answered so far, and otherwise
-   * with the reason. `prefix` is that of the bucket which was written. Calls resolve in their order.
+   * with the reason. `prefix` is that of the bucket which was written. Calls resolve in their order. Returns no promise
+   * if there is nothing to wait for.
    */
-  confirm(prefix: string): Promise<string | undefined> {
+  confirm(prefix: string): Promise<string | undefined> | undefined {
+    this.#prefix = prefix;
+    if (!this.#mustWait && this.#rounds === 0) return undefined;
     if (this.#next === undefined) {
       const prefixes = new Set<string>();
       // The answers that arrive in one turn share a round.
       const failure = this.#latest.then(() => sleep(this.#options.clock, 0)).then(() => this.#run(prefixes));
-      this.#latest = failure;
+      this.#rounds++;
+      this.#latest = failure.then(() => this.#rounds--);
       this.#next = { prefixes, failure };
     }
     this.#next.prefixes.add(prefix);
     return this.#next.failure;
   }
 
+  async #countWithoutInfo(): Promise<void> {
+    const { link, clock } = this.#options;
+    this.#count ??= new ReplicaCount(link.client, () => this.#connect());
+    await this.#count.refresh();
+    // This count can miss a replica, so only a long silence shows that it is gone.
+    const isGone = clock.now() - (this.#stalledAt ?? Infinity) >= GONE_MS;
+    if (this.#count.latest !== 0 || isGone) this.#online = this.#count.latest;
+  }
+
   async #run(prefixes: ReadonlySet<string>): Promise<string | undefined> {
-    const { wanted, clock } = this.#options;
     let failure: string | undefined;
     this.#next = undefined;
+    if (!this.#mustWait) return undefined;
     for (const prefix of prefixes) {
-      failure = await this.#wait(prefix + this.#key).then(
-        (count) =>
-          count >= wanted ? undefined : `only ${count} of ${wanted} replicas (redisReplicas) have it`,
-        (thrown) => {
-          const reason = whyFailed(thrown), remedy = redisRemedy(reason, "the URL of Redis");
-          return `cannot wait for the replicas: ${remedy === undefined ? reason : `${reason}; ${remedy}`}`;
-        },
-      );
+      failure = await this.#wait(prefix).then((count) => this.#judge(count), (thrown) => {
+        const reason = whyFailed(thrown), remedy = redisRemedy(reason, "the URL of Redis");
+        return `cannot wait for the replicas: ${remedy === undefined ? reason : `${reason}; ${remedy}`}`;
+      });
       // This slot has just moved, but the master may still have that of another bucket.
       if (!/: (MOVED|ASK) /.test(failure ?? "")) break;
     }
-    this.#warnsUntil = failure === undefined ? -Infinity : clock.now() + WARNING_MS;
+    this.#warnsUntil = failure === undefined ? -Infinity : this.#options.clock.now() + WARNING_MS;
     return failure;
   }
 
-  /** Resolves with the number of replicas that have the barrier. */
-  async #wait(key: string): Promise<number> {
+  /** Returns why the writes of a round fail, if they do. `count` is the result of `#wait()`. */
+  #judge(count: number | undefined): string | undefined {
+    const { wanted, clock } = this.#options;
+    if (wanted === undefined) {
+      this.#isWaitRefused = count === undefined;
+      if ((count ?? 0) === 0) this.#stalledAt = clock.now();
+      return undefined;
+    }
+    if (count === undefined) {
+      return "cannot wait for the replicas: Redis refuses WAIT; allow this user the command";
+    }
+    return count >= wanted ? undefined : `only ${count} of ${wanted} replicas (redisReplicas) have it`;
+  }
+
+  /** Finds out whether a replica has caught up, while no write waits for it. */
+  async #probe(): Promise<void> {
+    this.#isProbing = true;
+    const count = await this.#wait(this.#prefix).catch(() => 0);
+    this.#isProbing = false;
+    if ((count ?? 0) > 0) this.#stalledAt = undefined;
+  }
+
+  /** Resolves with the number of replicas that have the barrier, or with undefined if Redis refuses WAIT. */
+  async #wait(prefix: string): Promise<number | undefined> {
+    const key = prefix + this.#key;
     const own = this.#own?.signal.aborted === false ? this.#own : this.#own = await this.#open(key);
     const client = await own.client;
     const [, count] = await own.watch(Promise.all([
       evaluate(client, BARRIER, key),
-      client.sendCommand<number>(["WAIT", `${this.#options.wanted}`, `${REPLICAS_WAIT_MS_MAX}`]),
+      sendWait(client, this.#options.wanted ?? 1, REPLICAS_WAIT_MS_MAX),
     ]));
     return count;
   }
 
-  async #open(key: string): Promise<ServerLink> {
+  #connect(): ServerLink {
     const { server, link, clock } = this.#options;
-    if (link.signal.aborted) throw new FlotillaError("node-lost", "the connection to the master has ended");
     // Each failure reaches the writes that it concerns. An idle connection needs no check.
-    const own = new ServerLink(
-      server,
-      { clock, signal: link.signal, complain() {} },
-      () => Promise.resolve(),
-    );
+    return new ServerLink(server, { clock, signal: link.signal, complain() {} }, () => Promise.resolve());
+  }
+
+  async #open(key: string): Promise<ServerLink> {
+    const { link } = this.#options;
+    if (link.signal.aborted) throw new FlotillaError("node-lost", "the connection to the master has ended");
+    const own = this.#connect();
     try {
       // Behind one address, a new connection may lead to a new master, whose replicas lack the writes of the former.
       await own.watch(evaluate(await own.client, LEAVE, key));

@@ -51,6 +51,8 @@ export interface Step<Result = unknown> {
   readonly isWrite: boolean;
   /** Whether `APPEND_SCRIPT` can run the step. */
   readonly isAppend?: boolean;
+  /** As in `Append`. */
+  readonly isFromClient?: boolean;
   /** Set if the short script may be able to run the step. */
   readonly plain?: PlainAppend | undefined;
   /** Whether the script also needs the `spareKey()` of the log. */
@@ -126,6 +128,10 @@ export class WriteStep implements Step<Written> {
     this.entries = "entries" in write ? write.entries : [];
     this.bytes = this.entries.reduce((sum, { length }) => sum + length, 0);
     this.#write = write;
+  }
+
+  get isFromClient(): boolean {
+    return this.#write.kind === "append" && this.#write.isFromClient === true;
   }
 
   get ownKey(): string | undefined {

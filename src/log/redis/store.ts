@@ -67,7 +67,7 @@ export interface RedisLogStoreOptions extends TenantsOptions {
   /** The URL of one server, of servers of a Redis Cluster, or of sentinels. */
   readonly url: string;
   readonly redisTls?: BrokerTls | undefined;
-  /** How many replicas must have a write before it is acknowledged. Default 0. */
+  /** How many replicas must have a write before it is acknowledged. Default: one, while one works. */
   readonly redisReplicas?: number | undefined;
   /** The name of the option that has the URL, for errors. Default `logs.store`. */
   readonly option?: string;
@@ -140,7 +140,7 @@ export class RedisLogStore implements LogStore, RedisAccess {
       look: (name) => this.#read(name, ONLY_INFO),
     });
     this.#masters = new Masters(this.#topology, random, this.#surroundings, {
-      replicas: options.redisReplicas ?? 0,
+      replicas: options.redisReplicas,
       visitMarker: new VisitMarker(options.clusterName, parsed.database),
       survey: () => this.#verdicts?.survey(),
     });

@@ -7,6 +7,7 @@ import { report } from "../../support/measure.ts";
 import { asGuideUser, askRedis, guideUser, startRedis, withoutBrokers } from "../../support/redis.ts";
 import { scale } from "../../support/scale.ts";
 import { until } from "../../support/until.ts";
+import { replicate, startServer } from "./replicated.ts";
 
 const MIB = 1_048_576, WAIT_MS = 30_000;
 const HISTORY = { entries: 100_000, ageMs: 86_400_000 };
@@ -102,6 +103,26 @@ describe.skipIf(withoutBrokers)("a Redis that is nearly full", () => {
       true,
     ]);
     expect((await cluster.log("log").info()).entries).toBe(110);
+  }, 60_000);
+
+  test("keeps all that the application imports quickly, below 80%", async () => {
+    await using held = new AsyncDisposableStack();
+    const { cluster, bytesOf, fill } = await start(held, "noeviction", 80 * MIB);
+    await fill((text) => cluster.channel("large").publish(text, { userId: "ann" }), 160);
+    expect([await bytesOf("large") > 40 * MIB, cluster.warnings]).toEqual([true, []]);
+  }, 60_000);
+
+  test("is not one whose replica has yet to take its buffer", async () => {
+    await using held = new AsyncDisposableStack();
+    const { redis, cluster, bytesOf, used, fill } = await start(held, "noeviction", 32 * MIB);
+    const replica = await startServer(held);
+    await askRedis(redis.url, "CONFIG", "SET", "repl-diskless-sync-delay", "0");
+    await replicate(replica, redis);
+    replica.server.pause();
+    held.defer(() => replica.server.resume());
+    while (await used() < 40 * MIB) await askRedis(redis.url, "SET", "other", "x".repeat(MIB / 4));
+    await fill((text) => cluster.channel("large").publish(text), 32);
+    expect(await bytesOf("large")).toBeGreaterThan(8 * MIB);
   }, 60_000);
 
   test("without INFO, shortens a history above 16 MiB once it refuses writes", async () => {

@@ -16,7 +16,7 @@ import { startRedisAddress } from "../../support/redis_address.ts";
 import { until } from "../../support/until.ts";
 import { append, read, textsOf } from "../store_suite.ts";
 import { CLUSTER_NAME, FAILOVER_MS_MAX, keyOf } from "./failover.ts";
-import { portOf, replicate, startSentinels, startServer, untilReplicated } from "./replicated.ts";
+import { isWaiting, portOf, replicate, startSentinels, startServer, untilReplicated } from "./replicated.ts";
 import { openRedisStores } from "./stores.ts";
 
 const url = "redis://127.0.0.1:1";
@@ -63,6 +63,82 @@ async function startPair(held: AsyncDisposableStack) {
   await replicate(replica, master);
   return { master, replica };
 }
+
+const waitsOf = async ({ url }) =>
+  Number(/cmdstat_wait:calls=(\d+)/.exec(await askRedis(url, "INFO", "commandstats"))?.[1] ?? 0);
+
+describe.skipIf(withoutBrokers)("by default", () => {
+  test.each([["with INFO", (url) => url], ["without INFO", asGuideUser]])(
+    "%s, a write waits for a frozen replica once, and again when that has caught up",
+    async (_how, asUser) => {
+      await using held = new AsyncDisposableStack();
+      const { master, replica } = await startPair(held);
+      const [node] = await held.use(new Site(asUser(master.url))).ready(1);
+      const room = node.channel("room:1");
+      const isWarning = () => /no replica acknowledges/.test(node.warnings.join());
+      for (let round = 0; round < 2; round++) {
+        replica.server.pause();
+        await room.publish("waits");
+        expect(isWarning()).toBe(true);
+        // Each would take a second otherwise.
+        for (let count = 0; count < 100; count++) await room.publish("goes on");
+        replica.server.resume();
+        await until("the replica to catch up", () => !isWarning(), FAILOVER_MS_MAX);
+      }
+    },
+    FAILOVER_MS_MAX,
+  );
+
+  test("without INFO, a node finds a replica that comes later", async () => {
+    await using held = new AsyncDisposableStack();
+    const [master, replica] = await Promise.all([startServer(held, guideUser()), startServer(held)]);
+    const [node] = await held.use(new Site(asGuideUser(master.url))).ready(1);
+    await replicate(replica, master);
+    const hasWaited = async () => {
+      replica.server.resume();
+      await untilReplicated(master, replica);
+      replica.server.pause();
+      await node.channel("room:1").publish("text");
+      return /no replica acknowledges/.test(node.warnings.join());
+    };
+    await until("a write to wait", hasWaited, FAILOVER_MS_MAX).finally(() => replica.server.resume());
+  }, FAILOVER_MS_MAX);
+
+  test("a write whose WAIT loses its connection gets timeout, and the next one waits again", async () => {
+    await using held = new AsyncDisposableStack();
+    const { master, replica } = await startPair(held);
+    const { a } = held.use(await openRedisStores(master.url));
+    await append(a, "log", ["first"]);
+    replica.server.pause();
+    const code = codeOf(append(a, "log", ["second"]));
+    await until("the WAIT", () => isWaiting(master), FAILOVER_MS_MAX);
+    const [, id] = /id=(\d+) .*cmd=wait/.exec(await askRedis(master.url, "CLIENT", "LIST"));
+    await askRedis(master.url, "CLIENT", "KILL", "ID", id);
+    expect([await code, a.warnings]).toEqual(["timeout", []]);
+    replica.server.resume();
+    const waits = await waitsOf(master);
+    await append(a, "log", ["third"]);
+    expect(await waitsOf(master)).toBeGreaterThan(waits);
+  }, FAILOVER_MS_MAX);
+
+  test("a Redis without replicas gets no WAIT, and one that refuses WAIT takes writes", async () => {
+    await using held = new AsyncDisposableStack();
+    const [alone, { master }] = await Promise.all([startServer(held), startPair(held)]);
+    await askRedis(master.url, "ACL", "SETUSER", "app", "-wait", "+info");
+    const stores = [
+      held.use(await openRedisStores(alone.url)).a,
+      held.use(await openRedisStores(asGuideUser(master.url))).a,
+    ];
+    for (const store of [...stores, ...stores]) {
+      expect((await append(store, "log", ["text"])).outcome).toBe("done");
+    }
+    expect(await waitsOf(alone)).toBe(0);
+    expect(stores.map(({ warnings }) => warnings.join())).toEqual([
+      "",
+      expect.stringMatching(/may run WAIT/),
+    ]);
+  }, FAILOVER_MS_MAX);
+});
 
 describe.skipIf(withoutBrokers)("with redisReplicas", () => {
   test("writes and their retries get timeout until the replica has them", async () => {
@@ -126,7 +202,7 @@ describe.skipIf(withoutBrokers)("with redisReplicas", () => {
     expect((await b.write("log", { kind: "delete" })).outcome).toBe("done");
     expect(await askRedis(master.url, "KEYS", "*barrier*")).toEqual([]);
     await askRedis(master.url, "ACL", "SETUSER", "app", "-wait");
-    expect(await failureOf(append(a, "log", ["third"]))).toMatch(/^timeout: .*NOPERM.*wait.*allow/);
+    expect(await failureOf(append(a, "log", ["third"]))).toMatch(/^timeout: .*refuses WAIT.*allow/);
   }, FAILOVER_MS_MAX);
 
   test("the replicas of a new master do not count for a write to the former one", async () => {
