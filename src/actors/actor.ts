@@ -23,13 +23,24 @@ export interface ConnectContext {
   readonly resumed: boolean;
 }
 
+export interface StartContext {
+  /**
+   * False if the store may have lost writes of this actor, as after a crash of Redis or a restore. The clients of earlier
+   * instances are then closed with 1013.
+   */
+  readonly recovered: boolean;
+}
+
 /** The data of an actor: JSON values and bytes, by key. Reads and writes are synchronous. */
 export interface ActorStorage {
   /** Returns a copy of the value, or undefined. */
   get<Value = unknown>(key: string): Value | undefined;
-  /** Stores a copy of a JSON value or a Uint8Array. Throws `invalid-option` or `too-large`, and then changes nothing. */
+  /**
+   * Stores a copy of a JSON value or a Uint8Array. Throws `too-large`, or `invalid-option` for a value that would not come
+   * back equal, such as a Date. A handler that fails with that error is undone, and a new instance starts.
+   */
   set(key: string, value: unknown): void;
-  /** Returns false if there was no such key. */
+  /** Returns false if there was no such key. The value is in no backup that begins a minute later. */
   delete(key: string): boolean;
   /** Returns the keys that begin with `prefix`, in order. */
   keys(prefix?: string): string[];
@@ -118,7 +129,7 @@ export abstract class Actor {
   }
 
   /** Called first in each instance. All other handlers wait for it. If it fails, the start is repeated later. */
-  onStart?(): unknown;
+  onStart?(context: StartContext): unknown;
   /** Called for a new connection, and in a new instance for each earlier one. Its messages wait for the result. */
   onConnect?(connection: ActorConnection, context: ConnectContext): unknown;
   /** Called for each message, in the client's order. If it fails, the connection closes with 1011. */

@@ -5,10 +5,13 @@ import { TIMER_MS_MAX } from "../lib/limits.ts";
 import type { Context } from "./context.ts";
 import type { Handlers } from "./handlers.ts";
 import type { State } from "./state.ts";
+import type { Turn } from "./turn.ts";
 import { HORIZON_MS } from "./wake_ups.ts";
 
 /** The pause after a failure of `onAlarm`, in ms. It doubles with each further one. */
 export const ALARM_PAUSE_MS = { first: 1_000, max: 300_000 } as const;
+/** By how many ms an alarm is put off if the storage has refused a write of `onAlarm`. The next instance knows no pause. */
+const PUT_OFF_MS = 10_000;
 /** An alarm that rings more than this many ms after its time counts as late. */
 const LATE_MS = 1_000;
 /** The latest time that a `Date` can have. */
@@ -19,6 +22,7 @@ interface Owner {
   readonly key: string;
   readonly state: State;
   readonly handlers: Handlers;
+  readonly turn: Turn;
   readonly isRunning: boolean;
 }
 
@@ -54,8 +58,7 @@ export class Alarm {
     if (this.#ringing === "yes") this.#ringing = "replaced";
     this.#pauses = undefined;
     if (time === null && state.alarm === null) return;
-    state.alarm = time === null ? null : Math.ceil(time);
-    state.changed();
+    state.setAlarm(time === null ? null : Math.ceil(time));
     this.arm();
   }
 
@@ -72,12 +75,15 @@ export class Alarm {
   #ring(time: number): void {
     const { clock, cluster: { serving: { tally, random } } } = this.#context,
       { handlers } = this.#owner;
+    const { state, turn } = this.#owner;
     if (this.#pauses === undefined && clock.wallTime() > time + LATE_MS) tally.actors.lateAlarms++;
     this.#ringing = "yes";
     handlers.run("onAlarm", [], (hasSucceeded) => {
       const isOwn = this.#ringing === "yes";
       this.#ringing = "no";
-      if (!isOwn) this.arm();
+      if (turn.isDropped) {
+        if (state.alarm === time && !hasSucceeded) this.set(clock.wallTime() + PUT_OFF_MS);
+      } else if (!isOwn) this.arm();
       else if (hasSucceeded) this.set(null);
       else this.arm((this.#pauses ??= new Backoff(random, ALARM_PAUSE_MS.first, ALARM_PAUSE_MS.max)).next());
     });

@@ -1,12 +1,13 @@
 import { type Context, lost } from "./context.ts";
 import type { Journal } from "./journal.ts";
 import type { State } from "./state.ts";
-import { fileWakeUp } from "./wake_ups.ts";
+import type { Turn } from "./turn.ts";
+import { fileWakeUp, wakeUpsFor } from "./wake_ups.ts";
 
 /** A journal may have twice the size of its storage and this many bytes, before the next record is a snapshot. */
 export const SLACK_BYTES = 65_536;
 
-/** Is called with the reason if the instance ends first. */
+/** Is called with the reason if the instance ends first, or drops the turn. */
 type Output = (failure?: unknown) => void;
 
 /** The instance, as its commits see it. */
@@ -14,17 +15,25 @@ interface Owner {
   readonly key: string;
   readonly state: State;
   readonly journal: Journal;
+  readonly turn: Turn;
   end(failure: unknown): void;
 }
 
 /** Commits the changes of an instance, one record at a time, and holds each output back until all before it is kept. */
 export class Commits {
+  /** Set once no further change is committed. */
+  refusal: unknown;
   readonly #context: Context;
   readonly #owner: Owner;
   #held: Output[] = [];
   #isScheduled = false;
   /** The outputs that wait for the record under way. */
   #behind: Output[] | undefined;
+  /** Never rejects. */
+  #underWay: Promise<void> | undefined;
+  #needsSnapshot = false;
+  /** Whether a wake-up will remove the deleted values from the journal. */
+  #isPurgeFiled = false;
   #failure: unknown;
 
   constructor(context: Context, owner: Owner) {
@@ -43,10 +52,14 @@ export class Commits {
 
   /** The output also waits for the writes that follow it in the same turn. */
   hold(output: Output): void {
-    if (this.#failure !== undefined) return output(this.#failure);
+    if (this.refusal !== undefined) return output(this.refusal);
     this.#held.push(output);
+    this.#owner.turn.onDrop(this.#dropLatest);
     this.schedule();
   }
+
+  readonly #dropLatest = (): void =>
+    this.#held.pop()?.(lost(this.#owner.key, "a handler has failed, so it starts again from its storage"));
 
   sync(): Promise<void> {
     return new Promise((resolve, reject) =>
@@ -54,23 +67,34 @@ export class Commits {
     );
   }
 
+  /** Replaces the journal with a snapshot if it has deleted values. */
+  purge(): void {
+    const { state } = this.#owner;
+    if (!state.hasDeleted) return;
+    this.#needsSnapshot = true;
+    state.changed();
+  }
+
   schedule(): void {
     if (this.#isScheduled) return;
     this.#isScheduled = true;
     queueMicrotask(() => {
       this.#isScheduled = false;
-      this.#owner.state.turnBytes = 0;
+      this.#owner.turn.bytes = 0;
       this.#step();
     });
   }
 
   #step(): void {
-    if (this.#behind !== undefined || this.#failure !== undefined) return;
+    const { state, turn } = this.#owner;
+    turn.keep();
+    if (this.#behind !== undefined || this.refusal !== undefined || turn.isInDoubt) return;
     const outputs = this.#held;
     this.#held = [];
-    if (!this.#owner.state.isDirty) return this.#release(outputs);
+    if (!state.isDirty) return this.#release(outputs);
     this.#behind = outputs;
-    this.#commit().then(() => {
+    const commit = this.#cut();
+    this.#underWay = commit().then(() => {
       const kept = this.#behind ?? [];
       this.#behind = undefined;
       this.#release(kept);
@@ -78,11 +102,20 @@ export class Commits {
     }, (thrown: unknown) => this.#owner.end(thrown));
   }
 
-  async #commit(): Promise<void> {
-    const { key, state, journal } = this.#owner, isSnapshot = this.isOutgrown, { isEmpty } = state;
-    const filed = fileWakeUp(this.#context, key, state), body = state.cut(isSnapshot);
-    if (filed !== undefined) await filed;
-    await journal.commit(body, isSnapshot, isEmpty);
+  /** Takes the changes so far. Returns the function that commits them. */
+  #cut(): () => Promise<void> {
+    const { key, state, journal } = this.#owner;
+    const { isEmpty } = state;
+    const isSnapshot = this.#needsSnapshot || this.isOutgrown;
+    const leavesDeleted = state.hasDeleted && !isSnapshot;
+    const wakeUps = wakeUpsFor(this.#context, state, leavesDeleted && !this.#isPurgeFiled);
+    const body = state.cut(isSnapshot);
+    this.#isPurgeFiled = leavesDeleted;
+    this.#needsSnapshot = false;
+    return async () => {
+      for (const wakeUp of wakeUps) await fileWakeUp(this.#context, key, wakeUp);
+      await journal.commit(body, isSnapshot, isEmpty);
+    };
   }
 
   #release(outputs: readonly Output[]): void {
@@ -94,9 +127,19 @@ export class Commits {
     for (const output of outputs) output(this.#failure);
   }
 
+  /** Commits the changes so far, and releases their outputs. Later outputs get `refusal`. Rejects like a commit. */
+  async close(refusal: unknown): Promise<void> {
+    this.refusal = refusal;
+    const commit = this.#owner.state.isDirty ? this.#cut() : undefined;
+    await this.#underWay;
+    if (this.#failure === undefined) await commit?.();
+    this.#release(this.#held.splice(0));
+  }
+
   end(failure: unknown): void {
     const outputs = [...this.#behind ?? [], ...this.#held];
     [this.#failure, this.#behind, this.#held] = [failure, undefined, []];
+    this.refusal = failure;
     for (const output of outputs) output(failure);
   }
 }

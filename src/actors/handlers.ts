@@ -2,7 +2,7 @@ import { describeThrown, shown } from "../lib/errors.ts";
 import { isPromise } from "../lib/is_promise.ts";
 import type { Actor } from "./actor.ts";
 import type { Context } from "./context.ts";
-import type { State } from "./state.ts";
+import type { Turn } from "./turn.ts";
 
 /** While so many handlers of an instance have not ended, its messages and requests wait. */
 export const RUNNING_MAX = 1_024;
@@ -24,46 +24,77 @@ interface Call {
   isLogged?: boolean;
 }
 
+/** The instance, as its handlers see it. */
+interface Owner {
+  readonly key: string;
+  readonly turn: Turn;
+  /** Commits what is left after a dropped turn, and ends. */
+  restart(): void;
+}
+
 /** Calls the handlers of one instance, logs their failures, and knows which have not ended. */
 export class Handlers {
   actor: Actor | undefined;
   readonly #context: Context;
   readonly #key: string;
-  readonly #state: State;
+  readonly #owner: Owner;
+  /** Whether the synchronous part of a handler runs. */
+  #isInside = false;
   /** Oldest first. */
   #running: Set<Call> | undefined;
   #nextEnd: PromiseWithResolvers<void> | undefined;
 
-  constructor(context: Context, key: string, state: State) {
+  constructor(context: Context, owner: Owner) {
     this.#context = context;
-    this.#key = key;
-    this.#state = state;
+    this.#key = owner.key;
+    this.#owner = owner;
   }
 
   get count(): number {
     return this.#running?.size ?? 0;
   }
 
-  /** Calls `ended` in the same turn if the handler is synchronous, so that their changes form one record. */
+  /**
+   * Calls `ended` in the same turn if the handler is synchronous, so that their changes form one record. The changes of
+   * `begin` are dropped together with those of the handler.
+   */
   run<Name extends HandlerName>(
     name: Name,
     args: Parameters<NonNullable<Actor[Name]>>,
     ended?: (hasSucceeded: boolean, result?: unknown) => void,
+    begin?: () => void,
   ): void {
+    const { turn } = this.#owner;
+    // `connection.close()` calls `onClose` within the turn of another handler.
+    const isNested = this.#isInside;
     const failed = (thrown: unknown): void => {
+      const isRefused = this.actor !== undefined && turn.explains(thrown);
       this.failed(name, thrown);
+      if (isRefused) {
+        turn.drop();
+        // Its fields may still have what was dropped.
+        this.actor = undefined;
+      }
       ended?.(false);
+      if (isRefused && name !== "onStart") this.#owner.restart();
     };
     let result: unknown;
-    this.#state.turnBytes = 0;
+    if (!isNested) turn.keep();
+    turn.bytes = 0;
+    begin?.();
+    this.#isInside = true;
     try {
       result = (this.actor?.[name] as ((...given: typeof args) => unknown) | undefined)?.apply(
         this.actor,
         args,
       );
     } catch (thrown) {
+      this.#isInside = isNested;
+      if (isNested && turn.explains(thrown)) throw thrown;
       return failed(thrown);
     }
+    this.#isInside = isNested;
+    if (!isNested) turn.keep();
     if (!isPromise(result)) return ended?.(true, result);
     const call: Call = { name, since: this.#context.clock.now() };
     (this.#running ??= new Set()).add(call);

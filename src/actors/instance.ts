@@ -10,12 +10,13 @@ import { EMPTY_MS, Journal, type Tenure } from "./journal.ts";
 import { Members } from "./members.ts";
 import { type Batch, type Data, ownData, type Receipt } from "./peers.ts";
 import { State } from "./state.ts";
+import { Turn } from "./turn.ts";
 
 /** How long `onStart` may take, in ms. */
 export const START_MS = 20_000;
 /** How long a stop waits for the running handlers, and then for `onStop`, in ms. */
 export const STOP_HANDLERS_MS = 5_000;
-/** How long it then waits for its last messages to arrive, in ms. */
+/** How long it then waits for its last messages to arrive, and for its release to be kept, in ms. */
 const STOP_DELIVERIES_MS = 2_000;
 /** What an instance counts in the ledger besides its storage. */
 const INSTANCE_BYTES = 4_096;
@@ -29,10 +30,15 @@ export interface Host {
   ended(instance: Instance, fault: FlotillaError | undefined): void;
 }
 
+function lossesOf({ cluster }: Context): number {
+  return cluster.serving.logs.boundaries?.lossy ?? 0;
+}
+
 /** One tenure of an actor on this node: from its claim until it sleeps, is handed over, or is discarded. */
 export class Instance implements Backing {
   readonly key: string;
   readonly journal: Journal;
+  readonly turn: Turn;
   readonly state: State;
   readonly commits: Commits;
   readonly handlers: Handlers;
@@ -51,6 +57,9 @@ export class Instance implements Backing {
   #requests: Set<(failure: unknown) => void> | undefined;
   #usedAt: number;
   #touchedAt: number;
+  /** How many losses of the store this node had seen when the instance last checked its journal. */
+  #losses: number;
+  #hasWrittenLate = false;
 
   constructor(context: Context, host: Host, key: string, tenure: Tenure) {
     this.#context = context;
@@ -58,9 +67,11 @@ export class Instance implements Backing {
     this.key = key;
     this.#usedAt = this.#touchedAt = context.clock.now();
     this.journal = new Journal(context, key, tenure);
+    this.#losses = lossesOf(context);
+    this.turn = new Turn(context.clock, () => this.changed());
     this.state = new State(this, context.memory);
     this.commits = new Commits(context, this);
-    this.handlers = new Handlers(context, key, this.state);
+    this.handlers = new Handlers(context, this);
     this.members = new Members(context, this);
     this.alarm = new Alarm(context, this);
     context.memory.add(INSTANCE_BYTES);
@@ -78,12 +89,22 @@ export class Instance implements Backing {
 
   get signal(): AbortSignal {
     this.#ending ??= new AbortController();
-    if (this.#phase === "ended") this.#ending.abort(this.#failure);
+    if (this.commits.refusal !== undefined) this.#ending.abort(this.commits.refusal);
     return this.#ending.signal;
   }
 
   get isRunning(): boolean {
     return this.#phase === "running";
+  }
+
+  wrote(): void {
+    const { clock, cluster: { serving: { logger } } } = this.#context;
+    this.#usedAt = clock.now();
+    if (this.commits.refusal === undefined || this.#hasWrittenLate) return;
+    this.#hasWrittenLate = true;
+    logger.warn("a write of an actor's ended instance is lost; end its work when this.signal fires", {
+      actor: shown(this.key),
+    });
   }
 
   changed(): void {
@@ -108,27 +129,39 @@ export class Instance implements Backing {
       new FlotillaError("handler-failed", `cannot start the actor ${shown(key)}: ${why}`);
     if (!await this.claimed) throw lost(key, "another node has claimed it");
     serving.tally.actors.claims++;
-    await journal.load((body, isSnapshot) => state.apply(body, isSnapshot));
+    const recovered = await journal.load((body, isSnapshot) => state.apply(body, isSnapshot));
     goOn();
-    if (state.isEmpty !== journal.expires || this.commits.isOutgrown) state.changed();
+    // Any record would keep the next instance from hearing of the loss, so none is written before `onStart` has.
+    if (recovered) this.#tidy();
+    else members.closeAfterLoss();
     try {
       handlers.actor = construct(kinds.get(kindOf(key)) as ActorClass, this);
     } catch (thrown) {
       handlers.failed("constructor", thrown);
       throw fault("its constructor has failed");
     }
-    const started = new Promise<boolean>((resolve) => handlers.run("onStart", [], resolve));
+    const started = new Promise<boolean>((resolve) => handlers.run("onStart", [{ recovered }], resolve));
     if (handlers.count > 0 && !await settlesWithin(clock, START_MS, started)) {
       throw fault(`onStart takes more than ${START_MS} ms`);
     }
     if (!await started) throw fault("onStart has failed");
+    if (!recovered) {
+      this.#tidy();
+      state.changed();
+    }
     const hellos = await members.fetch();
     goOn();
     await members.meet(hellos);
-    goOn();
+    if (this.#phase !== "starting") return;
     this.#enter("running");
     this.alarm.arm();
     void this.dropEndedRuns();
+  }
+
+  #tidy(): void {
+    const { state, journal, commits } = this;
+    if (state.isEmpty !== journal.expires || commits.isOutgrown) state.changed();
+    commits.purge();
   }
 
   #enter(phase: "running" | "stopping" | "ended"): void {
@@ -209,6 +242,7 @@ export class Instance implements Backing {
 
   wake(wakeUp: string): Promise<boolean | null> {
     return this.#when(async () => {
+      if (wakeUp !== this.state.wakeUp) this.commits.purge();
       const isOver = this.alarm.outlives(wakeUp);
       await this.commits.sync();
       return isOver;
@@ -231,6 +265,10 @@ export class Instance implements Backing {
     const { handlers, journal } = this;
     handlers.warnOfSlow(now);
     if (!this.isRunning) return;
+    const losses = lossesOf(this.#context);
+    // The store refuses this record if it has lost an earlier one. The next instance then tells the clients.
+    if (losses !== this.#losses) this.state.changed();
+    this.#losses = losses;
     if (this.members.size > 0 || handlers.count > 0 || this.alarm.isNear || !this.commits.isIdle) {
       this.#usedAt = now;
     }
@@ -252,13 +290,29 @@ export class Instance implements Backing {
       if (handlers.count > 0) await settlesWithin(clock, STOP_HANDLERS_MS, handlers.below(0));
       const stopped = new Promise((resolve) => handlers.run("onStop", [], resolve));
       if (handlers.count > 0) await settlesWithin(clock, STOP_HANDLERS_MS, stopped);
-      await this.commits.sync().catch(() => {});
-      // The next host's messages must not overtake these.
-      if (this.members.size > 0) await settlesWithin(clock, STOP_DELIVERIES_MS, this.members.delivered());
-      handlers.warnOfAbandoned();
-      this.end(lost(this.key, "its instance has stopped"));
+      void this.#finish(lost(this.key, "its instance has stopped"));
     }
     while (this.#phase !== "ended") await this.#phaseChange();
+  }
+
+  restart(): void {
+    void this.#finish(lost(this.key, "a handler has failed, so it starts again from its storage"));
+  }
+
+  /** Commits for the last time, releases the actor, and ends. Never rejects. */
+  async #finish(failure: FlotillaError): Promise<void> {
+    const { clock } = this.#context;
+    if (this.commits.refusal !== undefined) return;
+    this.#enter("stopping");
+    const closed = this.commits.close(failure).catch((thrown: unknown) => this.end(thrown));
+    this.alarm.arm();
+    this.#ending?.abort(failure);
+    await closed;
+    // The next host's messages must not overtake these.
+    if (this.members.size > 0) await settlesWithin(clock, STOP_DELIVERIES_MS, this.members.delivered());
+    if (this.#failure === undefined) await settlesWithin(clock, STOP_DELIVERIES_MS, this.journal.release());
+    if (!this.turn.isDropped) this.handlers.warnOfAbandoned();
+    this.end(failure);
   }
 
   /** Discards the instance at once, with all that is not kept. */

@@ -3,12 +3,16 @@
  * than an append may be. Numbers are varints, and the content type names the version of this format.
  *
  *   entry = kind: 1 byte | epoch | run of the host | index | number of pieces | piece of the body
+ *
+ * A _release_ is a claim for `NOBODY`.
  */
 import { getUint32, joinBytes } from "../lib/bytes.ts";
 import { sleep } from "../lib/clock.ts";
 import { ByteReader, ByteWriter } from "../lib/codec/varint.ts";
 import { FlotillaError, shown } from "../lib/errors.ts";
+import { eraOf } from "../lib/offset.ts";
 import { ACTORS_PREFIX } from "../log/archive.ts";
+import { floorOf } from "../log/losses.ts";
 import { RETRY_MS } from "../log/reading.ts";
 import { isPassing, offsetOfAppend } from "../log/refusals.ts";
 import type { LogSettings, Query, Slice, Written } from "../log/store.ts";
@@ -19,11 +23,21 @@ const CONTENT_TYPE = "application/x-flotilla-actor.1";
 /** How long the journal of an actor without storage and alarm stays, in ms. Deleting it would not be fenced. */
 export const EMPTY_MS = 3_600_000;
 const KINDS = { claim: 1, changes: 2, snapshot: 3 } as const;
+/** A run that is on no board, so any node may claim the actor without asking. */
+const NOBODY = "nobody";
+/** For so many ms after a loss in the store, an actor without records may be one whose whole journal was lost. */
+const AFTER_LOSS_MS = 3_600_000;
 const HEAD_BYTES_MAX = 64;
 const KEPT: LogSettings = { contentType: CONTENT_TYPE };
 const EXPIRING: LogSettings = { ...KEPT, ttlMs: EMPTY_MS };
 const LAST_ENTRY: Query = { direction: "backward", limit: 1, bytesMax: 1, isFresh: true };
-const SLICE = { direction: "forward", limit: 2_000, bytesMax: 1_048_576, isFresh: false } as const;
+const SLICE = {
+  direction: "forward",
+  limit: 2_000,
+  bytesMax: 1_048_576,
+  isFresh: false,
+  needsVerdict: true,
+} as const;
 
 export interface Tenure {
   readonly epoch: number;
@@ -35,6 +49,14 @@ interface Entry extends Tenure {
   readonly index: number;
   readonly count: number;
   readonly piece: Uint8Array;
+}
+
+interface Replayed {
+  readonly stop: "claim" | "end" | "compacted";
+  /** The size of what was read. */
+  readonly bytes: number;
+  /** At the claim: whether the store may have lost records. */
+  readonly mayLack?: boolean;
 }
 
 const writer = new ByteWriter();
@@ -55,34 +77,47 @@ async function read({ cluster }: Context, key: string, query: Query): Promise<Sl
 /** Resolves with the latest claim on an actor, or with undefined if it has no journal. */
 export async function latestTenure(context: Context, key: string): Promise<Tenure | undefined> {
   const { info, entries: [last] } = await read(context, key, LAST_ENTRY);
-  if (last === undefined) return info && { epoch: context.clock.wallTime(), run: "" };
+  if (last === undefined) return info && { epoch: context.clock.wallTime(), run: NOBODY };
   const { epoch, run } = decodeEntry(last.bytes);
   return { epoch, run };
 }
 
-/** Passes on the records up to the claim of `own`. Resolves with where it has stopped, and the size of what it has read. */
+/** Passes on the records up to the claim of `own`. */
 async function replay(
   context: Context,
   key: string,
   own: Tenure | undefined,
   take: (body: Uint8Array, isSnapshot: boolean) => void,
-): Promise<{ readonly stop: "claim" | "end" | "compacted"; readonly bytes: number }> {
+): Promise<Replayed> {
   let tenure: Tenure | undefined, pieces: Uint8Array[] = [], size = 0;
+  // The store takes a host's append only right behind its previous one. So nothing is missing before this offset.
+  let wholeTo: string | undefined;
   for (let offset: string | undefined;;) {
-    const { entries, isCompacted } = await read(context, key, { ...SLICE, offset });
+    const slice = await read(context, key, { ...SLICE, offset });
+    const { entries, isCompacted } = slice;
     if (isCompacted && offset !== undefined) return { stop: "compacted", bytes: size };
     if (entries.length === 0) return { stop: "end", bytes: size };
-    for (const { bytes, offset: end } of entries) {
+    for (const { bytes, offset: end, time } of entries) {
       const entry = decodeEntry(bytes), { kind, index, piece } = entry;
       [offset, size] = [end, size + bytes.length];
       if (tenure === undefined || kind === KINDS.claim) tenure = entry;
       if (entry.epoch !== tenure.epoch || entry.run !== tenure.run) continue;
-      if (entry.epoch === own?.epoch && entry.run === own.run) return { stop: "claim", bytes: size };
+      if (entry.epoch === own?.epoch && entry.run === own.run) {
+        return { stop: "claim", bytes: size, mayLack: isLossAfter(slice, wholeTo, time) };
+      }
+      if (kind !== KINDS.claim || entry.run === NOBODY) wholeTo = end;
       if (index === 0) pieces = [];
       if (kind === KINDS.claim || index !== pieces.length || pieces.push(piece) < entry.count) continue;
       take(joinBytes(pieces), kind === KINDS.snapshot);
     }
   }
+}
+
+/** Whether the store may have lost entries after `offset`, or else a whole journal. `now` is the store's time. */
+function isLossAfter(slice: Slice, offset: string | undefined, now: number): boolean {
+  if (offset !== undefined) return eraOf(offset) < floorOf(slice);
+  const { lostAt = 0 } = slice;
+  return lostAt > 0 && now < lostAt + AFTER_LOSS_MS;
 }
 
 /** Resolves with the body of an actor's latest record, without a claim on it. */
@@ -123,12 +158,17 @@ export class Journal implements Tenure {
     return this.#append(KINDS.claim, 0, 1, new Uint8Array(), this.expires ? EXPIRING : KEPT);
   }
 
-  /** Passes on the records before this instance's claim. */
-  async load(take: (body: Uint8Array, isSnapshot: boolean) => void): Promise<void> {
-    if (this.epoch === 0) return;
-    const { stop, bytes } = await replay(this.#context, this.#key, this, take);
+  /** Says that this instance has ended. It must commit nothing afterwards. */
+  async release(): Promise<void> {
+    await this.#append(KINDS.claim, 0, 1, new Uint8Array(), this.expires ? EXPIRING : KEPT, NOBODY);
+  }
+
+  /** Passes on the records before this instance's claim. Resolves with false if the store may have lost some. */
+  async load(take: (body: Uint8Array, isSnapshot: boolean) => void): Promise<boolean> {
+    const { stop, bytes, mayLack } = await replay(this.#context, this.#key, this, take);
     if (stop !== "claim") throw this.#fenced();
     this.bytes += bytes;
+    return mayLack !== true;
   }
 
   /** Resolves when the store has the record. A snapshot replaces all earlier ones. */
@@ -158,12 +198,13 @@ export class Journal implements Tenure {
     count: number,
     piece: Uint8Array,
     settings: LogSettings,
+    run: string = this.run,
   ): Promise<boolean> {
     const { clock, cluster: { serving: { logs: { store }, consumers: { runs } } } } = this.#context;
     const producer = { id: "host", epoch: this.epoch, sequence: this.#sequence++, checksum: this.#checksum };
     writer.byte(kind);
     writer.varint(this.epoch);
-    writer.text(this.run);
+    writer.text(run);
     writer.varint(index);
     writer.varint(count);
     writer.rest(piece);

@@ -46,6 +46,17 @@ export class Locator {
     for (const [key, host] of this.#known) if (host === nodeId) this.#known.delete(key);
   }
 
+  /** Resolves with whether an actor runs on a node that reaches the store, but not this node. */
+  async isOutOfReach(key: string): Promise<boolean> {
+    const { cluster, peers } = this.#context;
+    const { listed } = cluster.serving.consumers.runs;
+    const reached = new Set([cluster, ...peers.list()].map(({ nodeId }) => nodeId));
+    const cutOff = [...listed].filter(([, { nodeId }]) => !reached.has(nodeId));
+    if (cutOff.length === 0) return false;
+    const tenure = await latestTenure(this.#context, key);
+    return cutOff.some(([run]) => run === tenure?.run);
+  }
+
   /** See `Calls.place`. It does not share a search, which might be waiting for the caller. */
   async place(key: string): Promise<string | boolean> {
     const { cluster, kinds, clock } = this.#context;

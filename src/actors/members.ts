@@ -10,6 +10,7 @@ import { type Context, settlesWithin } from "./context.ts";
 import type { Handlers } from "./handlers.ts";
 import { type Batch, type Closing, type Hello, ownData, type Receipt } from "./peers.ts";
 import type { Sender, State } from "./state.ts";
+import type { Turn } from "./turn.ts";
 
 /** How many bytes of an instance's messages may wait for a commit. */
 export const HELD_BYTES_MAX = 16_777_216;
@@ -24,6 +25,7 @@ const OUTPUT_BYTES = 256;
 const FAILED: Closing = [CLOSE.internal, "a handler failed"];
 const MISSED: Closing = [CLOSE.tryAgainLater, "a message of the actor did not arrive"];
 const FORGOTTEN: Closing = [CLOSE.tryAgainLater, "the actor has lost this connection"];
+const AFTER_LOSS: Closing = [CLOSE.tryAgainLater, "the store may have lost writes of the actor"];
 
 /** The instance, as its members see it. */
 interface Owner {
@@ -31,6 +33,7 @@ interface Owner {
   readonly state: State;
   readonly commits: Commits;
   readonly handlers: Handlers;
+  readonly turn: Turn;
   /** Makes an attachment call its host. */
   poke(nodeId: string, id: string): void;
 }
@@ -59,6 +62,7 @@ export class Members {
   #heldBytes = 0;
   #runningBytes = 0;
   #hasEnded = false;
+  #isAfterLoss = false;
 
   constructor(context: Context, owner: Owner) {
     this.#context = context;
@@ -81,6 +85,15 @@ export class Members {
   }
 
   // --- From clients ---
+
+  /** Closes all connections of earlier instances, because what these have acknowledged may be gone. */
+  closeAfterLoss(): void {
+    const { state } = this.#owner;
+    this.#isAfterLoss = true;
+    for (const [id, [connectionId, run, number, close]] of state.senders) {
+      if (close === null) state.setSender(id, [connectionId, run, number, AFTER_LOSS], false);
+    }
+  }
 
   /** Meets the connections that the journal lists. Their nodes that do not answer bring them later. */
   async fetch(): Promise<[nodeId: string, hello: Hello][]> {
@@ -117,7 +130,9 @@ export class Members {
     const earlier = known === undefined && hasMoved
       ? state.senders.entries().find(([, sender]) => sender[0] === connectionId)
       : undefined;
-    const close = (known ?? earlier?.[1])?.[3] ?? null;
+    const listed = known ?? earlier?.[1];
+    const isForgotten = listed === undefined && hasMoved && this.#isAfterLoss;
+    const close = isForgotten ? AFTER_LOSS : listed?.[3] ?? null;
     if (earlier !== undefined) state.setSender(earlier[0], null, true);
     if (known?.[1] !== run) state.setSender(id, [connectionId, run, known?.[2] ?? 0, close], true);
     if (close !== null) return () => undefined;
@@ -183,7 +198,7 @@ export class Members {
 
   /** Handles new messages of a batch, as many as there is time and room for. The receipt must wait for the next commit. */
   take({ id, first, messages, end }: Batch): Receipt {
-    const { state, handlers } = this.#owner, sender = state.senders.get(id);
+    const { state, handlers, turn } = this.#owner, sender = state.senders.get(id);
     if (sender === undefined) return { handled: 0, close: FORGOTTEN, isFinal: true };
     const [connectionId, run] = sender, member = this.#members.get(connectionId);
     if (end !== undefined) return this.#leave(id, sender, end), { handled: sender[2] };
@@ -191,16 +206,17 @@ export class Members {
     const { clock } = this.#context, until = clock.now() + SLICE_MS;
     let latest = sender;
     for (let at = Math.max(sender[2] + 1 - first, 0); member !== undefined && at < messages.length; at++) {
-      if (latest[3] !== null || this.isBusy(id) || (latest !== sender && clock.now() > until)) break;
+      if (
+        turn.isDropped || latest[3] !== null || this.isBusy(id) || (latest !== sender && clock.now() > until)
+      ) break;
       const before = latest[2], data = ownData(messages[at] as string), bytes = data.length;
       let isCurrent = true;
-      state.setSender(id, [connectionId, run, first + at, null], false);
       this.#countRunning(member, 1, bytes);
       handlers.run("onMessage", [member.connection, data], (hasSucceeded) => {
         this.#countRunning(member, -1, -bytes);
         // A message whose handler has failed at once is not confirmed.
         if (!hasSucceeded) this.#close(member, FAILED, isCurrent ? before : undefined);
-      });
+      }, () => state.setSender(id, [connectionId, run, first + at, null], false));
       isCurrent = false;
       latest = state.senders.get(id) as Sender;
     }
@@ -284,12 +300,13 @@ export class Members {
   }
 
   #close(member: Member, closing: Closing, number?: number): void {
-    const { state, commits, handlers } = this.#owner,
+    const { state, commits, handlers, turn } = this.#owner,
       { connection, id } = member,
       sender = state.senders.get(id);
     if (this.#members.get(connection.id) !== member || sender === undefined) return;
     this.#members.delete(connection.id);
-    state.setSender(id, [sender[0], sender[1], number ?? sender[2], closing], true);
+    turn.onDrop(() => this.#members.set(connection.id, member));
+    state.setSender(id, [sender[0], sender[1], Math.min(number ?? Infinity, sender[2]), closing], true);
     commits.hold(() => void Promise.resolve(member.delivery).then(() => this.#owner.poke(member.nodeId, id)));
     handlers.run("onClose", [connection, ...closing]);
   }

@@ -31,7 +31,13 @@ import { ActorNode } from "./node.ts";
 import { ownData } from "./peers.ts";
 import { Routes } from "./routes.ts";
 
-export { Actor, type ActorConnection, type ActorStorage, type ConnectContext } from "./actor.ts";
+export {
+  Actor,
+  type ActorConnection,
+  type ActorStorage,
+  type ConnectContext,
+  type StartContext,
+} from "./actor.ts";
 
 const ACTOR_IDLE_MS_DEFAULT = 30_000;
 const NEW_ACTORS_PER_HOUR_DEFAULT = 1_000;
@@ -42,7 +48,7 @@ const served = new WeakSet<ServedCluster>();
 export interface ActorsOptions {
   /** Clients connect at this path, followed by `/KIND/NAME`. Default `/parties`, as in partysocket. */
   readonly path?: string | undefined;
-  /** An actor without connections, running handlers or a near alarm sleeps after this many milliseconds. Default 30,000. */
+  /** An actor without connections, running handlers, writes or a near alarm sleeps after this many milliseconds. Default 30,000. */
   readonly idleMs?: number | undefined;
   /**
    * How many actors the connections of one user, or without a user those of one address, may create on a node in an

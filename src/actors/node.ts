@@ -48,7 +48,11 @@ export class ActorNode {
     const instances: Instances = this.instances = new Instances(context);
     const locator: Locator = this.#locator = new Locator(context, instances);
     this.attachments = new Attachments(context, locator);
-    this.#wakeUps = new WakeUps(context, (key, wakeUp) => this.call("wake", { key, wakeUp }, ROUND_MS));
+    this.#wakeUps = new WakeUps(context, async (key, wakeUp) => {
+      // Such a host rings the alarm by itself, or releases the actor.
+      if (await locator.isOutOfReach(key)) return false;
+      return await this.call("wake", { key, wakeUp }, ROUND_MS);
+    });
     cluster.onNodeRequest(
       ACTORS_TOPIC,
       (query) => JSON.stringify(runningOn(cluster.nodeId, instances, JSON.parse(query as string))),

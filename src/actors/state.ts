@@ -3,9 +3,11 @@ import type { ByteBudget } from "../lib/byte_budget.ts";
 import { type Bytes, isBytes } from "../lib/bytes.ts";
 import { decodeCbor, encodeCbor } from "../lib/codec/cbor.ts";
 import { utf8Length } from "../lib/codec/utf8_length.ts";
-import { FlotillaError, reasonOf, shown } from "../lib/errors.ts";
+import { FlotillaError, shown } from "../lib/errors.ts";
 import type { ActorStorage } from "./actor.ts";
+import { jsonProblemOf } from "./json.ts";
 import { type Closing, type Data, ownData } from "./peers.ts";
+import type { Turn } from "./turn.ts";
 
 export const STORAGE_BYTES_MAX = 16_777_216;
 export const TURN_BYTES_MAX = 1_048_576;
@@ -27,6 +29,9 @@ type Stored = [
 /** The instance, as its state sees it. */
 export interface Owner {
   readonly key: string;
+  readonly turn: Turn;
+  /** Called when the application has changed the storage or the alarm. */
+  wrote(): void;
   /** Called when there is something to commit. */
   changed(): void;
   sync(): Promise<void>;
@@ -37,8 +42,8 @@ export class State implements ActorStorage {
   /** Names the filed wake-up. */
   wakeUp: string | null = null;
   isDirty = false;
-  /** The size of what the current turn has set. */
-  turnBytes = 0;
+  /** Whether a value was deleted since the latest snapshot. The journal still has it then. */
+  hasDeleted = false;
   /** By the id of the attachment. */
   readonly senders: Map<string, Sender> = new Map();
   readonly #owner: Owner;
@@ -47,6 +52,7 @@ export class State implements ActorStorage {
   readonly #values = new Map<string, Data>();
   #bytes = 0;
   #changedKeys: Set<string> | undefined;
+  #deletedKeys: Set<string> | undefined;
   #changedSenders: Set<string> | undefined;
 
   constructor(owner: Owner, memory: ByteBudget) {
@@ -69,26 +75,23 @@ export class State implements ActorStorage {
   }
 
   set(key: string, value: unknown): void {
+    const { turn } = this.#owner;
     const refuse = (code: "invalid-option" | "too-large", why: string): never => {
-      throw new FlotillaError(
+      const refusal = new FlotillaError(
         code,
         `cannot store ${shown(key)} in the actor ${shown(this.#owner.key)}: ${why}`,
       );
+      turn.refused(refusal);
+      throw refusal;
     };
     if (typeof key !== "string" || !key.isWellFormed() || utf8Length(key) > STORAGE_KEY_BYTES_MAX) {
       refuse("invalid-option", `a key must be text of at most ${STORAGE_KEY_BYTES_MAX} bytes`);
     }
-    let stored: Data | undefined;
-    try {
-      stored = isBytes(value) ? new Uint8Array(value) : JSON.stringify(value, onlyJson);
-    } catch (thrown) {
-      refuse("invalid-option", reasonOf(thrown));
-    }
-    if (stored === undefined) {
-      return refuse("invalid-option", `${shown(value)} is no JSON value; use delete()`);
-    }
+    const problem = isBytes(value) ? undefined : jsonProblemOf(value);
+    if (problem !== undefined) refuse("invalid-option", problem);
+    const stored = isBytes(value) ? new Uint8Array(value) : JSON.stringify(value);
     const bytes = sizeOf(key, stored), total = this.#bytes + bytes - sizeOf(key, this.#values.get(key));
-    if (this.turnBytes + bytes > TURN_BYTES_MAX) {
+    if (turn.bytes + bytes > TURN_BYTES_MAX) {
       refuse(
         "too-large",
         `one turn may set ${TURN_BYTES_MAX} bytes; split the value, and await storage.sync() between`,
@@ -97,7 +100,7 @@ export class State implements ActorStorage {
     if (total > STORAGE_BYTES_MAX) {
       refuse("too-large", `its storage may have ${STORAGE_BYTES_MAX} bytes; delete keys`);
     }
-    this.turnBytes += bytes;
+    turn.bytes += bytes;
     this.#change(key, stored);
   }
 
@@ -116,8 +119,23 @@ export class State implements ActorStorage {
   }
 
   #change(key: string, value: Data | null): void {
+    const before = this.#values.get(key) ?? null;
+    this.#owner.turn.onDrop(() => this.#put(key, before));
     this.#put(key, value);
     (this.#changedKeys ??= new Set()).add(key);
+    if (value === null) {
+      (this.#deletedKeys ??= new Set()).add(key);
+      this.hasDeleted = true;
+    }
+    this.#owner.wrote();
+    this.changed();
+  }
+
+  setAlarm(time: number | null): void {
+    const before = this.alarm;
+    this.#owner.turn.onDrop(() => this.alarm = before);
+    this.alarm = time;
+    this.#owner.wrote();
     this.changed();
   }
 
@@ -131,10 +149,16 @@ export class State implements ActorStorage {
 
   /** A new number alone is worth no commit, since its message has changed nothing. It goes along with the next one. */
   setSender(id: string, sender: Sender | null, needsCommit: boolean): void {
-    if (sender === null) this.senders.delete(id);
-    else this.senders.set(id, sender);
+    const before = this.senders.get(id) ?? null;
+    this.#owner.turn.onDrop(() => this.#putSender(id, before));
+    this.#putSender(id, sender);
     (this.#changedSenders ??= new Set()).add(id);
     if (needsCommit) this.changed();
+  }
+
+  #putSender(id: string, sender: Sender | null): void {
+    if (sender === null) this.senders.delete(id);
+    else this.senders.set(id, sender);
   }
 
   changed(): void {
@@ -145,11 +169,15 @@ export class State implements ActorStorage {
   /** Returns the body of the next record. */
   cut(isSnapshot: boolean): Bytes {
     const values = this.#values, { senders } = this;
+    const changes: Stored[0] = [];
+    for (const key of isSnapshot ? values.keys() : this.#changedKeys ?? []) {
+      const value = values.get(key) ?? null;
+      // The next host must learn of a deletion even if the key has a new value.
+      if (!isSnapshot && value !== null && this.#deletedKeys?.has(key) === true) changes.push([key, null]);
+      changes.push([key, value]);
+    }
     const stored: Stored = [
-      Array.from(
-        isSnapshot ? values.keys() : this.#changedKeys ?? [],
-        (key) => [key, values.get(key) ?? null],
-      ),
+      changes,
       Array.from(
         isSnapshot ? senders.keys() : this.#changedSenders ?? [],
         (id) => [id, senders.get(id) ?? null],
@@ -157,7 +185,8 @@ export class State implements ActorStorage {
       this.alarm,
       this.wakeUp,
     ];
-    this.#changedKeys = this.#changedSenders = undefined;
+    this.#changedKeys = this.#deletedKeys = this.#changedSenders = undefined;
+    if (isSnapshot) this.hasDeleted = false;
     this.isDirty = false;
     return encodeCbor(stored);
   }
@@ -169,9 +198,8 @@ export class State implements ActorStorage {
       this.senders.clear();
     }
     for (const [key, value] of values) this.#put(key, value === null ? null : ownData(value));
-    for (const [id, sender] of senders) {
-      sender === null ? this.senders.delete(id) : this.senders.set(id, sender);
-    }
+    for (const [id, sender] of senders) this.#putSender(id, sender);
+    this.hasDeleted = !isSnapshot && (this.hasDeleted || values.some(([, value]) => value === null));
     [this.alarm, this.wakeUp] = [alarm, wakeUp];
   }
 
@@ -189,15 +217,4 @@ export function wakeUpIn(body: Uint8Array): string | null {
 function sizeOf(key: string, value: Data | undefined): number {
   if (value === undefined) return 0;
   return ITEM_BYTES + utf8Length(key) + (typeof value === "string" ? utf8Length(value) : value.length);
-}
-
-/** JSON would turn these into an empty object, or into one with a key for each byte. */
-function onlyJson(_key: string, value: unknown): unknown {
-  if (
-    typeof value !== "object" || !(value instanceof Map || value instanceof Set || ArrayBuffer.isView(value))
-  ) return value;
-  throw new FlotillaError(
-    "invalid-option",
-    "JSON has no Map, Set or bytes; use an array, or store bytes under their own key",
-  );
 }

@@ -1,15 +1,16 @@
 /**
  * A _wake-up_ is an empty log, named by a time, a random id and an actor's key. It makes one node start the actor in time
- * for its alarm, which may by then be later or cancelled.
+ * for its alarm, which may by then be later or cancelled. One that the actor's state does not name makes the actor purge
+ * its deleted values.
  */
 import { Bell } from "../consumer/bell.ts";
 import { hex } from "../lib/bytes.ts";
-import { reasonOf } from "../lib/errors.ts";
+import { reasonOf, shown } from "../lib/errors.ts";
 import { ACTORS_RESTORED } from "../log/archive.ts";
 import { patiently } from "../log/reading.ts";
 import { offsetOfAppend } from "../log/refusals.ts";
 import type { Written } from "../log/store.ts";
-import type { Context } from "./context.ts";
+import { type Context, settlesWithin } from "./context.ts";
 import { latestRecord, PREFIX as JOURNALS } from "./journal.ts";
 import { type State, wakeUpIn } from "./state.ts";
 
@@ -19,6 +20,10 @@ export const LEASE = "(alarms)";
 export const ROUND_MS = 10_000;
 /** An actor is awake for an alarm within this many ms. */
 export const HORIZON_MS = 20_000;
+/** The wake-up for a deletion is for this many ms later, and so comes 20 to 30 seconds after it. */
+const PURGE_MS = 40_000;
+/** How long a round waits for one actor, in ms. Its call goes on. */
+const PATIENCE_MS = 1_000;
 const TIME_DIGITS = 16;
 const ID_BYTES = 6;
 const PAGE = 1_000;
@@ -26,20 +31,28 @@ const WORKERS = 64;
 
 const timeOf = (wakeUp: string): number => Number(wakeUp.slice(0, TIME_DIGITS));
 
-/** Files a wake-up if the alarm is earlier than the filed one. The next record must wait for the result. */
-export function fileWakeUp(context: Context, key: string, state: State): Promise<void> | undefined {
-  const { alarm } = state, { random } = context.cluster.serving;
-  if (alarm === null || (state.wakeUp !== null && timeOf(state.wakeUp) <= alarm)) return undefined;
+function newWakeUp({ cluster }: Context, time: number): string {
   // The id keeps a late deletion from hitting a new wake-up with the same time.
-  state.wakeUp = `${String(alarm).padStart(TIME_DIGITS, "0")}-${hex(random.bytes(ID_BYTES))}`;
-  return create(context, key, state.wakeUp);
+  return `${String(time).padStart(TIME_DIGITS, "0")}-${hex(cluster.serving.random.bytes(ID_BYTES))}`;
 }
 
-async function create({ cluster, clock }: Context, key: string, wakeUp: string): Promise<void> {
+/**
+ * Returns the wake-ups that must be filed before the next record. One for an alarm that is earlier than the filed
+ * wake-up is noted in `state`.
+ */
+export function wakeUpsFor(context: Context, state: State, needsPurge: boolean): string[] {
+  const { alarm, wakeUp } = state;
+  const wakeUps = needsPurge ? [newWakeUp(context, Math.ceil(context.clock.wallTime()) + PURGE_MS)] : [];
+  if (alarm === null || (wakeUp !== null && timeOf(wakeUp) <= alarm)) return wakeUps;
+  state.wakeUp = newWakeUp(context, alarm);
+  return [...wakeUps, state.wakeUp];
+}
+
+export async function fileWakeUp({ cluster, clock }: Context, key: string, wakeUp: string): Promise<void> {
   const settings = { contentType: "application/x-flotilla-wake-up.1" };
   const write = (): Promise<Written> =>
     cluster.serving.logs.store.write(`${PREFIX}${wakeUp}/${key}`, { kind: "create", settings, entries: [] });
-  offsetOfAppend(await patiently(clock, write), "set an alarm");
+  offsetOfAppend(await patiently(clock, write), `store the actor ${shown(key)}`);
 }
 
 /** Files the wake-up that each journal names. A backup lacks those that were deleted after it had read their journals. */
@@ -50,13 +63,13 @@ async function fileAll(context: Context): Promise<void> {
     await eachOf(page, async (name) => {
       const key = name.slice(JOURNALS.length), body = await latestRecord(context, key);
       const wakeUp = body === undefined ? null : wakeUpIn(body);
-      if (wakeUp !== null) await create(context, key, wakeUp);
+      if (wakeUp !== null) await fileWakeUp(context, key, wakeUp);
     });
     after = page[PAGE - 1];
   }
 }
 
-async function eachOf(names: readonly string[], work: (name: string) => Promise<void>): Promise<void> {
+async function eachOf(names: readonly string[], work: (name: string) => Promise<unknown>): Promise<void> {
   const rest = names.values();
   await Promise.all(Array.from({ length: Math.min(names.length, WORKERS) }, async () => {
     for (const name of rest) await work(name);
@@ -111,7 +124,10 @@ export class WakeUps {
     for (let after: string | undefined = ""; after !== undefined && this.#hasLease;) {
       const page: string[] = await store.list({ prefix: PREFIX, after, limit: PAGE });
       const due = page.filter((name) => timeOf(name.slice(PREFIX.length)) <= clock.wallTime() + HORIZON_MS);
-      await eachOf(due, work);
+      await eachOf(
+        due,
+        (name) => name === ACTORS_RESTORED ? work(name) : settlesWithin(clock, PATIENCE_MS, work(name)),
+      );
       after = due.length === PAGE ? due.at(-1) : undefined;
     }
   }

@@ -39,7 +39,7 @@ export class Runs {
   }
 
   /** The runs that were on the board at the latest look. */
-  get listed(): ReadonlyMap<string, unknown> {
+  get listed(): ReadonlyMap<string, { readonly nodeId: string }> {
     return this.#roster.notes.cards;
   }
 

@@ -256,7 +256,7 @@ describe("a client that may not connect", () => {
   });
 
   test("is refused without authorize, and nothing is written", async () => {
-    const cluster = { dev: false, secret: "0123456789abcdef0123456789abcdef" };
+    const cluster = { dev: false, allowInMemory: true, secret: "0123456789abcdef0123456789abcdef" };
     await using site = await Site.start(1, rooms().kinds, { cluster });
     expect(await site.plain(site.nodes[0], "room/1?user=eve").closed).toEqual([
       4001,

@@ -33,20 +33,20 @@ export class Site {
     return this.nodes.filter(({ cluster }) => cluster.running);
   }
 
-  async add(more = {}, kinds = this.#kinds) {
+  /** `release` may have the exports of another release. */
+  async add(more = {}, kinds = this.#kinds, release = { createCluster, actors, serve }) {
     const { cluster: options, serve: serving, ...rest } = this.#settings;
     const warn = (message, fields) => this.complaints.push(`${message} ${JSON.stringify(fields)}`);
-    const cluster = createCluster({
+    const cluster = release.createCluster({
       dev: true,
-      allowInMemory: true,
       logger: { debug() {}, info() {}, warn, error: warn },
       ...options.engine === undefined && { nodes: this.running.map(({ url }) => url) },
       ...options,
       ...more,
     });
-    const all = actors(cluster, kinds, rest);
+    const all = release.actors(cluster, kinds, rest);
     const authenticate = ({ url }) => ({ userId: new URL(url).searchParams.get("user") ?? undefined });
-    const listener = await serve(cluster, { port: 0, protocols: [all], authenticate, ...serving });
+    const listener = await release.serve(cluster, { port: 0, protocols: [all], authenticate, ...serving });
     await cluster.start();
     const node = { cluster, all, listener, url: listener.url.replace("http", "ws") };
     this.nodes.push(node);

@@ -6,11 +6,11 @@ import { runSequence } from "./sequence.ts";
 
 describe.skipIf(withoutBrokers)("the judge of alarms", () => {
   test(
-    "all readers hear of a loss in Redis and of a history that has moved on, and not of a restart",
+    "all readers and players hear of a loss in Redis and of a history that has moved on, and not of a restart",
     async () => {
       const steps = ["restart", "historyMovesOn", "olderSnapshot"];
-      const { missed, alarms } = await runSequence("server", firstSeed(1), steps, ["histories"]);
-      expect([missed > 0, alarms > 0]).toEqual([true, true]);
+      const { missed, alarms, lostMoves } = await runSequence("server", firstSeed(1), steps);
+      expect([missed > 0, alarms > 0, lostMoves > 0]).toEqual([true, true, true]);
     },
     170_000,
   );

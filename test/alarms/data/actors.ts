@@ -14,8 +14,8 @@ const WAKE_MS = 8_000;
 /** `seen` collects what happens in all instances. */
 function kindsFor({ clock }, seen) {
   class Game extends Actor {
-    onStart({ recovered } = {}) {
-      if (recovered === false) seen.told.add(this.name);
+    onStart({ recovered }) {
+      if (!recovered) seen.told.add(this.name);
     }
     onMessage(_connection, move) {
       this.storage.set(`move ${move}`, (this.storage.get(`move ${move}`) ?? 0) + 1);
