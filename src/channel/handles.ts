@@ -1,10 +1,12 @@
-import { HISTORY_LAST_DEFAULT } from "../protocol/values.ts";
+import { HISTORY_LAST_DEFAULT, isForward } from "../protocol/values.ts";
+import { CompactedError } from "../lib/compacted.ts";
 import { FlotillaError, shown } from "../lib/errors.ts";
 import type { Unsubscribe } from "../lib/events.ts";
 import { CONNECTION_ID_RULE, isConnectionId } from "../lib/ids.ts";
 import { TIMER_MS_MAX } from "../lib/limits.ts";
 import type { Logger } from "../lib/logger.ts";
-import { checkObject, checkOptions } from "../lib/option_rules.ts";
+import { ZERO_OFFSET } from "../lib/offset.ts";
+import { checkObject, checkOptions, type OptionRules } from "../lib/option_rules.ts";
 import { type Names, warnOfUnknown } from "../lib/unknown_names.ts";
 import type { Scheduler } from "../load/scheduler.ts";
 import { dataOf } from "../log/entry.ts";
@@ -30,7 +32,9 @@ import {
   type UserHandle,
 } from "./contract.ts";
 import type { Histories, SendCopies } from "./history/histories.ts";
-import { infoOf as messageInfoOf } from "./history/page.ts";
+import { type Found, infoOf as messageInfoOf, positioned } from "./history/page.ts";
+import { restartOf } from "./history/positions.ts";
+import { logNameOf } from "./history/rules.ts";
 import type { Latest } from "./latest/latest.ts";
 import { infoOf } from "./member_info.ts";
 import type { MemberLists } from "./member_lists.ts";
@@ -49,6 +53,14 @@ const PUBLISH_NAMES: Names<ChannelPublishOptions> = {
   messageType: true,
   timeoutMs: true,
   signal: true,
+};
+
+/** `Histories` checks the values. */
+const HISTORY_RULES: OptionRules<HistoryOptions> = {
+  last: [() => true, ""],
+  before: [() => true, ""],
+  after: [() => true, ""],
+  limit: [() => true, ""],
 };
 
 interface Parts {
@@ -228,13 +240,21 @@ export class Handles {
   }
 
   async #history(audience: string, options: HistoryOptions = {}): Promise<HistoryMessage[]> {
-    checkOptions<HistoryOptions>(options, { last: [() => true, ""], before: [() => true, ""] });
-    const page = await this.#parts.histories.page(
-      audience,
-      options.last ?? HISTORY_LAST_DEFAULT,
-      options.before,
-    );
-    return page.map((each) => ({ data: dataOf(each), ...messageInfoOf(each) }));
+    checkOptions<HistoryOptions>(options, HISTORY_RULES);
+    const page = isForward(options)
+      ? await this.#laterPage(audience, options)
+      : await this.#parts.histories.page(audience, options.last ?? HISTORY_LAST_DEFAULT, options.before);
+    return positioned(page).map((each) => ({
+      data: dataOf(each),
+      ...messageInfoOf(each),
+      position: each.position,
+    }));
+  }
+
+  async #laterPage(audience: string, { after, limit }: HistoryOptions): Promise<Found> {
+    const opened = await this.#parts.histories.after(audience, after, limit ?? HISTORY_LAST_DEFAULT);
+    if (opened.isGap) throw new CompactedError(logNameOf(audience), after ?? ZERO_OFFSET, restartOf(opened));
+    return opened;
   }
 
   async #add(name: string, connectionId: string, options: MemberOptions = {}): Promise<void> {

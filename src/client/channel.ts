@@ -4,6 +4,7 @@ import {
   HISTORY_LAST_DEFAULT,
   type HistoryMessage,
   type HistoryOptions,
+  isForward,
   type Member,
   type MessageInfo,
   outranks,
@@ -11,7 +12,14 @@ import {
   type PresenceEvent,
   type Published,
 } from "../protocol/values.ts";
-import { AS_SUBSCRIBER, encodeLogRequest, HAS_HISTORY, LOG_TOPIC } from "../protocol/sdk/logs.ts";
+import {
+  AS_SUBSCRIBER,
+  encodeLogRequest,
+  FORWARD,
+  HAS_HISTORY,
+  LOG_TOPIC,
+  type ReceivedEntry,
+} from "../protocol/sdk/logs.ts";
 import { type PublicationFrame, versionOf } from "../protocol/relayed.ts";
 import { Backoff } from "../lib/backoff.ts";
 import type { Bytes } from "../lib/bytes.ts";
@@ -19,6 +27,7 @@ import { sleep, type Timer } from "../lib/clock.ts";
 import { type ErrorCode, FlotillaError, hasCode } from "../lib/errors.ts";
 import { Emitter, type Unsubscribe } from "../lib/events.ts";
 import { TIMER_MS_MAX } from "../lib/limits.ts";
+import { eraOf, raised } from "../lib/offset.ts";
 import { checkData, checkNames, checkNumber, jsonOf, offsetIn } from "./checks.ts";
 import type {
   ClientChannel,
@@ -28,7 +37,7 @@ import type {
   SubscribeOptions,
 } from "./contract.ts";
 import { Follower } from "./follower.ts";
-import { pageOf } from "./logs.ts";
+import { type Page, pageOf } from "./logs.ts";
 import { REQUEST_OPTIONS, warnOfName, warnOfOptions, warnOnce } from "./mistakes.ts";
 import { Publications } from "./publications.ts";
 import { Reloads } from "./reloads.ts";
@@ -229,16 +238,18 @@ export class Channel implements ClientChannel {
   }
 
   /** Resolves with the newest messages of the history, if there is one. The client must be subscribed. */
-  async newest(count: number): Promise<readonly HistoryMessage[]> {
+  async newest(count: number): Promise<readonly ReceivedEntry[]> {
     if (!this.hasHistory) return [];
-    return await pageOf(
-      this.#ask,
-      LOG_TOPIC.history,
-      this.name,
-      Math.min(count, LAST_MAX),
-      {},
-      AS_SUBSCRIBER,
-    );
+    return (await this.#page(Math.min(count, LAST_MAX), undefined, AS_SUBSCRIBER)).entries;
+  }
+
+  /** Resolves with a page of the messages and notices after a position. The client must be subscribed. */
+  since(position: string): Promise<Page> {
+    return this.#page(LAST_MAX, position, AS_SUBSCRIBER | FORWARD);
+  }
+
+  #page(count: number, offset: string | undefined, number: number, options?: RequestOptions): Promise<Page> {
+    return pageOf(this.#ask, LOG_TOPIC.history, { name: this.name, count, offset, number }, options);
   }
 
   #want(options?: SubscribeOptions): Promise<void> {
@@ -340,9 +351,12 @@ export class Channel implements ClientChannel {
   }
 
   async history(options: HistoryOptions & RequestOptions = {}): Promise<HistoryMessage[]> {
-    checkNames("read a history", options, ["last", "before", "timeoutMs", "signal"]);
-    const { last = HISTORY_LAST_DEFAULT, ...rest } = options;
-    return [...await pageOf(this.#ask, LOG_TOPIC.history, this.name, last, rest)];
+    checkNames("read a history", options, ["last", "before", "after", "limit", ...REQUEST_OPTIONS]);
+    const { last, before, after, limit, ...rest } = options;
+    const offset = offsetIn(before, "before") ?? offsetIn(after, "after");
+    const count = last ?? limit ?? HISTORY_LAST_DEFAULT;
+    const { entries, to } = await this.#page(count, offset, isForward(options) ? FORWARD : 0, rest);
+    return entries.map((entry) => ({ ...entry, position: raised(entry.offset, eraOf(to)) }));
   }
 
   async members(options?: RequestOptions): Promise<Member[]> {

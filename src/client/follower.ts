@@ -1,4 +1,4 @@
-import type { Deletion } from "../protocol/values.ts";
+import { type Deletion, deletionsIn } from "../protocol/values.ts";
 import { encodeLogRequest, type FeedFrame, LOG_TOPIC, type ReceivedEntry } from "../protocol/sdk/logs.ts";
 import type { Clock } from "../lib/clock.ts";
 import { FlotillaError, knownErrorCode } from "../lib/errors.ts";
@@ -102,11 +102,7 @@ export class Follower {
         // A listener has subscribed anew, at another position.
         if (this.#awaited !== 0) return;
         if (!entry.isNotice) this.#events.entry(entry);
-        else {
-          for (const offset of (entry.data as string).split(" ")) {
-            this.#events.deleted({ offset: offset || entry.offset, cleared: !offset }, entry.offset);
-          }
-        }
+        else for (const deletion of deletionsIn(entry)) this.#events.deleted(deletion, entry.offset);
       }
       this.#goal ??= frame.to;
     } else if (frame.from === "" || frame.isGap) {

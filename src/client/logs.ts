@@ -2,6 +2,7 @@ import {
   decodeFeedFrame,
   encodeLogRequest,
   type FeedFrame,
+  FORWARD,
   LOG_TOPIC,
   type LogRequest,
   type ReceivedEntry,
@@ -27,23 +28,29 @@ import type { Ask } from "./requests.ts";
 /** The pause before a reader asks again after `authorize` has failed or its node has stopped, in ms. */
 const RETRY_MS = 2_000;
 
-/** Asks for the last `count` entries before an offset, in a log or a history. */
+export interface Page {
+  readonly entries: readonly ReceivedEntry[];
+  /** For a history, its era makes positions of the offsets: see `raised()`. */
+  readonly to: string;
+}
+
+/** Asks for the last `count` entries before an offset, in a log or a history. With `FORWARD`, for those after it. */
 export async function pageOf(
   ask: Ask,
   topic: number,
-  name: string,
-  count: number,
-  { before, ...options }: RequestOptions & { readonly before?: string | undefined },
-  number = 0,
-): Promise<readonly ReceivedEntry[]> {
-  checkNumber("read earlier entries", "their number", count, 1);
-  const reply = await ask(
-    topic,
-    encodeLogRequest({ name, count, number, offset: offsetIn(before, "before") ?? "" }),
-    options,
-  );
-  const frame = decodeFeedFrame(reply as Bytes);
-  return frame?.kind === "entries" ? frame.entries : [];
+  request: Pick<LogRequest, "name" | "count"> & {
+    readonly offset?: string | undefined;
+    readonly number?: number;
+  },
+  options: RequestOptions = {},
+): Promise<Page> {
+  const { name, count, offset = "", number = 0 } = request;
+  checkNumber("read a page of entries", "their number", count, 1);
+  const frame = decodeFeedFrame(await ask(topic, encodeLogRequest({ ...request, offset }), options) as Bytes);
+  if (frame?.kind === "over") throw new CompactedError(name, offset, frame.offset);
+  // An older node has read backward, and names no era.
+  if (frame?.kind === "entries" && (frame.to !== "" || (number & FORWARD) === 0)) return frame;
+  throw new FlotillaError("unsupported", "after needs a node of release 0.6 or later");
 }
 
 /** A client's logs. Their readers outlive its connections. */
@@ -77,7 +84,13 @@ export class ClientLogs {
       read: (options = {}) => this.#read(name, options),
       last: async (count, options = {}) => {
         warnOfOptions(logger, "last()", options, ["before", ...REQUEST_OPTIONS]);
-        return (await pageOf(this.#ask, LOG_TOPIC.last, name, count, options)).map(entryOf);
+        const { before, ...rest } = options;
+        const page = await pageOf(this.#ask, LOG_TOPIC.last, {
+          name,
+          count,
+          offset: offsetIn(before, "before"),
+        }, rest);
+        return page.entries.map(entryOf);
       },
       append: async (data, options) => {
         checkData("append to a log", data);

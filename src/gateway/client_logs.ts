@@ -1,14 +1,16 @@
 import { channelAudience } from "../channel/audiences.ts";
-import { publicationOf } from "../channel/history/page.ts";
+import { type Publication, publicationOf } from "../channel/history/page.ts";
+import { restartOf } from "../channel/history/positions.ts";
 import type { Subscriber } from "../channel/history/subscriber.ts";
 import type { Outbox } from "../connection/outbox.ts";
 import { FlotillaError, hasCode, reasonOf, shown } from "../lib/errors.ts";
 import { Scheduler } from "../load/scheduler.ts";
+import { isMessage, TOMBSTONE } from "../log/deletions.ts";
 import { checkPageSize, offsetIn } from "../log/options.ts";
 import { SLICE_ENTRIES } from "../log/reading.ts";
 import { withoutDetails } from "../log/refusals.ts";
+import type { StoredEntry } from "../log/store.ts";
 import { DONE, type LogCall, type Result } from "../protocol/commands.ts";
-import type { WireEntry } from "../protocol/values.ts";
 import type { ClientRights } from "./client_rights.ts";
 import { LogReader } from "./log_reader.ts";
 import { limitOf, mayReadPast, warnOfLast } from "./past.ts";
@@ -24,6 +26,7 @@ const SEARCH_STEPS = 100;
 const PAGE_STEPS = 4;
 
 type CallOf<Kind> = Extract<LogCall, { readonly kind: Kind }>;
+type Page = Extract<Result, { readonly kind: "page" | "gap" }>;
 
 interface LogUser {
   readonly serving: Serving;
@@ -54,26 +57,33 @@ export class ClientLogs {
     const { serving: { channels, logs }, rights, connectionId } = this.#client;
     if (call.kind === "resume") return await this.#resume(call);
     if (call.kind === "select") {
-      if (call.asSubscriber) return await this.#page(call.read);
+      const read = async (): Promise<Page> => ({ kind: "page", entries: await call.read() });
+      if (call.asSubscriber) return await this.#page(read);
       const checkRight = (): Promise<unknown> => rights.check("history", call.name);
       await checkRight();
       channels.histories.demand(channelAudience(call.name));
-      return await this.#page(call.read, checkRight);
+      return await this.#page(read, checkRight);
     }
-    if (call.kind === "history") {
+    if (call.kind === "history" || call.kind === "later") {
       const audience = channelAudience(call.name);
       const checkRight = (): Promise<unknown> =>
         rights.check(call.asSubscriber ? "subscribe" : "history", call.name);
       await checkRight();
       channels.histories.demand(audience);
+      if (call.kind === "later") return await this.#page(await this.#laterPage(call), checkRight);
       const notBefore = call.asSubscriber ? await this.#limitOfNewest(call.name) : "";
       if (notBefore === undefined) return { kind: "page", entries: [] };
-      return await this.#page(
-        async () =>
-          (await channels.histories.page(audience, call.last, call.before, CLIENT_PAGE_BYTES_MAX))
-            .filter(({ except, offset }) => except !== connectionId && offset > notBefore),
-        checkRight,
-      );
+      return await this.#page(async () => {
+        const { entries, eraFloor } = await channels.histories.page(
+          audience,
+          call.last,
+          call.before,
+          CLIENT_PAGE_BYTES_MAX,
+        );
+        const isFor = ({ except, offset }: Publication): boolean =>
+          except !== connectionId && offset > notBefore;
+        return { kind: "page", entries: entries.map(publicationOf).filter(isFor), eraFloor };
+      }, checkRight);
     }
     const { name } = call;
     if (!logs.clients) {
@@ -91,8 +101,12 @@ export class ClientLogs {
         const checkRight = (): Promise<unknown> => rights.check("read", name);
         await checkRight();
         return await this.#page(
-          async () =>
-            (await logs.page(name, call.last, call.before, CLIENT_PAGE_BYTES_MAX)).map(publicationOf),
+          async () => ({
+            kind: "page",
+            entries: (await logs.page(name, call.last, call.before, CLIENT_PAGE_BYTES_MAX)).map(
+              publicationOf,
+            ),
+          }),
           checkRight,
         );
       }
@@ -141,14 +155,41 @@ export class ClientLogs {
     return (await this.#subscriberOf(audience)?.findStart())?.offset;
   }
 
+  /** Resolves with the function that reads the page, once it is known how far back the client may read. */
+  async #laterPage({ name, after, limit, asSubscriber }: CallOf<"later">): Promise<() => Promise<Page>> {
+    const { serving, rights, connectionId } = this.#client;
+    const audience = channelAudience(name);
+    const notBefore = asSubscriber
+      ? await limitOf(this.#demandSubscriber(audience), rights, after) ?? ""
+      : "";
+    const isWanted = (entry: StoredEntry): boolean =>
+      isMessage(entry)
+        ? publicationOf(entry).except !== connectionId
+        : asSubscriber && entry.bytes[0] !== TOMBSTONE;
+    return async () => {
+      const opened = await serving.channels.histories.after(audience, after || undefined, limit, isWanted);
+      // Only an entry shows where a position is: a made-up one can sort late and still stand for an early place.
+      if (opened.entries.some(({ offset }) => offset <= notBefore)) return { kind: "gap", offset: notBefore };
+      if (opened.isGap) return { kind: "gap", offset: restartOf(opened) };
+      const entries = opened.entries.map((entry) => ({
+        ...publicationOf(entry),
+        isNotice: !isMessage(entry),
+      }));
+      return { kind: "page", entries, eraFloor: opened.eraFloor ?? 0 };
+    };
+  }
+
+  #demandSubscriber(audience: string): Subscriber {
+    const subscriber = this.#subscriberOf(audience);
+    if (subscriber !== undefined) return subscriber;
+    throw new FlotillaError("not-found", "cannot resume: there is no such subscription");
+  }
+
   async #resume({ feed, after, last, token, start }: CallOf<"resume">): Promise<Result> {
     if (after === undefined) checkPageSize(last, "last");
     else offsetIn(after, "after");
     await this.#admit(after === undefined ? Math.min(last, SLICE_ENTRIES) : 0);
-    const subscriber = this.#subscriberOf(feed);
-    if (subscriber === undefined) {
-      throw new FlotillaError("not-found", "cannot resume: there is no such subscription");
-    }
+    const subscriber = this.#demandSubscriber(feed);
     const number = ++subscriber.resumes;
     subscriber.bring(start);
     const notBefore = await limitOf(subscriber, this.#client.rights, after).catch(askToRepeat);
@@ -159,16 +200,17 @@ export class ClientLogs {
   }
 
   /** A page may wait for long, so `checkRight` is called when it has been read. */
-  #page(read: () => Promise<readonly WireEntry[]>, checkRight?: () => Promise<unknown>): Promise<Result> {
+  #page(read: () => Promise<Page>, checkRight?: () => Promise<unknown>): Promise<Result> {
     const page = this.#paging.then(async (): Promise<Result> => {
       await this.#admit();
       if (this.#client.outbox() === undefined) throw connectionLost();
-      const entries = await read().catch(hide);
+      const found = await read().catch(hide);
+      const entries = found.kind === "page" ? found.entries : [];
       const bytes = entries.reduce((sum, { payload }) => sum + payload.byteLength, 0);
       this.#client.rights.requests.charge((entries.length + (bytes >> 10)) * PAGE_STEPS);
       await this.#client.decision();
       await checkRight?.();
-      return { kind: "page", entries };
+      return found;
     });
     this.#paging = page.then(() => {}, () => {});
     return page;

@@ -42,6 +42,11 @@ export function countOf(offset: string): number {
   return Number(offset.slice(DIGITS + 1));
 }
 
+/** Returns the same place in the log, beyond all losses below the era `floor`. */
+export function raised(position: string, floor: number): string {
+  return floor > 0 && eraOf(position) < floor ? offsetOf(floor, countOf(position)) : position;
+}
+
 /** Returns the offset of the next entry, if that has the same era. */
 export function nextOffset(offset: string): string {
   const digit = parseInt(offset.charAt(OFFSET_LENGTH - 1));

@@ -3,12 +3,14 @@ import type { Clock } from "../lib/clock.ts";
 import { Checksum } from "../lib/codec/checksum.ts";
 import { cutText } from "../lib/codec/cut_text.ts";
 import { FlotillaError, notRunning, shown } from "../lib/errors.ts";
+import { countOf, raised } from "../lib/offset.ts";
 import { checkOptions, oneOf, type OptionRules, text, whole } from "../lib/option_rules.ts";
 import type { Random } from "../lib/random.ts";
 import { Scheduler } from "../load/scheduler.ts";
 import { Changes } from "./changes.ts";
 import type { Log, LogEntry, LogProducer, LogReadOptions, LogsQuery } from "./contract.ts";
 import { dataOf, decodeEntry, encodeEntry } from "./entry.ts";
+import { floorOfLog } from "./losses.ts";
 import { checkLogName } from "./names.ts";
 import {
   BYTES_TYPE,
@@ -24,7 +26,14 @@ import {
 } from "./options.ts";
 import { RETRY_MS, slicesOf } from "./reading.ts";
 import { checkAppendBytes, isPassing, offsetOfAppend } from "./refusals.ts";
-import { EARLY_STOP_MS, isInternal, type LogStore, type Query, type StoredEntry } from "./store.ts";
+import {
+  EARLY_STOP_MS,
+  isInternal,
+  type LogInfo,
+  type LogStore,
+  type Query,
+  type StoredEntry,
+} from "./store.ts";
 import { trim } from "./trim.ts";
 import { LogWriter } from "./writer.ts";
 
@@ -129,10 +138,8 @@ export class Logs {
         return stopped();
       },
       info: async () => {
-        const { info } = await store.read(name, STATE_QUERY);
-        // Each entry is stored with one more byte.
-        return info &&
-          { ...info, bytes: info.bytes - info.entries, retain: info.retain && { ...info.retain } };
+        const slice = await store.read(name, STATE_QUERY);
+        return slice.info && shownInfo(slice.info, floorOfLog(slice));
       },
       close: async (options = {}) => {
         checkOptions<typeof options>(options, { failure: [text, "a reason"] });
@@ -192,7 +199,7 @@ export class Logs {
   async *#read(name: string, options: LogReadOptions): AsyncGenerator<LogEntry, void> {
     checkOptions<LogReadOptions>(options, READ_RULES);
     const { live: isLive = true, signal } = options, scheduler = Scheduler.of(this.#clock);
-    const reading = { name, after: offsetIn(options.after, "after"), isLive, signal, knowsInfo: true };
+    const reading = { name, after: offsetIn(options.after, "after"), isLive, signal };
     for await (const { entries } of slicesOf(this.store, this.#clock, reading)) {
       for (const entry of entries) {
         if (signal?.aborted === true) break;
@@ -243,6 +250,19 @@ export class Logs {
       changes.end();
     }
   }
+}
+
+/** Raises position 0, so that a reader who begins there is told of later losses only. No entry has that offset. */
+function shownInfo(info: LogInfo, floor: number): LogInfo {
+  const shownOffset = (offset: string): string => countOf(offset) === 0 ? raised(offset, floor) : offset;
+  return {
+    ...info,
+    firstOffset: shownOffset(info.firstOffset),
+    lastOffset: shownOffset(info.lastOffset),
+    // Each entry is stored with one more byte.
+    bytes: info.bytes - info.entries,
+    retain: info.retain && { ...info.retain },
+  };
 }
 
 function logEntryOf({ offset, time, bytes }: StoredEntry): LogEntry {

@@ -19,10 +19,6 @@ export function floorOfLog(slice: Slice): number {
     : floor;
 }
 
-export function raised(position: string, floor: number): string {
-  return floor > 0 && eraOf(position) < floor ? offsetOf(floor, countOf(position)) : position;
-}
-
 /** Answers a forward query whose offset may be a raised position. */
 export async function readAfter(store: Pick<LogStore, "read">, name: string, query: Query): Promise<Slice> {
   let slice = await store.read(name, query);

@@ -2,10 +2,10 @@ import { type Clock, sleep } from "../lib/clock.ts";
 import { CompactedError } from "../lib/compacted.ts";
 import { FlotillaError, shown } from "../lib/errors.ts";
 import { OUTAGE_MS } from "../lib/limits.ts";
-import { countOf, eraOf, ZERO_OFFSET } from "../lib/offset.ts";
+import { eraOf, raised, ZERO_OFFSET } from "../lib/offset.ts";
 import { collectAfter } from "../runtime/garbage.ts";
 import { Changes } from "./changes.ts";
-import { floorOfLog, raised, readAfter } from "./losses.ts";
+import { floorOfLog, readAfter } from "./losses.ts";
 import { isPassing } from "./refusals.ts";
 import type { LogStore, Query, Slice } from "./store.ts";
 
@@ -23,8 +23,6 @@ export interface Reading {
   readonly after: string | undefined;
   readonly isLive: boolean;
   readonly signal: AbortSignal | undefined;
-  /** Whether `after` may be the `firstOffset` of `Log.info()`. Before the very first entry, that is no return. */
-  readonly knowsInfo?: boolean;
 }
 
 export interface ReadSlice extends Slice {
@@ -65,7 +63,7 @@ export async function* slicesOf(
   let offset = reading.after, isFresh = true, touchedAt = -Infinity;
   /** The reader has heard of all losses below this era. Undefined for a new one, to which no earlier loss is news. */
   let heard = offset === undefined || offset === ZERO_OFFSET ? undefined : eraOf(offset);
-  let needsVerdict = heard !== undefined, isFirst = true;
+  let needsVerdict = heard !== undefined;
   try {
     for (;;) {
       if (signal?.aborted === true) throw refusal("aborted", "the caller's signal has fired");
@@ -79,9 +77,6 @@ export async function* slicesOf(
       };
       const slice = await patiently(clock, () => readAfter(store, name, query), signal), { info } = slice;
       const floor = floorOfLog(slice);
-      const isAtBeginning = info !== undefined && offset === info.firstOffset && countOf(offset) === 0;
-      if (isFirst && isAtBeginning && reading.knowsInfo === true) heard = undefined;
-      isFirst = false;
       const isGap = slice.isCompacted || floor > (heard ?? floor);
       const isLast = !isLive || (info !== undefined && info.state !== "open");
       // Neither an alarm nor the end comes before the verdict.

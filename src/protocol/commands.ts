@@ -110,6 +110,14 @@ export type LogCall =
   /** `asSubscriber` asks for the newest page. Without the right `history`, it is cut instead of refused. */
   | PageCall & { readonly kind: "history"; readonly asSubscriber: boolean }
   | PageCall & { readonly kind: "last" }
+  /** The messages of a history after a position. With `asSubscriber`, also its notices, and a gap in place of a refusal. */
+  | {
+    readonly kind: "later";
+    readonly name: string;
+    readonly after: string;
+    readonly limit: number;
+    readonly asSubscriber: boolean;
+  }
   /** A page of a history that the protocol selects itself. `asSubscriber` is for what a subscriber has missed, and for its inbox. */
   | {
     readonly kind: "select";
@@ -144,7 +152,10 @@ export type Result =
   | { readonly kind: "published"; readonly published: Published }
   /** `list` comes from `ChannelFrames.members`, because a long list must be encoded within its share of time. */
   | { readonly kind: "members"; readonly list: string | Bytes }
-  | { readonly kind: "page"; readonly entries: readonly WireEntry[] }
+  /** The offsets of a history become positions if they are raised to `eraFloor`. */
+  | { readonly kind: "page"; readonly entries: readonly WireEntry[]; readonly eraFloor?: number | undefined }
+  /** Answers `later` if something is missing. The reader can go on after `offset`. */
+  | { readonly kind: "gap"; readonly offset: string }
   | { readonly kind: "appended"; readonly offset: string };
 
 export const DONE: Result = { kind: "done" };

@@ -29,7 +29,10 @@ export interface MessageInfo {
 /** A message from the history of a channel or a user. */
 export interface HistoryMessage extends MessageInfo {
   readonly data: string | Bytes;
+  /** Names the message, for `before` and for deleting it. */
   readonly offset: string;
+  /** Pass it as `after` to go on behind this message. Unlike `offset`, it causes no gap for a loss before this page was read. */
+  readonly position: string;
 }
 
 /** Says that a message of a history or an inbox was deleted. The client may never have got it. */
@@ -39,12 +42,39 @@ export interface Deletion {
   readonly cleared: boolean;
 }
 
+/** Returns what a notice in a history says: see `WireEntry`. */
+export function deletionsIn(notice: { readonly offset: string; readonly data: string | Bytes }): Deletion[] {
+  return (notice.data as string).split(" ").map((offset) => ({
+    offset: offset || notice.offset,
+    cleared: !offset,
+  }));
+}
+
 /** Selects a page of a history. */
 export interface HistoryOptions {
   /** How many messages to get: 1 to 10,000. Default 50. A page that would be too large has fewer. */
   readonly last?: number | undefined;
   /** Gets the messages before the one with this offset. Default: the newest ones. */
   readonly before?: string | undefined;
+  /**
+   * Gets the messages after this position, in place of `last` and `before`. Only an empty page is the last. If some were
+   * dropped or may be lost, the call rejects with a `CompactedError`, whose `firstOffset` says where to go on.
+   */
+  readonly after?: string | undefined;
+  /** With `after`: how many messages to get at most, from 1 to 10,000. Default 50. */
+  readonly limit?: number | undefined;
+}
+
+/** Whether the options ask for later messages. Throws `invalid-option` if they ask for earlier ones, too. */
+export function isForward(
+  { last, before, after, limit }: { readonly [Name in keyof HistoryOptions]?: unknown },
+): boolean {
+  if ((after ?? limit) === undefined) return false;
+  if ((last ?? before) === undefined) return true;
+  throw new FlotillaError(
+    "invalid-option",
+    "cannot read a history: use either last and before, or after and limit",
+  );
 }
 
 export const HISTORY_LAST_DEFAULT = 50;

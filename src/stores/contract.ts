@@ -149,7 +149,7 @@ export interface UsedPresence<Info = unknown, State = unknown> extends PresenceS
   readonly setState: (state: State) => Promise<void>;
 }
 
-export interface InboxMessage extends HistoryMessage {
+export interface InboxMessage extends Omit<HistoryMessage, "position"> {
   /** Unique in the list, for React's `key`. */
   readonly key: string;
   readonly isRead: boolean;

@@ -14,17 +14,14 @@ import type { Bytes } from "../lib/bytes.ts";
 import { systemClock, type Timer } from "../lib/clock.ts";
 import { TIMER_MS_MAX } from "../lib/limits.ts";
 import { countOf } from "../lib/offset.ts";
-import { HISTORY_LAST_DEFAULT, outranks } from "../protocol/values.ts";
+import { deletionsIn, HISTORY_LAST_DEFAULT, outranks } from "../protocol/values.ts";
 import type { ChannelMessage, ChannelState, ConnectionState, LogState, PresenceState } from "./contract.ts";
-import { continued, resumeAfter } from "./initial.ts";
+import { continueAfter, type Initial, type Missed } from "./initial.ts";
 import { OwnMessages } from "./own_messages.ts";
 import type { Follow } from "./session.ts";
 
 /** The pause after the members could not be loaded, in ms. */
 const RETRY_MS = 2_000;
-
-/** So many messages may have followed an `initial` page, or else the history is read a second time. */
-const SINCE_INITIAL = 50;
 
 /** A page of history with so many characters may have been cut at its limit of 1 MiB. */
 const FULL_PAGE = 131_072;
@@ -64,17 +61,22 @@ export function followChannel(
   name: string,
   last: number | undefined,
   keep: number,
-  { isOptimistic = false, initial }: { isOptimistic?: boolean; initial?: ChannelMessage[] | undefined } = {},
+  { isOptimistic = false, initial }: { isOptimistic?: boolean; initial?: Initial | undefined } = {},
 ): Follow<ChannelState> {
   const pageSize = last ?? HISTORY_LAST_DEFAULT;
+  const pageEnd = initial?.messages.at(-1)?.offset ?? "";
   return (client, changed) => {
     const own = isOptimistic ? OwnMessages.of(client, name) : undefined,
       unwatch = own?.watch((sent) => (sent && kept > 0 && messages.push(sent), changed()));
-    let messages: ChannelMessage[] = [], state = NO_MESSAGES, count = 0, kept = keep;
-    /** The list, until the history has been read. */
-    let shown = initial;
+    let messages: ChannelMessage[] = [...initial?.messages ?? []],
+      state = NO_MESSAGES,
+      count = 0,
+      kept = keep;
+    /** The list, until the subscription has caught up. */
+    let shown = initial?.messages;
     const channel = client.channel(name) as Channel;
-    const resumed = initial && resumeAfter(initial, channel);
+    /** Set while the list waits for what has followed the `initial` page. */
+    let continuation = initial && continueAfter(initial.position, channel);
     let loading: Promise<void> | undefined;
     /** The deletions since the page that is loading was asked for. */
     let deletions: Deletion[] = [];
@@ -92,42 +94,57 @@ export function followChannel(
       messages = deletions.reduce(without, messages);
       update({ hasEarlier: page.length > 0 });
     };
-    const subscribed = (asked: number): void => {
-      const isFull = messages.length >= asked;
-      const since = initial && continued(initial, messages, channel.follower.offset);
-      const isWhole = resumed?.isRecovered() || since?.isWhole;
-      resumed?.stop();
-      if (since?.hasEarlier === false && !isWhole && isFull && asked < keep) {
-        subscription.close();
-        messages = [];
-        subscription = subscribe(keep);
-        return;
-      }
-      const oldest = messages[0]?.offset;
-      const mayBeCut = isFull || messages.reduce((sum, { data }) => sum + data.length, 0) > FULL_PAGE;
-      // The read may end before the page's first message. A list that has overflowed no longer adjoins the page.
-      const unread = shown && isWhole && !state.hasEarlier
-        ? shown.filter(({ offset = "" }) => oldest === undefined || offset < oldest)
-        : [];
-      const list = [...unread, ...since?.messages ?? messages];
-      [messages, shown] = [list.slice(Math.max(list.length - kept, 0)), undefined];
-      const first = messages[0]?.offset ?? oldest;
-      const hasEarlier = list.length > kept || (mayBeCut && first !== undefined && countOf(first) > 1);
+    const becomeReady = (mayHaveEarlier: boolean, hasGap: boolean): void => {
+      const first = messages[0]?.offset;
+      shown = undefined;
       update({
         status: "ready",
-        // A full list would have dropped the missing messages by now.
-        hasGap: since?.hasGap === true && !isWhole && !isFull && channel.hasHistory,
-        hasEarlier: hasEarlier || since?.hasEarlier === true,
+        hasGap: state.hasGap || hasGap,
+        hasEarlier: state.hasEarlier || (mayHaveEarlier && first !== undefined && countOf(first) > 1),
         clearGap: () => update({ hasGap: false }),
         loadEarlier: () => loading ??= loadEarlier().finally(() => loading = undefined),
       });
     };
+    const subscribed = (asked: number): void => {
+      const isFull = messages.length >= asked;
+      const mayBeCut = isFull || messages.reduce((sum, { data }) => sum + data.length, 0) > FULL_PAGE;
+      // A page that could not be continued is a gap, unless a full list would have dropped the missing messages by now.
+      becomeReady(mayBeCut, !isFull && (initial?.messages.length ?? 0) > 0);
+    };
+    const join = (missed: Missed | undefined): void => {
+      if (continuation === undefined || state.status !== "loading") return;
+      continuation = undefined;
+      if (missed === undefined) {
+        // Messages of the page may have been deleted in the gap, so the list begins anew.
+        subscription.close();
+        messages = [];
+        state = NO_MESSAGES;
+        subscription = subscribe(keep);
+        return;
+      }
+      const listed = new Set(messages.map(({ offset }) => offset));
+      // A list that has overflowed no longer adjoins the page.
+      const oldest = state.hasEarlier ? messages[0]?.offset ?? "" : "";
+      for (const entry of missed) {
+        if (entry.isNotice) deletions.push(...deletionsIn(entry));
+        else if (!listed.has(entry.offset) && entry.offset > oldest) {
+          messages.push({ ...entry, key: entry.offset });
+        }
+      }
+      const list = deletions.reduce(without, messages).sort(byOffset);
+      messages = list.slice(Math.max(list.length - kept, 0));
+      const isCleared = deletions.some(({ cleared }) => cleared);
+      becomeReady(list.length > kept || (!isCleared && (initial?.messages.length ?? 0) > 0), false);
+    };
     const subscribe = (asked: number): Subscription => {
+      let hasBegun = false;
       const made = client.subscribe(name, {
         last: Math.min(asked, TIMER_MS_MAX),
-        ...!last && { [IS_DEFAULT_LAST]: true },
+        ...(!last || initial) && { [IS_DEFAULT_LAST]: true },
         onMessage(data, info) {
           if (kept === 0 || info.ephemeral) return;
+          // The client's node may be behind the one that has rendered the page.
+          if (asked === 0 && info.offset !== undefined && info.offset <= pageEnd) return;
           const key = own?.keyOf(data, info);
           messages.push({
             ...info,
@@ -141,30 +158,43 @@ export function followChannel(
           if (state.status === "ready") changed();
         },
         onDeleted(deletion) {
-          if (loading !== undefined) deletions.push(deletion);
+          if (loading !== undefined || continuation !== undefined) deletions.push(deletion);
           messages = without(messages, deletion);
           shown &&= without(shown, deletion);
           if (state.status === "ready") update(deletion.cleared ? { hasEarlier: false } : {});
         },
         onSubscribed({ recovered }) {
-          if (state.status !== "ready") subscribed(asked);
-          else if (!recovered) update({ hasGap: true });
+          if (hasBegun && !recovered) update({ hasGap: true });
+          if (hasBegun) return;
+          hasBegun = true;
+          if (continuation === undefined) subscribed(asked);
+          else void continuation.missed().then(join);
         },
         onRemoved: (error) => update({ status: "failed", error }),
       });
       made.ready.catch((error) => made === subscription && update({ status: "failed", error }));
       return made;
     };
-    let subscription = subscribe(Math.min(initial ? initial.length + SINCE_INITIAL : pageSize, keep));
+    let subscription = subscribe(initial ? 0 : Math.min(pageSize, keep));
     if (own?.after().length) changed();
     return {
       state() {
         const list = shown ?? messages;
         return { ...state, messages: [...list, ...own?.after(list.at(-1)?.offset) ?? []] };
       },
-      stop: () => (unwatch?.(), resumed?.stop(), subscription.close()),
+      stop() {
+        unwatch?.();
+        continuation?.stop();
+        continuation = undefined;
+        subscription.close();
+      },
     };
   };
+}
+
+/** Messages without an offset stay behind the others, in their order. */
+function byOffset({ offset: one = "~" }: ChannelMessage, { offset: other = "~" }: ChannelMessage): number {
+  return one < other ? -1 : one > other ? 1 : 0;
 }
 
 interface ValueState {

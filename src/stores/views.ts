@@ -36,7 +36,7 @@ import {
   SIGNED_OUT,
 } from "./follow.ts";
 import { followInbox, NO_INBOX } from "./inbox.ts";
-import { listOf } from "./initial.ts";
+import { initialOf } from "./initial.ts";
 import { OwnMessages } from "./own_messages.ts";
 import { retrying } from "./retrying.ts";
 import type { Session, Source } from "./session.ts";
@@ -107,9 +107,10 @@ function messages<Value>(
     const rule = "initial must be the array that history() has returned";
     throw new FlotillaError("invalid-option", `cannot follow ${shown(name)}: ${rule}, not ${shown(page)}`);
   }
-  const initial = name && page ? listOf(page, keep) : undefined;
-  const first = initial ? { ...NO_MESSAGES, messages: initial } : NO_MESSAGES;
-  const key = `channel ${last} ${keep} ${optimistic} ${initial?.length} ${initial?.at(-1)?.offset} ${name}`;
+  const initial = name && page ? initialOf(page, keep) : undefined;
+  const first = initial ? { ...NO_MESSAGES, messages: initial.messages } : NO_MESSAGES;
+  const key =
+    `channel ${last} ${keep} ${optimistic} ${initial?.messages.length} ${initial?.position} ${name}`;
   const follow = retrying(followChannel(name ?? "", last, keep, { isOptimistic: optimistic, initial }));
   const publish: UsedChannel["publish"] = (data, options) => {
     const send = async (): Promise<Published> => {

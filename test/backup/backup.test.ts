@@ -23,7 +23,14 @@ async function contentOf(cluster) {
     messages: await Promise.all(histories.map(({ kind, name }) => cluster[kind](name).history())),
     logs: await Promise.all(logs.map(async (log) => [log.name, await log.info(), await log.last(100)])),
     keys: await cluster.state.keys(),
-  }));
+  }, withoutPositions));
+}
+
+/** A restore raises the positions, also that at the beginning of a log, and keeps the offsets. */
+function withoutPositions(key, value) {
+  return key === "position" || (typeof value === "string" && /^\d{16}_0{16}$/.test(value))
+    ? undefined
+    : value;
 }
 
 function suite(from, to) {

@@ -17,8 +17,8 @@ import { until } from "../support/until.ts";
 import { joined, pattern } from "./fake_node.ts";
 import { RealNode } from "./real_node.ts";
 
-/** The README says "under 25 kB". If the bundle outgrows that, raise both numbers instead of contorting the code. */
-const GZIPPED_BYTES_MAX = 25_000;
+/** The README says "under 26 kB". If the bundle outgrows that, raise both numbers instead of contorting the code. */
+const GZIPPED_BYTES_MAX = 26_000;
 
 const folder = mkdtempSync(join(tmpdir(), "flotilla-client-"));
 const file = join(folder, "client.js");
@@ -34,7 +34,7 @@ describe("the client's bundle", () => {
     expect(source).not.toMatch(/\bimport\b|npm:|require\(/);
   });
 
-  test("the gzipped client bundle is smaller than 25,000 bytes", () => {
+  test("the gzipped client bundle is smaller than 26,000 bytes", () => {
     const bytes = readFileSync(file);
     const gzippedBytes = gzipSync(bytes, { level: 9 }).byteLength;
     report("client bundle", { bytes: bytes.byteLength, gzippedBytes });

@@ -87,6 +87,23 @@ describe("on two nodes", () => {
     expect(shown).toEqual([[2, false], [0, true]]);
   });
 
+  test("a subscriber gets no page from before its admission, whatever position it names", async () => {
+    const { room, first } = await roomWithPast();
+    const channel = (await site.client(a, {}, "guest")).channel(room);
+    await channel.subscribe();
+    await say(site, room, "later");
+    for (const after of [first, ZERO_OFFSET, offsetOf(1, 1), offsetOf(eraOf(first), 0)]) {
+      const { code, firstOffset } = await channel.since(after).catch((error) => error);
+      expect([code, (await channel.since(firstOffset)).entries.map(({ data }) => data)]).toEqual([
+        "compacted",
+        ["later"],
+      ]);
+    }
+    const late = await channel.since(offsetOf(eraOf(first) + 1, 0)).catch((error) => error);
+    expect(late.code).toBe("compacted");
+    await expect(channel.history({ after: first })).rejects.toMatchObject({ code: "unauthorized" });
+  });
+
   test("an offset from before the admission gives a gap, and nothing earlier", async () => {
     const { room, first } = await roomWithPast();
     for (const after of [first, ZERO_OFFSET, offsetOf(1, 1), offsetOf(eraOf(first), 0)]) {

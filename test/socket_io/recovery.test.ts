@@ -5,14 +5,16 @@ import { Server } from "socket.io";
 import { io as connect } from "socket.io-client";
 import { createAdapter } from "../../src/socket_io/mod.ts";
 import { ZERO_OFFSET } from "../../src/lib/offset.ts";
+import { startServer } from "../log/redis/replicated.ts";
 import { failureOf, LogNodes } from "../support/log_nodes.ts";
+import { askRedis, withoutBrokers } from "../support/redis.ts";
 import { until } from "../support/until.ts";
 import { longTest } from "../support/long_test.ts";
 
 const pause = (ms) => new Promise((done) => setTimeout(done, ms));
 
-async function start(count, recovery = {}, adapterOptions = {}) {
-  const nodes = await LogNodes.start(count), all = { servers: [], clients: [], nodes };
+async function start(count, recovery = {}, adapterOptions = {}, nodeOptions = {}) {
+  const nodes = await LogNodes.start(count, nodeOptions), all = { servers: [], clients: [], nodes };
   all.add = async (cluster, options = { connectionStateRecovery: { ...recovery } }) => {
     const http = createServer(),
       io = new Server(http, { adapter: createAdapter(cluster, adapterOptions), ...options });
@@ -154,6 +156,32 @@ test.each([0, 1])(
     expect([(await connectTo(all.servers[at])).recovered, heard.toSorted()])
       .toEqual([true, ["its own", "missed", "seen"]]);
   },
+);
+
+test.skipIf(withoutBrokers)(
+  "a server that starts after a loss in the store does not tell a client that it has recovered",
+  async () => {
+    await using held = new AsyncDisposableStack();
+    const redis = await startServer(held);
+    const all = held.use(
+      await start(1, {}, {}, { engine: redis.url, nodes: undefined, bootstrapExpect: undefined }),
+    );
+    const [cluster] = all.nodes.clusters;
+    const [io] = all.servers;
+    const { leave, connectTo } = await all.enter(io);
+    const log = cluster.log("socket.io/%2F");
+    const logs = (text) =>
+      until(text, async () => (await log.last(100)).some(({ data }) => Buffer.from(data).includes(text)));
+    await leave();
+    await logs("leftAt");
+    await askRedis(redis.url, "SAVE");
+    io.to("room").emit("news", "lost");
+    await logs("lost");
+    await redis.server.restart();
+    await until("the verdict", () => cluster.serving.logs.boundaries.lossy > 0, 20_000);
+    expect((await connectTo(await all.add(cluster))).recovered).toBe(false);
+  },
+  30_000,
 );
 
 test("the first client of a new namespace recovers", async () => {

@@ -99,18 +99,17 @@ test("a message that was deleted since the page was rendered leaves the list, an
   expect([dataOf(store), store.get().hasGap]).toEqual([["0", "1", "3"], false]);
 });
 
-test.each([0, 2])(
-  "a page of %d messages has a gap if the history has dropped some that followed it",
-  async (count) => {
+test.each([[0, false], [2, false], [0, true], [2, true]])(
+  "a page of %d messages has a gap if the history has dropped some that followed it, unless it is empty (subscribed already: %j)",
+  async (count, isShared) => {
     await using site = await start();
     await site.publish("short", numbers(0, count));
     const old = await site.render("short", 10);
     await site.publish("short", numbers(count, 300));
-    for (const [initial, hasGap] of [[old, true], [await site.render("short", 10), false]]) {
-      const store = channelStore(site.client, "short", { initial });
-      store.subscribe(() => {});
-      await isReady(store);
-      expect([dataOf(store).at(-1), store.get().hasGap]).toEqual(["299", hasGap]);
+    if (isShared) await site.client.subscribe("short").ready;
+    for (const [initial, hasGap] of [[old, count > 0], [await site.render("short", 10), false]]) {
+      const store = await opened(site, "short", initial);
+      expect([dataOf(store), store.get().hasGap]).toEqual([numbers(295, 300), hasGap]);
     }
   },
 );
@@ -144,13 +143,14 @@ test.each([
   expect([dataOf(store), store.get().hasGap]).toEqual([list, false]);
 });
 
-test("an empty page has a gap if the history has dropped messages since it was cleared", async () => {
+test("an empty page of a history whose messages were deleted has no gap", async () => {
   await using site = await start();
-  await site.publish("short", ["old"]);
-  await site.cluster.channel("short").clearHistory();
-  const initial = await site.render("short", 10);
-  await site.publish("short", numbers(0, 300));
-  expect((await opened(site, "short", initial)).get().hasGap).toBe(true);
+  const [{ offset }] = await site.publish("room:1", ["oops"]);
+  await site.cluster.channel("room:1").deleteMessage(offset);
+  const initial = await site.render("room:1", 10);
+  await site.publish("room:1", ["0"]);
+  const store = await opened(site, "room:1", initial);
+  expect([dataOf(store), store.get().hasGap]).toEqual([["0"], false]);
 });
 
 test.each([false, true])(
@@ -192,10 +192,8 @@ test.each([[1, false, false], [40, false, false], [1, true, false], [1, false, t
     if (deletes) await room.deleteMessage(initial[3].offset);
     if (isShared) await site.client.subscribe("room:1", { last: 1 }).ready;
     const store = await opened(site, "room:1", initial), list = dataOf(store).map((text) => text.trim());
-    // The list cannot tell which message was deleted, so it leaves those that it could not read to loadEarlier().
-    const isCut = isShared && deletes;
-    expect(list).toEqual(all.filter((text) => !deletes || text !== "3").slice(isCut ? -34 : 0));
-    expect(store.get()).toMatchObject({ hasGap: false, hasEarlier: isCut });
+    expect(list).toEqual(all.filter((text) => !deletes || text !== "3"));
+    expect(store.get()).toMatchObject({ hasGap: false, hasEarlier: false });
   },
 );
 
@@ -240,21 +238,25 @@ test("a value leaves the map when the server ends its subscription", async () =>
   await until("the value to go", () => store.get().size === 0);
 });
 
-test("a page that ends with a message from before a loss in the store has no gap", async () => {
-  await using lost = await start();
-  await using site = await start();
-  await lost.publish("room:1", numbers(0, 3));
-  await site.cluster.restore(lost.cluster.backup());
-  const initial = await site.render("room:1", 10), store = channelStore(site.client, "room:1", { initial });
-  const resumed = await failureOf(
-    site.cluster.channel("room:1").messages({ after: initial[2].offset }).next(),
-  );
-  store.subscribe(() => {});
-  await isReady(store);
-  await site.publish("room:1", ["3"]);
-  await until("the next message", () => dataOf(store).length === 4);
-  expect([resumed.code, dataOf(store), store.get().hasGap]).toEqual(["compacted", numbers(0, 4), false]);
-});
+test.each([false, true])(
+  "a page that ends with a message from before a loss in the store has no gap (subscribed already: %j)",
+  async (isShared) => {
+    await using lost = await start();
+    await using site = await start();
+    await lost.publish("room:1", numbers(0, 3));
+    await site.cluster.restore(lost.cluster.backup());
+    if (isShared) await site.client.subscribe("room:1").ready;
+    const initial = await site.render("room:1", 10), store = channelStore(site.client, "room:1", { initial });
+    const resumed = await failureOf(
+      site.cluster.channel("room:1").messages({ after: initial[2].offset }).next(),
+    );
+    store.subscribe(() => {});
+    await isReady(store);
+    await site.publish("room:1", ["3"]);
+    await until("the next message", () => dataOf(store).length === 4);
+    expect([resumed.code, dataOf(store), store.get().hasGap]).toEqual(["compacted", numbers(0, 4), false]);
+  },
+);
 
 test("in random sequences, a list that began as a page ends as the history, without a gap", async () => {
   await using site = await start();
@@ -276,6 +278,7 @@ test("in random sequences, a list that began as a page ends as the history, with
     await steps();
     const initial = await site.render(name, 1 + below(20));
     await steps();
+    if (below(2) === 0) await site.client.subscribe(name).ready;
     const store = channelStore(site.client, name, { initial }), stop = store.subscribe(() => {});
     await steps();
     await site.publish(name, ["end"]);

@@ -15,11 +15,12 @@ import type { Links } from "../../link/contract.ts";
 import { isMessage } from "../../log/deletions.ts";
 import { dataOf, encodeEntry } from "../../log/entry.ts";
 import type { Logs } from "../../log/logs.ts";
-import { raised } from "../../log/losses.ts";
+import { raised, ZERO_OFFSET } from "../../lib/offset.ts";
+import { floorOf } from "../../log/losses.ts";
 import { checkPageSize, offsetIn, PAGE_BYTES_MAX } from "../../log/options.ts";
 import { SLICE_ENTRIES } from "../../log/reading.ts";
 import { checkAppendBytes } from "../../log/refusals.ts";
-import type { LogInfo, LogSettings, ProducerMark, Written } from "../../log/store.ts";
+import type { LogInfo, LogSettings, ProducerMark, StoredEntry, Written } from "../../log/store.ts";
 import { deliveryOf } from "../../router/checks.ts";
 import type { PublishOptions, RouterOptions } from "../../router/contract.ts";
 import type { Address } from "../../router/publisher.ts";
@@ -31,7 +32,7 @@ import { type EditableLogs, Eraser, type Redact } from "./eraser.ts";
 import { Feed, type Follower, type Group } from "./feed.ts";
 import { onceOf } from "./once.ts";
 import { type From, open, type Opened } from "./open.ts";
-import { infoOf, type Publication, publicationOf } from "./page.ts";
+import { type Found, infoOf } from "./page.ts";
 import { EMPTY_RENEWAL_MS, Positions } from "./positions.ts";
 import { HistoryRules, LATEST_SETTINGS, logNameOf, type PeerStores } from "./rules.ts";
 import { Subscriber, type SubscriberContext } from "./subscriber.ts";
@@ -156,13 +157,14 @@ export class Histories {
     count: unknown,
     before: unknown,
     bytesMax: number = PAGE_BYTES_MAX,
-  ): Promise<Publication[]> {
+  ): Promise<Found> {
     this.demand(audience);
     checkPageSize(count, "the number of entries");
     const { logs, clock } = this.#context, offset = offsetIn(before, "before");
-    if (offset === undefined && typeof before === "string") return [];
+    if (offset === undefined && typeof before === "string") return { entries: [] };
     const positions = new Positions(logs.store, clock, logNameOf(audience));
-    return (await positions.before(offset, count, bytesMax, true)).entries.map(publicationOf);
+    const slice = await positions.before(offset, count, bytesMax, true);
+    return { entries: slice.entries, eraFloor: floorOf(slice) };
   }
 
   /** See open.ts. Rejects like `page()`. */
@@ -170,10 +172,19 @@ export class Histories {
     return await this.#open(this.positionsOf(audience), from);
   }
 
-  /** Resolves with up to `count` publications after an offset. Rejects like `page()`. */
-  async after(audience: string, offset: string, count: number): Promise<Opened> {
-    for (let from: From = { after: offset, limit: count };;) {
-      const opened = await this.open(audience, from), all = opened.entries.filter(isMessage);
+  /**
+   * Resolves with up to `count` publications after an offset, or else from the beginning. `isWanted` chooses other
+   * entries. Rejects like `page()`.
+   */
+  async after(
+    audience: string,
+    offset: unknown,
+    count: unknown,
+    isWanted: (entry: StoredEntry) => boolean = isMessage,
+  ): Promise<Opened> {
+    checkPageSize(count, "the number of entries");
+    for (let from: From = { after: offsetIn(offset, "after") ?? ZERO_OFFSET, limit: count };;) {
+      const opened = await this.open(audience, from), all = opened.entries.filter(isWanted);
       const entries = all.slice(0, count), last = all.length > count ? entries.at(-1)?.offset : undefined;
       // The reader keeps nothing but this position.
       const end = raised(last ?? opened.end, opened.eraFloor ?? 0);

@@ -10,6 +10,7 @@ import {
 import { Encodings } from "../../protocol/encodings.ts";
 import type { WireEntry } from "../../protocol/values.ts";
 import { concatBytes } from "../../lib/bytes.ts";
+import { raised } from "../../lib/offset.ts";
 import { isMessage, TOMBSTONE } from "../../log/deletions.ts";
 import { type Content, dataOf, decodeEntry } from "../../log/entry.ts";
 import type { StoredEntry } from "../../log/store.ts";
@@ -27,6 +28,18 @@ export interface Numbering {
 export function publicationOf({ offset, time, bytes }: StoredEntry): Publication {
   const { isText, connectionId, userId, except, payload } = decodeEntry(bytes);
   return { offset, time, isText, connectionId, userId, except, payload };
+}
+
+export type Found = Pick<Step, "entries" | "eraFloor">;
+
+/** A publication in a page that a reader has asked for. */
+export interface Positioned extends Publication {
+  /** Its offset, raised beyond the losses before the page was read. */
+  readonly position: string;
+}
+
+export function positioned({ entries, eraFloor = 0 }: Found): Positioned[] {
+  return entries.map((entry) => ({ ...publicationOf(entry), position: raised(entry.offset, eraFloor) }));
 }
 
 export function infoOf(

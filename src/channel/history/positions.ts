@@ -7,9 +7,9 @@
  * they are, because SDKs compare them with the offsets of messages.
  */
 import type { Clock } from "../../lib/clock.ts";
-import { countOf, eraOf, ERAS_PER_MS, offsetOf, ZERO_OFFSET } from "../../lib/offset.ts";
+import { countOf, eraOf, ERAS_PER_MS, offsetOf, raised, ZERO_OFFSET } from "../../lib/offset.ts";
 import { hasDeletions, isClearing, isMessage } from "../../log/deletions.ts";
-import { floorOf, raised, readAfter } from "../../log/losses.ts";
+import { floorOf, readAfter } from "../../log/losses.ts";
 import { PAGE_BYTES_MAX } from "../../log/options.ts";
 import { endOf, SLICE_BYTES, SLICE_ENTRIES } from "../../log/reading.ts";
 import type { LogStore, Query, Slice, StoredEntry } from "../../log/store.ts";
@@ -52,6 +52,11 @@ export interface AfterOptions extends Pick<Query, "limit" | "isLive" | "needsVer
 
 export function isEmpty(position: string): boolean {
   return position.startsWith("0");
+}
+
+/** Returns where a reader goes on that has been told of the gap before a step. */
+export function restartOf({ start, eraFloor = 0 }: Step): string {
+  return raised(start, eraFloor);
 }
 
 export class Positions {

@@ -16,6 +16,7 @@ import type { Published } from "../../protocol/values.ts";
 import type { Copies } from "../../router/fan_out.ts";
 import type { Address } from "../../router/publisher.ts";
 import type { Histories } from "../history/histories.ts";
+import { positioned } from "../history/page.ts";
 import { LATEST_SETTINGS, logNameOf } from "../history/rules.ts";
 import type { MessageListener } from "../message_listeners.ts";
 import { Pacer, type PacerContext } from "./pacer.ts";
@@ -67,7 +68,7 @@ export class Latest {
       budget: this.#unsavedBudget,
       timeOf: (audience) => this.#timeOf(audience),
       async storedVersion(audience) {
-        const [stored] = await histories.page(audience, 1, undefined);
+        const [stored] = positioned(await histories.page(audience, 1, undefined));
         return stored === undefined ? "" : Value.of(audience, stored).version;
       },
     });

@@ -2,11 +2,10 @@ import { CompactedError } from "../../lib/compacted.ts";
 import { hasCode } from "../../lib/errors.ts";
 import type { Unsubscribe } from "../../lib/events.ts";
 import { dataOf } from "../../log/entry.ts";
-import { raised } from "../../log/losses.ts";
 import type { Feed, Follower, Group } from "../history/feed.ts";
 import type { Heard } from "../history/open.ts";
 import { infoOf, type Page } from "../history/page.ts";
-import type { Step } from "../history/positions.ts";
+import { restartOf, type Step } from "../history/positions.ts";
 import { logNameOf } from "../history/rules.ts";
 import type { Sink, Source } from "./reader.ts";
 
@@ -49,9 +48,9 @@ export class HistorySource implements Source, Follower {
     this.#behindAt = offset;
   }
 
-  skipped(from: string, { isGap, start, eraFloor = 0 }: Step, isLoss: boolean): void {
-    if (!isGap && !isLoss) return;
-    this.#sink.end(new CompactedError(logNameOf(this.#feed.audience), from, raised(start, eraFloor)));
+  skipped(from: string, step: Step, isLoss: boolean): void {
+    if (!step.isGap && !isLoss) return;
+    this.#sink.end(new CompactedError(logNameOf(this.#feed.audience), from, restartOf(step)));
   }
 
   drained(): void {

@@ -18,7 +18,7 @@ import {
   KIND,
   TOPIC,
 } from "./frames.ts";
-import { AS_SUBSCRIBER, decodeLogRequest, LOG_TOPIC, type LogRequest } from "./logs.ts";
+import { AS_SUBSCRIBER, decodeLogRequest, FORWARD, LOG_TOPIC, type LogRequest } from "./logs.ts";
 
 /** The maximum length of a request that names a channel. A longer one is refused before its name is examined. */
 const REQUEST_CHARACTERS_MAX = 4_096;
@@ -110,6 +110,15 @@ function logCallOf(topic: number, { name, offset, number, count, data }: LogRequ
         start: typeof data === "string" ? data : "",
       };
     case LOG_TOPIC.history: {
+      if ((number & FORWARD) !== 0) {
+        return {
+          kind: "later",
+          name,
+          after: offset,
+          limit: count,
+          asSubscriber: (number & AS_SUBSCRIBER) !== 0,
+        };
+      }
       const asSubscriber = number === AS_SUBSCRIBER && at === undefined;
       return { kind: "history", name, last: count, before: at, asSubscriber };
     }

@@ -29,8 +29,12 @@ export const DELETED = "deleted";
 export const START = "start";
 /** The reply to a subscribe request in a channel with history. */
 export const HAS_HISTORY = "history";
-/** The `number` of a `history` request for as much of the newest page as a subscriber may have, as with `last`. */
+/**
+ * The flags in the `number` of a `history` request. `AS_SUBSCRIBER` asks for as much as a subscriber may have, as with
+ * `last`. `FORWARD` asks for the messages after the offset; a subscriber then gets the notices, too.
+ */
 export const AS_SUBSCRIBER = 1;
+export const FORWARD = 2;
 
 export const LOG_KIND = { entries: 48, position: 49, over: 50 } as const;
 
@@ -38,7 +42,7 @@ export const LOG_KIND = { entries: 48, position: 49, over: 50 } as const;
 export const LOG_TOPIC = {
   /** Makes the feed `name` go on after `offset`, or else with its last `count` entries. `number` is the token, and `data` a start. */
   resume: 16,
-  /** Asks for the last `count` publications before `offset` in the channel `name`. The reply has encoded entries. */
+  /** Asks for the last `count` publications before `offset` in the channel `name`. The reply is `entries`, or `over` after a gap. */
   history: 17,
   /**
    * Publishes `data` once in the channel `name`. `number` is its sequence, and `count` is 1 more than the sequence that must
@@ -118,7 +122,7 @@ export function decodeLogRequest(payload: string | Bytes): LogRequest {
   return { name, offset, number, count, data: isText ? reader.text(Infinity, 0) : reader.bytes(Infinity) };
 }
 
-/** Encodes an `entries` frame. The reply to `history` and `last` is such a frame with empty texts. */
+/** Encodes an `entries` frame. The reply to `history` and `last` is such a frame without `feed` and `from`. For a history, `to` has the era to which offsets are raised as positions. */
 export function encodeEntries(
   feed: string,
   from: string,

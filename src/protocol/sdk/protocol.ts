@@ -1,5 +1,6 @@
 /** The node's side of the SDK's protocol. frames.ts describes the bytes. */
 import type { Bytes } from "../../lib/bytes.ts";
+import { offsetOf } from "../../lib/offset.ts";
 import { allocate } from "../../lib/slab.ts";
 import type { Result } from "../commands.ts";
 import type {
@@ -141,7 +142,14 @@ export function payloadOf(result: Result): ReplyData {
     case "members":
       return result.list;
     case "page":
-      return encodeEntries("", "", "", result.entries);
+      return encodeEntries(
+        "",
+        "",
+        result.eraFloor === undefined ? "" : offsetOf(result.eraFloor, 0),
+        result.entries,
+      );
+    case "gap":
+      return encodeOver({ feed: "", code: "compacted", message: "", offset: result.offset });
     case "appended":
       return result.offset;
   }

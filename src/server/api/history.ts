@@ -1,13 +1,11 @@
 import { channelAudience, userAudience } from "../../channel/audiences.ts";
-import { infoOf, type Publication, publicationOf } from "../../channel/history/page.ts";
-import { HISTORY_LAST_DEFAULT } from "../../protocol/values.ts";
+import { infoOf, type Positioned, positioned } from "../../channel/history/page.ts";
+import { HISTORY_LAST_DEFAULT, isForward } from "../../protocol/values.ts";
 import type { ServedCluster } from "../../gateway/serving.ts";
 import type { Bytes } from "../../lib/bytes.ts";
 import { toBase64 } from "../../lib/codec/base64.ts";
-import { FlotillaError } from "../../lib/errors.ts";
-import { ZERO_OFFSET } from "../../lib/offset.ts";
 import { dataOf } from "../../log/entry.ts";
-import { offsetIn, PAGE_ENTRIES_MAX } from "../../log/options.ts";
+import { PAGE_ENTRIES_MAX } from "../../log/options.ts";
 import { isPassing } from "../../log/refusals.ts";
 import type { HttpContext } from "../upgrade.ts";
 import { wholeNumber } from "./input.ts";
@@ -41,28 +39,20 @@ async function getHistory(c: HttpContext, cluster: ServedCluster, audience: stri
   const { histories } = cluster.serving.channels, { last, before, after, limit } = c.req.query();
   const count = (name: string, text = String(HISTORY_LAST_DEFAULT)): number =>
     wholeNumber(name, text, 1, PAGE_ENTRIES_MAX);
-  if ((after ?? limit) === undefined) {
+  if (!isForward({ last, before, after, limit })) {
     return Response.json({
-      messages: (await histories.page(audience, count("last", last), before || undefined)).map(jsonOf),
+      messages: positioned(await histories.page(audience, count("last", last), before || undefined)).map(
+        jsonOf,
+      ),
     });
   }
-  if ((last ?? before) !== undefined) {
-    throw new FlotillaError(
-      "invalid-option",
-      "cannot read a history: use either last and before, or after and limit",
-    );
-  }
-  const step = await histories.after(
-    audience,
-    offsetIn(after || undefined, "after") ?? ZERO_OFFSET,
-    count("limit", limit),
-  );
-  const { end: offset, recovered } = step, messages = step.entries.map(publicationOf).map(jsonOf);
+  const step = await histories.after(audience, after || undefined, count("limit", limit));
+  const { end: offset, recovered } = step, messages = positioned(step).map(jsonOf);
   return Response.json({ messages, recovered, offset, more: offset !== step.tail });
 }
 
-function jsonOf(publication: Publication): object {
-  return { ...contentOf(dataOf(publication)), ...infoOf(publication) };
+function jsonOf(publication: Positioned): object {
+  return { ...contentOf(dataOf(publication)), ...infoOf(publication), position: publication.position };
 }
 
 export function contentOf(data: string | Bytes): { text: string } | { base64: string } {

@@ -2,9 +2,9 @@
 import type { Serving } from "../../gateway/serving.ts";
 import { OrderedNameMap } from "../../lib/collections/name_map.ts";
 import { FlotillaError, shown } from "../../lib/errors.ts";
-import { eraOf, ZERO_OFFSET } from "../../lib/offset.ts";
+import { eraOf, raised, ZERO_OFFSET } from "../../lib/offset.ts";
 import { Scheduler } from "../../load/scheduler.ts";
-import { floorOfLog, raised, readAfter } from "../../log/losses.ts";
+import { floorOfLog, readAfter } from "../../log/losses.ts";
 import { endOf, SLICE_BYTES, SLICE_ENTRIES } from "../../log/reading.ts";
 import type { LogInfo, Query, Slice, StoredEntry } from "../../log/store.ts";
 

@@ -124,8 +124,16 @@ describe.skipIf(withoutBrokers)("CLUSTER FAILOVER", () => {
     const seesEnd = watchFor(b, name, "end"), appending = keepAppending(a, name);
     const former = await group.masterOf(keyOf(name));
     for (const { url } of group.servers.slice(3)) {
-      await askRedis(url, "CLUSTER", "FAILOVER");
-      await until("a promotion", async () => (await askRedis(url, "ROLE"))[0] === "master", FAILOVER_MS_MAX);
+      let askedAt = -Infinity;
+      const isPromoted = async () => {
+        if ((await askRedis(url, "ROLE"))[0] === "master") return true;
+        // Redis gives a manual failover up after five seconds, for example if the masters deny their votes.
+        if (performance.now() - askedAt < 7_000) return false;
+        askedAt = performance.now();
+        await askRedis(url, "CLUSTER", "FAILOVER");
+        return false;
+      };
+      await until("a promotion", isPromoted, FAILOVER_MS_MAX);
     }
     const codes = await appending.end();
     await insist(a, name, "end");

@@ -57,7 +57,7 @@ export const SCHEMAS: Fields = {
     unknown: about(whole, "How many nodes have not confirmed it."),
     "offset?": about(text, "Its position in the history, if there is one."),
   }),
-  Message: object({ ...DATA, connectionId: orNull(text), userId: orNull(text), time, "offset?": text, "ephemeral?": flag }),
+  Message: object({ ...DATA, connectionId: orNull(text), userId: orNull(text), time, "offset?": text, "position?": about(text, "In a page of a history: the `after` that goes on behind this message."), "ephemeral?": flag }),
   History: object({
     messages: list(ref("Message")),
     "recovered?": about(flag, "With `after`: whether no message is missing."),
