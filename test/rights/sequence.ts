@@ -220,7 +220,10 @@ export async function runSequence(storeName, seed, rounds) {
     using own = new DisposableStack();
     const [hers, caller, third] = shuffled(site.nodes), user = `eve${taken.length}`;
     const scene = { hers, caller, third, user }, { list, hits, order } = actions[action];
-    const before = hits(await connectAll(hers, `${user}.old`, own)), isMoving = fault.startsWith("moving");
+    const all = await connectAll(hers, `${user}.old`, own);
+    const before = hits(all), isMoving = fault.startsWith("moving");
+    // No other node would take these, so they would hold up a drain until its deadline.
+    for (const client of all) if (!before.includes(client)) client.close();
 
     const end = faults[fault](scene);
     await sleep(isLong && !isMoving ? 1.5 * PEER_TIMEOUT_MS : 30 + random() * 200);

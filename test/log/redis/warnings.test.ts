@@ -3,7 +3,6 @@ import { describe, expect, test } from "bun:test";
 import { mkdirSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { silentLogger } from "../../../src/lib/logger.ts";
 import { freePort } from "../../support/free_port.ts";
 import { failureOf, LogNodes, record } from "../../support/log_nodes.ts";
 import { asGuideUser, askRedis, guideUser, startRedis, withoutBrokers } from "../../support/redis.ts";
