@@ -191,12 +191,13 @@ export const LIMITS = {
   "Documents": [
     ["`documentBytesMax`", bytes(constant("DOCUMENT_BYTES_DEFAULT")), "`document-too-large`; a longer message closes the socket with 1009"],
     ["a document's name", bytes(constant("NAME_BYTES_MAX", "hocuspocus/copies.ts")), "`invalid-name`"],
-    ["documents of one socket", count(constant("SOCKET_DOCUMENTS_MAX")), "`too-many-documents`"],
+    ["documents of one socket that open at once", count(constant("OPENING_MAX", "hocuspocus/session.ts")), "the others wait"],
     ["what a socket sends for documents before their tokens", bytes(constant("EARLY_BYTES_MAX")), "closed with 4205; the provider sends it again"],
-    ["refused tokens of one socket", count(constant("SOCKET_DOCUMENTS_MAX")), "closed with 4205"],
+    ["refused tokens of one socket", `${count(constant("REFUSALS_MAX", "hocuspocus/session.ts"))} more than accepted ones`, "closed with 4205"],
     ["`hookTimeoutMs`", time(constant("HOOK_TIMEOUT_MS_DEFAULT")), "a load closes the socket with 1013, and a save is repeated"],
     ["the lease of a crashed node on a document", time(constant("LEASE_MS", "hocuspocus/lease.ts")), "another node fills or saves it"],
     ["a document's log", `twice the document, and ${bytes(constant("SLACK_BYTES", "hocuspocus/copy.ts"))}`, "the next save takes a snapshot"],
+    ["how long `replaced()` has a document's earlier content", time(constant("REPLACED_MS")), "it is deleted"],
     ["how long the store remembers `erase()`", time(constant("ERASED_MS")), "a node that was cut off for longer may write its copy again"],
   ],
   "Actors": [

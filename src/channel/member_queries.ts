@@ -1,6 +1,6 @@
 import type { Clock } from "../lib/clock.ts";
 import { FlotillaError, shown } from "../lib/errors.ts";
-import { Slots } from "./slots.ts";
+import { Slots } from "../lib/semaphore.ts";
 import { utf8Length } from "../lib/codec/utf8_length.ts";
 import type { Links } from "../link/contract.ts";
 import { Scheduler } from "../load/scheduler.ts";

@@ -18,7 +18,7 @@ import type { DrainParts } from "./drain.ts";
 import type { NodeStatuses } from "./node_status.ts";
 
 interface Parts extends Pick<DrainParts, "unhandled" | "handOvers" | "flushes" | "departures"> {
-  readonly links: Pick<ClusterLinks, "traffic">;
+  readonly links: Pick<ClusterLinks, "traffic" | "sessions">;
   readonly hasStopped: () => boolean;
   readonly statuses: Pick<NodeStatuses, "announceUrl" | "givenUrl">;
   readonly arrivals: Arrivals;
@@ -135,4 +135,6 @@ export class BackDoor {
   readonly isolateRequests = (name: string): void => this.#parts.nodeRequests.isolate(name);
   readonly countRejection = (kind: RejectionKind): void => void this.rejected[kind]++;
   readonly traffic = (): ReadonlyMap<string, number> => this.#parts.links.traffic();
+  readonly allPeersHave = (capability: string): boolean =>
+    [...this.#parts.links.sessions()].every(({ capabilities }) => capabilities.has(capability));
 }

@@ -1,5 +1,5 @@
 import { channelAudience } from "../channel/audiences.ts";
-import { Semaphore } from "../channel/slots.ts";
+import { Semaphore } from "../lib/semaphore.ts";
 import type { ConnectionSink } from "../connection/sink.ts";
 import { hex } from "../lib/bytes.ts";
 import { OrderedNameMap } from "../lib/collections/name_map.ts";

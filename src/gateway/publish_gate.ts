@@ -1,4 +1,4 @@
-import { Slots } from "../channel/slots.ts";
+import { Slots } from "../lib/semaphore.ts";
 import { isBytes } from "../lib/bytes.ts";
 import { describeThrown, FlotillaError, shown } from "../lib/errors.ts";
 import { isPromise } from "../lib/is_promise.ts";

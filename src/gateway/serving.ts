@@ -169,6 +169,8 @@ export interface Serving {
   /** See `ClusterLinks.traffic`. */
   traffic(): ReadonlyMap<string, number>;
   hasStopped(): boolean;
+  /** Whether each connected peer has named a capability. */
+  allPeersHave(capability: string): boolean;
   /** Adds one rejection to `cluster.stats()`. */
   countRejection(kind: RejectionKind): void;
 }

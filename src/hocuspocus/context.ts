@@ -24,7 +24,6 @@ export const REASONS = {
   "access-revoked": 4403,
   "document-erased": 4410,
   "document-too-large": 4413,
-  "too-many-documents": 4429,
   /** Closes the socket, because a provider opens its documents again only on a new one. */
   "try-again-later": 1013,
 } as const;

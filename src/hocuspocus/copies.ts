@@ -2,18 +2,22 @@ import { hex } from "../lib/bytes.ts";
 import { sleep } from "../lib/clock.ts";
 import { FlotillaError, hasCode, reasonOf, shown } from "../lib/errors.ts";
 import { isName } from "../lib/ids.ts";
+import { within } from "../lib/within.ts";
 import { offsetOfAppend } from "../log/refusals.ts";
 import {
   type Connection,
   type Document,
+  type Hocuspocus,
   type HookName,
   type HookPayloadByName,
   Y,
 } from "../runtime/packages/yjs.ts";
 import { type Context, inTime, refusal } from "./context.ts";
-import { Copy } from "./copy.ts";
+import { Copy, DOUBLED } from "./copy.ts";
+import { Database, type Probe } from "./database.ts";
 import { underLease } from "./lease.ts";
-import { CONTENT_TYPE, KINDS, piecesOf, PREFIX } from "./records.ts";
+import { type LoadPayload, probeOf } from "./probe.ts";
+import { CONTENT_TYPE, KINDS, piecesOf, PREFIX, REPLACED_PREFIX } from "./records.ts";
 import { type Relay, relay } from "./relay.ts";
 import { Saves } from "./saves.ts";
 import { demandTrim } from "./writer.ts";
@@ -24,6 +28,8 @@ export const ERASED_MS = 86_400_000;
 /** How long a load waits until the peers relay to it, in ms. Clients return when a node has died, which takes seconds to notice. */
 const PEERS_MS = 250;
 const IDLE_CHECK_MS = 20;
+/** How long a shutdown waits to note that documents are closed, in ms. Another node makes up for the rest. */
+const CLOSE_MS = 2_000;
 const SYNC_STEP_1 = 0, SYNC_STEP_2 = 1;
 
 /** Keeps Hocuspocus from unloading a document. Without a message, it is not printed. */
@@ -47,7 +53,12 @@ export interface Watcher {
 export class Copies {
   readonly watchers: WeakMap<object, Watcher> = new WeakMap();
   readonly #context: Context;
+  /** Runs only those of the application. */
+  readonly #hooks: Hocuspocus["hooks"];
+  readonly #database: Database;
   readonly #saves: Saves;
+  /** The names whose load is being repeated without the application's hook. */
+  readonly #doubled = new Set<string>();
   readonly #copies = new WeakMap<Document, Copy>();
   /** Those that have not ended. */
   readonly #open = new Set<Copy>();
@@ -57,7 +68,9 @@ export class Copies {
     const { hocuspocus, cluster } = context;
     const hooks = hocuspocus.hooks.bind(hocuspocus), open = hocuspocus.openDirectConnection.bind(hocuspocus);
     this.#context = context;
-    this.#saves = new Saves(context);
+    this.#hooks = hooks;
+    this.#database = new Database(context);
+    this.#saves = new Saves(context, this.#database);
     hocuspocus.hooks = (name, payload, callback) => {
       const take = name === "onLoadDocument"
         ? (loaded: unknown) => callback?.(this.#screened(payload, loaded))
@@ -65,6 +78,13 @@ export class Copies {
       const run: RunHooks = () => hooks(name, payload, take);
       return this.#around[name]?.(payload, run) ?? run();
     };
+    const load = hocuspocus.loadDocument.bind(hocuspocus);
+    hocuspocus.loadDocument = (name, ...rest) =>
+      load(name, ...rest).catch((thrown: unknown) => {
+        if (thrown !== DOUBLED) throw thrown;
+        this.#doubled.add(name);
+        return load(name, ...rest).finally(() => this.#doubled.delete(name));
+      });
     // The extension `Database`, and those that extend it, apply what they fetch by themselves.
     for (const { configuration } of hocuspocus.configuration.extensions as Fetching[]) {
       const fetch = configuration?.fetch?.bind?.(configuration);
@@ -87,7 +107,8 @@ export class Copies {
   readonly #around: {
     readonly [Name in HookName]?: (payload: Payloads[Name], run: RunHooks) => Promise<unknown>;
   } = {
-    onLoadDocument: ({ document }, run) => this.#load(document, run),
+    onLoadDocument: (payload, run) =>
+      this.#load(payload, this.#doubled.has(payload.documentName) ? () => Promise.resolve() : run),
     // Hocuspocus would neither use nor destroy the document.
     afterLoadDocument: ({ document }, run) =>
       run().catch((thrown) => (document.destroy(), Promise.reject(thrown))),
@@ -114,6 +135,7 @@ export class Copies {
     beforeUnloadDocument: async ({ document }, run) => {
       await run();
       await this.#copies.get(document)?.writer.kept;
+      await this.#copies.get(document)?.close();
       // Hocuspocus unloads by name, and the name may belong to a newer document.
       if (this.#context.hocuspocus.documents.get(document.name) !== document) throw KEEP;
     },
@@ -121,10 +143,22 @@ export class Copies {
       { document, payload },
       run,
     ) => (this.#relays.get(document)?.broadcast(payload), logged(run)),
+    beforeHandleAwareness: async ({ document, connection, states }, run) => {
+      await run();
+      if (connection !== undefined) this.#relays.get(document)?.heardFrom(connection, states.keys());
+    },
     onChange: (_, run) => logged(run),
     onAwarenessUpdate: (_, run) => logged(run),
     onStateless: (_, run) => logged(run),
-    onDisconnect: (_, run) => logged(run),
+    onDisconnect: (payload, run) => {
+      // The credentials of the first client may have expired by the time that the document is closed.
+      const copy = this.#copies.get(payload.document);
+      const connectionConfig = { isAuthenticated: true, readOnly: false };
+      if (copy !== undefined) {
+        copy.probe = probeOf(this.#context, this.#hooks, { ...payload, connectionConfig });
+      }
+      return logged(run);
+    },
     afterUnloadDocument: (_, run) => logged(run),
   };
 
@@ -133,19 +167,29 @@ export class Copies {
     return copy === undefined ? loaded : copy.unlessRebuilt(loaded);
   }
 
-  async #load(document: Document, run: RunHooks): Promise<void> {
-    const { clock, consumers, tally } = this.#context.cluster.serving, { name } = document;
+  async #load(payload: LoadPayload, run: RunHooks): Promise<void> {
+    const { clock, consumers, tally } = this.#context.cluster.serving;
+    const { document, documentName: name } = payload;
     checkName(name);
     if (!(document as unknown instanceof Y.Doc)) {
       const why =
         "Hocuspocus and Flotilla have two copies of yjs; install one, and load both by import or both by require";
       throw this.#explained(new FlotillaError("unsupported", `cannot load a document: ${why}`), name);
     }
-    const copy = new Copy(this.#context, document), relaying = relay(this.#context, copy);
-    let isOfApplication = false;
+    // The application's own errors reach the client as they are.
+    const passing = new Set<unknown>([DOUBLED]);
+    const pass = (thrown: unknown): never => {
+      passing.add(thrown);
+      throw thrown;
+    };
+    const hooks: Hocuspocus["hooks"] = (...args) => this.#hooks(...args).catch(pass);
+    const probe: Probe = probeOf(this.#context, hooks, payload);
+    const copy = new Copy(this.#context, this.#database, document, probe);
+    const relaying = relay(this.#context, copy);
     this.#copies.set(document, copy);
-    await copy.load(() => run().catch((thrown) => (isOfApplication = true, Promise.reject(thrown))))
-      .catch((thrown: unknown) => Promise.reject(isOfApplication ? thrown : this.#explained(thrown, name)));
+    await copy.load(() => run().catch(pass)).catch((thrown: unknown) => {
+      throw passing.has(thrown) ? thrown : this.#explained(thrown, name);
+    });
     await inTime(clock, PEERS_MS, "reach the other nodes", relaying.confirmed).catch(() => {});
     copy.signal.throwIfAborted();
     const release = consumers.claim(name);
@@ -203,8 +247,15 @@ export class Copies {
         replacesSettings: true,
       });
       offsetOfAppend(written, `erase the document ${shown(name)}`);
+      await store.write(REPLACED_PREFIX + name, { kind: "delete" });
     });
     this.#copies.get(this.#context.hocuspocus.documents.get(name) as Document)?.end("document-erased");
+  }
+
+  /** See `Documents.replaced`. */
+  async replaced(name: string): Promise<Uint8Array | undefined> {
+    checkName(name);
+    return await this.#database.replaced(name);
   }
 
   /** Saves what the clients have left behind. The shutdown waits for that until its deadline. */
@@ -217,7 +268,10 @@ export class Copies {
       await Promise.allSettled(Array.from(this.#open.values(), ({ writer }) => writer.kept));
       await sleep(clock, IDLE_CHECK_MS);
     } while (!hasStopped() && this.#open.values().some(isSaving));
-    for (const copy of this.#open.values()) copy.end("try-again-later");
+    await Promise.all(Array.from(this.#open, async (copy) => {
+      await within(clock, CLOSE_MS, copy.close(), () => {});
+      copy.end("try-again-later");
+    }));
   }
 }
 

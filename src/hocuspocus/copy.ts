@@ -1,13 +1,26 @@
 import { isBytes } from "../lib/bytes.ts";
 import { sleep } from "../lib/clock.ts";
-import { hasCode, reasonOf, shown } from "../lib/errors.ts";
+import { FlotillaError, hasCode, reasonOf, shown } from "../lib/errors.ts";
 import { Changes } from "../log/changes.ts";
 import { patiently, RETRY_MS } from "../log/reading.ts";
 import { type Doc, type Document, Y } from "../runtime/packages/yjs.ts";
 import { type Context, inTime, type Reason, refusal } from "./context.ts";
+import { digestOf, hasSequence, insertionsIn } from "./content.ts";
+import type { Database, Probe } from "./database.ts";
 import { underLease } from "./lease.ts";
+import { optionsOf } from "./probe.ts";
 import { Reader } from "./reader.ts";
-import { bodyOf, CONTENT_TYPE, KINDS, type LogRecord, PREFIX, savedUpTo, updatesIn } from "./records.ts";
+import {
+  bodyOf,
+  CONTENT_TYPE,
+  isSealed,
+  KINDS,
+  type LogRecord,
+  PREFIX,
+  savedUpTo,
+  updatesIn,
+  wasErasedBetween,
+} from "./records.ts";
 import { demandTrim, Writer } from "./writer.ts";
 
 /** A log may have twice the size of its document and this many bytes, before a save takes a snapshot. */
@@ -22,6 +35,9 @@ const MEASURE_MS = 1_000;
 /** The origin of what other nodes have sent. By its `source`, Hocuspocus knows not to store it. */
 export const REMOTE = { source: "redis" } as const;
 
+/** Ends a load whose hook has written the whole document a second time. Without a message, Hocuspocus does not print it. */
+export const DOUBLED: FlotillaError = new FlotillaError("conflict", "");
+
 /** Joins one `Document` of Hocuspocus to its log: see README.md. It ends when the document is destroyed. */
 export class Copy {
   readonly name: string;
@@ -32,7 +48,10 @@ export class Copy {
   fate: Reason | undefined;
   /** Whether this node has got an edit since it last ran `onStoreDocument`. */
   isEdited = false;
+  /** Loads with the context of the latest client. */
+  probe: Probe;
   readonly #context: Context;
+  readonly #database: Database;
   readonly #changes: Changes;
   #reader: Reader;
   #reading: Promise<unknown> = Promise.resolve();
@@ -40,10 +59,14 @@ export class Copy {
   /** The size of the document when it was measured, plus all updates since. */
   #bytes = 0;
   #measuredAt = -Infinity;
+  /** How many notes that the document is open or closed are on their way to the log. */
+  #notes = 0;
 
-  constructor(context: Context, document: Document) {
+  constructor(context: Context, database: Database, document: Document, probe: Probe) {
     const { logs, clock } = context.cluster.serving, ending = new AbortController();
     this.#context = context;
+    this.#database = database;
+    this.probe = probe;
     this.document = document;
     this.name = document.name;
     this.signal = ending.signal;
@@ -67,35 +90,67 @@ export class Copy {
 
   // --- Loading and saving ---
 
-  /** Applies the log, runs the application's `onLoadDocument`, and appends what that has added. */
+  /** Applies the log, runs the application's `onLoadDocument`, and appends what that has added. May reject with `DOUBLED`. */
   async load(runHooks: () => Promise<unknown>): Promise<void> {
-    const { cluster: { serving: { clock } }, hookTimeoutMs } = this.#context, { document, writer } = this;
+    const { clock } = this.#context.cluster.serving;
     const read = (): Promise<unknown> => patiently(clock, () => this.catchUp());
-    const complete = async (): Promise<void> => {
-      const added: Uint8Array[] = [], isEmpty = this.#isEmpty, { offset = "" } = this.#reader;
-      const collect = (update: Uint8Array): void => void added.push(update);
-      document.on("update", collect);
-      await inTime(clock, hookTimeoutMs, `run onLoadDocument for ${this.#title}`, runHooks());
-      document.off("update", collect);
-      document.on("update", (update, origin) => {
-        if (origin === REMOTE) return;
-        this.isEdited = true;
-        writer.add(update);
-      });
-      for (const update of added) this.#bytes += update.length;
-      if (added.length === 0) return;
-      // A node that was frozen has lost its lease. The order keeps it from adding a second template.
-      const appended = isEmpty
-        ? writer.append(KINDS.filled, bodyOf(added), `0${offset}`)
-        : writer.append(KINDS.updates, bodyOf(added));
-      const end = await inTime(clock, hookTimeoutMs, `keep ${this.#title}`, appended);
-      if (end === undefined) added.forEach((update) => writer.add(update));
-      // Hocuspocus does not store what it has loaded, and so a visit without an edit causes no save.
-      else if (isEmpty) void writer.append(KINDS.saved, savedUpTo(end));
-    };
+    this.writer.contentType = await patiently(
+      clock,
+      () => this.#database.yieldToChange(this.name, this.probe),
+    );
     await read();
+    const complete = (): Promise<void> => this.#complete(runHooks);
     await (this.#isEmpty ? underLease(this.#context, this.name, () => read().then(complete)) : complete());
     void this.#follow();
+  }
+
+  async #complete(runHooks: () => Promise<unknown>): Promise<void> {
+    const { cluster: { serving: { clock } }, hookTimeoutMs } = this.#context;
+    const { document, writer } = this;
+    const { offset = "" } = this.#reader;
+    const wasEmpty = this.#isEmpty;
+    const added = await this.#additionsOf(runHooks);
+    // A visit to an empty document writes nothing.
+    let isUnmarked = this.#isEmpty;
+    document.on("update", (update, origin) => {
+      if (origin === REMOTE) return;
+      if (isUnmarked) this.#markFilled();
+      isUnmarked = false;
+      this.isEdited = true;
+      writer.add(update);
+    });
+    for (const update of added) this.#bytes += update.length;
+    if (added.length === 0) return;
+    // A node that was frozen has lost its lease. The order keeps it from adding a second template.
+    const appended = wasEmpty
+      ? writer.append(KINDS.filled, bodyOf(added), `0${offset}`)
+      : writer.append(KINDS.updates, bodyOf(added));
+    const end = await inTime(clock, hookTimeoutMs, `keep ${this.#title}`, appended);
+    if (end === undefined) return added.forEach((update) => writer.add(update));
+    if (!wasEmpty) return;
+    // Hocuspocus does not store what it has loaded, and so a visit without an edit causes no save.
+    void writer.append(KINDS.saved, savedUpTo(end));
+    // Compares now, because the row may change before the document is closed.
+    void this.#note(false);
+  }
+
+  async #additionsOf(runHooks: () => Promise<unknown>): Promise<Uint8Array[]> {
+    const { cluster: { serving: { clock } }, hookTimeoutMs } = this.#context;
+    const { document } = this;
+    const wasFilled = this.#isFilled;
+    const insertionsBefore = insertionsIn(document);
+    const added: Uint8Array[] = [];
+    const collect = (update: Uint8Array): void => void added.push(update);
+    document.on("update", collect);
+    await inTime(clock, hookTimeoutMs, `run onLoadDocument for ${this.#title}`, runHooks());
+    document.off("update", collect);
+    if (!wasFilled || added.length === 0) return added;
+    // A hook that adds as much as it does to an empty document has not looked at what is there.
+    const insertions = insertionsIn(document) - insertionsBefore;
+    if (await this.probe((loaded) => hasSequence(loaded) && insertionsIn(loaded) === insertions)) {
+      throw DOUBLED;
+    }
+    return added;
   }
 
   /**
@@ -103,9 +158,17 @@ export class Copy {
    * from JSON, and would double the text.
    */
   unlessRebuilt(loaded: unknown): unknown {
-    if (!this.#reader.isFilled || !(loaded instanceof Y.Doc || isBytes(loaded))) return loaded;
+    if (!this.#isFilled || !(loaded instanceof Y.Doc || isBytes(loaded))) return loaded;
     const authors = isBytes(loaded) ? Y.parseUpdateMeta(loaded).to.keys() : loaded.store.clients.keys();
     return authors.some((author) => this.document.store.clients.has(author)) ? loaded : undefined;
+  }
+
+  get #isFilled(): boolean {
+    return this.#reader.isFilled && !this.#isEmpty;
+  }
+
+  #markFilled(): void {
+    void this.writer.append(KINDS.filled, bodyOf([]));
   }
 
   get #isEmpty(): boolean {
@@ -148,6 +211,39 @@ export class Copy {
     if (await this.writer.append(KINDS.snapshot, bodyOf([state])) === undefined) return;
     await store.write(PREFIX + this.name, { kind: "trim", offset: covered });
     await this.catchUp();
+  }
+
+  // --- Open and closed ---
+
+  /** Must be called before the document is unloaded. Never rejects. */
+  async close(): Promise<void> {
+    await this.#note(true);
+  }
+
+  /** Another node, or this one, may have sealed the log although this copy is open. */
+  #reopen(): void {
+    const isDue = isSealed(this.#reader.saved) && this.#notes === 0 && !this.signal.aborted;
+    if (isDue && this.#database.isComparable) void this.#note(false);
+  }
+
+  async #note(isClosed: boolean): Promise<void> {
+    const { clock, logger } = this.#context.cluster.serving;
+    const digestOfLog = (): Promise<string> => this.catchUp().then(() => digestOf(this.document));
+    this.#notes++;
+    try {
+      await this.writer.kept;
+      await this.#database.note(this.name, isClosed, this.probe, digestOfLog);
+      await this.catchUp();
+    } catch (thrown) {
+      this.#notes--;
+      const fields = { document: shown(this.name), reason: reasonOf(thrown) };
+      return logger.debug("cannot compare a document with the database", fields);
+    }
+    // By then, Hocuspocus has unloaded a closed document, unless a client has come meanwhile.
+    clock.timer(0, () => {
+      this.#notes--;
+      this.#reopen();
+    });
   }
 
   // --- Updates of clients ---
@@ -217,7 +313,7 @@ export class Copy {
 
   /** Reads the log again from its start, and appends what it lacks. */
   async #reread(): Promise<void> {
-    const { document } = this, stored = new Y.Doc(), reader = this.#newReader();
+    const { document } = this, stored = new Y.Doc(optionsOf(document)), reader = this.#newReader();
     const take = (records: readonly LogRecord[]): void =>
       this.#apply(records.flatMap(updatesIn), REMOTE, stored);
     if (!await reader.read(true, take)) return await this.#reread();
@@ -225,6 +321,7 @@ export class Copy {
     this.#apply([Y.encodeStateAsUpdate(stored, Y.encodeStateVector(document))], REMOTE);
     const lacking = Y.encodeStateAsUpdate(document, Y.encodeStateVector(stored));
     if (!Y.snapshotContainsUpdate(Y.snapshot(stored), lacking)) this.writer.add(lacking);
+    if (!reader.isFilled && !this.#isEmpty) this.#markFilled();
     this.#reader = reader;
     stored.destroy();
   }
@@ -233,7 +330,7 @@ export class Copy {
   #isOwnLog({ info }: Reader): boolean {
     const own = this.writer.contentType ??= info?.contentType ?? CONTENT_TYPE;
     if (info !== undefined && info.contentType !== own) {
-      this.end(info.contentType === CONTENT_TYPE ? "try-again-later" : "document-erased");
+      this.end(wasErasedBetween(own, info.contentType) ? "document-erased" : "try-again-later");
     }
     return !this.signal.aborted;
   }
@@ -247,6 +344,7 @@ export class Copy {
         touchedAt = clock.now();
         logs.store.write(PREFIX + this.name, { kind: "touch" }).catch(() => touchedAt = -Infinity);
       }
+      this.#reopen();
       try {
         await this.catchUp(hasFailed || !await this.#changes.next(signal, silenceMs));
         hasFailed = false;

@@ -58,6 +58,11 @@ export interface Documents extends ServedProtocol {
    * resolved. Rejects with `invalid-option`, or with the errors of a log.
    */
   erase(name: string): Promise<void>;
+  /**
+   * Resolves with what a closed document had before a change in the database replaced it, as an update of Yjs. That is
+   * kept for a day; otherwise resolves with undefined. Rejects like `erase()`.
+   */
+  replaced(name: string): Promise<Uint8Array | undefined>;
 }
 
 /**
@@ -105,6 +110,7 @@ export function documents<Context>(
     routes: (_cluster, given) => routesOf(context, copies, gate, path, given),
     signedIn: (identity) => identity,
     erase: (name) => copies.erase(name),
+    replaced: (name) => copies.replaced(name),
   };
 }
 

@@ -1,8 +1,58 @@
 import { FlotillaError, shown } from "../lib/errors.ts";
 import type { LogInfo, LogStore, Query, Slice } from "../log/store.ts";
-import { Assembler, CONTENT_TYPE, KINDS, type LogRecord } from "./records.ts";
+import { type Doc, Y } from "../runtime/packages/yjs.ts";
+import { Assembler, CONTENT_TYPE, KINDS, type LogRecord, type Saved, savedIn, updatesIn } from "./records.ts";
 
 const SLICE = { limit: 1_000, bytesMax: 262_144 } as const;
+const LAST_ENTRY: Query = { direction: "backward", limit: 1, bytesMax: 1, isFresh: true };
+
+/** What the last entry of a log says. */
+export interface Tail {
+  readonly offset: string;
+  readonly contentType: string;
+  readonly isErased: boolean;
+  readonly saved: Saved | undefined;
+}
+
+/** Resolves with undefined if there is no log. */
+export async function tailOf(store: Pick<LogStore, "read">, name: string): Promise<Tail | undefined> {
+  const { info, entries: [entry] } = await store.read(name, LAST_ENTRY);
+  if (info === undefined) return undefined;
+  demandKnownFormat(name, info);
+  const record = entry && new Assembler().take(entry, "");
+  const isErased = record?.kind === KINDS.erased;
+  return {
+    offset: info.lastOffset,
+    contentType: info.contentType,
+    isErased,
+    saved: record && savedIn(record),
+  };
+}
+
+/** Resolves with what `inspect` says of a document that has all of a log. */
+export async function inspectLog<Result>(
+  store: Pick<LogStore, "read" | "peek">,
+  name: string,
+  inspect: (doc: Doc) => Result | Promise<Result>,
+): Promise<Result> {
+  // Keeps what the application's own options have kept.
+  const doc = new Y.Doc({ gc: false });
+  const take = (records: readonly LogRecord[]): void => {
+    doc.transact(() => records.flatMap(updatesIn).forEach((update) => Y.applyUpdate(doc, update)));
+  };
+  try {
+    const isWhole = await new Reader(store, name).read(true, take);
+    return await (isWhole ? inspect(doc) : inspectLog(store, name, inspect));
+  } finally {
+    doc.destroy();
+  }
+}
+
+function demandKnownFormat(name: string, { contentType }: LogInfo): void {
+  if (`${contentType}.`.startsWith(`${CONTENT_TYPE}.`)) return;
+  const why = `its format ${shown(contentType)} is of a later release; upgrade this node`;
+  throw new FlotillaError("unsupported", `cannot read the log ${shown(name)}: ${why}`);
+}
 
 /** Reads the records of a document's log from its start, once. */
 export class Reader {
@@ -11,6 +61,8 @@ export class Reader {
   info: LogInfo | undefined;
   /** Whether the log has all that the application had when it began. */
   isFilled = false;
+  /** What the latest entry says. */
+  saved: Saved | undefined;
   readonly assembler: Assembler = new Assembler();
   readonly #store: Pick<LogStore, "read" | "peek">;
   readonly #name: string;
@@ -43,16 +95,16 @@ export class Reader {
       const { info, entries } = slice, records: LogRecord[] = [];
       [this.info, this.#generation] = [info, slice.generation];
       if (info === undefined) return true;
-      if (!`${info.contentType}.`.startsWith(`${CONTENT_TYPE}.`)) {
-        const why = `its format ${shown(info.contentType)} is of a later release; upgrade this node`;
-        throw new FlotillaError("unsupported", `cannot read the log ${shown(this.#name)}: ${why}`);
-      }
+      demandKnownFormat(this.#name, info);
       this.#eraFloor = slice.eraFloor;
       this.offset = slice.start;
       for (const entry of entries) {
         const record = this.assembler.take(entry, this.offset);
         if (record !== undefined) records.push(record);
-        this.isFilled ||= record?.kind === KINDS.filled || record?.kind === KINDS.snapshot;
+        this.saved = record && savedIn(record);
+        // Release 0.5 has written no `filled` for a document that began empty.
+        this.isFilled ||= record?.kind === KINDS.filled || record?.kind === KINDS.snapshot ||
+          this.saved !== undefined;
         this.offset = entry.offset;
       }
       if (records.length > 0) take(records);

@@ -7,13 +7,18 @@
  * The content type of the log names the version of this format.
  */
 import type { Bytes } from "../lib/bytes.ts";
-import { joinBytes } from "../lib/bytes.ts";
+import { hex, joinBytes, unhex } from "../lib/bytes.ts";
 import { ByteReader, ByteWriter } from "../lib/codec/varint.ts";
 import { countOf } from "../lib/offset.ts";
 import type { StoredEntry } from "../log/store.ts";
 
 export const PREFIX = "./documents/";
-/** Each erasure gives the log a new type, with a random suffix. So the store refuses the appends of earlier copies. */
+/** Such a log has one snapshot: what a document had before the database replaced it. */
+export const REPLACED_PREFIX = "./replaced/";
+/**
+ * Each erasure gives the log a new type, with a random suffix. So the store refuses the appends of earlier copies. A
+ * replacement does the same with a further suffix, which begins with `r`.
+ */
 export const CONTENT_TYPE = "application/x-flotilla-document.1";
 
 export const KINDS = {
@@ -21,15 +26,20 @@ export const KINDS = {
   updates: 1,
   /** Like `updates`, with the whole document. It cancels the records whose last piece is still missing. */
   snapshot: 2,
-  /** The count of the offset up to which the application's database has the log. */
+  /**
+   * The count of the offset up to which the application has stored the log. `SAVED_VERSION` may follow, with a byte that
+   * is 1 for a closed document, and perhaps a digest. Release 0.5 reads only the count.
+   */
   saved: 3,
   /** Nothing. The only entry of an erased document. */
   erased: 4,
-  /** Like `updates`, with what `onLoadDocument` has put into an empty log. */
+  /** Like `updates`, with what `onLoadDocument` has put into an empty log, which may be nothing. */
   filled: 5,
 } as const;
 
 const HEAD_BYTES_MAX = 24;
+const SAVED_VERSION = 2;
+const REPLACEMENT = /\.r\w+$/;
 const WHAT = "an entry of a document";
 
 export interface LogRecord {
@@ -38,6 +48,29 @@ export interface LogRecord {
   readonly body: Uint8Array;
   /** That of its last piece. */
   readonly offset: string;
+}
+
+/** The state of a log whose content the application has stored. */
+export interface Saved {
+  /** Whether the node that has written this was closing the document. */
+  readonly isClosed: boolean;
+  /** That of the content, if `onLoadDocument` is known to have given the same. */
+  readonly digest: string | undefined;
+}
+
+/** Whether a change in the database wins over a log that ends like this. */
+export function isSealed(saved: Saved | undefined): boolean {
+  return saved?.isClosed === true && saved.digest !== undefined;
+}
+
+export function typeAfterReplacement(contentType: string, id: string): string {
+  return `${contentType.replace(REPLACEMENT, "")}.r${id}`;
+}
+
+/** Whether the document was erased between two types of its log. */
+export function wasErasedBetween(earlier: string, later: string): boolean {
+  const erasure = later.replace(REPLACEMENT, "");
+  return erasure !== CONTENT_TYPE && erasure !== earlier.replace(REPLACEMENT, "");
 }
 
 export function piecesOf(kind: number, writer: number, body: Uint8Array, entryBytesMax: number): Bytes[] {
@@ -64,18 +97,24 @@ export function updatesIn({ kind, body }: LogRecord): Uint8Array[] {
   return updates;
 }
 
-export function savedUpTo(offset: string): Bytes {
+export function savedUpTo(offset: string, saved?: Saved): Bytes {
   const body = new ByteWriter();
   body.varint(countOf(offset));
+  if (saved !== undefined) {
+    body.byte(SAVED_VERSION);
+    body.byte(saved.isClosed ? 1 : 0);
+    body.rest(unhex(saved.digest ?? ""));
+  }
   return body.take();
 }
 
-/** Whether the application's database lacks nothing of a log that ends with this entry. */
-export function isSavedAt(entry: StoredEntry): boolean {
-  const record = new Assembler().take(entry, "");
-  return record?.kind === KINDS.erased ||
-    (record?.kind === KINDS.saved &&
-      new ByteReader(record.body, WHAT).varint() === countOf(entry.offset) - 1);
+/** Returns undefined unless the application has stored all entries before this record. */
+export function savedIn({ kind, body, offset }: LogRecord): Saved | undefined {
+  const reader = new ByteReader(body, WHAT);
+  if (kind !== KINDS.saved || reader.varint() !== countOf(offset) - 1) return undefined;
+  if (reader.done || reader.byte() !== SAVED_VERSION) return { isClosed: false, digest: undefined };
+  const isClosed = reader.byte() === 1;
+  return { isClosed, digest: reader.done ? undefined : hex(reader.rest()) };
 }
 
 /** Joins the pieces of one log. */

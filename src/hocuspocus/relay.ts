@@ -2,8 +2,10 @@
 import { type Bytes, concatBytes, fromUtf8, getUint48, setUint48, utf8 } from "../lib/bytes.ts";
 import { reasonOf, shown } from "../lib/errors.ts";
 import { awarenessProtocol } from "../runtime/packages/y_awareness.ts";
+import type { Connection } from "../runtime/packages/yjs.ts";
 import type { Context } from "./context.ts";
 import { type Copy, REMOTE } from "./copy.ts";
+import { Cursors } from "./cursors.ts";
 
 /** A message has one of these bytes, the id of the sending copy in six bytes, and its body. */
 const CURSORS = 0, WHO_IS_THERE = 1, STATELESS = 2;
@@ -11,7 +13,7 @@ const HEAD_BYTES = 7;
 
 type Change = Readonly<Record<"added" | "updated" | "removed", number[]>>;
 
-export interface Relay {
+export interface Relay extends Pick<Cursors, "heardFrom"> {
   /** Resolves when the other nodes know of this copy. */
   readonly confirmed: Promise<unknown>;
   broadcast(stateless: string): void;
@@ -20,6 +22,7 @@ export interface Relay {
 /** Relays until the copy ends. */
 export function relay({ cluster: { serving } }: Context, copy: Copy): Relay {
   const { document, name, signal, writer: { id } } = copy, { awareness } = document;
+  const cursors = new Cursors(document);
   const send = (kind: number, body: Uint8Array): void => {
     const head = Uint8Array.of(kind, 0, 0, 0, 0, 0, 0);
     setUint48(head, 1, id);
@@ -46,6 +49,8 @@ export function relay({ cluster: { serving } }: Context, copy: Copy): Relay {
     }
   });
   awareness.on("update", ({ added, updated, removed }: Change, origin: unknown) => {
+    cursors.assign([...added, ...updated], (origin as { connection?: Connection } | null)?.connection);
+    cursors.assign(removed);
     // Each node times out the cursors of a crashed one by itself.
     if (origin !== REMOTE && origin !== "timeout" && !signal.aborted) {
       sendCursors([...added, ...updated, ...removed]);
@@ -54,6 +59,7 @@ export function relay({ cluster: { serving } }: Context, copy: Copy): Relay {
   signal.addEventListener("abort", audience.leave);
   return {
     confirmed: audience.confirmed.then(() => signal.aborted || send(WHO_IS_THERE, new Uint8Array())),
+    heardFrom: (connection, clients) => cursors.heardFrom(connection, clients),
     broadcast: (stateless) => send(STATELESS, utf8(stateless)),
   };
 }

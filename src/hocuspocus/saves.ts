@@ -3,16 +3,17 @@ import { INTERNAL_CHANNEL } from "../consumer/claims.ts";
 import { Backoff } from "../lib/backoff.ts";
 import type { Timer } from "../lib/clock.ts";
 import { reasonOf, shown } from "../lib/errors.ts";
-import type { Query, StoredEntry } from "../log/store.ts";
+import type { Document } from "../runtime/packages/yjs.ts";
 import type { Context } from "./context.ts";
-import { isSavedAt, KINDS, PREFIX } from "./records.ts";
+import type { Database } from "./database.ts";
+import { type Tail, tailOf } from "./reader.ts";
+import { PREFIX } from "./records.ts";
 
 export const CONSUMER = "flotilla.documents";
 /** The pause before a failed save is repeated, in ms. It grows with each further failure. */
 export const PAUSE_MS = { first: 1_000, max: 30_000 } as const;
 /** How many documents are loaded at once. */
 const ROUND = 16;
-const LAST_ENTRY: Query = { direction: "backward", limit: 1, bytesMax: 1, isFresh: true };
 
 interface Retry {
   readonly pauses: Backoff;
@@ -23,11 +24,15 @@ interface Retry {
 
 export class Saves {
   readonly #context: Context;
+  readonly #database: Database;
+  /** The documents that this node has loaded only to close them. That vacates them once more. */
+  readonly #closing = new Set<string>();
   /** By name. */
   readonly #retries = new Map<string, Retry>();
 
-  constructor(context: Context) {
+  constructor(context: Context, database: Database) {
     this.#context = context;
+    this.#database = database;
     const options = { events: ["vacated"], channels: [INTERNAL_CHANNEL] } as const;
     context.cluster.consume(CONSUMER, options, async (events) => {
       if (events.some(({ type }) => type === "gap")) void this.#sweep();
@@ -70,31 +75,56 @@ export class Saves {
     for (let at = 0; at < names.length; at += ROUND) {
       await Promise.all(
         names.slice(at, at + ROUND).map(async (name) => {
-          const last = await this.#lastEntryOf(name);
-          if (last !== undefined && !isSavedAt(last)) await this.#save(name);
+          const tail = await this.#tailOf(name);
+          if (tail === undefined || tail.isErased) return;
+          if (tail.saved === undefined) await this.#save(name);
+          else if (!this.#closing.delete(name) && !tail.saved.isClosed) await this.#close(name);
         }),
       );
     }
   }
 
-  async #lastEntryOf(name: string): Promise<StoredEntry | undefined> {
-    return (await this.#context.cluster.serving.logs.store.read(PREFIX + name, LAST_ENTRY)).entries[0];
+  #tailOf(name: string): Promise<Tail | undefined> {
+    return tailOf(this.#context.cluster.serving.logs.store, PREFIX + name);
+  }
+
+  #open(name: string, context: unknown): Promise<Document> {
+    const rights = { isAuthenticated: true, readOnly: false };
+    return this.#context.hocuspocus.createDocument(
+      name,
+      new Request("http://localhost"),
+      "server",
+      rights,
+      context,
+    );
+  }
+
+  /** Closes a saved document in place of a node that has crashed. Tries once, and never rejects. */
+  async #close(name: string): Promise<void> {
+    const { hocuspocus, cluster } = this.#context;
+    if (!this.#database.isComparable) return;
+    try {
+      const document = await this.#open(name, {});
+      this.#closing.add(name);
+      await hocuspocus.unloadDocument(document);
+    } catch (thrown) {
+      cluster.serving.logger.debug("cannot close a document", {
+        document: shown(name),
+        reason: reasonOf(thrown),
+      });
+    }
   }
 
   /** Never rejects, so that one document cannot hold up the others. */
   async #save(documentName: string, lastContext: unknown = {}): Promise<void> {
-    const { hocuspocus: instance, cluster } = this.#context,
-      rights = { isAuthenticated: true, readOnly: false };
+    const { hocuspocus: instance, cluster } = this.#context;
     try {
-      const last = await this.#lastEntryOf(documentName);
-      const isGone = last === undefined
-        ? !instance.documents.has(documentName)
-        : last.bytes[0] === KINDS.erased;
+      const tail = await this.#tailOf(documentName);
+      const isGone = tail === undefined ? !instance.documents.has(documentName) : tail.isErased;
       if (isGone) return this.#done(documentName);
       // If the load keeps failing, the log must outlast `keepMs`.
       await cluster.serving.logs.store.write(PREFIX + documentName, { kind: "touch" });
-      const request = new Request("http://localhost");
-      const document = await instance.createDocument(documentName, request, "server", rights, lastContext);
+      const document = await this.#open(documentName, lastContext);
       const clientsCount = document.getConnectionsCount(), lastTransactionOrigin = { source: "local" };
       const payload = { instance, document, documentName, clientsCount, lastContext, lastTransactionOrigin };
       await instance.storeDocumentHooks(document, payload, true);

@@ -2,8 +2,10 @@ import type { Outbox, SendOutcome } from "../connection/outbox.ts";
 import type { ConnectionDetails, ConnectionSink } from "../connection/sink.ts";
 import { DECISION_MS_MAX } from "../gateway/with_deadline.ts";
 import { type Bytes, concatBytes, hex } from "../lib/bytes.ts";
+import { every, type Timer } from "../lib/clock.ts";
 import { reasonOf } from "../lib/errors.ts";
 import { within } from "../lib/within.ts";
+import { Semaphore } from "../lib/semaphore.ts";
 import { CLOSE } from "../net/close_codes.ts";
 import type { Socket, SocketEvents } from "../net/socket.ts";
 import type { Connection, Hocuspocus } from "../runtime/packages/yjs.ts";
@@ -14,7 +16,11 @@ import { AUTH, decodeFrame, type Frame, frameOf, textIn, TYPES } from "./frames.
 import type { Gate } from "./gate.ts";
 import type { Visitor } from "./pass.ts";
 
-export const SOCKET_DOCUMENTS_MAX = 100;
+/** How many documents of a socket sign in and load at once. The others wait, because Hocuspocus would close the socket. */
+export const OPENING_MAX = 64;
+/** How many tokens of a socket may be refused, beyond as many as were accepted. */
+export const REFUSALS_MAX = 100;
+const ENDED_MAX = 1_000;
 /** How much a socket may send ahead of its documents' tokens. Hocuspocus would keep 5 MiB for any stranger. */
 export const EARLY_BYTES_MAX = 65_536;
 /** y-websocket gives up after a close code from 4400 to 4499. */
@@ -40,6 +46,8 @@ export interface Arrival extends Pick<Visitor, "remote" | "options"> {
 interface Part {
   /** Resolves when the document is open, or has ended. */
   readonly settled: PromiseWithResolvers<void>;
+  /** The client's frames, until Hocuspocus gets this document. */
+  waiting: Bytes[] | undefined;
   hasToken?: boolean;
   isAccepted?: boolean;
   open?: { readonly connection: Connection; readonly copy: Copy };
@@ -77,8 +85,10 @@ export class Session implements SocketEvents, Visitor, Watcher {
   readonly #parts = new Map<string, Part>();
   /** A provider goes on sending to these addresses. Hocuspocus would collect that, and then close the socket. */
   readonly #ended = new Set<string>();
+  readonly #opening: Semaphore;
+  readonly #life: Timer;
   #earlyBytes = 0;
-  #refusals = 0;
+  #refusalsLeft = REFUSALS_MAX;
 
   constructor(
     context: Context,
@@ -87,7 +97,8 @@ export class Session implements SocketEvents, Visitor, Watcher {
     socket: Socket,
     { request, details, plain, remote, options }: Arrival,
   ) {
-    const { cluster, hocuspocus } = context, { random, channels, tally } = cluster.serving;
+    const { cluster, hocuspocus } = context, { clock, random, channels, tally } = cluster.serving;
+    const { maxPendingDocuments = OPENING_MAX, timeout } = hocuspocus.configuration;
     this.#context = context;
     this.#socket = socket;
     this.#plain = plain;
@@ -110,6 +121,9 @@ export class Session implements SocketEvents, Visitor, Watcher {
     copies.watchers.set(this.#wire, this);
     gate.visitors.set(request, this);
     this.#client = hocuspocus.handleConnection(this.#wire, request);
+    this.#opening = new Semaphore(Math.min(OPENING_MAX, maxPendingDocuments));
+    // The listener's heartbeat closes a socket that sends no pongs, so Hocuspocus need not close a quiet one.
+    this.#life = every(clock, Math.ceil(timeout / 2), () => this.#client.touch());
     this.#signIn();
   }
 
@@ -145,20 +159,35 @@ export class Session implements SocketEvents, Visitor, Watcher {
     let part = this.#parts.get(address);
     if (part === undefined) {
       if (type !== TYPES.auth && this.#ended.has(address)) return undefined;
-      if (this.#parts.size >= SOCKET_DOCUMENTS_MAX) {
-        if (type === TYPES.auth) {
-          this.#send(frameOf(address, type, AUTH.denied, "too-many-documents" satisfies Reason));
-        }
-        return undefined;
-      }
-      this.#parts.set(address, part = { settled: Promise.withResolvers(), applied: 0, confirmed: 0 });
+      part = { settled: Promise.withResolvers(), waiting: [], applied: 0, confirmed: 0 };
+      this.#parts.set(address, part);
     }
-    part.hasToken ||= type === TYPES.auth;
-    if (!part.hasToken && (this.#earlyBytes += data.length) > EARLY_BYTES_MAX) {
-      return void this.#hangUp(RESET, "Reset Connection");
-    }
-    this.#client.handleMessage(data);
+    if (part.waiting === undefined) this.#client.handleMessage(data);
+    else this.#keepWaiting(part, part.waiting, data, type === TYPES.auth);
     return part.hasToken ? this.#handled(part, type === TYPES.sync) : undefined;
+  }
+
+  #keepWaiting(part: Part, waiting: Bytes[], data: Bytes, isToken: boolean): void {
+    if (part.hasToken) return void waiting.push(data);
+    if (isToken) {
+      for (const early of waiting) this.#earlyBytes -= early.length;
+      part.hasToken = true;
+      waiting.push(data);
+      return void this.#open(part, waiting);
+    }
+    waiting.push(data);
+    this.#earlyBytes += data.length;
+    if (this.#earlyBytes > EARLY_BYTES_MAX) this.#hangUp(RESET, "Reset Connection");
+  }
+
+  async #open(part: Part, waiting: readonly Bytes[]): Promise<void> {
+    await this.#opening.take(1);
+    part.waiting = undefined;
+    for (const frame of waiting) {
+      if (this.#wire.readyState === OPEN) this.#client.handleMessage(frame);
+    }
+    await part.settled.promise;
+    this.#opening.give(1);
   }
 
   /** Returns true if the frame has the token that a pass waits for. Throws `malformed`. */
@@ -186,6 +215,7 @@ export class Session implements SocketEvents, Visitor, Watcher {
     this.#wire.readyState = CLOSED;
     cluster.serving.tally.countClose(code);
     cluster.unregisterConnection(this.id, this.#sink);
+    this.#life.cancel();
     this.#client.handleClose({ code, reason });
     for (const { settled, takeToken } of this.#parts.values()) {
       settled.resolve();
@@ -239,7 +269,8 @@ export class Session implements SocketEvents, Visitor, Watcher {
     }
     const part = this.#parts.get(address);
     if (type === TYPES.auth && body[0] === AUTH.accepted && part !== undefined) {
-      [part.isAccepted, this.#earlyBytes] = [true, 0];
+      part.isAccepted = true;
+      this.#refusalsLeft++;
     }
     if (type === TYPES.awareness && part !== undefined && part.open === undefined) {
       return void (part.cursors = data);
@@ -272,7 +303,7 @@ export class Session implements SocketEvents, Visitor, Watcher {
     const { address } = frame, reason = textIn(frame), part = this.#parts.get(address);
     const code = Object.hasOwn(REASONS, reason) ? REASONS[reason as Reason] : undefined;
     this.#parts.delete(address);
-    if (this.#ended.size >= SOCKET_DOCUMENTS_MAX) this.#ended.clear();
+    if (this.#ended.size >= ENDED_MAX) this.#ended.clear();
     this.#ended.add(address);
     part?.settled.resolve();
     if (part !== undefined) delete part.open;
@@ -280,7 +311,8 @@ export class Session implements SocketEvents, Visitor, Watcher {
     // What is held for this document will never be allowed now.
     this.#outbox?.discard(address);
     // So that the limits for new connections also hold for guessing tokens.
-    if (part?.isAccepted !== true && ++this.#refusals > SOCKET_DOCUMENTS_MAX) {
+    if (part?.isAccepted !== true) this.#refusalsLeft--;
+    if (this.#refusalsLeft < 0) {
       this.#hangUp(RESET, "Reset Connection");
     } else if (this.#plain === undefined && code !== CLOSE.tryAgainLater) this.#send(data);
     else this.#hangUp(code ?? (part?.isAccepted === true ? CLOSE.tryAgainLater : FORBIDDEN), reason);

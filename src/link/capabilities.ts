@@ -28,6 +28,7 @@ export const QUIET_LINKS = "quiet-links";
 export const CHACHA = "chacha";
 export const ORDERS = "orders";
 export const REAUTHORIZE = "reauthorize";
+export const DOCUMENT_DIGESTS = "document-digests";
 
 /**
  * The capabilities of this release. Never rename or remove one. A name that begins with `raft:` must also be
@@ -38,6 +39,7 @@ export const REAUTHORIZE = "reauthorize";
  * - `quiet-links`: has the port `QUIET_PORT`, and reads the delay of an acknowledgement.
  * - `orders`: has the ports `ORDERS_PORT` and `TRANSIT_PORT`.
  * - `reauthorize`: knows the orders of `reauthorize()`, and those that close a document.
+ * - `document-digests`: notes in a sealed document's log that it has the document open.
  * - `chacha`: opens packets of the type `PACKET.chacha`, and prefers them. Only on Deno.
  */
 export const CAPABILITIES: readonly string[] = [
@@ -48,6 +50,7 @@ export const CAPABILITIES: readonly string[] = [
   QUIET_LINKS,
   ORDERS,
   REAUTHORIZE,
+  DOCUMENT_DIGESTS,
   ...PREFERS_CHACHA ? [CHACHA] : [],
 ];
 

@@ -65,6 +65,20 @@ describe("the pages of a document", () => {
     expect([late.text.toString() === paste, ann.ends, bob.ends]).toEqual([true, [], []]);
   }, 60_000);
 
+  test("may fill a document to just below its limit with one message, under the longest name", async () => {
+    const documentBytesMax = 2 * MIB, name = "n".repeat(480), draft = new Y.Doc();
+    await using site = await Site.start(1, { documentBytesMax });
+    const ann = site.page(site.nodes[0], name);
+    await ann.saved();
+    draft.clientID = ann.doc.clientID;
+    draft.getText("text").insert(0, "x".repeat(MIB));
+    const paste = "x".repeat(documentBytesMax - (Y.encodeStateAsUpdate(draft).length - MIB) - 8);
+    ann.type(paste);
+    await until("the answer", () => ann.isSaved() || ann.ends.length > 0, 20_000);
+    expect([ann.ends, ann.socket.closes]).toEqual([[], []]);
+    await site.stored(name, paste);
+  }, 30_000);
+
   test("get no broadcast, and their documents are in no list and reach no consumer", async () => {
     await using site = await Site.start(1, { cluster: { channels: { "*": { history: { entries: 10 } } } } });
     const [{ cluster }] = site.nodes, events = [];
@@ -86,6 +100,43 @@ describe("the pages of a document", () => {
     await cluster.channel("room").publish("end");
     await until("the last event", () => events.length > 0);
     expect(events.map(({ type, channel }) => [type, channel])).toEqual([["message", "room"]]);
+  });
+});
+
+describe("a client", () => {
+  test("opens 300 documents at once on one socket, with long tokens and a slow hook", async () => {
+    const onAuthenticate = () => new Promise((resolve) => setTimeout(resolve, 20));
+    await using site = await Site.start(1, { hooks: { onAuthenticate, onLoadDocument: undefined } });
+    const [a] = site.nodes, socket = site.socket(a), token = "t".repeat(900);
+    const pages = Array.from({ length: 300 }, (_, at) => site.page(a, `page ${at}`, { socket, token }));
+    await until("all pages", () => pages.every(({ isSaved, ends }) => isSaved() || ends.length > 0), 20_000);
+    expect([socket.closes, pages.flatMap(({ ends }) => ends)]).toEqual([[], []]);
+  }, 30_000);
+
+  test("stays connected while it sends nothing", async () => {
+    await using site = await Site.start(1, { hooks: { timeout: 300 } });
+    const ann = site.plainPage(site.nodes[0], "plan");
+    await ann.synced();
+    await new Promise((resolve) => setTimeout(resolve, 1_000));
+    expect(ann.ends).toEqual([]);
+  });
+
+  test("has a cursor that comes and goes with its socket, also after a change of nodes", async () => {
+    await using site = await Site.start(3);
+    const [a, b, c] = site.nodes, ann = site.page(a, "plan"), bob = site.page(b, "plan");
+    ann.provider.setAwarenessField("name", "ann");
+    await until("her cursor", () => bob.cursors().includes("ann"));
+    // Her old socket is dead, and its node has not noticed.
+    const socket = site.socket(b), { awareness } = ann.provider;
+    const again = site.page(b, "plan", { socket, doc: ann.doc, awareness });
+    await again.synced();
+    ann.provider.detach();
+    again.provider.setAwarenessField("at", 1);
+    const cy = site.page(c, "plan");
+    await until("a newcomer to see her", () => cy.cursors().includes("ann"));
+    socket.disconnect();
+    await until("her cursor to go", () => ![...bob.cursors(), ...cy.cursors()].includes("ann"));
+    expect(bob.ends).toEqual([]);
   });
 });
 
@@ -126,7 +177,7 @@ describe("a client that is refused", () => {
     const [a] = site.nodes, ann = site.page(a, "plan"), other = site.page(a, "other", { socket: ann.socket });
     const bob = site.page(a, "plan");
     await Promise.all([ann, other, bob].map(({ saved }) => saved()));
-    await until("the log to rest", async () => (await site.log("plan")).entries.length === 2);
+    await until("the log to rest", async () => (await site.log("plan")).entries.length === 3);
     misbehave(ann);
     await until("the end", () => ann.ends.length > 0);
     // Hocuspocus would close the socket after a thousand of these.
@@ -135,7 +186,7 @@ describe("a client that is refused", () => {
     await other.saved();
     expect([ann.ends, other.ends, bob.ends, bob.text.toString()]).toEqual([[reason], [], [], "Hi"]);
     expect([(await site.log("plan")).entries.length, site.database.has("plan"), ann.isSaved()]).toEqual([
-      2,
+      3,
       false,
       false,
     ]);
@@ -157,19 +208,12 @@ describe("a client that is refused", () => {
     expect([plain.ends, plain.provider.shouldConnect, ann.ends]).toEqual([[4413], false, []]);
   });
 
-  test("is told why, for a wrong name and for the 101st document of a socket", async () => {
+  test("is told why, for a wrong name", async () => {
     await using site = await Site.start(1);
-    const [a] = site.nodes, socket = site.socket(a), long = site.page(a, "x".repeat(481));
-    const pages = Array.from({ length: 101 }, (_, at) => site.page(a, `page ${at}`, { socket }));
-    await until(
-      "all answers",
-      () => [long, ...pages].every(({ isSaved, ends }) => isSaved() || ends.length > 0),
-      20_000,
-    );
-    expect([long.ends, pages.flatMap(({ ends }) => ends)]).toEqual([["invalid-name"], [
-      "too-many-documents",
-    ]]);
-  }, 30_000);
+    const long = site.page(site.nodes[0], "x".repeat(481));
+    await until("the answer", () => long.ends.length > 0);
+    expect(long.ends).toEqual(["invalid-name"]);
+  });
 
   test("is closed after a hundred wrong tokens", async () => {
     await using site = await Site.start(1);

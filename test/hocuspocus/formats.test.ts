@@ -1,7 +1,8 @@
 import { expect, test } from "bun:test";
 import { readFileSync } from "node:fs";
 import { until } from "../support/until.ts";
-import { Site } from "./site.ts";
+import { DATABASES } from "./hooks.ts";
+import { Site, textOf } from "./site.ts";
 
 /**
  * "plan" has a snapshot in pieces, an edit and the record `saved`. "gone" was erased. "torn" has an edit that the database
@@ -30,6 +31,22 @@ test(
   },
   30_000,
 );
+
+/** "sealed" was closed with the text that its row had. "replaced" had "old" before its row was changed to "new". */
+const WITH_DIGESTS = new URL("./fixtures/documents-2.backup", import.meta.url);
+
+test("a stored digest still matches its row, and still gives way to another", async () => {
+  const rows = new Map([["sealed", "Hi ü"], ["replaced", "newer"]]);
+  const { hooks } = DATABASES["returns a document built from a row"](rows);
+  await using site = await Site.start(1, { hooks });
+  const [a] = site.nodes;
+  await a.cluster.restore(new Blob([readFileSync(WITH_DIGESTS)]).stream());
+  await Promise.all([site.page(a, "sealed").shows("Hi ü"), site.page(a, "replaced").shows("newer")]);
+  expect([await a.all.replaced("sealed"), textOf(await a.all.replaced("replaced"))]).toEqual([
+    undefined,
+    "new",
+  ]);
+});
 
 test("a document of a later format stays as it is, and the log names the remedy", async () => {
   await using site = await Site.start(1, { template: "New" });

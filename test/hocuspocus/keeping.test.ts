@@ -1,7 +1,9 @@
 import { describe, expect, test } from "bun:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import { Database } from "@hocuspocus/extension-database";
 import * as Y from "yjs";
-import { isSavedAt, KINDS } from "../../src/hocuspocus/records.ts";
+import { inspectLog, tailOf } from "../../src/hocuspocus/reader.ts";
+import { Assembler, KINDS, piecesOf } from "../../src/hocuspocus/records.ts";
 import { askRedis, someRedis, startRedis, withoutBrokers } from "../support/redis.ts";
 import { scale } from "../support/scale.ts";
 import { until } from "../support/until.ts";
@@ -90,6 +92,24 @@ describe.each(withoutBrokers ? ["embedded"] : ["embedded", "engine"])(
       await bob.shows(paste);
     }, 30_000);
 
+    test("show a paste as saved only when the store has its last piece", async () => {
+      await using site = await start(2, { cluster: SMALL_APPENDS });
+      const [ann, bob] = site.nodes.map((node) => site.page(node, "plan"));
+      const paste = `${"p".repeat(20_000)}END`;
+      await Promise.all([ann.saved(), bob.saved()]);
+      let isHeld = false;
+      const release = site.holdAppends(
+        site.nodes[0],
+        ({ entries }) => isHeld ||= String.fromCharCode(...entries[0].subarray(-8)).includes("END"),
+      );
+      ann.type(paste);
+      await until("the last piece", () => isHeld);
+      await sleep(50);
+      expect([ann.isSaved(), bob.text.length]).toEqual([false, 0]);
+      release();
+      await Promise.all([ann.saved(), bob.shows(paste)]);
+    }, 30_000);
+
     test("have a log below three times their size plus 128 KiB", async () => {
       await using site = await start(3);
       const pages = site.nodes.map((node) => site.page(node, "plan")), rounds = scale(15, 334);
@@ -112,8 +132,12 @@ describe.each(withoutBrokers ? ["embedded"] : ["embedded", "engine"])(
       const { info, entries } = await site.log("plan");
       expect(info.bytes).toBeLessThan(3 * size + 131_072);
       expect(entries.some(({ bytes }) => bytes[0] === KINDS.snapshot)).toBe(true);
-      site.database.clear();
-      await site.page(site.nodes[0], "plan").shows(words);
+      const logged = await inspectLog(
+        site.store,
+        "./documents/plan",
+        (doc) => doc.getText("text").toString(),
+      );
+      expect(logged).toBe(words);
     }, 600_000);
 
     test("are erased on all nodes, also where an edit is on its way, and can begin anew", async () => {
@@ -183,6 +207,19 @@ describe.each(withoutBrokers ? ["embedded"] : ["embedded", "engine"])(
   },
 );
 
+test("a record comes back whole for each length around the size of its pieces", () => {
+  for (let length = 0; length <= 50; length++) {
+    const body = Uint8Array.from({ length }, (_, at) => at), assembler = new Assembler();
+    const records = piecesOf(KINDS.updates, 7, body, 40).map((bytes) =>
+      assembler.take({ bytes, offset: "" }, "")
+    );
+    expect(records.map((record) => record && [...record.body])).toEqual([
+      ...records.slice(1).map(() => undefined),
+      [...body],
+    ]);
+  }
+});
+
 describe("a hook of the application", () => {
   test("that throws or hangs in onLoadDocument holds up no other node, and writes nothing", async () => {
     await using site = await Site.start(2, { template: "Hi", hookTimeoutMs: 300 });
@@ -246,7 +283,7 @@ describe("a hook of the application", () => {
         "the mark",
         async () => (await site.log("plan")).entries.some(({ bytes }) => bytes[0] === KINDS.saved),
       );
-      expect(isSavedAt((await site.log("plan")).entries.at(-1))).toBe(false);
+      expect((await tailOf(site.store, "./documents/plan")).saved).toBe(undefined);
       delete site.before.store;
       await site.stored("plan", "one two");
     },

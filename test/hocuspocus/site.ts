@@ -100,13 +100,14 @@ export class Site {
   }
 
   /** `ends` has the reason of each refusal and close. */
-  page(node, name, { token = "write", socket = this.socket(node), doc = new Y.Doc() } = {}) {
+  page(node, name, { token = "write", socket = this.socket(node), doc = new Y.Doc(), ...more } = {}) {
     const ends = [], stateless = [];
     const provider = new HocuspocusProvider({
       websocketProvider: socket,
       name,
       token,
       document: doc,
+      ...more,
       onAuthenticationFailed: ({ reason }) => ends.push(reason),
       onStateless: ({ payload }) => stateless.push(payload),
     });

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "bun:test";
 import { sleep } from "../../src/lib/clock.ts";
-import { Slots } from "../../src/channel/slots.ts";
+import { Slots } from "../../src/lib/semaphore.ts";
 import { SimClock } from "../support/sim_clock.ts";
 
 /**

@@ -23,6 +23,7 @@
  * report a loss although nothing is missing.
  */
 import { actorsAndAlarms } from "./actors.ts";
+import { sharedDocuments } from "./documents.ts";
 import { histories } from "./histories.ts";
 
-export const DATA = { histories, actors: actorsAndAlarms };
+export const DATA = { histories, actors: actorsAndAlarms, documents: sharedDocuments };

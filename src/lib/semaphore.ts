@@ -1,4 +1,4 @@
-import { Deque } from "../lib/collections/deque.ts";
+import { Deque } from "./collections/deque.ts";
 
 type Turn = PromiseWithResolvers<void> & { readonly slots: number };
 
