@@ -151,6 +151,7 @@ describe("a node that is cut off from its peers only", () => {
 
   test("delays no other actor's alarm", async () => {
     await using site = await Boxes.start("a", "b", "c");
+    const count = 2_000;
     const cut = site.withoutLease;
     const other = site.machines.find((machine) => machine !== cut);
     const time = site.clock.wallTime() + 70_000;
@@ -158,14 +159,14 @@ describe("a node that is cut off from its peers only", () => {
     await site.clock.advance(IDLE_MS + 5_000);
     // These stay awake, and their wake-ups come first.
     const busy = Array.from(
-      { length: 200 },
+      { length: count },
       (_, at) => site.ask(cut, `${at}`, (box) => box.setAlarm(time - 1)),
     );
     await site.settle(Promise.all(busy));
     site.cutOff(cut);
     await site.clock.advance(time + 1_000 - site.clock.wallTime());
-    expect([site.rung.has("sleeper"), site.rung.size]).toEqual([true, 201]);
-  });
+    expect([site.rung.has("sleeper"), site.rung.size]).toEqual([true, count + 1]);
+  }, 120_000);
 });
 
 test("a client that sends nothing gets a new host after its host has crashed", async () => {
@@ -181,4 +182,14 @@ test("a client that sends nothing gets a new host after its host has crashed", a
   await a.kill();
   await site.clock.advance(20_000);
   expect(heard).toEqual(["a", "b"]);
+});
+
+test("the first request after its host has been given up reaches a new one", async () => {
+  await using site = await Boxes.start("a", "b", "c");
+  const [a, b] = site.machines;
+  await site.run(a, "1", ({ storage }) => storage.set("x", 1));
+  await site.run(b, "1", () => {});
+  await a.kill();
+  await site.clock.advance(20_000);
+  expect(await site.run(b, "1", ({ storage }) => storage.get("x"))).toBe(1);
 });

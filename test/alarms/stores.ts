@@ -132,7 +132,14 @@ async function oneAddress(held, folder, random) {
   };
   let master = await start();
   const address = held.use(await Line.open(() => Number(portOf(master)), random() < 0.5 ? 20 : 0));
-  const { replicated, sudden } = failures(async () => [master, await startReplica()], async (_, replica) => {
+  /** The former masters, which follow the present one. */
+  const formers = [];
+  /** Redis counts any replica for a write, so the one that takes over must be the only one. */
+  async function roles() {
+    for (const former of formers.splice(0)) await former[Symbol.asyncDispose]();
+    return [master, await startReplica()];
+  }
+  const { replicated, sudden } = failures(roles, async (_, replica) => {
     await ask(replica, "REPLICAOF", "NO", "ONE");
     master = replica;
   });
@@ -147,7 +154,7 @@ async function oneAddress(held, folder, random) {
         await sleep(1_200);
       },
       async stalledReplica(traffic) {
-        await using replica = await startReplica();
+        await using replica = (await roles())[1];
         await stall(replica, traffic);
       },
       async plannedFailover(traffic) {
@@ -157,7 +164,7 @@ async function oneAddress(held, folder, random) {
         await leads(replica);
         master = replica;
         await traffic();
-        held.defer(() => former[Symbol.asyncDispose]());
+        formers.push(former);
       },
     },
     sudden: {

@@ -27,7 +27,7 @@ async function keptAt({ cluster }) {
   const entries = await Array.fromAsync(cluster.log(LOG).read({ live: false }));
   const decoder = new TextDecoder();
   return new Set([
-    ...pages.flat().map(({ payload }) => idOf(decoder.decode(payload.subarray(0, 12)))),
+    ...pages.flatMap(({ entries }) => entries).map(({ payload }) => idOf(decoder.decode(payload.subarray(0, 12)))),
     ...entries.map(({ data }) => idOf(data)),
   ]);
 }
