@@ -1,6 +1,7 @@
 /** Histories, an inbox and a log, with each kind of reader and a consumer. Some readers go away or stall in each step. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { centrifuge } from "../../../src/centrifuge/mod.ts";
+import { publicationOf } from "../../../src/channel/history/page.ts";
 import { until } from "../../support/until.ts";
 import { idOf, Judge } from "../judge.ts";
 import { INBOX, KINDS, LIVE, LOG, ROOMS, SETTLE_MS, startVisitor, USER } from "../readers.ts";
@@ -27,7 +28,9 @@ async function keptAt({ cluster }) {
   const entries = await Array.fromAsync(cluster.log(LOG).read({ live: false }));
   const decoder = new TextDecoder();
   return new Set([
-    ...pages.flatMap(({ entries }) => entries).map(({ payload }) => idOf(decoder.decode(payload.subarray(0, 12)))),
+    ...pages.flatMap(({ entries }) => entries.map(publicationOf)).map(({ payload }) =>
+      idOf(decoder.decode(payload.subarray(0, 12)))
+    ),
     ...entries.map(({ data }) => idOf(data)),
   ]);
 }
