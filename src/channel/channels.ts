@@ -43,6 +43,7 @@ import { Handles } from "./handles.ts";
 import { Histories, type HistoriesContext } from "./history/histories.ts";
 import { Starts, type StartsOptions } from "./history/starts.ts";
 import { Latest } from "./latest/latest.ts";
+import { saveEverywhere } from "./latest/save_requests.ts";
 import { stateOf } from "./member_info.ts";
 import { MemberLists } from "./member_lists.ts";
 import { type ListCalls, type ListRequests, MemberQueries } from "./member_queries.ts";
@@ -178,8 +179,16 @@ export class Channels {
     this.forConsumers = this.#audiences;
     const book = new OrderBook();
     const starts = new Starts(options, clock, book);
-    const histories = this.histories = new Histories({ ...context, recoveries: tally.recoveries, starts });
-    const latest = this.latest = new Latest(context, histories);
+    const histories = this.histories = new Histories({
+      ...context,
+      recoveries: tally.recoveries,
+      starts,
+      unsaved: () => latest.deletions,
+    });
+    const latest: Latest = this.latest = new Latest({
+      ...context,
+      saveEverywhere: (userId, timeoutMs) => saveEverywhere(context, this.#listRequests, userId, timeoutMs),
+    }, histories);
     if (histories.rules.hasAny) this.#audiences.watchers.push(histories);
     if (histories.rules.hasLatest) this.#audiences.watchers.push(latest);
     const messageListeners = new MessageListeners(this.#audiences, logger, histories, latest);
@@ -224,6 +233,7 @@ export class Channels {
       members: (query) => queries.answer(query),
       counts: (audiences) => audiences.map((audience) => this.#audiences.countOf(audience)),
       names: (query) => this.#channelList.known(query),
+      saveValues: (userId) => latest.saver.flush(userId),
     });
     this.barrier = new PublicationBarrier(context, this.#publisher, this.#listRequests);
     const queries = new MemberQueries(context, this.#audiences, this.#listRequests);
@@ -252,6 +262,7 @@ export class Channels {
   start(): void {
     this.#audiences.start();
     this.histories.start();
+    this.latest.start();
     this.#context.joined().then(() => this.#audiences.joined(), () => {});
   }
 

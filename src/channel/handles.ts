@@ -217,10 +217,11 @@ export class Handles {
       );
     }
     if (histories.rules.isLatest(address.audience)) {
-      const timed = latest.whenTimed(address.audience);
-      if (timed === undefined) return publisher.publish(latest.addressOf(to), data, audiences, options);
-      const copy = data instanceof Uint8Array ? new Uint8Array(data) : data;
-      return timed.then(() => publisher.publish(latest.addressOf(to), copy, audiences, options));
+      return latest.publish(
+        to,
+        data,
+        (versioned, value) => publisher.publish(versioned, value, audiences, options),
+      );
     }
     const settings = histories.rules.forPublishing(address.audience);
     if (settings === undefined) return publisher.publish(to, data, audiences, options);

@@ -69,6 +69,8 @@ export type ListCalls = {
   readonly counts: (audiences: readonly string[]) => number[];
   /** See `ChannelList.known`. Only for nodes with circles. */
   readonly names: (query: ChannelQuery) => Promise<string[]>;
+  /** See `Saver.flush`. Only for nodes with the capability `SAVE_VALUES`. */
+  readonly saveValues: (userId: string) => Promise<boolean>;
 };
 
 export type ListRequests = ChannelRequests<ListCalls>;

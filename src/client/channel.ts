@@ -129,6 +129,8 @@ export class Channel implements ClientChannel {
   hasHistory = false;
   /** In a channel with `latest`: the value with the highest version so far. */
   #value: PublicationFrame | undefined;
+  /** The highest version that is deleted. */
+  #clearedVersion = "";
   /** Whether the listeners have got that value in the present subscription. */
   #isValueKnown = false;
   readonly #publications: Publications;
@@ -545,12 +547,19 @@ export class Channel implements ClientChannel {
     if (frame.kind === "publication") {
       if (frame.isValue) {
         // Another node, or the store, may be a moment behind.
+        if (versionOf(frame) <= this.#clearedVersion) return;
         if (this.#value === undefined || versionOf(frame) > versionOf(this.#value)) this.#value = frame;
         else if (this.#isValueKnown) return;
         frame = this.#value;
         this.#isValueKnown = true;
       }
       this.#events.emit("message", frame);
+    } else if (frame.kind === "cleared") {
+      const version = versionOf(frame);
+      if (version > this.#clearedVersion) this.#clearedVersion = version;
+      if (this.#value === undefined || versionOf(this.#value) > version) return;
+      this.#value = undefined;
+      this.#events.emit("deleted", { offset: "", cleared: true });
     } else if (frame.kind === "presence") {
       const change: Change = { ...frame, person: personOf(frame.member) };
       this.#lastChange = this.#lastChange.next = change;

@@ -37,7 +37,10 @@ const LEFT: ClientClose = { code: CLOSE.leaving, reason: "the node is shutting d
 export type Hello = Extract<ToClient, { kind: "hello" }>;
 
 /** A frame from the node about one channel. */
-export type ChannelFrame = Extract<ToClient, { kind: "publication" | "removed" | "presence" | "skipped" }>;
+export type ChannelFrame = Extract<
+  ToClient,
+  { kind: "publication" | "cleared" | "removed" | "presence" | "skipped" }
+>;
 
 /** The frame with which a node asks the client to move. */
 export type MoveOffer = Extract<ToClient, { kind: "move" }>;
@@ -311,6 +314,7 @@ export class ServerConnection implements StreamFeedback {
         this.#hasSentMessages = false;
         return this.#events?.moved();
       case "publication":
+      case "cleared":
       case "removed":
       case "presence":
       case "skipped":

@@ -22,6 +22,8 @@ export const ERA_FLOOR = "era-floor";
 export const UPKEEP = "upkeep";
 /** Knows `trim`, and appends with both `mediaType` and `replacesSettings`. Raft enables it at first use, like `UPKEEP`. */
 export const TRIM = "trim";
+/** Tells the time of its store of logs, and understands `Slice.order`. */
+export const STORE_TIME = "store-time";
 /** Reads the `state` of a member, and when the member was updated. */
 export const MEMBER_STATE = "member-state";
 export const QUIET_LINKS = "quiet-links";
@@ -29,6 +31,7 @@ export const CHACHA = "chacha";
 export const ORDERS = "orders";
 export const REAUTHORIZE = "reauthorize";
 export const DOCUMENT_DIGESTS = "document-digests";
+export const SAVE_VALUES = "save-values";
 
 /**
  * The capabilities of this release. Never rename or remove one. A name that begins with `raft:` must also be
@@ -40,6 +43,7 @@ export const DOCUMENT_DIGESTS = "document-digests";
  * - `orders`: has the ports `ORDERS_PORT` and `TRANSIT_PORT`.
  * - `reauthorize`: knows the orders of `reauthorize()`, and those that close a document.
  * - `document-digests`: notes in a sealed document's log that it has the document open.
+ * - `save-values`: answers the request `saveValues` on `CHANNEL_LISTS_PORT`.
  * - `chacha`: opens packets of the type `PACKET.chacha`, and prefers them. Only on Deno.
  */
 export const CAPABILITIES: readonly string[] = [
@@ -51,6 +55,7 @@ export const CAPABILITIES: readonly string[] = [
   ORDERS,
   REAUTHORIZE,
   DOCUMENT_DIGESTS,
+  SAVE_VALUES,
   ...PREFERS_CHACHA ? [CHACHA] : [],
 ];
 

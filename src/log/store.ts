@@ -276,10 +276,18 @@ export interface Slice {
   readonly isIntact?: boolean | undefined;
   /** Whether the store is finding out if it has lost writes. Its watchers are told if it has. */
   readonly isInDoubt?: boolean | undefined;
+  /** The highest `order` of the log's appends. A query that `mayLag` need not get it. */
+  readonly order?: string | undefined;
   /** If the store tells: no entry is later than this time, in milliseconds since the Unix epoch. */
   readonly appendedAt?: number | undefined;
   /** The store's time is `Clock.now()` plus this. A store without a clock of its own uses that of each writing node. */
   readonly clockShiftMs?: number | undefined;
+}
+
+/** A time lies between these two, which are in milliseconds since the Unix epoch. */
+export interface TimeBounds {
+  readonly earliest: number;
+  readonly latest: number;
 }
 
 export interface ListQuery {
@@ -298,8 +306,11 @@ export interface LogStore {
   read(name: string, query: Query): Promise<Slice>;
   /** For a query that `mayLag`: returns what `read()` would, if this node has that at hand. Never throws. */
   peek?(name: string, query: Query): Slice | undefined;
-  /** Estimates the time of the clock that stamps a log's entries. Undefined if that is this node's, or not known yet. */
-  timeOf?(name: string): number | undefined;
+  /**
+   * Estimates the store's time for a log, which is the same on all nodes. It counts on while the store is away. Undefined
+   * until the store has told it.
+   */
+  timeOf?(name: string): TimeBounds | undefined;
   /**
    * Resolves with the first `limit` names that begin with `prefix` and sort after `after`, in order. Leaves out the
    * names that begin with a slash, which hold the history of channels and users, and those of internal logs unless
@@ -317,6 +328,11 @@ export interface LogStore {
 /** Whether a log holds the history of a channel or a user. */
 export function isHistory(name: string): boolean {
   return name.startsWith("/");
+}
+
+/** The `order` of a history begins with a time of the store, in twelve hexadecimal digits. Returns that, or 0 for "". */
+export function timeOfOrder(order: string): number {
+  return Number.parseInt(order.slice(0, 12), 16) || 0;
 }
 
 export const INTERNAL_PREFIX = "./";

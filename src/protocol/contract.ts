@@ -42,6 +42,8 @@ export interface ClientProtocol {
   readonly gate?: SubscriptionGate | undefined;
   /** Asks the client to say when it has read all before this frame. Without it, latest values are paced by its socket. */
   readonly receipt?: Bytes | undefined;
+  /** Says that a latest value is deleted. `head` is that of a publication with the highest deleted version. */
+  readonly valueDeleted?: ((head: Bytes) => Bytes) | undefined;
   /** The close after which the client returns with new credentials. Default: the one for expired credentials. */
   readonly closeToRenew?: { readonly code: number; readonly reason: string } | undefined;
   /** Whether the client takes the stream frames of sdk/frames.ts, which nodes pass on unchanged. */

@@ -37,6 +37,7 @@ export interface HistoryMessage extends MessageInfo {
 
 /** Says that a message of a history or an inbox was deleted. The client may never have got it. */
 export interface Deletion {
+  /** Empty for the value of a channel with `latest`, which counts as cleared. */
   readonly offset: string;
   /** Whether the history was cleared. All messages whose offsets sort before `offset` are then deleted. */
   readonly cleared: boolean;

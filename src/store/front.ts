@@ -12,7 +12,7 @@ import type { Fence } from "../lib/fence.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { LogArchive } from "../log/archive.ts";
 import { StoreHealth } from "../log/health.ts";
-import type { ListQuery, LogStore, Query, Slice, Write, Written } from "../log/store.ts";
+import type { ListQuery, LogStore, Query, Slice, TimeBounds, Write, Written } from "../log/store.ts";
 import { needsUpgrade } from "../raft/membership/capabilities.ts";
 
 /** How many bytes of calls may wait. Each call counts with its entries and `CALL_BYTES`. The stores take twice as much. */
@@ -97,6 +97,7 @@ export class Front implements LogStore {
       write: (name, write) => this.#call((side) => side.write(name, write), write),
       read: (name, query) => this.#call((side) => side.read(name, query)),
       list: (query) => this.#call((side) => side.list(query)),
+      timeOf: (name) => this.timeOf(name),
       watch: (name, changed) => this.watch(name, changed),
     };
     this.health = new StoreHealth(this.inner, clock, logger);
@@ -154,7 +155,7 @@ export class Front implements LogStore {
     return this.#side?.peek?.(name, query);
   }
 
-  timeOf(name: string): number | undefined {
+  timeOf(name: string): TimeBounds | undefined {
     return this.#side?.timeOf?.(name);
   }
 

@@ -212,6 +212,10 @@ export function followValue(name: string): Follow<ValueState> {
         state = { status: "ready", data };
         changed();
       },
+      onDeleted() {
+        state = { status: "ready" };
+        changed();
+      },
       onRemoved(error) {
         client.logger.warn("a subscription has ended", { channel: name, reason: error.message });
         state = { status: "failed" };

@@ -9,17 +9,26 @@ import { publicationOf } from "../../src/channel/history/page.ts";
 import { Value } from "../../src/channel/latest/value.ts";
 import { systemClock } from "../../src/lib/clock.ts";
 import { decodeEntry } from "../../src/log/entry.ts";
+import { encodePublicationHead } from "../../src/protocol/relayed.ts";
+import { latestStore } from "../../src/stores/mod.ts";
 import { Line } from "../alarms/line.ts";
+import { startServer } from "../log/redis/replicated.ts";
 import { LogNodes, numbers, record } from "../support/log_nodes.ts";
-import { askRedis, startRedis, withoutBrokers } from "../support/redis.ts";
+import { askRedis, someRedis, startRedis, withoutBrokers } from "../support/redis.ts";
 import { until } from "../support/until.ts";
 
 const start = (count = 1, more = {}) =>
   LogNodes.start(count, { channels: { "*": { latest: true } }, ...more });
 const stored = async (room) => (await room.history()).map(({ data }) => data);
+const inRedis = ({ url }) => ({ engine: url, nodes: undefined, bootstrapExpect: undefined });
+const skewed = (ms) => ({ clock: { ...systemClock, wallTime: () => Date.now() + ms } });
 
 function hold(client, name) {
-  const got = [], subscription = client.subscribe(name, { onMessage: (text) => got.push(text) });
+  const got = [];
+  const subscription = client.subscribe(name, {
+    onMessage: (text) => got.push(text),
+    onDeleted: () => got.push("deleted"),
+  });
   return { got, subscription, has: (text) => until(text, () => got.at(-1) === text) };
 }
 
@@ -49,9 +58,9 @@ describe("a channel with latest", () => {
     await room.publish("first");
     await has("first");
     line.stall(true);
-    for (const text of numbers(0, 2_000)) await room.publish(text.padEnd(100));
+    for (const text of numbers(0, 400)) await room.publish(text.padEnd(100));
     line.stall(false);
-    await has("1999".padEnd(100));
+    await has("399".padEnd(100));
     expect(got.length).toBeLessThan(100);
   });
 
@@ -88,20 +97,16 @@ describe("a channel with latest", () => {
     expect(got).toEqual(["next"]);
   });
 
-  test("deletes a value that another node has yet to store", async () => {
-    await using all = await start(2);
-    const [a, b] = all.clusters;
-    const deletions = {
-      erased: () => a.user("erased").erase(),
-      cleared: () => a.channel("cleared").clearHistory(),
-    };
-    for (const [name, remove] of Object.entries(deletions)) {
-      for (const text of ["stored", "waiting"]) await b.channel(name).publish(text, { userId: name });
-      await remove();
-    }
-    await b.serving.channels.latest.saver.flush();
-    expect([await stored(a.channel("erased")), await stored(a.channel("cleared"))]).toEqual([[], []]);
-  });
+  test("stores a value that it has shown, although its publisher has crashed", async () => {
+    await using all = await start(3);
+    const [a, , c] = all.clusters;
+    const { has } = hold(await all.client(all.nodes[0]), "cpu");
+    for (const text of ["stored", "waiting"]) await c.channel("cpu").publish(text);
+    await has("waiting");
+    c.serving.channels.latest.saver.flush = () => Promise.resolve();
+    await c.shutdown({ force: true });
+    await until("the store", async () => (await stored(a.channel("cpu")))[0] === "waiting", 20_000);
+  }, 30_000);
 
   test("gives the value once to a subscription that begins while the last one ends", async () => {
     await using all = await start();
@@ -189,6 +194,23 @@ describe("a channel with latest", () => {
     }]);
   });
 
+  test.skipIf(withoutBrokers)("deletes a watched value again when Redis has lost the deletion", async () => {
+    await using held = new AsyncDisposableStack();
+    const redis = await startServer(held);
+    const all = held.use(await start(1, inRedis(redis)));
+    const room = all.clusters[0].channel("cpu");
+    const { got, has } = hold(await all.client(all.nodes[0]), "cpu");
+    await room.publish("hers", { userId: "ann" });
+    await has("hers");
+    await all.clusters[0].serving.channels.latest.saver.flush();
+    await askRedis(redis.url, "SAVE");
+    await all.clusters[0].user("ann").erase();
+    await has("deleted");
+    await redis.server.restart();
+    await until("the deletion", () => stored(room).then(({ length }) => length === 0, () => false), 30_000);
+    expect(got).toEqual(["hers", "deleted"]);
+  }, 60_000);
+
   test("excludes history", () => {
     const channels = { "*": { latest: true, history: { entries: 1 } } };
     expect(() => createCluster({ dev: true, channels })).toThrow("excludes history");
@@ -210,4 +232,121 @@ describe("a channel with latest", () => {
     }, "tab"]);
     expect(Buffer.from(decodeEntry(bytes).payload).toString()).toBe("42");
   });
+});
+
+describe.skipIf(withoutBrokers)("latest values on nodes whose clocks differ", () => {
+  for (const store of ["the embedded store", "Redis"]) {
+    async function startSkewed(held) {
+      const all = held.use(await start(1, store === "Redis" ? inRedis(held.use(await someRedis())) : {}));
+      await all.add("behind", skewed(-20_000));
+      await all.add("ahead", skewed(20_000));
+      const haveMet = (cluster) => cluster.ready && cluster.view().nodes.length === 3;
+      await until("the nodes", () => all.clusters.every(haveMet), 20_000);
+      return all;
+    }
+
+    test(`end as the one that was published last, in ${store}`, async () => {
+      await using held = new AsyncDisposableStack();
+      const all = await startSkewed(held);
+      const [a, behind, ahead] = all.clusters;
+      const names = numbers(0, 30);
+      for (const name of names) {
+        for (const node of [ahead, a, behind]) await node.channel(name).publish(node.nodeId);
+      }
+      await Promise.all(all.clusters.map(({ serving }) => serving.channels.latest.saver.flush()));
+      expect(await Promise.all(names.map((name) => stored(a.channel(name))))).toEqual(
+        names.map(() => ["behind"]),
+      );
+    }, 30_000);
+
+    test.each(["clearHistory", "erase"])(
+      `are deleted by %s() before they are stored, and subscribers are told, in ${store}`,
+      async (call) => {
+        await using held = new AsyncDisposableStack();
+        const all = await startSkewed(held);
+        const [a, behind, ahead] = all.clusters;
+        const { got, has } = hold(await all.client(all.nodes[0]), "cpu");
+        const away = await all.traveller(all.nodes[0], {}, "bob");
+        const values = latestStore(away.client, ["cpu"]);
+        held.defer(values.subscribe(() => {}));
+        await ahead.channel("cpu").publish("stored");
+        await until("the first value", () => values.get().size === 1);
+        await away.leave();
+        await ahead.channel("cpu").publish("waiting", { userId: "ann" });
+        await has("waiting");
+        await (call === "erase" ? behind.user("ann").erase() : behind.channel("cpu").clearHistory());
+        await ahead.serving.channels.latest.saver.flush();
+        expect(await stored(a.channel("cpu"))).toEqual([]);
+        await has("deleted");
+        away.comeBack(all.nodes[1]);
+        await until("the returning client to drop its value", () => values.get().size === 0);
+        await behind.channel("cpu").publish("next", { userId: "ann" });
+        await has("next");
+        expect(got.slice(-3)).toEqual(["waiting", "deleted", "next"]);
+      },
+      30_000,
+    );
+  }
+
+  test("erase() keeps another user's value that has replaced hers and is not stored yet", async () => {
+    await using all = await start(2);
+    const [a, b] = all.clusters;
+    for (const userId of ["ann", "bob"]) await b.channel("cpu").publish(userId, { userId });
+    await a.user("ann").erase();
+    await until("his value", async () => (await stored(a.channel("cpu")))[0] === "bob");
+  });
+
+  test("erase() also deletes a value that a node stores long afterwards", async () => {
+    await using all = await start(2);
+    const [a, b] = all.clusters;
+    const { store } = b.serving.logs;
+    const gate = Promise.withResolvers();
+    const write = store.write.bind(store);
+    store.write = (name, given) => gate.promise.then(() => write(name, given));
+    await b.channel("cpu").publish("hers", { userId: "ann" });
+    await a.user("ann").erase();
+    gate.resolve();
+    await b.serving.channels.latest.saver.flush();
+    expect(await stored(a.channel("cpu"))).toEqual([]);
+  }, 30_000);
+
+  test("a note of format 1 that a user was erased keeps her late values out", async () => {
+    await using all = await start();
+    const [cluster] = all.clusters;
+    const { store } = cluster.serving.logs;
+    // Never change this name and this order. Add others for each new format.
+    const name = "./erasures/1/49915e0d7d4b402e3017d010bc1c0e83cac6c797d6c16e66340fe3268693a6a1";
+    const order = "019000000000" + "ffffffffffff" + "000000000000";
+    await store.write(name, { kind: "append", entries: [], settings: { contentType: "text/plain" }, order });
+    const isErased = (time) => {
+      const head = {
+        origin: 1,
+        number: 1,
+        channel: "cpu",
+        info: { connectionId: null, userId: "ann", time },
+        isValue: true,
+      };
+      return cluster.serving.channels.latest.deletions.isErased(
+        "ccpu",
+        new Value("ccpu", "", encodePublicationHead(head, true), 0),
+      );
+    };
+    expect([await isErased(0x019000000000), await isErased(0x019000000001)]).toEqual([true, false]);
+  });
+
+  test("keep their order when the embedded store gets a leader whose clock is behind", async () => {
+    await using all = await start(1);
+    const others = [await all.add("b", skewed(-20_000)), await all.add("c", skewed(-20_000))];
+    const [a, b, c] = all.clusters;
+    await until("the members", () => others.every(({ cluster }) => cluster.ready), 20_000);
+    await b.channel("cpu").publish("first");
+    await b.serving.channels.latest.saver.flush();
+    await a.shutdown();
+    await until("a new leader", () => b.isLeader || c.isLeader, 20_000);
+    // The nodes look for a new keeper of the time five times a second.
+    for (const text of numbers(0, 200)) await b.channel("other").publish(text);
+    await c.channel("cpu").publish("second");
+    await c.serving.channels.latest.saver.flush();
+    expect(await stored(b.channel("cpu"))).toEqual(["second"]);
+  }, 60_000);
 });

@@ -70,9 +70,8 @@ export async function runSequence(seed, { engine, release, steps: count = 8 }) {
     ...engine && { engine, nodes: undefined, bootstrapExpect: undefined },
   };
   const all = held.use(await LogNodes.start(3, options, { httpClients: true, protocols: [centrifuge()] }));
-  // The embedded store has no clock of its own.
   const skewed = () => {
-    const skewMs = engine ? (random() - 0.5) * 10_000 : 0;
+    const skewMs = (random() - 0.5) * 10_000;
     return { clock: { ...systemClock, wallTime: () => Date.now() + Math.round(skewMs) } };
   };
   let nodes = [...all.nodes, await all.add("skewed", skewed())], published = 0, starts = 0;
@@ -149,12 +148,7 @@ export async function runSequence(seed, { engine, release, steps: count = 8 }) {
       await addReader(pick(Object.keys(KINDS)));
     },
     deploy: () => replace(false),
-    /** It may lose the node's last second. */
-    async crash() {
-      await replace(true);
-      const node = pick(nodes);
-      for (const name of NAMES) await turn([node], name);
-    },
+    crash: () => replace(true),
     /** Its publications are delivered, but neither kept nor ordered. */
     async olderNode() {
       await until("the older node's message", async () => {

@@ -1,5 +1,5 @@
 import type { Unwanted } from "../../consumer/redaction.ts";
-import { type Clock, sleep } from "../../lib/clock.ts";
+import type { Clock } from "../../lib/clock.ts";
 import { FlotillaError, shown } from "../../lib/errors.ts";
 import { countOf, isOffset } from "../../lib/offset.ts";
 import { checkOptions, type OptionRules } from "../../lib/option_rules.ts";
@@ -10,7 +10,7 @@ import { endOf, patiently } from "../../log/reading.ts";
 import type { Edit, LogStore, Query } from "../../log/store.ts";
 import { isChannel, userAudience } from "../audiences.ts";
 import type { Erased, EraseOptions } from "./contract.ts";
-import { type HistoryRules, logNameOf, SAVE_MS } from "./rules.ts";
+import { type HistoryRules, logNameOf } from "./rules.ts";
 
 /** How many histories are searched at once, and how much of each is read at once. */
 const SEARCHES = 32;
@@ -18,8 +18,6 @@ const SEARCH: Query = { direction: "forward", limit: 500, bytesMax: 131_072, isF
 /** Found messages are erased when they are this many, or have this many bytes. */
 const BATCH_MESSAGES = 500;
 const BATCH_BYTES = 1_048_576;
-/** Once the store answers, all nodes write the values that they hold back within so many ms. A deletion must come later. */
-const UNSAVED_MS = 1.5 * SAVE_MS;
 const RULES: OptionRules<EraseOptions> = {
   onProgress: [(value) => typeof value === "function", "a function"],
   signal: [(value) => value instanceof AbortSignal, "an AbortSignal"],
@@ -40,7 +38,14 @@ export interface EditableLogs {
 /** Erases events from the backlogs of the consumers. */
 export type Redact = (unwanted: Unwanted) => Promise<void>;
 
+/** Deals with the latest values that nodes have yet to store. See ../latest/deletions.ts. */
+export interface UnsavedValues {
+  beforeClear(audience: string): Promise<void>;
+  beforeErase(userId: string): Promise<void>;
+}
+
 interface Context {
+  readonly unsaved?: (() => UnsavedValues) | undefined;
   readonly logs: EditableLogs;
   readonly redact?: Redact | undefined;
   readonly clock: Clock;
@@ -82,12 +87,9 @@ export class Eraser {
     await joined();
     checkSignal();
     logs.demandUpkeep(action);
+    if (rules.hasLatest) await this.#context.unsaved?.().beforeErase(userId);
     await this.#context.redact?.({ userId });
     const inbox = await logs.store.write(logNameOf(userAudience(userId)), { kind: "clear" });
-    if (rules.hasLatest) {
-      await sleep(clock, UNSAVED_MS);
-      await this.#context.redact?.({ userId });
-    }
     let messages = inbox.deleted ?? 0, histories = 0, totalHistories = 0;
     if (options.onProgress !== undefined) {
       for await (const page of surveyAll(logs.archive, clock, HISTORY_PREFIXES)) {
@@ -108,13 +110,15 @@ export class Eraser {
   }
 
   async #edit(audience: string, edit: Edit, action: string): Promise<Erased> {
-    const { logs, clock, joined, demand, rules } = this.#context;
+    const { logs, joined, demand, rules } = this.#context;
     await joined();
     logs.demandUpkeep(action);
     const query = { direction: "backward", limit: 0, bytesMax: 0, isFresh: true } as const;
     // A history whose option was removed can still be erased.
     if ((await logs.store.read(logNameOf(audience), query)).info === undefined) demand(audience);
-    if (edit.kind === "clear" && rules.isLatest(audience)) await sleep(clock, UNSAVED_MS);
+    if (edit.kind === "clear" && rules.isLatest(audience)) {
+      await this.#context.unsaved?.().beforeClear(audience);
+    }
     // This comes first, because only the edit makes the store remove the traces of what a consumer has just handled.
     if (isChannel(audience)) {
       await this.#context.redact?.({
@@ -131,7 +135,9 @@ export class Eraser {
     const { logs } = this.#context, { former } = logs;
     if (former === undefined) return { messages, ...await (logs.unreached?.() ?? logs.archive.unreached()) };
     return {
-      ...await repeat(new Eraser({ ...this.#context, logs: former, redact: undefined, demand() {} })),
+      ...await repeat(
+        new Eraser({ ...this.#context, logs: former, redact: undefined, unsaved: undefined, demand() {} }),
+      ),
       messages,
     };
   }

@@ -28,7 +28,7 @@ import { isChannel } from "../audiences.ts";
 import type { ChannelsOptions } from "../contract.ts";
 import type { MessageListener } from "../message_listeners.ts";
 import { HistoryAppend } from "./append.ts";
-import { type EditableLogs, Eraser, type Redact } from "./eraser.ts";
+import { type EditableLogs, Eraser, type Redact, type UnsavedValues } from "./eraser.ts";
 import { Feed, type Follower, type Group } from "./feed.ts";
 import { onceOf } from "./once.ts";
 import { type From, open, type Opened } from "./open.ts";
@@ -43,6 +43,7 @@ export interface HistoriesContext extends Pick<SubscriberContext, "recoveries" |
   /** Resolves when this node knows its peers. */
   readonly joined: () => Promise<unknown>;
   readonly redact?: Redact;
+  readonly unsaved: () => UnsavedValues;
   readonly memory: Pick<ClientMemory, "makeRoom">;
   readonly clock: Clock;
   readonly random: Random;

@@ -39,6 +39,7 @@ export interface Step {
   readonly generation: number;
   readonly eraFloor?: number | undefined;
   readonly isInDoubt?: boolean | undefined;
+  readonly order?: string | undefined;
   /** Set by `end()` if entries before `start` may be from after the given time, too. */
   readonly isCut?: boolean;
 }
@@ -230,13 +231,13 @@ export class Positions {
   }
 
   #stepOf(slice: Slice, isGap = false, from: string = slice.start): Step {
-    const { info, entries, generation, isInDoubt } = slice, eraFloor = info && floorOf(slice);
+    const { info, entries, generation, isInDoubt, order } = slice, eraFloor = info && floorOf(slice);
     const lastOffset = info?.lastOffset ?? offsetOf(generation, Math.floor(this.#timeOf(slice)));
     const tail = raised(lastOffset, eraFloor ?? 0),
       isAtEnd = info === undefined || endOf(slice) === lastOffset;
     const start = isAtEnd && entries.length === 0 ? tail : from;
     const end = isAtEnd ? tail : entries.at(-1)?.offset ?? start;
-    return { start, end, entries, tail, lastOffset, isGap, generation, eraFloor, isInDoubt };
+    return { start, end, entries, tail, lastOffset, isGap, generation, eraFloor, isInDoubt, order };
   }
 
   /** Returns the store's time. */

@@ -8,28 +8,26 @@ import { FlotillaError, shown } from "../../lib/errors.ts";
 import { Emitter, type Unsubscribe } from "../../lib/events.ts";
 import type { Logger } from "../../lib/logger.ts";
 import type { Random } from "../../lib/random.ts";
-import { Scheduler } from "../../load/scheduler.ts";
 import { checkAppendBytes } from "../../log/refusals.ts";
-import type { LogStore } from "../../log/store.ts";
+import { type LogStore, timeOfOrder } from "../../log/store.ts";
 import { encodePublicationHead, isValueHead, versionOf } from "../../protocol/relayed.ts";
 import type { Published } from "../../protocol/values.ts";
 import type { Copies } from "../../router/fan_out.ts";
 import type { Address } from "../../router/publisher.ts";
 import type { Histories } from "../history/histories.ts";
-import { positioned } from "../history/page.ts";
-import { LATEST_SETTINGS, logNameOf } from "../history/rules.ts";
+import { LATEST_SETTINGS } from "../history/rules.ts";
 import type { MessageListener } from "../message_listeners.ts";
+import { Deletions, type DeletionsContext } from "./deletions.ts";
 import { Pacer, type PacerContext } from "./pacer.ts";
 import { Saver } from "./saver.ts";
-import { Slot, type Watcher } from "./slot.ts";
-import { partsOf, Value } from "./value.ts";
+import { Slot, type SlotContext, type Watcher } from "./slot.ts";
+import { StoreTime } from "./store_time.ts";
+import { Value } from "./value.ts";
 
 /** The values for subscribers, and the unsaved ones, may each take this share of the memory for outboxes. */
 const MEMORY_SHARE = 1 / 8;
-/** How long the first values of a node wait for the store's time, in ms. They have the node's own time then. */
-const TIME_WAIT_MS = 1_000;
 
-export interface LatestContext {
+export interface LatestContext extends Pick<DeletionsContext, "saveEverywhere"> {
   readonly logs: { readonly store: LogStore; readonly appendBytesMax: number };
   readonly memory: Pick<ClientMemory, "makeRoom" | "bytesMax">;
   readonly clock: Clock;
@@ -40,18 +38,18 @@ export interface LatestContext {
 /** The channels with the option `latest`: see "Latest values" in ../README.md. */
 export class Latest {
   readonly saver: Saver;
+  readonly deletions: Deletions;
+  readonly #time: StoreTime;
   readonly #context: LatestContext;
   readonly #histories: Histories;
   readonly #forPacers: PacerContext;
-  readonly #slotBudget: ByteBudget;
+  readonly #forSlots: SlotContext;
   readonly #unsavedBudget: ByteBudget;
   /** By audience. */
   readonly #slots = new NameMap<Slot>();
   readonly #pacers = new WeakMap<Outbox, Pacer>();
   readonly #origin: number;
   #lastNumber = 0;
-  /** See `whenTimed()`. */
-  #timed: Promise<void> | "done" | undefined;
 
   constructor(context: LatestContext, histories: Histories) {
     const { clock, logger, logs: { store }, memory, random } = this.#context = context;
@@ -59,37 +57,43 @@ export class Latest {
     this.#histories = histories;
     this.#origin = origin();
     this.#forPacers = { clock, memory, numbering: { origin: origin(), last: 0 } };
-    this.#slotBudget = new ByteBudget(memory.bytesMax * MEMORY_SHARE);
     this.#unsavedBudget = new ByteBudget(memory.bytesMax * MEMORY_SHARE);
-    this.saver = new Saver({
-      store,
+    const time = this.#time = new StoreTime(store, clock);
+    const deletions = this.deletions = new Deletions({ ...context, store, time });
+    this.saver = new Saver({ store, clock, logger, budget: this.#unsavedBudget, time, deletions });
+    this.#forSlots = {
       clock,
-      logger,
-      budget: this.#unsavedBudget,
-      timeOf: (audience) => this.#timeOf(audience),
-      async storedVersion(audience) {
-        const [stored] = positioned(await histories.page(audience, 1, undefined));
-        return stored === undefined ? "" : Value.of(audience, stored).version;
-      },
-    });
+      budget: new ByteBudget(memory.bytesMax * MEMORY_SHARE),
+      saver: this.saver,
+      deletions,
+    };
   }
 
-  /** Returns what a value must wait for, if anything. A node learns the store's time only from its first answer. */
-  whenTimed(audience: string): Promise<void> | undefined {
-    if (this.#timed !== undefined) return this.#timed === "done" ? undefined : this.#timed;
-    const { clock, logs: { store } } = this.#context, name = logNameOf(audience);
-    if (store.timeOf?.(name) !== undefined) return undefined;
-    const timed = new Promise<void>((resolve) => {
-      const timer = clock.timer(TIME_WAIT_MS, resolve);
-      const end = (): void => (timer.cancel(), resolve());
-      store.read(name, { direction: "backward", limit: 0, bytesMax: 0, isFresh: false }).then(end, end);
-    });
-    void timed.then(() => this.#timed = "done");
-    return this.#timed = timed;
+  /** Has the store find its time out, so that the first publication need not wait for that. */
+  start(): void {
+    if (this.#histories.rules.hasLatest) this.#time.now("");
   }
 
-  /** Returns the address with which `Publisher` sends a value. Throws `backpressure`. */
-  addressOf(address: Address): Address {
+  /** Gives a publication its version, and has `send` pass it to the `Publisher`. Also rejects with `backpressure`. */
+  async publish(
+    address: Address,
+    data: string | Uint8Array,
+    send: (address: Address, data: string | Uint8Array) => Promise<Published>,
+  ): Promise<Published> {
+    const known = this.#time.whenKnown(address.audience);
+    if (known !== undefined) {
+      // The application may change its array after the call.
+      if (data instanceof Uint8Array) data = new Uint8Array(data);
+      await known;
+    }
+    let time = 0;
+    const published = await send(this.#versioned(address, (given) => time = given), data);
+    await this.#time.pass(address.audience, time);
+    return published;
+  }
+
+  /** Returns the address with which `Publisher` sends a value. `dated` then gets the time of its version. */
+  #versioned(address: Address, dated: (time: number) => void): Address {
     const { audience, channel = "", except = "", sender } = address,
       action = `publish to channel ${shown(channel)}`;
     if (!this.#unsavedBudget.fits(1) && this.saver.versionOf(audience) === "") {
@@ -106,8 +110,9 @@ export class Latest {
         const head = { origin: this.#origin, number: ++this.#lastNumber, channel, info, isValue: true };
         const saved = this.saver.versionOf(audience), got = this.#slots.get(audience)?.version ?? "";
         const seen = saved > got ? saved : got;
-        info.time = Math.max(Math.floor(this.#timeOf(audience)), partsOf(seen)[0] ?? 0);
+        info.time = Math.max(this.#time.now(audience), timeOfOrder(seen));
         if (versionOf(head) <= seen) info.time++;
+        dated(info.time);
         const encoded = encodePublicationHead(head, isText);
         this.saver.save(audience, new Value(audience, except, concatBytes(encoded, payload), payload.length));
         return encoded;
@@ -160,7 +165,7 @@ export class Latest {
     const watcher: Watcher = {
       changed(slot) {
         const value = slot.takeFor(watcher);
-        if (value !== undefined) emitter.emit(audience, value);
+        if (value instanceof Value) emitter.emit(audience, value);
       },
     };
     const slot = this.#watch(audience, watcher);
@@ -170,12 +175,7 @@ export class Latest {
 
   #watch(audience: string, watcher: Watcher): Slot {
     const slot = this.#slots.get(audience) ??
-      new Slot(
-        this.#histories.newFeed(audience, LATEST_SETTINGS),
-        Scheduler.of(this.#context.clock),
-        this.#slotBudget,
-        this.saver,
-      );
+      new Slot(this.#histories.newFeed(audience, LATEST_SETTINGS), this.#forSlots);
     this.#slots.set(audience, slot);
     slot.watchers.set(watcher, "");
     return slot;
@@ -185,10 +185,5 @@ export class Latest {
     if (!slot.watchers.delete(watcher) || slot.watchers.size > 0) return;
     this.#slots.delete(slot.audience);
     slot.end();
-  }
-
-  #timeOf(audience: string): number {
-    const { clock, logs: { store } } = this.#context;
-    return store.timeOf?.(logNameOf(audience)) ?? clock.wallTime();
   }
 }

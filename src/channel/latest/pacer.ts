@@ -7,7 +7,7 @@ import { encodePublicationHead } from "../../protocol/relayed.ts";
 import type { Numbering } from "../history/page.ts";
 import { ReadWindow } from "./read_window.ts";
 import type { Slot, Watcher } from "./slot.ts";
-import type { Value } from "./value.ts";
+import { NoValue, type Value } from "./value.ts";
 
 /** A client gets no value while so many bytes wait in its outbox. */
 const QUEUED_BYTES_MAX = 65_536;
@@ -90,10 +90,16 @@ export class Pacer implements Watcher {
       else {
         this.#due.delete(slot);
         const value = slot.takeFor(this);
-        if (value !== undefined && value.copies.to.except !== this.#connectionId) this.#send(value);
+        if (value instanceof NoValue) this.#sendDeletion(value);
+        else if (value !== undefined && value.copies.to.except !== this.#connectionId) this.#send(value);
       }
     }
     this.#isSending = false;
+  }
+
+  #sendDeletion({ head }: NoValue): void {
+    const frame = this.#outbox.protocol.valueDeleted?.(head);
+    if (frame !== undefined && !this.#outbox.offer(frame, frame.length)) this.#outbox.sendFrame(frame);
   }
 
   #send(value: Value): void {

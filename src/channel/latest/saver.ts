@@ -1,13 +1,14 @@
 import type { ByteBudget } from "../../lib/byte_budget.ts";
-import type { Bytes } from "../../lib/bytes.ts";
 import type { Clock, Timer } from "../../lib/clock.ts";
 import { OrderedNameMap } from "../../lib/collections/name_map.ts";
 import { hasCode, reasonOf } from "../../lib/errors.ts";
 import type { Logger } from "../../lib/logger.ts";
 import { isPassing } from "../../log/refusals.ts";
-import type { LogStore } from "../../log/store.ts";
+import { type LogStore, timeOfOrder } from "../../log/store.ts";
 import { LATEST_SETTINGS, logNameOf, SAVE_MS } from "../history/rules.ts";
-import { partsOf, type Value } from "./value.ts";
+import { type Deletions, orderOf } from "./deletions.ts";
+import type { StoreTime } from "./store_time.ts";
+import type { Value } from "./value.ts";
 
 /** A stored version that is ahead of this node's time is remembered for at most this many milliseconds. */
 const AHEAD_MS_MAX = 60_000;
@@ -20,10 +21,8 @@ export interface SaverContext {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly budget: ByteBudget;
-  /** Resolves with the version that the store has. */
-  storedVersion(audience: string): Promise<string>;
-  /** Returns the store's estimated time. */
-  timeOf(audience: string): number;
+  readonly time: StoreTime;
+  readonly deletions: Deletions;
 }
 
 /** A channel in which this node has lately published. */
@@ -34,10 +33,11 @@ interface Recent {
   /** Undefined during a write. */
   pause: Timer | undefined;
   writtenAt: number;
-  writing: Promise<void> | undefined;
+  /** Resolves like `#store()`. */
+  writing: Promise<boolean> | undefined;
 }
 
-/** Writes the values that this node has published to the store: the first at once, and then the newest once a second. */
+/** Writes the values that this node has published or rescued to the store: the first at once, and then the newest once a second. */
 export class Saver {
   readonly #context: SaverContext;
   /** By audience. */
@@ -72,13 +72,19 @@ export class Saver {
     if (recent.writing === undefined) this.#wait(audience, recent);
   }
 
-  /** Writes all that is unsaved now. */
-  async flush(): Promise<void> {
-    await Promise.all(Array.from(this.#recent, async ([audience, recent]) => {
+  /** Writes all that is unsaved now, or only the values of a user. Resolves with whether the store has taken them. */
+  async flush(userId?: string): Promise<boolean> {
+    const isWanted = (value: Value | undefined): boolean =>
+      value !== undefined && (userId === undefined || value.frame.info.userId === userId);
+    const results = await Promise.all(Array.from(this.#recent, async ([audience, recent]) => {
+      const { unsaved } = recent;
+      // A write that is under way may have an older value, which is hers.
       await recent.writing;
+      if (!isWanted(unsaved)) return true;
       if (recent.writing === undefined) this.#write(audience, recent);
-      await recent.writing;
+      return await recent.writing ?? true;
     }));
+    return results.every((isDone) => isDone);
   }
 
   stop(): void {
@@ -93,10 +99,10 @@ export class Saver {
 
   /** Writes when the second is over. Forgets a channel that has nothing to write then. */
   #wait(audience: string, recent: Recent): void {
-    const { clock, timeOf } = this.#context, leftMs = recent.writtenAt + SAVE_MS - clock.now();
+    const { clock, time } = this.#context, leftMs = recent.writtenAt + SAVE_MS - clock.now();
     if (this.#hasStopped || (recent.pause !== undefined && leftMs > 0)) return;
     if (recent.unsaved !== undefined && leftMs <= 0) return this.#write(audience, recent);
-    const aheadMs = leftMs > 0 ? 0 : (partsOf(recent.version)[0] as number) - timeOf(audience);
+    const aheadMs = leftMs > 0 ? 0 : timeOfOrder(recent.version) - time.now(audience);
     if (leftMs <= 0 && (aheadMs <= 0 || -leftMs > AHEAD_MS_MAX)) {
       this.#recent.delete(audience);
       return this.#context.budget.give(CHANNEL_BYTES);
@@ -113,28 +119,36 @@ export class Saver {
     recent.pause?.cancel();
     recent.pause = undefined;
     recent.writtenAt = this.#context.clock.now();
-    recent.writing = this.#append(audience, recent, value.entry(), value.version).then((isDone) => {
+    recent.writing = this.#store(audience, recent, value).then((isDone) => {
       if (isDone && recent.unsaved === value) this.#hold(recent, undefined);
       recent.writing = undefined;
       this.#wait(audience, recent);
+      return isDone;
     });
   }
 
   /** Resolves with whether the store has this version or a higher one. Repeating the write does no harm. */
-  async #append(audience: string, recent: Recent, entry: Bytes, order: string): Promise<boolean> {
-    const { store, storedVersion } = this.#context;
+  async #store(audience: string, recent: Recent, value: Value): Promise<boolean> {
+    const { store, deletions } = this.#context;
+    const name = logNameOf(audience);
     try {
-      const { outcome } = await store.write(logNameOf(audience), {
+      if (await deletions.isErased(audience, value)) {
+        await deletions.deleteUpTo(audience, value.version);
+        return true;
+      }
+      const { outcome } = await store.write(name, {
         kind: "append",
-        entries: [entry],
+        entries: [value.entry()],
         settings: LATEST_SETTINGS,
         replacesSettings: true,
-        order,
+        order: value.version,
       });
       if (outcome === "out-of-order") {
-        const stored = await storedVersion(audience);
+        const stored = await orderOf(store, name);
         if (stored > recent.version) recent.version = stored;
       } else if (outcome !== "done") this.#warn(audience, `the store says ${outcome}`);
+      // The write may have waited for so long that `erase()` has searched this channel before.
+      else if (await deletions.isErased(audience, value)) await deletions.deleteUpTo(audience, value.version);
       return outcome === "done" || outcome === "out-of-order";
     } catch (thrown) {
       // The store warns of an outage itself.

@@ -55,7 +55,34 @@ export class Value {
   }
 }
 
+/** The state of a channel whose values are deleted, up to and including a version. */
+export class NoValue {
+  readonly version: string;
+  /** A `publication` frame without a payload, which has that version. */
+  readonly head: Bytes;
+
+  constructor(audience: string, version: string) {
+    const [time = 0, origin = 0, number = 0] = partsOf(version);
+    const info = { connectionId: null, userId: null, time };
+    this.version = version;
+    this.head = encodePublicationHead(
+      { origin, number, channel: audience.slice(1), info, isValue: true },
+      false,
+    );
+  }
+}
+
+/** Returns a version that is above those of all values up to `time`. */
+export function versionAfter(time: number): string {
+  return versionOf({
+    origin: 2 ** 48 - 1,
+    number: 0,
+    channel: "",
+    info: { connectionId: null, userId: null, time },
+  });
+}
+
 /** Returns the time, the origin and the number of a version, or nothing for "". */
-export function partsOf(version: string): number[] {
+function partsOf(version: string): number[] {
   return VERSION.exec(version)?.slice(1).map((digits) => Number.parseInt(digits, 16)) ?? [];
 }

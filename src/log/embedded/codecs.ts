@@ -293,7 +293,7 @@ export const QUERY: Codec<Query> = record<Omit<Query, "mayLag" | "needsVerdict">
 });
 
 type OnlyInRedis = "appendedAt" | "lostAt" | "isIntact" | "isInDoubt" | "clockShiftMs";
-const FIRST_SLICE = record<Omit<Slice, "eraFloor" | OnlyInRedis>>({
+const FIRST_SLICE = record<Omit<Slice, "eraFloor" | "order" | OnlyInRedis>>({
   info: optional(record<LogInfo>({
     ...SETTINGS_FIELDS,
     state: STATE,
@@ -310,9 +310,9 @@ const FIRST_SLICE = record<Omit<Slice, "eraFloor" | OnlyInRedis>>({
   isCompacted: FLAG,
   generation: NUMBER,
 });
-/** Only nodes with `ERA_FLOOR` can read that field. */
+/** Only nodes with `ERA_FLOOR` can read that field, and only those with `STORE_TIME` the order. */
 export const SLICE: Codec<Slice> = extended(
   FIRST_SLICE,
-  record({ eraFloor: NUMBER }),
+  extended(record({ eraFloor: NUMBER }), record({ order: TEXT }), ({ order }) => order !== undefined),
   (slice) => "eraFloor" in slice,
 );

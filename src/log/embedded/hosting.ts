@@ -3,7 +3,7 @@ import { type Codec, FLAG, list, record } from "../../lib/codec/codec.ts";
 import { NameMap } from "../../lib/collections/name_map.ts";
 import { FlotillaError } from "../../lib/errors.ts";
 import type { Unsubscribe } from "../../lib/events.ts";
-import { ERA_FLOOR, UPKEEP } from "../../link/capabilities.ts";
+import { ERA_FLOOR, STORE_TIME, UPKEEP } from "../../link/capabilities.ts";
 import type { Session } from "../../link/contract.ts";
 import type { LogArchive, LogSummary } from "../archive.ts";
 import { isMessage } from "../deletions.ts";
@@ -29,6 +29,7 @@ import {
   TEXT,
   WRITTEN,
 } from "./codecs.ts";
+import { answerOf, TIME } from "./time.ts";
 
 const DETAILS = record<Pick<Written, "deleted" | "isCrowded">>({
   deleted: optional(NUMBER),
@@ -113,7 +114,9 @@ export class Hosting {
       });
     }
     calls.handle(READ, async ({ name, query }, from) => {
-      const slice = await copy().read(name, query), { eraFloor: _, ...older } = slice;
+      const whole = await copy().read(name, query);
+      const slice = from.capabilities.has(STORE_TIME) ? whole : { ...whole, order: undefined };
+      const { eraFloor: _, ...older } = slice;
       if (from.capabilities.has(UPKEEP) || !isHistory(name) || slice.entries.every(isMessage)) {
         return from.capabilities.has(ERA_FLOOR) ? slice : older;
       }
@@ -122,6 +125,7 @@ export class Hosting {
         "cannot read a history with deleted messages: upgrade this node",
       );
     });
+    calls.handle(TIME, () => answerOf(copy().timeOf?.("")));
     calls.handle(SURVEY, (query) => copy().archive.survey(query));
     calls.handle(BOARD_TOPIC, (isFresh) => copy().archive.backlogs.board(isFresh));
     calls.handle(PENDING, (query) => copy().archive.backlogs.pending(query));

@@ -23,7 +23,16 @@ export function sliceOf(table: LogTable, name: string, query: Query, generation:
   const start = offsetAt(head, before),
     isCompacted = hasOffset && lingering === undefined && start !== offset;
   const { eraFloor } = table.counters;
-  return { info: infoOf(head), isStopRequested, entries, start, isCompacted, generation, eraFloor };
+  return {
+    info: infoOf(head),
+    isStopRequested,
+    entries,
+    start,
+    isCompacted,
+    generation,
+    eraFloor,
+    order: head.order,
+  };
 }
 
 interface Run {

@@ -2,13 +2,13 @@ import { type Clock, every, sleep, type Timer } from "../../lib/clock.ts";
 import { FlotillaError, hasCode, hasCondition, notRunning, reasonOf, shown } from "../../lib/errors.ts";
 import type { Unsubscribe } from "../../lib/events.ts";
 import { type Random, randomBelow } from "../../lib/random.ts";
-import { TRIM, UPKEEP } from "../../link/capabilities.ts";
+import { STORE_TIME, TRIM, UPKEEP } from "../../link/capabilities.ts";
 import type { Links, Session } from "../../link/contract.ts";
 import type { StateArchive } from "../../raft/annex.ts";
 import type { RaftPart } from "../../raft/contract.ts";
 import type { LogArchive } from "../archive.ts";
 import { type BacklogViews, BOARD, type Board } from "../backlogs.ts";
-import type { ListQuery, LogStore, Query, Slice, Write, Written } from "../store.ts";
+import type { ListQuery, LogStore, Query, Slice, TimeBounds, Write, Written } from "../store.ts";
 import { Watchers } from "../watchers.ts";
 import { EmbeddedArchive } from "./archive.ts";
 import { BOARD_TOPIC, boardOf, CENSUS, EMPTY_BOARD, PENDING, viewsOf } from "./backlog_views.ts";
@@ -32,6 +32,7 @@ import {
 import { isFrozen, movedAway } from "./move.ts";
 import { Places } from "./places.ts";
 import { surveyOf } from "./slices.ts";
+import { EmbeddedTime } from "./time.ts";
 import { WriteQueue } from "./write_queue.ts";
 
 /** How often a call looks for a copy that is in service, and how often the watches do, in ms. */
@@ -41,7 +42,7 @@ const CHECK_MS = 200;
 export interface EmbeddedContext {
   readonly links: Pick<Links, "nodeId" | "greeting" | "register">;
   /** Undefined on a node without Raft. */
-  readonly raft: Pick<RaftPart, "attach"> | undefined;
+  readonly raft: Pick<RaftPart, "attach" | "leaderId"> | undefined;
   readonly clock: Clock;
   readonly random: Random;
   readonly capacity: Capacity;
@@ -62,6 +63,7 @@ export class EmbeddedLogStore implements LogStore {
   readonly #copy: LogCopy | undefined;
   readonly #hosting: Hosting;
   readonly #watchers: Watchers;
+  readonly #time: EmbeddedTime;
   /** The writes that go to a host. */
   readonly #writes: WriteQueue;
   #host: Session | undefined;
@@ -83,7 +85,8 @@ export class EmbeddedLogStore implements LogStore {
     this.#copy = attach &&
       new LogCopy({ ...context, attach, calls, changed: (name) => watchers.changed(name) });
     this.#trusted = this.#copy;
-    const copy = this.#copy, hosted = copy && hostedOf(copy, watchers, context);
+    const time = this.#time = new EmbeddedTime({ clock, calls, keeper: () => this.#timeKeeper });
+    const copy = this.#copy, hosted = copy && hostedOf(copy, watchers, time, context);
     this.places = new Places(
       links,
       calls,
@@ -125,7 +128,7 @@ export class EmbeddedLogStore implements LogStore {
       backlogs,
       hosts: () => this.#hosts,
     });
-    links.greeting.capabilities.add(UPKEEP).add(TRIM);
+    links.greeting.capabilities.add(UPKEEP).add(TRIM).add(STORE_TIME);
     calls.handle(CHANGED, (name) => watchers.changed(name));
     calls.handle(GONE, (_, from) => this.#shun(from));
   }
@@ -172,6 +175,7 @@ export class EmbeddedLogStore implements LogStore {
   stop(): Promise<void> {
     this.#state = "stopped";
     this.#check?.cancel();
+    this.#time.stop();
     for (const writes of [this.#writes, this.#copy?.writes]) {
       writes?.stop(notRunning("write to a log", false));
     }
@@ -212,6 +216,10 @@ export class EmbeddedLogStore implements LogStore {
       // `read()` meets the same error, and knows what to do about it.
       return undefined;
     }
+  }
+
+  timeOf(): TimeBounds | undefined {
+    return this.#time.now();
   }
 
   list(query: ListQuery): Promise<string[]> {
@@ -261,6 +269,13 @@ export class EmbeddedLogStore implements LogStore {
   /** A node that leaves sends its peers away only if they have another copy to use. */
   get #isHosting(): boolean {
     return this.#state === "running" || (this.#state === "leaving" && this.#hosts.length === 0);
+  }
+
+  get #timeKeeper(): LogCopy | Session | undefined {
+    const { links, raft } = this.#context;
+    if (this.#ownCopy === undefined) return this.#chooseHost();
+    if (raft?.leaderId === links.nodeId) return this.#ownCopy;
+    return this.#hosts.find(({ nodeId }) => nodeId === raft?.leaderId);
   }
 
   get #canHost(): boolean {
@@ -360,13 +375,19 @@ export class EmbeddedLogStore implements LogStore {
   }
 }
 
-function hostedOf(copy: LogCopy, watchers: Watchers, { refusalOf }: EmbeddedContext): Hosted {
+function hostedOf(
+  copy: LogCopy,
+  watchers: Watchers,
+  time: EmbeddedTime,
+  { refusalOf }: EmbeddedContext,
+): Hosted {
   return {
     write(name, change) {
       const refusal = refusalOf?.(name, change);
       return refusal === undefined ? copy.writes.add({ name, change }) : Promise.reject(refusal);
     },
     read: (name, query) => copy.read(name, query),
+    timeOf: () => time.now(),
     list: (query) => copy.list(query),
     watch: (name, changed) => watchers.add(name, changed),
     archive: { survey: (query) => copy.current((table) => surveyOf(table, query)), backlogs: viewsOf(copy) },

@@ -106,7 +106,8 @@ export class Appends {
     this.#open.delete(master);
     const { keys, values } = this.#encode(master, call);
     const answer = await master.link.watch(evaluate<unknown[]>(master.client, SHORT_SCRIPT, keys, values));
-    master.serverClock.sample(Number(answer[0]), sentAt, clock.now());
+    const time = Number(answer[0]);
+    master.serverClock.sample(time, time + 1, sentAt, clock.now());
     master.roundTripMs.add(clock.now() - sentAt);
     countChange(master, call.bytes);
     let at = 1 + parts.length;

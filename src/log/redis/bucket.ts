@@ -199,7 +199,7 @@ export class Bucket {
       return false;
     }
     const { answers, bytes, generation, isOutOfMemory, verdict } = result;
-    master.serverClock.sample(result.time, sentAt, clock.now());
+    master.serverClock.sample(result.time, result.time + 1, sentAt, clock.now());
     master.roundTripMs.add(clock.now() - sentAt);
     this.continuity.answered(master, expected, result);
     this.#mustFence = false;

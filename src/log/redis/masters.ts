@@ -4,13 +4,13 @@ import { onAbort } from "../../lib/on_abort.ts";
 import type { Random } from "../../lib/random.ts";
 import type { Warning } from "../../lib/warning.ts";
 import { type RedisClient, type RedisServer, unlessForbidden } from "../../net/redis/redis.ts";
+import { RemoteClock } from "../remote_clock.ts";
 import { LINGER_BYTES_MAX } from "../store.ts";
 import { fullnessOf, type Memory, shareBytesOf } from "./crowding.ts";
 import { Markers, type VisitMarker } from "./markers.ts";
 import { Pipeline } from "./pipeline.ts";
 import { Replicas } from "./replicas.ts";
 import { Histogram } from "../../load/tally.ts";
-import { ServerClock } from "./server_clock.ts";
 import { ServerLink } from "./server_link.ts";
 import { RETRY_MS, type Surroundings, type Topology } from "./topology.ts";
 
@@ -30,7 +30,8 @@ export interface Master extends Memory {
   isSharded: boolean;
   readonly pipeline: Pipeline;
   readonly markers: Markers;
-  readonly serverClock: ServerClock;
+  /** Redis rounds its time down, so a sample spans a millisecond. */
+  readonly serverClock: RemoteClock;
   /** That of `Masters`. */
   readonly roundTripMs: Histogram;
   /** Undefined with `redisReplicas: 0`. */
@@ -166,7 +167,7 @@ export class Masters {
             isSharded: isCluster,
             pipeline: new Pipeline(clock),
             markers: new Markers(client, version, this.#random),
-            serverClock: new ServerClock(),
+            serverClock: new RemoteClock(),
             roundTripMs: this.roundTripMs,
             replicas,
             fullAt: -Infinity,

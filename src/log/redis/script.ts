@@ -338,7 +338,7 @@ function steps.read(log, step)
     head.settings.json, head.isClosed or false, head.failure or 'null', head.first, last, messagesOf(head), head.bytes,
     head.createdAt,
   }
-  answer.appendedAt = head.lastTime
+  answer.appendedAt, answer.order = head.lastTime, head.order
   return answer
 end
 

@@ -105,6 +105,7 @@ interface ReadAnswer {
   readonly isCut?: true;
   readonly isIntact?: boolean;
   readonly appendedAt?: number;
+  readonly order?: string;
   readonly log?: LogAnswer;
   readonly start?: string;
   /** The id and the length of each entry, in the direction of the query. */
@@ -207,7 +208,8 @@ export function readStep(
       if (isBackward) entries.reverse();
       const start = offsetOfId(startId), info = log === undefined ? undefined : decodeInfo(log);
       const continues = offset === ZERO_OFFSET ? start === "" || countOf(start) === 0 : offset === start;
-      const { isCut = false, evicted = 0, isIntact, appendedAt } = answer as ReadAnswer, { verdict } = reply;
+      const { isCut = false, evicted = 0, isIntact, appendedAt, order } = answer as ReadAnswer,
+        { verdict } = reply;
       const isCompacted = !isBackward && (offset === undefined ? isCut : !continues);
       return {
         info,
@@ -221,6 +223,7 @@ export function readStep(
         isInDoubt: verdict.isInDoubt,
         isIntact,
         appendedAt,
+        order,
         clockShiftMs: reply.clockShiftMs,
         noticeGeneration: reply.generation + evicted,
         dueInMs,

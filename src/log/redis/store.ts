@@ -10,6 +10,7 @@ import { loadRedis } from "../../net/redis/redis.ts";
 import { RedisConnector } from "../../net/redis/redis_connector.ts";
 import { parseRedisUrl, REDIS_FORMS } from "../../net/redis/redis_url.ts";
 import { isBacklogWrite } from "../backlogs.ts";
+import type { RemoteClock } from "../remote_clock.ts";
 import {
   type Edit,
   INTERNAL_PREFIX,
@@ -18,6 +19,7 @@ import {
   type LogStore,
   type Query,
   type Slice,
+  type TimeBounds,
   type Write,
   type Written,
 } from "../store.ts";
@@ -100,7 +102,7 @@ export class RedisLogStore implements LogStore, RedisAccess {
   #buckets: readonly Bucket[] = [];
   #shared: BucketOptions | undefined;
   #waitingBytes = 0;
-  #clockShiftMs: number | undefined;
+  #serverClock: RemoteClock | undefined;
 
   /** Throws `invalid-option` for an invalid `url` or `redisTls`. */
   constructor(options: RedisLogStoreOptions) {
@@ -274,12 +276,13 @@ export class RedisLogStore implements LogStore, RedisAccess {
     return this.#tenants.isOwner === true ? this.#watches.peek(name, query) : undefined;
   }
 
-  timeOf(name: string): number | undefined {
-    const prefix = this.#buckets[bucketOf(name)]?.prefix,
-      shiftMs = prefix && this.#masters.ready(prefix)?.serverClock.shiftMs;
+  timeOf(name: string): TimeBounds | undefined {
+    const now = this.#options.clock.now();
+    const prefix = this.#buckets[bucketOf(name)]?.prefix;
+    const current = prefix === undefined ? undefined : this.#masters.ready(prefix)?.serverClock;
     // While Redis is away, its clock goes on.
-    if (Number.isFinite(shiftMs)) this.#clockShiftMs = shiftMs as number;
-    return this.#clockShiftMs === undefined ? undefined : this.#options.clock.now() + this.#clockShiftMs;
+    if (current?.at(now) !== undefined) this.#serverClock = current;
+    return this.#serverClock?.at(now);
   }
 
   async list({ prefix, after, limit }: ListQuery, ofHistories = false): Promise<string[]> {

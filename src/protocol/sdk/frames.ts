@@ -55,6 +55,8 @@
  *   stay      37 | ticket                                client → old node: the new connection has failed
  *   receipt   38                                         both ways: the client answers each with the same, when it
  *                                                        has handled all earlier frames
+ *   cleared   39 | as a publication, without payload     the values of a channel with `latest` are deleted, up to
+ *                                                        and including this version
  *
  * logs.ts has the kinds from 48 and the topics from 16.
  *
@@ -119,6 +121,8 @@ export const STATE = "state";
 export const MOVE = "move";
 /** The capability for the frame `receipt`. Such an SDK also orders the values of channels with `latest` by their versions. */
 export const LATEST = "latest";
+/** The capability for the frame `cleared`. */
+export const CLEARED = "cleared";
 const TICKET_BYTES_MAX = 512;
 
 /** The first byte of a binary message. */
@@ -153,13 +157,14 @@ export const KIND = {
   moved: 36,
   stay: 37,
   receipt: 38,
+  cleared: 39,
 } as const;
 
 /**
  * The additions to this protocol that this release knows. An unknown kind of message ends the connection, so each new
  * kind needs a name here, and may be sent only if the other side has named it. Never rename or remove one.
  */
-export const CAPABILITIES: readonly string[] = [MOVE, HISTORY, DELETED, RENEW, STATE, LATEST, START];
+export const CAPABILITIES: readonly string[] = [MOVE, HISTORY, DELETED, RENEW, STATE, LATEST, START, CLEARED];
 const CAPABILITIES_BYTES_MAX = 1_024;
 
 /** The topics of requests. A request with another topic is answered with the error `unsupported`. */
@@ -261,6 +266,7 @@ export type ToClient =
   | { readonly kind: "renewed"; readonly isAccepted: boolean }
   | { readonly kind: "missed" }
   | PublicationFrame
+  | Omit<PublicationFrame, "kind"> & { readonly kind: "cleared" }
   | { readonly kind: "removed" | "skipped"; readonly channel: string }
   | {
     readonly kind: "presence";
@@ -381,6 +387,11 @@ export function encodeReceipt(): Bytes {
   return headed(KIND.receipt);
 }
 
+/** `head` is that of a `publication`. */
+export function encodeCleared(head: Bytes): Bytes {
+  return head.with(0, KIND.cleared);
+}
+
 export function encodeMoved(): Bytes {
   return headed(KIND.moved);
 }
@@ -493,6 +504,7 @@ export function decodeToClient(frame: Bytes): ToClient {
   if (kind === KIND.receipt) return { kind: "receipt" };
   if (kind === KIND.pong) return { kind: "pong" };
   if (kind === KIND.publication) return decodePublication(frame);
+  if (kind === KIND.cleared) return { ...decodePublication(frame), kind: "cleared" };
   if (kind === KIND.removed) return { kind: "removed", channel: textIn(frame, 1) };
   if (kind === KIND.skipped) return { kind: "skipped", channel: textIn(frame, 1) };
   if (kind === KIND.presence) {

@@ -17,7 +17,9 @@ import type { ReplyData } from "../values.ts";
 import { decodeCommand } from "./commands.ts";
 import {
   CAPABILITIES,
+  CLEARED,
   decodeToken,
+  encodeCleared,
   encodeGoodbye,
   encodeHello,
   encodeLong,
@@ -121,6 +123,7 @@ export function sdkProtocol(capabilities: readonly string[]): ClientProtocol {
     histories: has(HISTORY) ? { ...FEEDS, tellsDeletions: has(DELETED), tellsStart: has(START) } : undefined,
     moves: has(MOVE) ? MOVES : undefined,
     receipt: has(LATEST) ? encodeReceipt() : undefined,
+    valueDeleted: has(CLEARED) ? encodeCleared : undefined,
   };
   variants.set(key, protocol);
   return protocol;
