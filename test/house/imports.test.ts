@@ -303,7 +303,7 @@ const ROOMS: readonly Room[] = [
   },
   {
     room: "hocuspocus",
-    may: ["lib", "protocol plain", "connection", "consumer", "log", "sockets", "gateway", "server"],
+    may: ["lib", "link", "protocol plain", "connection", "consumer", "log", "sockets", "gateway", "server"],
     types: ["channel"],
     because: "joins the documents of an application's Hocuspocus through logs",
   },
