@@ -433,6 +433,7 @@ export function parseFlags(
     const adds = Array.isArray(earlier) && Array.isArray(read) && !/secret$/i.test(flag.name);
     said.set(flag.name, adds ? [...earlier, ...read] : read);
   }
+  const empty: { name: string; variable: string }[] = [];
   for (const flag of FLAGS) {
     if (said.has(flag.name)) continue;
     for (const variable of [variableOf(flag.name), flag.alsoEnv ?? ""]) {
@@ -440,7 +441,7 @@ export function parseFlags(
         ? ""
         : cleanValue(variable, env(variable) ?? "", VERBATIM.includes(flag.name), warn);
       if (value.trim() === "" && OF_SIGN_IN.includes(flag.name) && env(variable) !== undefined) {
-        return wrong(`${variable} is empty: give it a value, or remove the variable`);
+        empty.push({ name: flag.name, variable });
       }
       if (value.trim() === "") continue;
       if (isGuessable(flag.name, value)) return wrong(`${variable} ${PLACEHOLDER_REMEDY}`);
@@ -451,6 +452,13 @@ export function parseFlags(
       said.set(flag.name, read);
       break;
     }
+  }
+  // A backend that signs clients in needs no key.
+  const asksBackend =
+    (said.get("backendCalls") as readonly string[] | undefined)?.includes("authenticate") === true;
+  const lacking = empty.find(({ name }) => !asksBackend || name.startsWith("backend"));
+  if (lacking !== undefined) {
+    return wrong(`${lacking.variable} is empty: give it a value, or remove the variable`);
   }
   return { kind: "run", settings: Object.fromEntries(said) };
 }

@@ -78,6 +78,11 @@ describe("variables", () => {
     },
   );
 
+  test("an empty key counts as unset if the backend signs clients in", async () => {
+    const env = { FLOTILLA_JWT_SECRET: "", FLOTILLA_BACKEND_CALLS: "authenticate" };
+    expect(await read(env)).toEqual([{ backendCalls: ["authenticate"] }]);
+  });
+
   test("an empty variable gives way to its file", async () => {
     const file = ["FLOTILLA_JWT_SECRET_FILE", folder.write("jwt", SECRET)];
     const empty = ["FLOTILLA_JWT_SECRET", ""];
