@@ -2,7 +2,7 @@ import { type Context, lost } from "./context.ts";
 import type { Journal } from "./journal.ts";
 import type { State } from "./state.ts";
 import type { Turn } from "./turn.ts";
-import { fileWakeUp, wakeUpsFor } from "./wake_ups.ts";
+import { fileWakeUp, PURGE_MS, wakeUpsFor } from "./wake_ups.ts";
 
 /** A journal may have twice the size of its storage and this many bytes, before the next record is a snapshot. */
 export const SLACK_BYTES = 65_536;
@@ -32,8 +32,8 @@ export class Commits {
   /** Never rejects. */
   #underWay: Promise<void> | undefined;
   #needsSnapshot = false;
-  /** Whether a wake-up will remove the deleted values from the journal. */
-  #isPurgeFiled = false;
+  /** When the wake-up was filed that will remove the deleted values from the journal, by `Clock.now()`. */
+  #purgeFiledAt: number | undefined;
   #failure: unknown;
 
   constructor(context: Context, owner: Owner) {
@@ -48,6 +48,11 @@ export class Commits {
   get isOutgrown(): boolean {
     const { journal, state } = this.#owner;
     return journal.bytes > 2 * state.snapshotBytes + SLACK_BYTES;
+  }
+
+  /** Whether the wake-up for the deleted values has failed to reach this node. */
+  get isPurgeOverdue(): boolean {
+    return this.#context.clock.now() > (this.#purgeFiledAt ?? Infinity) + PURGE_MS;
   }
 
   /** The output also waits for the writes that follow it in the same turn. */
@@ -108,9 +113,9 @@ export class Commits {
     const { isEmpty } = state;
     const isSnapshot = this.#needsSnapshot || this.isOutgrown;
     const leavesDeleted = state.hasDeleted && !isSnapshot;
-    const wakeUps = wakeUpsFor(this.#context, state, leavesDeleted && !this.#isPurgeFiled);
+    const wakeUps = wakeUpsFor(this.#context, state, leavesDeleted && this.#purgeFiledAt === undefined);
     const body = state.cut(isSnapshot);
-    this.#isPurgeFiled = leavesDeleted;
+    this.#purgeFiledAt = leavesDeleted ? this.#purgeFiledAt ?? this.#context.clock.now() : undefined;
     this.#needsSnapshot = false;
     return async () => {
       for (const wakeUp of wakeUps) await fileWakeUp(this.#context, key, wakeUp);

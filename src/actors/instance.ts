@@ -269,6 +269,7 @@ export class Instance implements Backing {
     // The store refuses this record if it has lost an earlier one. The next instance then tells the clients.
     if (losses !== this.#losses) this.state.changed();
     this.#losses = losses;
+    if (this.commits.isPurgeOverdue) this.commits.purge();
     if (this.members.size > 0 || handlers.count > 0 || this.alarm.isNear || !this.commits.isIdle) {
       this.#usedAt = now;
     }

@@ -21,7 +21,7 @@ export const ROUND_MS = 10_000;
 /** An actor is awake for an alarm within this many ms. */
 export const HORIZON_MS = 20_000;
 /** The wake-up for a deletion is for this many ms later, and so comes 20 to 30 seconds after it. */
-const PURGE_MS = 40_000;
+export const PURGE_MS = 40_000;
 /** How long a round waits for one actor, in ms. Its call goes on. */
 const PATIENCE_MS = 1_000;
 const TIME_DIGITS = 16;

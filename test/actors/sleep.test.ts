@@ -129,6 +129,18 @@ describe("a deleted value is in no backup that begins a minute later", () => {
     expect((await site.backup(a)).match(/SECRET|KEPT|wake-ups/g)).toEqual(["KEPT"]);
   });
 
+  test("while its host is cut off from the node that wakes actors", async () => {
+    await using site = await Boxes.start("a", "b", "c");
+    const cut = site.withoutLease;
+    site.cutOff(cut);
+    await deleteSecrets(site, cut);
+    for (let count = 0; count < 6; count++) {
+      await site.clock.advance(10_000);
+      await site.run(cut, "stays", () => {});
+    }
+    expect((await site.backup(cut)).match(/SECRET|KEPT/g)).toEqual(["KEPT"]);
+  });
+
   test("after its host has crashed", async () => {
     await using site = await Boxes.start("a", "b", "c");
     const [a, b] = site.machines;
