@@ -167,6 +167,17 @@ describe("a channel with latest", () => {
     await has("first");
   });
 
+  test.skipIf(withoutBrokers)("dates a value by Redis's clock while Redis is away", async () => {
+    await using redis = await startRedis();
+    await using all = await start(1, { ...inRedis(redis), ...skewed(20_000) });
+    const room = all.clusters[0].channel("cpu");
+    const heard = new Promise((resolve) => room.on("message", (_, { time }) => resolve(time)));
+    await redis[Symbol.asyncDispose]();
+    await until("the outage", () => all.clusters[0].warnings.length > 0, 20_000);
+    await room.publish("first");
+    expect(await heard).toBeLessThan(Date.now() + 10_000);
+  }, 30_000);
+
   test("reads values from the store when they do not fit into the node's memory", async () => {
     await using all = await start(1, { clientBytesMax: 16_777_216 });
     const [cluster] = all.clusters, names = numbers(0, 20), text = (name) => name.padEnd(100_000);

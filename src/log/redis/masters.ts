@@ -5,7 +5,7 @@ import type { Random } from "../../lib/random.ts";
 import type { Warning } from "../../lib/warning.ts";
 import { type RedisClient, type RedisServer, unlessForbidden } from "../../net/redis/redis.ts";
 import { RemoteClock } from "../remote_clock.ts";
-import { LINGER_BYTES_MAX } from "../store.ts";
+import { LINGER_BYTES_MAX, type TimeBounds } from "../store.ts";
 import { fullnessOf, type Memory, shareBytesOf } from "./crowding.ts";
 import { Markers, type VisitMarker } from "./markers.ts";
 import { Pipeline } from "./pipeline.ts";
@@ -74,6 +74,8 @@ export class Masters {
   readonly #options: MastersOptions;
   /** By address. `master` is set while the server can be used. There is no new attempt before `retryAt`. */
   readonly #known = new Map<string, { master: Master | undefined; retryAt: number }>();
+  /** That of the latest connection that has ended. While Redis is away, its clock goes on. */
+  #lastClock: RemoteClock | undefined;
 
   constructor(topology: Topology, random: Random, surroundings: Surroundings, options: MastersOptions) {
     this.#options = options;
@@ -117,6 +119,13 @@ export class Masters {
       this.#open(server);
     }
     return undefined;
+  }
+
+  /** Estimates the time of the master of `key`, or else of another one. */
+  timeOf(key: string): TimeBounds | undefined {
+    const now = this.#surroundings.clock.now();
+    return this.ready(key)?.serverClock.at(now) ?? this.#lastClock?.at(now) ??
+      this.#connected.map(({ serverClock }) => serverClock.at(now)).find((time) => time !== undefined);
   }
 
   /** All buckets have a stamp now, so one that is missing later has been lost. */
@@ -182,6 +191,9 @@ export class Masters {
     const replicas = wanted === 0
       ? undefined
       : new Replicas({ wanted, server, link, clock, random: this.#random });
+    onAbort(link.signal, () => {
+      if (known.master?.serverClock.at(clock.now()) !== undefined) this.#lastClock = known.master.serverClock;
+    });
     onAbort(link.signal, () => known.master && this.#topology.lost(server));
     onAbort(link.signal, () => Object.assign(known, { master: undefined, retryAt: clock.now() + RETRY_MS }));
   }

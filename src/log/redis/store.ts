@@ -10,7 +10,6 @@ import { loadRedis } from "../../net/redis/redis.ts";
 import { RedisConnector } from "../../net/redis/redis_connector.ts";
 import { parseRedisUrl, REDIS_FORMS } from "../../net/redis/redis_url.ts";
 import { isBacklogWrite } from "../backlogs.ts";
-import type { RemoteClock } from "../remote_clock.ts";
 import {
   type Edit,
   INTERNAL_PREFIX,
@@ -102,7 +101,6 @@ export class RedisLogStore implements LogStore, RedisAccess {
   #buckets: readonly Bucket[] = [];
   #shared: BucketOptions | undefined;
   #waitingBytes = 0;
-  #serverClock: RemoteClock | undefined;
 
   /** Throws `invalid-option` for an invalid `url` or `redisTls`. */
   constructor(options: RedisLogStoreOptions) {
@@ -277,12 +275,8 @@ export class RedisLogStore implements LogStore, RedisAccess {
   }
 
   timeOf(name: string): TimeBounds | undefined {
-    const now = this.#options.clock.now();
     const prefix = this.#buckets[bucketOf(name)]?.prefix;
-    const current = prefix === undefined ? undefined : this.#masters.ready(prefix)?.serverClock;
-    // While Redis is away, its clock goes on.
-    if (current?.at(now) !== undefined) this.#serverClock = current;
-    return this.#serverClock?.at(now);
+    return prefix === undefined ? undefined : this.#masters.timeOf(prefix);
   }
 
   async list({ prefix, after, limit }: ListQuery, ofHistories = false): Promise<string[]> {
