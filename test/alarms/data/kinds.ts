@@ -25,5 +25,6 @@
 import { actorsAndAlarms } from "./actors.ts";
 import { sharedDocuments } from "./documents.ts";
 import { histories } from "./histories.ts";
+import { latestValues } from "./latest.ts";
 
-export const DATA = { histories, actors: actorsAndAlarms, documents: sharedDocuments };
+export const DATA = { histories, actors: actorsAndAlarms, documents: sharedDocuments, latest: latestValues };
