@@ -428,7 +428,14 @@ export class ClusterManager implements Cluster, AsyncDisposable {
   readonly histories: Cluster["histories"] = (query) =>
     listHistories(this.#store.logs.archive, this.#parts.options.clock, query);
   readonly backup: Cluster["backup"] = (options) => backup(this.#forBackups, options);
-  readonly restore: Cluster["restore"] = (source, options) => restore(this.#forBackups, source, options);
+  readonly restore: Cluster["restore"] = async (source, options) => {
+    const summary = await restore(this.#forBackups, source, options);
+    // In Redis, a restore changes the generations, which is a gap already.
+    if (options?.only !== "state" && this.#store.logs.boundaries === undefined) {
+      await this.#consumers.tellGap();
+    }
+    return summary;
+  };
 
   readonly consume: Cluster["consume"] = (name, options, handler) =>
     this.#consumers.consume(name, options, handler as ConsumerHandler);

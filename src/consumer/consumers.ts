@@ -1,13 +1,14 @@
 /** A node's part in all consumers: see README.md. */
 import { FlotillaError, notRunning, shown } from "../lib/errors.ts";
 import { asWarning, type Warning } from "../lib/warning.ts";
-import { BOARD, QUIETLY } from "../log/backlogs.ts";
+import { BOARD, type NoteChange, QUIETLY } from "../log/backlogs.ts";
 import { type Addressing, encodeEntry } from "../log/entry.ts";
 import { type Filter, filterOf, KINDS, type Terms } from "../log/events.ts";
+import { patiently } from "../log/reading.ts";
 import { Claims, INTERNAL_CHANNEL, type Place, type Places } from "./claims.ts";
-import { allOf } from "./context.ts";
+import { allOf, randomId, tellGap } from "./context.ts";
 import type { ConsumeOptions, Consumer, ConsumerHandler, ConsumerInfo } from "./contract.ts";
-import { type Card, CARD_VERSION, CONSUMER, FAILURE, LEASE, Notes, ORDER, STEWARD } from "./notes.ts";
+import { type Card, CARD_VERSION, CONSUMER, FAILURE, LEASE, Notes, ORDER, PASSED, STEWARD } from "./notes.ts";
 import { checkConsumerName, HANDLER_MS_DEFAULT, termsOf } from "./options.ts";
 import { giveOrder } from "./orders.ts";
 import { OwnConsumer, type OwnContext } from "./own_consumer.ts";
@@ -67,7 +68,7 @@ export class Consumers {
   constructor(context: ConsumersContext) {
     this.#context = context;
     this.redaction = new Redaction(context);
-    this.#reports = new Reports(context);
+    this.#reports = new Reports(context, () => this.#roster.bell.ring());
     this.#roster = new Roster(context, {
       card: () => this.#card,
       leases: () =>
@@ -76,7 +77,7 @@ export class Consumers {
           ...this.runs.leases,
           ...this.#current.filter(({ wantsLease }) => wantsLease).map(({ name }) => name),
         ],
-      changes: () => this.#current.flatMap(({ changes }) => changes),
+      changes: () => [...this.#current.flatMap(({ changes }) => changes), ...this.#exposures],
       hasJoined: context.hasJoined,
       changed: () => this.#review(),
       removed: () => this.#renewClaims(true),
@@ -157,7 +158,7 @@ export class Consumers {
     await store.write(QUIETLY, { kind: "enrol", consumer, terms: "" });
     await store.write(BOARD, {
       kind: "post",
-      notes: [CONSUMER, LEASE, FAILURE, ORDER].map((key) => notes.change(key + consumer, "")),
+      notes: [CONSUMER, LEASE, FAILURE, ORDER, PASSED].map((key) => notes.change(key + consumer, "")),
     });
     return true;
   }
@@ -178,6 +179,12 @@ export class Consumers {
     checkConsumerName(consumer);
     await this.#context.joined();
     await giveOrder(this.#context, consumer);
+  }
+
+  /** Gives all consumers a gap. */
+  async tellGap(): Promise<void> {
+    const id = randomId(this.#context);
+    await patiently(this.#context.clock, () => tellGap(this.#context, id));
   }
 
   /** Like `list()`, but a few seconds old. */
@@ -211,8 +218,8 @@ export class Consumers {
       for (const { runner } of this.#own.values()) runner.interrupt();
     }
     const limitMs = HANDOVER_MS.store + (this.#own.size > 0 ? HANDOVER_MS.handlers : 0);
-    return (this.#hasLeft && !this.#roster.isPosting && this.#reports.isIdle) ||
-      now >= this.#leftAt + limitMs;
+    if (this.#isDone && this.#roster.isPosting) this.#roster.bell.ring();
+    return (this.#isDone && !this.#roster.isPosting) || now >= this.#leftAt + limitMs;
   }
 
   stop(): void {
@@ -242,6 +249,19 @@ export class Consumers {
     return this.#leftAt < Infinity && this.#own.size === 0;
   }
 
+  /** A node that leaves messages behind leaves its card, too, so that their consumers get a gap. */
+  get #isDone(): boolean {
+    return this.#hasLeft && this.#reports.isIdle;
+  }
+
+  get #exposures(): NoteChange[] {
+    const { notes } = this.#roster;
+    return [...this.#reports.served].filter((name) =>
+      notes.consumers.has(name) && notes.get(PASSED + name) === ""
+    )
+      .map((name) => notes.change(PASSED + name, "1"));
+  }
+
   get #current(): OwnConsumer[] {
     return [...this.#own.values()].filter(({ isCurrent }) => isCurrent);
   }
@@ -250,7 +270,7 @@ export class Consumers {
     const { nodeId, isGuest } = this.#context;
     const stays = this.runs.leases.length > 0;
     if (
-      (this.#roster.notes.consumers.size === 0 && !stays) || this.#hasLeft ||
+      (this.#roster.notes.consumers.size === 0 && !stays) || this.#isDone ||
       (isGuest && this.#own.size === 0)
     ) {
       return undefined;

@@ -5,9 +5,13 @@ import type { ConsumerInfo, EventSummary } from "./contract.ts";
 export const CONSUMER = "consumer ";
 export const NODE = "node ";
 export const LEASE = "lease ";
-/** The number in these two is the version of the note. */
+/** The number in these four is the version of the note. */
 export const FAILURE = "failure:1 ";
 export const ORDER = "order:1 ";
+/** Before a consumer's name: it gets messages that no history keeps, and that nodes therefore hold for a moment. */
+export const PASSED = "passed:1 ";
+/** Before the id of a run: it was removed for its silence, and the consumers have yet to be told. */
+export const VANISHED = "vanished:1 ";
 export const CARD_VERSION = 2;
 /** No consumer has this name. */
 export const STEWARD = "(steward)";
@@ -101,6 +105,11 @@ export class Notes {
 
   get holders(): string[] {
     return [...this.cards.values()].flatMap(({ holders }) => holders);
+  }
+
+  /** The consumers for which a node may hold events. */
+  get exposed(): string[] {
+    return [...this.consumers.keys()].filter((name) => this.get(PASSED + name) !== "");
   }
 
   /** Changes whenever the nodes must make all their claims again. */

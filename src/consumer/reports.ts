@@ -24,7 +24,10 @@ interface Report {
 type Hearers = (channel: string) => readonly string[];
 
 export class Reports {
+  /** The consumers for which this node has had a message. */
+  readonly served: Set<string> = new Set();
   readonly #context: Context;
+  readonly #servedMore: () => void;
   readonly #waiting = new Deque<Report>();
   /** The consumers for which a gap is waiting. An empty name stands for all. */
   readonly #gaps = new Set<string>();
@@ -35,8 +38,10 @@ export class Reports {
   #isSending = false;
   #hasStopped = false;
 
-  constructor(context: Context) {
+  /** `servedMore` is called when `served` has grown. */
+  constructor(context: Context, servedMore: () => void) {
     this.#context = context;
+    this.#servedMore = servedMore;
   }
 
   get isIdle(): boolean {
@@ -47,7 +52,11 @@ export class Reports {
   want(hearersOf: Hearers): void {
     if (this.#hearersOf === undefined) {
       const early = Array.from({ length: this.#waiting.size }, () => this.#take());
-      for (const report of early) if (hearersOf(report.channel).length > 0) this.#push(report);
+      for (const report of early) {
+        const hearers = hearersOf(report.channel);
+        if (report.channel !== "") this.#serve(hearers);
+        if (hearers.length > 0) this.#push(report);
+      }
     }
     this.#hearersOf = hearersOf;
     void this.#send();
@@ -61,6 +70,7 @@ export class Reports {
   add(channel: string, entry: () => Uint8Array | undefined): void {
     const hearers = this.#hearersOf?.(channel) ?? [""];
     if (hearers.length === 0) return;
+    if (this.#hearersOf !== undefined) this.#serve(hearers);
     const rest = this.#bytes < REPORTS_BYTES_MAX ? entry() : undefined;
     const text = `${this.#id ??= randomId(this.#context)}_${++this.#count}`;
     if (rest !== undefined) {
@@ -79,6 +89,12 @@ export class Reports {
       }
     }
     void this.#send();
+  }
+
+  #serve(consumers: readonly string[]): void {
+    const before = this.served.size;
+    for (const consumer of consumers) this.served.add(consumer);
+    if (this.served.size > before) this.#servedMore();
   }
 
   #push(report: Report): void {

@@ -8,7 +8,7 @@ import type { Unsubscribe } from "../lib/events.ts";
 import { BOARD, type NoteChange, QUIETLY } from "../log/backlogs.ts";
 import { Bell } from "./bell.ts";
 import { type Context, randomId } from "./context.ts";
-import { type Card, LEASE, NODE, Notes } from "./notes.ts";
+import { type Card, LEASE, NODE, Notes, VANISHED } from "./notes.ts";
 
 const BEAT_MS_MAX = 1_000;
 const BEATS_PER_TIMEOUT = 5;
@@ -24,7 +24,7 @@ export interface Member {
   card(): Omit<Card, "beat"> | undefined;
   /** The names of the leases that the node wants to have or keep. */
   leases(): readonly string[];
-  /** The changes of the notes that belong to its leases. */
+  /** The changes of further notes, such as those that belong to its leases. */
   changes(): readonly NoteChange[];
   hasJoined(): boolean;
   /** Called after each look at the board, and when `isConfirmed` has ended. */
@@ -202,11 +202,12 @@ export class Roster {
     }
     const isSilent = (other: string): boolean =>
       this.#lookedAt - Math.max(this.#heardAt.get(other) ?? Infinity, this.steadySince) > this.timeoutMs;
+    const silent = [...notes.cards.keys()].filter((other) => other !== id && isSilent(other));
     const wanted = this.#member.leases();
     return [
       ...this.#member.changes(),
-      ...[...notes.cards.keys()].filter((other) => other !== id && isSilent(other))
-        .map((other) => notes.change(NODE + other, "")),
+      ...silent.map((other) => notes.change(NODE + other, "")),
+      ...(notes.exposed.length === 0 ? [] : silent).map((other) => notes.change(VANISHED + other, "1")),
       ...notes.keys.filter((key) => key.startsWith(LEASE) && notes.get(key) === id)
         .filter((key) => !wanted.includes(key.slice(LEASE.length))).map((key) => notes.change(key, "")),
       ...wanted.filter((name) => notes.tenantOf(name) === undefined).map((name) =>

@@ -9,7 +9,7 @@ import type { Unsubscribe } from "../lib/events.ts";
 import { BOARD, type Census, eventsName, QUIETLY } from "../log/backlogs.ts";
 import { parseHolder } from "./claims.ts";
 import { allOf, type Context, randomId, tellGap } from "./context.ts";
-import { LEASE, Notes, STEWARD } from "./notes.ts";
+import { LEASE, Notes, STEWARD, VANISHED } from "./notes.ts";
 import type { Roster } from "./roster.ts";
 import { shareOf, sizesOf } from "./sizes.ts";
 
@@ -95,6 +95,21 @@ export class Steward {
       if (isFull) this.#fullCountAt = clock.now() + FULL_COUNT_BEATS * beatMs;
     }
     await this.#sweep();
+    await this.#tellVanished();
+  }
+
+  /** A run that still has its card has shown a sign of life just before it would have been removed. */
+  async #tellVanished(): Promise<void> {
+    const context = this.#context;
+    if (!this.#roster.notes.keys.some((key) => key.startsWith(VANISHED))) return;
+    const notes = new Notes(await context.views.board(true));
+    for (const key of notes.keys.filter((key) => key.startsWith(VANISHED))) {
+      const run = key.slice(VANISHED.length);
+      const consumers = notes.cards.has(run) ? [] : notes.exposed;
+      const results = await Promise.all(consumers.map((consumer) => tellGap(context, run, consumer)));
+      if (results.includes(false)) return;
+      await context.store.write(QUIETLY, { kind: "post", notes: [notes.change(key, "")] });
+    }
   }
 
   /** Resolves with whether a shard has another generation than before. */

@@ -149,6 +149,39 @@ for (const [store, Site] of [["the embedded store", EmbeddedSite], ["Redis", Red
       TEST_MS,
     );
 
+    test.each(["stop", "kill"])(
+      "%s() of a node that holds messages without history is a gap for their consumers only",
+      async (end) => {
+        await using site = await Site.open(3);
+        const live = await site.consume({ ...MESSAGES, channels: ["live"] }, "live");
+        const rooms = await site.consume({ ...MESSAGES, channels: ["room:*"] }, "rooms");
+        const [a, , c] = site.running;
+        await site.settle(a.cluster.channel("live").publish("heard"));
+        await live.heard(1);
+        const { store } = c.cluster.serving.logs;
+        store.write = () => Promise.reject(new Error("the store is away"));
+        await site.settle(c.cluster.channel("live").publish("held"));
+        await site[end](c);
+        await live.heard(2);
+        await site.settle(a.cluster.channel("room:1").publish("kept"));
+        await rooms.heard(1);
+        expect([live.lines, rooms.lines]).toEqual([["message live heard", "gap"], ["message room:1 kept"]]);
+      },
+      TEST_MS,
+    );
+
+    test("a restore is a gap", async () => {
+      await using source = await Site.open(1);
+      await source.settle(source.any.channel("room:1").publish("kept"));
+      const file = await source.settle(backupOf(source.any));
+      await using site = await Site.open(1);
+      const backend = await site.consume(MESSAGES);
+      await site.pass(site.quietMs);
+      await site.settle(site.any.restore(chunksOf(file)));
+      await backend.heard(1);
+      expect(backend.lines[0]).toBe("gap");
+    }, TEST_MS);
+
     test("removing a consumer that runs discards its backlog, and it goes on after one gap", async () => {
       await using site = await Site.open(2);
       const backend = await site.consume({ events: ["message", "online"] }, "archive", true);

@@ -74,3 +74,13 @@ test("a failure and an order that release 0.5 has noted take effect", async () =
   await second.heard(1);
   expect(second.events).toMatchObject([{ type: "gap", skipped: { id } }]);
 });
+
+test("a node that release 0.6 has noted as vanished is a gap", async () => {
+  await using site = await EmbeddedSite.open(1);
+  const backend = await site.consume({ events: ["message"] });
+  const stored = JSON.parse(readFileSync(pathOf("fixtures/notes-2.json"), "utf8"));
+  const notes = Object.entries(stored).map(([key, value]) => ({ key, expected: "", value: `${value}` }));
+  await site.settle(site.any.serving.logs.store.write(BOARD, { kind: "post", notes }));
+  await backend.heard(1);
+  expect(backend.events).toMatchObject([{ type: "gap", id: "gap_5f0c1d2e3a4b5c6d7e8f", dropped: null }]);
+});

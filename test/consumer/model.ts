@@ -1,6 +1,7 @@
 /**
  * Draws what users, operators and faults do, and compares what the consumers have heard with what has happened: each
- * message once and in order, a gap for each skipped one and no other, and arrivals and departures that alternate and end in the truth.
+ * message once and in order, a gap for each skipped one and no other unless a node has vanished, and
+ * arrivals and departures that alternate and end in the truth.
  */
 import { expect } from "bun:test";
 import { randomBelow, seededRandom } from "../../src/lib/random.ts";
@@ -119,6 +120,7 @@ const STEPS = {
     const machine = model.pick(model.site.running), all = model.clients;
     model.forget(all.filter(({ cluster }) => cluster === machine.cluster));
     const chat = model.chat(machine);
+    model.hasCutOff = true;
     await model.site.cutOff(machine, model.below(2 * model.site.quietMs));
     await model.site.settle(chat);
     model.clients = all;
@@ -138,6 +140,7 @@ class Model {
   deleted = new Set();
   skipped = [];
   killed = new Set();
+  hasCutOff = false;
   /** How often each subject was really gone. */
   absences = new Map();
   #present = new Set();
@@ -285,7 +288,9 @@ class Model {
   #compare(backend, kept) {
     const present = new Set(), departures = new Map(), messages = backend.of("message");
     const places = (all) => all.map((each) => [each?.channel, each?.offset]);
-    expect([backend.fault, places(backend.of("gap").map(({ skipped }) => skipped))])
+    const hasVanished = this.passed.size > 0 && (this.killed.size > 0 || this.hasCutOff);
+    const gaps = backend.of("gap").filter(({ skipped }) => skipped !== undefined || !hasVanished);
+    expect([backend.fault, places(gaps.map(({ skipped }) => skipped))])
       .toEqual([undefined, places(this.skipped.filter(({ text }) => backend.poisons.has(text)))]);
     for (const { type, channel, userId } of backend.events.filter(({ type }) => type in ARRIVALS)) {
       const key = `${ARRIVALS[type]} ${channel} ${userId}`, arrives = ARRIVALS[type] === type;

@@ -5,6 +5,7 @@ import { publicationOf } from "../../../src/channel/history/page.ts";
 import { until } from "../../support/until.ts";
 import { idOf, Judge } from "../judge.ts";
 import { INBOX, KINDS, LIVE, LOG, ROOMS, SETTLE_MS, startVisitor, USER } from "../readers.ts";
+import { PEER_TIMEOUT_MS } from "../site.ts";
 
 const TOPICS = [...ROOMS, INBOX, LOG];
 /** The topics that are long enough to keep all messages of a step. */
@@ -46,6 +47,8 @@ export function histories({ site, random, signal, counts, isScripted }) {
   let visitors;
   /** The other histories stay quiet during the step and after it. */
   let busy;
+  let stepAt;
+  let vanishedAt = -Infinity;
 
   return {
     options: {
@@ -91,6 +94,7 @@ export function histories({ site, random, signal, counts, isScripted }) {
     },
 
     async before() {
+      stepAt = performance.now();
       for (const { line, absence } of visitors) {
         if (random() < (isScripted ? 2 : 1) * absence) line.isAway = true, line.cut();
       }
@@ -101,8 +105,11 @@ export function histories({ site, random, signal, counts, isScripted }) {
     act: () => Promise.all(some(busy, 0.5).map((topic) => publish(topic))),
     burst,
 
-    async judge({ mayLose, mayAlarm, isLast }) {
+    async judge({ name, mayLose, mayAlarm, isLast }) {
       if (mayAlarm) judge.excuse();
+      // A node that vanishes may have held messages without history. The consumer hears that when the node is given up.
+      if (name === "crash" || name === "cutOff") vanishedAt = performance.now();
+      if (stepAt < vanishedAt + 2 * PEER_TIMEOUT_MS) consumer.excuses ||= 1;
       for (const { line } of visitors) line.isAway &&= !isLast && !isScripted && random() < 0.3;
       const records = [consumer, ...visitors.flatMap(({ line, records }) => line.isAway ? [] : records)];
       let kept;
