@@ -15,6 +15,12 @@ export const LONG_TESTS = {
   // --- Documents and actors ---
   "test/actors/formats.test.ts": ["later format"],
   "test/actors/keeping.test.ts": ["engine > are created once", "embedded > keep values"],
+  "test/hocuspocus/database.test.ts": [
+    "built from a row",
+    "the log wins",
+    "the digest",
+    "another node has open",
+  ],
   "test/hocuspocus/keeping.test.ts": ["engine > get their template once", "after FLUSHALL"],
 
   // --- Installing and starting ---

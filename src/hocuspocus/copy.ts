@@ -61,6 +61,7 @@ export class Copy {
   #measuredAt = -Infinity;
   /** How many notes that the document is open or closed are on their way to the log. */
   #notes = 0;
+  #lastNote: Promise<void> = Promise.resolve();
 
   constructor(context: Context, database: Database, document: Document, probe: Probe) {
     const { logs, clock } = context.cluster.serving, ending = new AbortController();
@@ -226,10 +227,16 @@ export class Copy {
     if (isDue && this.#database.isComparable) void this.#note(false);
   }
 
-  async #note(isClosed: boolean): Promise<void> {
+  /** Never rejects. Notes keep their order, or a late "open" could follow the close. */
+  #note(isClosed: boolean): Promise<void> {
+    this.#notes++;
+    this.#lastNote = this.#lastNote.then(() => this.#writeNote(isClosed));
+    return this.#lastNote;
+  }
+
+  async #writeNote(isClosed: boolean): Promise<void> {
     const { clock, logger } = this.#context.cluster.serving;
     const digestOfLog = (): Promise<string> => this.catchUp().then(() => digestOf(this.document));
-    this.#notes++;
     try {
       await this.writer.kept;
       await this.#database.note(this.name, isClosed, this.probe, digestOfLog);

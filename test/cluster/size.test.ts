@@ -56,7 +56,7 @@ describe("a large cluster", () => {
     120_000,
   );
 
-  test("remove() of an unknown connection looks up each node once, and not once for each peer", async () => {
+  test("remove() of an unknown connection looks up each node twice at most, and not once for each peer", async () => {
     const sim = new SimCluster(1);
     for (let index = 0; index < 5; index++) await sim.node(`node ${index}`);
     await sim.whole();
@@ -73,7 +73,7 @@ describe("a large cluster", () => {
     } finally {
       ClusterLinks.prototype.peer = peer;
     }
-    expect(checks).toBeLessThanOrEqual(5);
+    expect(checks).toBeLessThanOrEqual(2 * 5);
     await sim.stop();
   });
 

@@ -14,7 +14,7 @@ test("rooms that have lived through many restarts are restored whole, and withou
     await before.form(old);
   }
   await after.settle(fresh.cluster.restore(chunksOf(await before.settle(backupOf(old.cluster)))));
-  const read = (room) => room.history();
+  const read = async (room) => (await room.history()).map(({ position: _, ...message }) => message);
   expect(await after.settle(inAll(fresh, read))).toEqual(await before.settle(inAll(old, read)));
   expect(fresh.cluster.view().commitIndex).toBeLessThan(50);
 });

@@ -120,6 +120,7 @@ test("each route answers as the document says, also with errors", async () => {
     [`PUT channels/room:1/members/${id}`, 200, { name: "Ann" }], ["PUT channels/room:1/members/nobody", 404],
     ["GET connections?limit=1&node=a", 200], ["GET connections?limit=0", 400], [`GET connections/${id}`, 200], ["GET connections/nobody", 404],
     [`GET connections/${id}/channels`, 200], ["GET connections/nobody/channels", 404], ["GET users/ann", 200],
+    ["POST users/nobody/reauthorize", 200],
     ["GET channels?prefix=room", 200], ["GET channels/room:1", 200], ["GET channels/live", 200], ["GET channels/room:1/live", 200],
     ["GET channels/room:1/history?last=5", 200], [`GET channels/room:1/history?after=${kept.offset}&limit=1`, 200],
     ["GET channels/live/history", 501], ["GET users/ann/history", 200], ["GET histories?kind=channel&order=bytes", 200],
