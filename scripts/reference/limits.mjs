@@ -190,6 +190,8 @@ export const LIMITS = {
   ],
   "Documents": [
     ["`documentBytesMax`", bytes(constant("DOCUMENT_BYTES_DEFAULT")), "`document-too-large`; a longer message closes the socket with 1009"],
+    ["`userBytesPerHour`", bytes(constant("USER_BYTES_PER_HOUR_DEFAULT")), "`hourly-limit`"],
+    ["the state of a cursor", bytes(constant("CURSOR_BYTES_MAX")), "`cursor-too-large`"],
     ["a document's name", bytes(constant("NAME_BYTES_MAX", "hocuspocus/copies.ts")), "`invalid-name`"],
     ["documents of one socket that open at once", count(constant("OPENING_MAX", "hocuspocus/session.ts")), "the others wait"],
     ["what a socket sends for documents before their tokens", bytes(constant("EARLY_BYTES_MAX")), "closed with 4205; the provider sends it again"],
@@ -262,7 +264,9 @@ export const LIMITS = {
 };
 
 /** The share of the memory that all accounts of the ledger may hold together. */
-export const LEDGER_SHARE = Object.values(ACCOUNTS).reduce((sum, { part }) => sum + 1 / part, 0);
+export const LEDGER_SHARE = Object.entries(ACCOUNTS).filter(([name]) =>
+  name !== "actors" && name !== "documents"
+).reduce((sum, [, { part }]) => sum + 1 / part, 0);
 
 export function limitsPage() {
   const accounts = Object.entries(ACCOUNTS).map(([name, { part, bytesMax, holds, beyond }]) => [

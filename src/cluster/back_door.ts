@@ -5,6 +5,7 @@ import type { ConnectionSink } from "../connection/sink.ts";
 import type { Consumers } from "../consumer/consumers.ts";
 import type { Directory } from "../directory/directory.ts";
 import type { ClusterLinks } from "../link/links.ts";
+import type { Shortages } from "../load/shortages.ts";
 import { Tally } from "../load/tally.ts";
 import type { Report } from "../protocol/commands.ts";
 import type { Frame } from "../protocol/contract.ts";
@@ -29,6 +30,7 @@ interface Parts extends Pick<DrainParts, "unhandled" | "handOvers" | "flushes" |
   readonly channels: Channels;
   readonly logs: Store["logs"];
   readonly consumers: Consumers;
+  readonly shortages: Shortages;
   readonly nodeRequests: NodeRequests;
   readonly turnAway: (endpoint: string, ownId: string | null, requestUrl?: string) => string | null;
 }
@@ -55,12 +57,14 @@ export class BackDoor {
   readonly consumers: Consumers;
   readonly turnAway: Parts["turnAway"];
   readonly tally: Tally;
+  readonly shortages: Shortages;
   readonly hasStopped: Parts["hasStopped"];
   readonly #parts: Parts;
 
   constructor(cluster: Cluster, parts: Parts) {
     this.#parts = parts;
     this.tally = Tally.of(parts.directory);
+    this.shortages = parts.shortages;
     this.hasStopped = parts.hasStopped;
     this.channels = parts.channels;
     this.arrivals = parts.arrivals;

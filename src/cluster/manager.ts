@@ -20,6 +20,7 @@ import { Emitter, type Unsubscribe } from "../lib/events.ts";
 import { Fence } from "../lib/fence.ts";
 import { silentLogger } from "../lib/logger.ts";
 import type { ClusterLinks } from "../link/links.ts";
+import { Shortages } from "../load/shortages.ts";
 import { GREETING_PORT, MOVES_PORT, NODE_REQUESTS_PORT, STATUS_PORT } from "../link/ports.ts";
 import { Callbacks } from "../load/callbacks.ts";
 import { balances, openAccount } from "../load/ledger.ts";
@@ -219,6 +220,7 @@ export class ClusterManager implements Cluster, AsyncDisposable {
       consumers: this.#consumers,
       nodeRequests: this.#nodeRequests,
       statuses: this.#statuses,
+      shortages: new Shortages(clock, logger),
       hasStopped: () => this.#state === "stopped",
       arrivals: new Arrivals({
         ...parts,
@@ -288,6 +290,7 @@ export class ClusterManager implements Cluster, AsyncDisposable {
       relayedWarning(links.refusal ?? links.outage),
       ...this.#store.warnings(),
       ...this.#consumers.warnings,
+      ...this.#backDoor.shortages.warnings,
     ];
     return this.running ? [...new Set(warnings)].filter((warning) => warning !== undefined) : [];
   }

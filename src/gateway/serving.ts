@@ -9,6 +9,7 @@ import type { Bytes } from "../lib/bytes.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { Random } from "../lib/random.ts";
+import type { Shortages } from "../load/shortages.ts";
 import type { Tally } from "../load/tally.ts";
 import type { Store } from "../store/contract.ts";
 import type { TlsFiles } from "../net/tls_files.ts";
@@ -166,6 +167,7 @@ export interface Serving {
   >;
   readonly consumers: Pick<Consumers, "known" | "counts" | "claim" | "runs">;
   readonly tally: Tally;
+  readonly shortages: Pick<Shortages, "refused">;
   /** See `ClusterLinks.traffic`. */
   traffic(): ReadonlyMap<string, number>;
   hasStopped(): boolean;

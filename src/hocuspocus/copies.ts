@@ -1,9 +1,7 @@
-import { hex } from "../lib/bytes.ts";
 import { sleep } from "../lib/clock.ts";
 import { FlotillaError, hasCode, reasonOf, shown } from "../lib/errors.ts";
 import { isName } from "../lib/ids.ts";
 import { within } from "../lib/within.ts";
-import { offsetOfAppend } from "../log/refusals.ts";
 import {
   type Connection,
   type Document,
@@ -12,25 +10,23 @@ import {
   type HookPayloadByName,
   Y,
 } from "../runtime/packages/yjs.ts";
-import { type Context, inTime, refusal } from "./context.ts";
+import { type Context, inTime } from "./context.ts";
+import { type Reason, refusal } from "./reasons.ts";
 import { Copy, DOUBLED } from "./copy.ts";
 import { Database, type Probe } from "./database.ts";
-import { underLease } from "./lease.ts";
+import { eraseLog } from "./erase.ts";
+import { SYNC } from "./frames.ts";
 import { type LoadPayload, probeOf } from "./probe.ts";
-import { CONTENT_TYPE, KINDS, piecesOf, PREFIX, REPLACED_PREFIX } from "./records.ts";
 import { type Relay, relay } from "./relay.ts";
 import { Saves } from "./saves.ts";
-import { demandTrim } from "./writer.ts";
+import { stepsFor } from "./weight.ts";
 
 export const NAME_BYTES_MAX = 480;
-/** How long the store remembers that a document was erased, for nodes that are cut off, in ms: a day. */
-export const ERASED_MS = 86_400_000;
 /** How long a load waits until the peers relay to it, in ms. Clients return when a node has died, which takes seconds to notice. */
 const PEERS_MS = 250;
 const IDLE_CHECK_MS = 20;
 /** How long a shutdown waits to note that documents are closed, in ms. Another node makes up for the rest. */
 const CLOSE_MS = 2_000;
-const SYNC_STEP_1 = 0, SYNC_STEP_2 = 1;
 
 /** Keeps Hocuspocus from unloading a document. Without a message, it is not printed. */
 const KEEP = new FlotillaError("conflict", "");
@@ -113,16 +109,24 @@ export class Copies {
     afterLoadDocument: ({ document }, run) =>
       run().catch((thrown) => (document.destroy(), Promise.reject(thrown))),
     connected: ({ connection }, run) => {
-      this.watchers.get(connection.webSocket)?.connected(
-        connection,
-        this.#copies.get(connection.document) as Copy,
-      );
+      const copy = this.#copies.get(connection.document) as Copy;
+      const holder = this.#context.budget.holders.get(connection);
+      if (holder !== undefined) copy.footprint.holders.add(holder);
+      this.watchers.get(connection.webSocket)?.connected(connection, copy);
       return run();
     },
     beforeSync: async ({ document, connection, type, payload }, run) => {
       await run();
-      if (type !== SYNC_STEP_1 && !connection.readOnly) await this.#copies.get(document)?.admit(payload);
-      if (type === SYNC_STEP_2) this.watchers.get(connection.webSocket)?.answered(connection);
+      const copy = this.#copies.get(document) as Copy;
+      const { budget } = this.#context;
+      const holder = budget.holders.get(connection);
+      if (type === SYNC.request) return await copy.encoding.turnFor(payload, holder);
+      // Hocuspocus compares a reader's answer with the whole document.
+      if (connection.readOnly) {
+        await budget.turn(holder, stepsFor(0, copy.footprint.bytes + 20 * payload.length));
+      } else await copy.footprint.admitEdit(payload, holder);
+      copy.signal.throwIfAborted();
+      if (type === SYNC.answer) this.watchers.get(connection.webSocket)?.answered(connection);
     },
     onStoreDocument: async ({ document, lastContext, lastTransactionOrigin: origin }, run) => {
       // Hocuspocus queues a save for each debounce, also behind a slow one. The first of them has all edits.
@@ -145,7 +149,12 @@ export class Copies {
     ) => (this.#relays.get(document)?.broadcast(payload), logged(run)),
     beforeHandleAwareness: async ({ document, connection, states }, run) => {
       await run();
-      if (connection !== undefined) this.#relays.get(document)?.heardFrom(connection, states.keys());
+      if (connection === undefined) return;
+      this.#copies.get(document)?.footprint.admitCursors(
+        states,
+        this.#context.budget.holders.get(connection),
+      );
+      this.#relays.get(document)?.heardFrom(connection, states.keys());
     },
     onChange: (_, run) => logged(run),
     onAwarenessUpdate: (_, run) => logged(run),
@@ -184,12 +193,17 @@ export class Copies {
     };
     const hooks: Hocuspocus["hooks"] = (...args) => this.#hooks(...args).catch(pass);
     const probe: Probe = probeOf(this.#context, hooks, payload);
-    const copy = new Copy(this.#context, this.#database, document, probe);
+    const { budget } = this.#context;
+    const holder = budget.holders.get(payload.connectionConfig);
+    await budget.rested(holder);
+    const copy = new Copy(this.#context, this.#database, document, probe, holder);
     const relaying = relay(this.#context, copy);
     this.#copies.set(document, copy);
     await copy.load(() => run().catch(pass)).catch((thrown: unknown) => {
       throw passing.has(thrown) ? thrown : this.#explained(thrown, name);
     });
+    // The document is also compared with the database, when it is opened and when it is closed.
+    budget.spend(holder, 3 * copy.footprint.steps);
     await inTime(clock, PEERS_MS, "reach the other nodes", relaying.confirmed).catch(() => {});
     copy.signal.throwIfAborted();
     const release = consumers.claim(name);
@@ -205,6 +219,7 @@ export class Copies {
   /** Logs why a document cannot be loaded. Its clients only learn that they should come back. */
   #explained(thrown: unknown, name: string): unknown {
     const { logger } = this.#context.cluster.serving;
+    if ((thrown as { reason?: Reason } | undefined)?.reason === "memory-limit") return thrown;
     logger.warn("cannot load a document", { document: shown(name), reason: reasonOf(thrown) });
     return thrown instanceof FlotillaError ? refusal("try-again-later", thrown.code, thrown.message) : thrown;
   }
@@ -235,20 +250,7 @@ export class Copies {
   /** See `Documents.erase`. */
   async erase(name: string): Promise<void> {
     checkName(name);
-    const { logs: { store }, random } = this.#context.cluster.serving;
-    const contentType = `${CONTENT_TYPE}.${hex(random.bytes(8))}`;
-    // Beside older nodes, later appends could not clear `retain` again.
-    await demandTrim(this.#context, name);
-    await underLease(this.#context, name, async () => {
-      const written = await store.write(PREFIX + name, {
-        kind: "append",
-        entries: piecesOf(KINDS.erased, 0, new Uint8Array(), Infinity),
-        settings: { contentType, ttlMs: ERASED_MS, retain: { entries: 1 } },
-        replacesSettings: true,
-      });
-      offsetOfAppend(written, `erase the document ${shown(name)}`);
-      await store.write(REPLACED_PREFIX + name, { kind: "delete" });
-    });
+    await eraseLog(this.#context, name);
     this.#copies.get(this.#context.hocuspocus.documents.get(name) as Document)?.end("document-erased");
   }
 

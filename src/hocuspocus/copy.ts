@@ -4,9 +4,12 @@ import { FlotillaError, hasCode, reasonOf, shown } from "../lib/errors.ts";
 import { Changes } from "../log/changes.ts";
 import { patiently, RETRY_MS } from "../log/reading.ts";
 import { type Doc, type Document, Y } from "../runtime/packages/yjs.ts";
-import { type Context, inTime, type Reason, refusal } from "./context.ts";
+import { type Context, inTime } from "./context.ts";
+import { type Reason, refusal } from "./reasons.ts";
 import { digestOf, hasSequence, insertionsIn } from "./content.ts";
 import type { Database, Probe } from "./database.ts";
+import { Encoding } from "./encoding.ts";
+import { Footprint } from "./footprint.ts";
 import { underLease } from "./lease.ts";
 import { optionsOf } from "./probe.ts";
 import { Reader } from "./reader.ts";
@@ -29,8 +32,11 @@ export const SLACK_BYTES = 65_536;
 const APPEND_MS = 5_000;
 /** After this much silence, in ms, a copy makes sure that it has missed nothing. */
 const SILENCE_MS = 15_000;
-/** Measuring a document means encoding it, so clients can cause that only once in this many ms. */
-const MEASURE_MS = 1_000;
+
+const WHY_ENDED: Partial<Record<Reason, string>> = {
+  "document-erased": "it was erased",
+  "memory-limit": "this node has no memory for it; raise memoryBytesMax",
+};
 
 /** The origin of what other nodes have sent. By its `source`, Hocuspocus knows not to store it. */
 export const REMOTE = { source: "redis" } as const;
@@ -43,6 +49,8 @@ export class Copy {
   readonly name: string;
   readonly document: Document;
   readonly writer: Writer;
+  readonly footprint: Footprint;
+  readonly encoding: Encoding;
   readonly signal: AbortSignal;
   /** Set if the copy has ended before Hocuspocus has unloaded it. */
   fate: Reason | undefined;
@@ -56,14 +64,18 @@ export class Copy {
   #reader: Reader;
   #reading: Promise<unknown> = Promise.resolve();
   #ownOffset: string | undefined;
-  /** The size of the document when it was measured, plus all updates since. */
-  #bytes = 0;
-  #measuredAt = -Infinity;
   /** How many notes that the document is open or closed are on their way to the log. */
   #notes = 0;
   #lastNote: Promise<void> = Promise.resolve();
 
-  constructor(context: Context, database: Database, document: Document, probe: Probe) {
+  /** `holder` opens the document. Throws if the node has no memory for it. */
+  constructor(
+    context: Context,
+    database: Database,
+    document: Document,
+    probe: Probe,
+    holder: string | undefined,
+  ) {
     const { logs, clock } = context.cluster.serving, ending = new AbortController();
     this.#context = context;
     this.#database = database;
@@ -71,12 +83,14 @@ export class Copy {
     this.document = document;
     this.name = document.name;
     this.signal = ending.signal;
+    this.footprint = new Footprint(context, document, holder);
+    this.encoding = new Encoding(context, document, this.footprint);
     this.writer = new Writer(context, this);
     this.#changes = new Changes(logs.store, PREFIX + this.name, clock);
     this.#reader = this.#newReader();
     document.on("destroy", () => {
       this.#changes.end();
-      const why = this.fate === "document-erased" ? "it was erased" : "this node has closed it";
+      const why = WHY_ENDED[this.fate ?? "try-again-later"] ?? "this node has closed it";
       ending.abort(refusal(this.fate ?? "try-again-later", "closed", `cannot use ${this.#title}: ${why}`));
     });
   }
@@ -118,10 +132,11 @@ export class Copy {
       if (isUnmarked) this.#markFilled();
       isUnmarked = false;
       this.isEdited = true;
+      this.footprint.add(update);
       writer.add(update);
     });
-    for (const update of added) this.#bytes += update.length;
     if (added.length === 0) return;
+    this.footprint.admitLoaded(added);
     // A node that was frozen has lost its lease. The order keeps it from adding a second template.
     const appended = wasEmpty
       ? writer.append(KINDS.filled, bodyOf(added), `0${offset}`)
@@ -191,6 +206,8 @@ export class Copy {
         });
       });
     await awhile(this.writer.kept);
+    // The application's hook encodes the document, too.
+    await this.#context.budget.turn(undefined, this.footprint.steps);
     return await underLease(this.#context, this.name, async () => {
       await this.catchUp();
       await awhile(this.#compact());
@@ -205,7 +222,7 @@ export class Copy {
   async #compact(): Promise<void> {
     const { info, offset, assembler } = this.#reader, covered = assembler.unfinishedAfter ?? offset;
     if (info === undefined || covered === undefined || info.bytes <= SLACK_BYTES) return;
-    const state = this.#measure(), { store } = this.#context.cluster.serving.logs;
+    const state = this.footprint.measure(), { store } = this.#context.cluster.serving.logs;
     if (info.bytes <= 2 * state.length + SLACK_BYTES) return;
     // Without a trim, the snapshot would only make the log longer.
     await demandTrim(this.#context, this.name);
@@ -253,40 +270,6 @@ export class Copy {
     });
   }
 
-  // --- Updates of clients ---
-
-  /** Rejects unless a client's update may be applied. Yjs would apply a part of a malformed one, and report no error. */
-  async admit(update: Uint8Array): Promise<void> {
-    const { cluster: { serving: { clock } }, documentBytesMax } = this.#context, { document } = this;
-    this.signal.throwIfAborted();
-    try {
-      Y.decodeUpdate(update);
-    } catch (thrown) {
-      throw refusal("malformed-update", "malformed", `cannot edit ${this.#title}: ${reasonOf(thrown)}`);
-    }
-    let bytes = update.length;
-    if (this.#bytes + bytes > documentBytesMax) {
-      const news = Y.diffUpdate(update, Y.encodeStateVector(document));
-      // A full document can still be opened, and made shorter.
-      if (Y.decodeUpdate(news).structs.length === 0) return;
-      const measuredAt = this.#measuredAt, waitMs = measuredAt + MEASURE_MS - clock.now();
-      if (waitMs > 0) await sleep(clock, waitMs);
-      if (this.#measuredAt === measuredAt) this.#measure();
-      bytes = news.length;
-    }
-    if (this.#bytes + bytes > documentBytesMax) {
-      const why = `it would have ${this.#bytes + bytes} bytes, and documentBytesMax is ${documentBytesMax}`;
-      throw refusal("document-too-large", "too-large", `cannot edit ${this.#title}: ${why}`);
-    }
-    this.#bytes += bytes;
-  }
-
-  #measure(): Uint8Array {
-    const state = Y.encodeStateAsUpdate(this.document);
-    [this.#bytes, this.#measuredAt] = [state.length, this.#context.cluster.serving.clock.now()];
-    return state;
-  }
-
   // --- Following the log ---
 
   /** See `Author.catchUp`. */
@@ -314,8 +297,20 @@ export class Copy {
 
   #apply(updates: readonly Uint8Array[], origin: object, doc: Doc = this.document): void {
     if (updates.length === 0) return;
-    if (doc === this.document) { for (const update of updates) this.#bytes += update.length; }
+    if (doc === this.document && !this.#hasRoomFor(updates)) return;
     Y.transact(doc, () => updates.forEach((update) => Y.applyUpdate(doc, update, origin)), origin, false);
+  }
+
+  /** Ends the copy if the node has no memory for what the log has. */
+  #hasRoomFor(updates: readonly Uint8Array[]): boolean {
+    try {
+      this.footprint.admitStored(updates);
+      return true;
+    } catch (thrown) {
+      if (!hasCode(thrown, "too-large")) throw thrown;
+      this.end((thrown as { reason?: Reason }).reason ?? "try-again-later");
+      return false;
+    }
   }
 
   /** Reads the log again from its start, and appends what it lacks. */

@@ -1,5 +1,6 @@
 import { reasonOf, shown } from "../lib/errors.ts";
 import type { Connection, Hocuspocus, HookPayloadByName } from "../runtime/packages/yjs.ts";
+import { holderOf } from "../sockets/connection_limiter.ts";
 import type { Context } from "./context.ts";
 import { Pass, type Visitor } from "./pass.ts";
 import { SignIn, type SignInPayload } from "./sign_in.ts";
@@ -63,6 +64,7 @@ export class Gate {
     return this.#signIn.ask(visitor, asked).then((access) => {
       connectionConfig.readOnly = access.isReadOnly;
       addToContext(access.context);
+      this.#context.budget.holders.set(connectionConfig, holderOf(access.userId, visitor.remote.address));
       this.#passes.set(
         connectionConfig,
         new Pass(this.#context, this.#signIn, visitor, { payload: asked, access, startedAt }),
@@ -73,6 +75,8 @@ export class Gate {
   #begin({ connectionConfig, connection }: Payloads["connected"]): void {
     const pass = this.#passes.get(connectionConfig);
     if (pass === undefined) return;
+    const { holders } = this.#context.budget;
+    holders.set(connection, holders.get(connectionConfig) as string);
     this.#passes.set(connection, pass);
     pass.begin(connection);
   }

@@ -4,7 +4,8 @@ import { every, sleep } from "../lib/clock.ts";
 import { shown } from "../lib/errors.ts";
 import { OUTAGE_MS } from "../lib/limits.ts";
 import { isPassing } from "../log/refusals.ts";
-import { type Context, refusal } from "./context.ts";
+import type { Context } from "./context.ts";
+import { refusal } from "./reasons.ts";
 import { PREFIX } from "./records.ts";
 
 /** How long the lease of a crashed node holds up the others, in ms. */

@@ -15,9 +15,11 @@ import type { ServedCluster } from "../gateway/serving.ts";
 import { FlotillaError, shown } from "../lib/errors.ts";
 import { TIMER_MS_MAX } from "../lib/limits.ts";
 import { callable, checkOptions, having, whole } from "../lib/option_rules.ts";
+import { USER_BYTES_PER_HOUR_DEFAULT } from "../load/growth.ts";
 import type { Hocuspocus } from "../runtime/packages/yjs.ts";
 import type { ServedProtocol } from "../server/protocols.ts";
 import { PLAIN_PATH } from "../server/routes.ts";
+import { Budget } from "./budget.ts";
 import type { HookContext } from "./context.ts";
 import { Copies } from "./copies.ts";
 import { ADDRESS_BYTES_MAX } from "./frames.ts";
@@ -42,6 +44,13 @@ export interface DocumentsOptions<Context = HookContext> {
   readonly keepMs?: number | undefined;
   /** The size up to which clients may fill a document, in bytes. At most 63 MiB; default 16 MiB. */
   readonly documentBytesMax?: number | undefined;
+  /**
+   * The heap that the open documents of a node may take, in bytes, by an estimate. A table takes twenty times its encoded
+   * size. Default: an eighth of the process's memory, and at most 1 GiB.
+   */
+  readonly memoryBytesMax?: number | undefined;
+  /** How many bytes one user, or one address without a user, may add to documents in an hour, through each node. Default 32 MiB, or twice `documentBytesMax` if that is more. */
+  readonly userBytesPerHour?: number | undefined;
   /** A call of `onLoadDocument` or `onStoreDocument` that takes longer than this many milliseconds counts as failed. Default 30,000. */
   readonly hookTimeoutMs?: number | undefined;
   /**
@@ -83,6 +92,8 @@ export function documents<Context>(
     ],
     keepMs: [whole(1_000, Number.MAX_SAFE_INTEGER), "whole milliseconds from 1000"],
     documentBytesMax: [whole(1, DOCUMENT_BYTES_LIMIT), `bytes from 1 to ${DOCUMENT_BYTES_LIMIT}`],
+    memoryBytesMax: [whole(1, Number.MAX_SAFE_INTEGER), "whole bytes above 0"],
+    userBytesPerHour: [whole(1, Number.MAX_SAFE_INTEGER), "whole bytes above 0"],
     hookTimeoutMs: [whole(1, TIMER_MS_MAX), "whole milliseconds above 0"],
     userId: [callable, "a function"],
   });
@@ -100,7 +111,9 @@ export function documents<Context>(
   const { path = "/collab", keepMs, documentBytesMax = DOCUMENT_BYTES_DEFAULT } = options;
   const { hookTimeoutMs = HOOK_TIMEOUT_MS_DEFAULT } = options;
   const userIdOf = (options.userId ?? usualUserId) as (context: HookContext) => unknown;
-  const context = { cluster, hocuspocus, keepMs, documentBytesMax, hookTimeoutMs, userIdOf };
+  const { userBytesPerHour = Math.max(USER_BYTES_PER_HOUR_DEFAULT, 2 * documentBytesMax) } = options;
+  const budget = new Budget(cluster.serving, options.memoryBytesMax, userBytesPerHour);
+  const context = { cluster, hocuspocus, budget, keepMs, documentBytesMax, hookTimeoutMs, userIdOf };
   const copies = new Copies(context);
   const gate = new Gate(context);
   return {

@@ -3,7 +3,8 @@ import type { Timer } from "../lib/clock.ts";
 import { shown } from "../lib/errors.ts";
 import { CLOSE, EXPIRED } from "../net/close_codes.ts";
 import type { Connection } from "../runtime/packages/yjs.ts";
-import { type Context, type Reason, refusal } from "./context.ts";
+import type { Context } from "./context.ts";
+import { type Reason, refusal } from "./reasons.ts";
 import type { Access, Applicant, SignIn, SignInPayload } from "./sign_in.ts";
 
 /** Timers do not notice when the system clock jumps, so an expiry is looked at after at most this many ms. */

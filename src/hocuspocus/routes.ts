@@ -8,11 +8,15 @@ import { hostAndPort } from "../sockets/address.ts";
 import type { OpenSocket, ServerBindings } from "../sockets/contract.ts";
 import { errorResponse, thrownResponse } from "../sockets/errors.ts";
 import { decoded } from "../sockets/plain_path.ts";
-import { type Context, REASONS } from "./context.ts";
+import type { Context } from "./context.ts";
+import { REASONS } from "./reasons.ts";
 import type { Copies } from "./copies.ts";
 import { ADDRESS_BYTES_MAX } from "./frames.ts";
 import type { Gate } from "./gate.ts";
 import { Session } from "./session.ts";
+
+/** How long a client of y-websocket may take to come back after a message that was too long, in ms. */
+const RETURN_MS = 3_000;
 
 /** Returns the routes of the sockets at `path` and `path/NAME`. Other requests go on to the application. */
 export function routesOf(
@@ -24,10 +28,11 @@ export function routesOf(
 ): HonoApp<ServerBindings> {
   const app = new Hono<ServerBindings>(), { cluster } = context;
   const options = withProtocols(given);
+  const oversized = new Set<string>();
   app.onError((thrown) => thrownResponse(thrown, cluster.serving.logger));
   app.get(path === "/" ? path : `${path}/*`, async (c, next) => {
     if (!wantsWebSocket(c)) return await next();
-    return refusalOfPage(c, cluster, options) ?? accept(c, context, copies, gate, path, options);
+    return refusalOfPage(c, cluster, options) ?? accept(c, context, copies, gate, path, options, oversized);
   });
   return app;
 }
@@ -39,6 +44,7 @@ function accept(
   gate: Gate,
   path: string,
   options: ClientRouteOptions,
+  oversized: Set<string>,
 ): Response {
   const { serving } = context.cluster, listener = requestContext(c), { url, headers } = c.req.raw;
   // `upgrade()` reports the error.
@@ -60,8 +66,19 @@ function accept(
   // Deno cannot read the headers of a request after its upgrade.
   const request = new Request(url, { headers: new Headers(headers) });
   const details = { endpoint, remoteAddress: hostAndPort(listener.remote.address, listener.remote.port) };
-  const arrival = { request, details, plain, remote: listener.remote, options };
+  // Bun closes with 1009 by itself. y-websocket then comes back at once, and can be told.
+  const key = `${listener.remote.address} ${url}`;
+  const onClose = (code: number): void => {
+    if (code !== CLOSE.tooLarge || plain === undefined) return;
+    oversized.add(key);
+    serving.clock.timer(RETURN_MS, () => oversized.delete(key)).unref?.();
+  };
+  const arrival = { request, details, plain, remote: listener.remote, options, onClose };
   const open: OpenSocket = (socket) => {
+    if (oversized.delete(key)) {
+      socket.close(CLOSE.tooLarge, "");
+      return NO_EVENTS;
+    }
     const goodbye = serving.turnAway(endpoint, null);
     if (goodbye === null) return new Session(context, copies, gate, socket, arrival);
     socket.close(CLOSE.leaving, goodbye);
@@ -74,7 +91,7 @@ function accept(
     // Otherwise y-websocket would send the update again for ever.
     translateClose: (code, reason) =>
       plain !== undefined && code === CLOSE.tooLarge
-        ? [REASONS["document-too-large"], reason]
+        ? [REASONS["document-too-large"], "document-too-large"]
         : [code, reason],
   });
 }

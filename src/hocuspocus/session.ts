@@ -9,10 +9,21 @@ import { Semaphore } from "../lib/semaphore.ts";
 import { CLOSE } from "../net/close_codes.ts";
 import type { Socket, SocketEvents } from "../net/socket.ts";
 import type { Connection, Hocuspocus } from "../runtime/packages/yjs.ts";
-import { type Context, type Reason, REASONS } from "./context.ts";
+import type { Context } from "./context.ts";
+import { type Reason, REASONS } from "./reasons.ts";
 import type { Copies, Watcher } from "./copies.ts";
 import type { Copy } from "./copy.ts";
-import { AUTH, decodeFrame, type Frame, frameOf, textIn, TYPES } from "./frames.ts";
+import {
+  AUTH,
+  decodeFrame,
+  type Frame,
+  frameOf,
+  isFirstRequest,
+  requestAfter,
+  SYNC,
+  textIn,
+  TYPES,
+} from "./frames.ts";
 import type { Gate } from "./gate.ts";
 import type { Visitor } from "./pass.ts";
 
@@ -40,6 +51,7 @@ export interface Arrival extends Pick<Visitor, "remote" | "options"> {
   readonly request: Request;
   readonly details: Partial<ConnectionDetails>;
   readonly plain: PlainClient | undefined;
+  readonly onClose: (code: number) => void;
 }
 
 /** One document of a socket. */
@@ -53,6 +65,8 @@ interface Part {
   open?: { readonly connection: Connection; readonly copy: Copy };
   /** The cursors that Hocuspocus sends right before the document is open. An order may have come during its load. */
   cursors?: Bytes | undefined;
+  /** The whole document, which must precede Hocuspocus's next answer. */
+  head?: Bytes | undefined;
   /** Set while the client is asked for a new token. */
   takeToken?: ((token: string | undefined) => void) | undefined;
   hasAnswered?: boolean;
@@ -70,6 +84,7 @@ export class Session implements SocketEvents, Visitor, Watcher {
   readonly #context: Context;
   readonly #socket: Socket;
   readonly #plain: PlainClient | undefined;
+  readonly #onClose: Arrival["onClose"];
   readonly #sink: ConnectionSink;
   readonly #outbox: Outbox | undefined;
   readonly #client: ReturnType<Hocuspocus["handleConnection"]>;
@@ -95,13 +110,14 @@ export class Session implements SocketEvents, Visitor, Watcher {
     copies: Copies,
     gate: Gate,
     socket: Socket,
-    { request, details, plain, remote, options }: Arrival,
+    { request, details, plain, remote, options, onClose }: Arrival,
   ) {
     const { cluster, hocuspocus } = context, { clock, random, channels, tally } = cluster.serving;
     const { maxPendingDocuments = OPENING_MAX, timeout } = hocuspocus.configuration;
     this.#context = context;
     this.#socket = socket;
     this.#plain = plain;
+    this.#onClose = onClose;
     this.id = hex(random.bytes(16));
     this.remote = remote;
     this.options = options;
@@ -162,9 +178,22 @@ export class Session implements SocketEvents, Visitor, Watcher {
       part = { settled: Promise.withResolvers(), waiting: [], applied: 0, confirmed: 0 };
       this.#parts.set(address, part);
     }
+    if (part.hasToken && isFirstRequest(frame)) return this.#greet(address, part, data);
     if (part.waiting === undefined) this.#client.handleMessage(data);
     else this.#keepWaiting(part, part.waiting, data, type === TYPES.auth);
     return part.hasToken ? this.#handled(part, type === TYPES.sync) : undefined;
+  }
+
+  /** Passes on the request of a client that has nothing yet. Newcomers share the encoding of a large document. */
+  async #greet(address: string, part: Part, request: Bytes): Promise<void> {
+    await this.#handled(part, false);
+    if (part.open === undefined) return;
+    const { connection, copy } = part.open;
+    const head = await copy.encoding.headFor(address, this.#context.budget.holders.get(connection));
+    if (this.#parts.get(address) !== part || this.#wire.readyState !== OPEN) return;
+    part.head = head?.frame ?? part.head;
+    this.#client.handleMessage(head === undefined ? request : requestAfter(address, head.stateVector));
+    await connection.waitForPendingMessages();
   }
 
   #keepWaiting(part: Part, waiting: Bytes[], data: Bytes, isToken: boolean): void {
@@ -216,6 +245,7 @@ export class Session implements SocketEvents, Visitor, Watcher {
     cluster.serving.tally.countClose(code);
     cluster.unregisterConnection(this.id, this.#sink);
     this.#life.cancel();
+    this.#onClose(code);
     this.#client.handleClose({ code, reason });
     for (const { settled, takeToken } of this.#parts.values()) {
       settled.resolve();
@@ -274,6 +304,10 @@ export class Session implements SocketEvents, Visitor, Watcher {
     }
     if (type === TYPES.awareness && part !== undefined && part.open === undefined) {
       return void (part.cursors = data);
+    }
+    if (type === TYPES.sync && body[0] === SYNC.answer && part?.head !== undefined) {
+      this.#fromServer(part.head);
+      part.head = undefined;
     }
     if (plain === undefined) {
       return type === TYPES.saved && body[0] === 1 ? this.#confirm(part, data) : this.#send(data, address);

@@ -10,7 +10,8 @@ import { CONNECTION_ID_RULE, isConnectionId } from "../lib/ids.ts";
 import { within } from "../lib/within.ts";
 import type { Hocuspocus, HookPayloadByName } from "../runtime/packages/yjs.ts";
 import type { RemoteAddress } from "../sockets/contract.ts";
-import { type Context, type HookContext, refusal } from "./context.ts";
+import type { Context, HookContext } from "./context.ts";
+import { refusal } from "./reasons.ts";
 
 /** Hocuspocus tells the client this reason if an error has none. */
 const DENIED = "permission-denied";

@@ -1,11 +1,13 @@
 import { getUint48 } from "../lib/bytes.ts";
 import { sleep } from "../lib/clock.ts";
-import { hasCode, reasonOf, shown } from "../lib/errors.ts";
+import { FlotillaError, hasCode, reasonOf, shown } from "../lib/errors.ts";
 import { ZERO_OFFSET } from "../lib/offset.ts";
+import { storeHasRoomFor } from "../load/growth.ts";
 import { RETRY_MS } from "../log/reading.ts";
 import { isPassing, offsetOfAppend } from "../log/refusals.ts";
 import type { Append, LogSettings } from "../log/store.ts";
-import { type Context, refusal } from "./context.ts";
+import type { Context } from "./context.ts";
+import { refusal } from "./reasons.ts";
 import { bodyOf, CONTENT_TYPE, KINDS, piecesOf, PREFIX } from "./records.ts";
 
 /** The pause after a refusal that only an operator can mend, such as a full store, in ms. */
@@ -15,6 +17,7 @@ const REFUSED_MS = 2_000;
 export interface Author {
   readonly name: string;
   readonly signal: AbortSignal;
+  readonly footprint: { readonly bytes: number };
   /** Reads the log to its end. Resolves with the offset of this writer's latest record that readers have accepted. */
   catchUp(): Promise<string | undefined>;
 }
@@ -23,6 +26,9 @@ export interface Author {
 export async function demandTrim({ cluster }: Context, name: string): Promise<void> {
   await cluster.serving.logs.store.write(PREFIX + name, { kind: "trim", offset: ZERO_OFFSET });
 }
+
+/** An update begins with the number of its authors. */
+const hasNoStructs = (update: Uint8Array): boolean => update[0] === 0;
 
 /** Appends the records of one copy, one at a time. Tries until the store has them, or until the copy ends. */
 export class Writer {
@@ -52,6 +58,7 @@ export class Writer {
   add(update: Uint8Array): void {
     if (this.#updates.push(update) > 1) return;
     void this.#inTurn(async () => {
+      if (!this.#mayGrow) await this.#insist(() => this.#demandRoom());
       const body = bodyOf(this.#updates.splice(0));
       while (await this.#write(KINDS.updates, body) === undefined);
     });
@@ -73,6 +80,21 @@ export class Writer {
       entries,
       mediaType,
     }).catch(() => {});
+  }
+
+  /** Whether the store has room for the waiting updates. What only deletes leads to a shorter log. */
+  get #mayGrow(): boolean {
+    const { fullness } = this.#context.cluster.serving.logs;
+    return storeHasRoomFor(this.#author.footprint.bytes, fullness) || this.#updates.every(hasNoStructs);
+  }
+
+  #demandRoom(): Promise<void> {
+    if (this.#mayGrow) return Promise.resolve();
+    const why =
+      `the store is nearly full, and keeps its last room for documents below ${this.#author.footprint.bytes} bytes`;
+    return Promise.reject(
+      new FlotillaError("store-full", `cannot keep the document ${shown(this.#author.name)}: ${why}`),
+    );
   }
 
   #inTurn<Result>(write: () => Promise<Result>): Promise<Result> {

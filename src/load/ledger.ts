@@ -1,6 +1,7 @@
 /**
  * Counts all bytes that wait in this process for or from clients, under named accounts. By default, the limits of one
- * node and its listener add up to three quarters of the memory that the process may use. Actors take another eighth.
+ * node and its listener add up to three quarters of the memory that the process may use. Actors and
+ * documents take another eighth each.
  */
 import { ByteBudget } from "../lib/byte_budget.ts";
 import { memoryBytes } from "../runtime/memory.ts";
@@ -30,7 +31,8 @@ export type AccountName =
   | "presence"
   | "rights"
   | "lists"
-  | "actors";
+  | "actors"
+  | "documents";
 
 export const ACCOUNTS: Readonly<Record<AccountName, AccountTerms>> = {
   outboxes: {
@@ -118,6 +120,12 @@ export const ACCOUNTS: Readonly<Record<AccountName, AccountTerms>> = {
     bytesMax: 1_024 * MIB,
     holds: "the storage of running actors, and messages that wait for their handlers or commits",
     beyond: "other nodes host further actors, and messages wait for the running handlers of their actor",
+  },
+  documents: {
+    part: 8,
+    bytesMax: 1_024 * MIB,
+    holds: "the estimated heap of open documents, with their cursors",
+    beyond: "from three quarters of it on, the users who hold the most get `memory-limit`",
   },
 };
 

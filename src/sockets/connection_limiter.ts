@@ -107,6 +107,11 @@ export function connectionsInMemory({ messageBytesMax }: ClientSettings): number
   return Math.floor(memoryBytes() / 2 / messageBytesMax);
 }
 
+/** Names who is charged for what a client adds to documents and actors: see ../load/growth.ts. */
+export function holderOf(userId: string | null | undefined, address: string): string {
+  return userId === null || userId === undefined ? `address ${networkOf(address)}` : `user ${userId}`;
+}
+
 /**
  * Returns the key for the per-address limits: an IPv4 address, or the /64 prefix of an IPv6 address. One
  * client can control a whole /64 prefix.

@@ -11,6 +11,8 @@ import { FRAGMENT_BYTES, Fragments } from "./ws_fragments.ts";
 /** The error code of the ws package for a message above its limit. */
 const TOO_BIG = "WS_ERR_UNSUPPORTED_MESSAGE_LENGTH";
 
+const TOO_LONG = "the message is too long";
+
 const ADAPTER: unique symbol = Symbol("flotilla.adapter");
 
 /** Lets a WebSocket or TCP socket know its adapter. So all sockets can share their listeners, which saves memory. */
@@ -34,6 +36,7 @@ export abstract class WsSocket implements RawSocket {
   #written: (() => void) | undefined = undefined;
   #isNode = false;
   #isTooLarge = false;
+  #isTranslated = false;
   /**
    * The long message that is being sent in fragments, and the messages queued behind it. Undefined if no long
    * message is being sent.
@@ -58,7 +61,18 @@ export abstract class WsSocket implements RawSocket {
     adapt(this.webSocket, this).on("message", WsSocket.#onMessage);
     this.watchInput(socket, wanted);
     this.webSocket.on("error", WsSocket.#onError).on("close", WsSocket.#onClose);
+    if (wanted.translateClose !== undefined) this.#translateTooLarge(wanted.translateClose);
     socket.start();
+  }
+
+  /** The ws package closes the socket by itself for a message above its limit, before it reports that. */
+  #translateTooLarge(translate: NonNullable<WantedUpgrade["translateClose"]>): void {
+    const close = this.webSocket.close.bind(this.webSocket);
+    this.webSocket.close = (code, reason) => {
+      const told = code === CLOSE.tooLarge && reason === undefined ? translate(code, TOO_LONG) : undefined;
+      this.#isTranslated ||= told !== undefined && told[0] !== code;
+      close(told?.[0] ?? code, told?.[1] ?? reason);
+    };
   }
 
   static #onMessage(this: WebSocket, data: Buffer<ArrayBuffer>, isBinary: boolean): void {
@@ -72,7 +86,7 @@ export abstract class WsSocket implements RawSocket {
    */
   static #onError(this: WebSocket, error: Error & { code?: string }): void {
     const adapter = adapterOf(this);
-    adapter.#isTooLarge ||= error.code === TOO_BIG;
+    adapter.#isTooLarge ||= error.code === TOO_BIG && !adapter.#isTranslated;
     adapter.owner?.closing();
   }
 

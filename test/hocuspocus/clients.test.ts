@@ -208,6 +208,16 @@ describe("a client that is refused", () => {
     expect([plain.ends, plain.provider.shouldConnect, ann.ends]).toEqual([[4413], false, []]);
   });
 
+  test("for one message above the limit makes y-websocket give up", async () => {
+    await using site = await Site.start(1, { documentBytesMax: 2 * MIB });
+    const plain = site.plainPage(site.nodes[0], "plan");
+    await plain.synced();
+    plain.type("x".repeat(3 * MIB));
+    await until("the end", () => !plain.provider.shouldConnect, 10_000);
+    // Bun itself closes the first socket.
+    expect(plain.ends).toEqual(globalThis.Bun === undefined ? [4413] : [1009, 4413]);
+  });
+
   test("is told why, for a wrong name", async () => {
     await using site = await Site.start(1);
     const long = site.page(site.nodes[0], "x".repeat(481));

@@ -109,9 +109,9 @@ describe("a greedy client waits, and others do not, if it keeps", () => {
 });
 
 describe("memory stays within the ledger", () => {
-  test("without actors, the default limits add up to three quarters of the memory at most", () => {
+  test("without actors and documents, the default limits add up to three quarters of the memory at most", () => {
     for (const total of [256 * MIB, 512 * MIB, 64 * 1_024 * MIB]) {
-      const sum = Object.keys(ACCOUNTS).filter((name) => name !== "actors").reduce(
+      const sum = Object.keys(ACCOUNTS).filter((name) => name !== "actors" && name !== "documents").reduce(
         (sum, name) => sum + defaultBytes(name, total),
         0,
       );
