@@ -203,7 +203,9 @@ export const LIMITS = {
     ["how long the store remembers `erase()`", time(constant("ERASED_MS")), "a node that was cut off for longer may write its copy again"],
   ],
   "Actors": [
-    ["an actor's name", bytes(constant("ACTOR_NAME_BYTES_MAX")), "`invalid-option`, or status 400"],
+    ["an actor's name", bytes(constant("ACTOR_NAME_BYTES_MAX")), "`invalid-option`, or closed with 4001"],
+    ["`userBytesPerHour` of `actors()`", `${bytes(constant("USER_BYTES_PER_HOUR_DEFAULT"))} for each user or address, on each host`, "closed with 4429"],
+    ["`memoryBytesMax` of `actors()`", "see [Memory](#memory)", "`too-large`; closed with 4429 or 1013"],
     ["`newActorsPerHour`", `${count(constant("NEW_ACTORS_PER_HOUR_DEFAULT"))} for each user or address, on each node`, "closed with 1013"],
     ["an actor's storage", bytes(constant("STORAGE_BYTES_MAX")), "`too-large`"],
     ["what one turn sets", bytes(constant("TURN_BYTES_MAX", "actors/state.ts")), "`too-large`"],

@@ -36,7 +36,7 @@ export interface ActorStorage {
   /** Returns a copy of the value, or undefined. */
   get<Value = unknown>(key: string): Value | undefined;
   /**
-   * Stores a copy of a JSON value or a Uint8Array. Throws `too-large`, or `invalid-option` for a value that would not come
+   * Stores a copy of a JSON value or a Uint8Array. Throws `too-large`, `store-full`, or `invalid-option` for a value that would not come
    * back equal, such as a Date. A handler that fails with that error is undone, and a new instance starts.
    */
   set(key: string, value: unknown): void;

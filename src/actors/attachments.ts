@@ -5,8 +5,9 @@ import { hex } from "../lib/bytes.ts";
 import { sleep } from "../lib/clock.ts";
 import { hasCode, reasonOf, shown } from "../lib/errors.ts";
 import { CLOSE } from "../net/close_codes.ts";
+import { HOLDS_TOO_MUCH } from "./budget.ts";
 import { type Context, HOST_MS } from "./context.ts";
-import type { Locator } from "./locator.ts";
+import type { Claimant, Locator } from "./locator.ts";
 import type { Batch, Closing, Data, Hello, Receipt } from "./peers.ts";
 
 /** How many messages of a client are at the host at once, and about how many bytes. */
@@ -19,11 +20,9 @@ const NO_SUCH_KIND = 4404;
 
 /** A client of an actor that has connected to this node. */
 export interface Arrival
-  extends Pick<Hello, "connectionId" | "userId" | "info" | "url" | "headers" | "hasMoved"> {
+  extends Claimant, Pick<Hello, "connectionId" | "userId" | "info" | "url" | "headers" | "hasMoved"> {
   readonly key: string;
   readonly sink: Pick<ClientSink, "close" | "standing">;
-  /** Throws if the client may not create another actor. */
-  readonly beforeCreating?: (() => void) | undefined;
 }
 
 interface Waiting {
@@ -61,13 +60,14 @@ export class Attachment {
 
   /** Undefined while this node has no card. */
   get hello(): Hello | undefined {
-    const { connectionId, userId, info, url, headers, hasMoved } = this.arrival,
+    const { connectionId, userId, holder, info, url, headers, hasMoved } = this.arrival,
       run = this.#context.cluster.serving.consumers.runs.own;
     if (run === undefined) return undefined;
     return {
       id: this.id,
       connectionId,
       userId,
+      holder,
       info,
       run,
       url,
@@ -122,11 +122,11 @@ export class Attachment {
   }
 
   async #sendAll(): Promise<void> {
-    const { clock, peers, cluster: { serving } } = this.#context, { key, beforeCreating } = this.arrival;
+    const { clock, peers, cluster: { serving } } = this.#context, { key } = this.arrival;
     for (let heardAt = clock.now(), pauses: Backoff | undefined; this.#hasWork;) {
       let why = "this node has lost touch with the store";
       try {
-        const found = this.#locator.hostOf(key, beforeCreating),
+        const found = this.#locator.hostOf(key, this.arrival),
           host = typeof found === "string" ? found : await found;
         const { standing } = this.arrival.sink;
         if (standing?.decision !== undefined) await standing.decision;
@@ -147,6 +147,7 @@ export class Attachment {
           return this.#giveUp([NO_SUCH_KIND, "no node has this kind of actor"]);
         }
         if (hasCode(thrown, "unauthorized")) return this.#giveUp([CLOSE.tryAgainLater, why]);
+        if (hasCode(thrown, "too-large")) return this.#giveUp(HOLDS_TOO_MUCH);
         if (hasCode(thrown, "not-running")) return this.#giveUp([CLOSE.leaving, "the node has stopped"]);
       }
       this.#locator.forget(key);

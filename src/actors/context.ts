@@ -5,6 +5,7 @@ import { FlotillaError, shown } from "../lib/errors.ts";
 import { isName } from "../lib/ids.ts";
 import { within } from "../lib/within.ts";
 import type { Actor } from "./actor.ts";
+import type { Budget } from "./budget.ts";
 import type { Peers } from "./peers.ts";
 
 /** How long a client or a request waits for a host, in ms. */
@@ -23,11 +24,16 @@ export interface Context {
   readonly idleMs: number;
   /** Counts the storage and the held output of this node's instances. */
   readonly memory: ByteBudget;
+  readonly budget: Budget;
+}
+
+export function isKind(kind: unknown): boolean {
+  return typeof kind === "string" && /^[\w-]{1,64}$/.test(kind);
 }
 
 /** Throws `invalid-option`. */
 export function keyOf(kind: string, name: string): string {
-  const rule = typeof kind !== "string" || !/^[\w-]{1,64}$/.test(kind)
+  const rule = !isKind(kind)
     ? `the kind ${shown(kind)}: use up to 64 letters, digits and the characters _ -`
     : !isName(name, ACTOR_NAME_BYTES_MAX)
     ? `the name ${shown(name)}: use text of 1 to ${ACTOR_NAME_BYTES_MAX} bytes, without control characters`

@@ -18,8 +18,17 @@ export type HandlerName =
   | "onAlarm"
   | "onStop";
 
+/** The client that has caused a call, and the size of its message. */
+interface Cause {
+  readonly holder: string | undefined;
+  readonly bytes: number;
+  /** Its changes are dropped together with those of the handler. */
+  readonly begin?: () => void;
+}
+
 interface Call {
   readonly name: HandlerName;
+  readonly cause: Cause | undefined;
   readonly since: number;
   isLogged?: boolean;
 }
@@ -40,6 +49,8 @@ export class Handlers {
   readonly #owner: Owner;
   /** Whether the synchronous part of a handler runs. */
   #isInside = false;
+  /** That of the outermost handler whose synchronous part runs. */
+  #cause: Cause | undefined;
   /** Oldest first. */
   #running: Set<Call> | undefined;
   #nextEnd: PromiseWithResolvers<void> | undefined;
@@ -55,14 +66,25 @@ export class Handlers {
   }
 
   /**
-   * Calls `ended` in the same turn if the handler is synchronous, so that their changes form one record. The changes of
-   * `begin` are dropped together with those of the handler.
+   * The holder who is charged for a write now. After an `await`, nothing tells which handler writes. It then is the
+   * sender of the longest message that is being handled, unless the application itself has a call running.
    */
+  get author(): string | undefined {
+    if (this.#isInside) return this.#cause?.holder;
+    let longest: Cause | undefined;
+    for (const { cause } of this.#running ?? []) {
+      if (cause === undefined) return undefined;
+      if (cause.bytes > (longest?.bytes ?? -1)) longest = cause;
+    }
+    return longest?.holder;
+  }
+
+  /** Calls `ended` in the same turn if the handler is synchronous, so that their changes form one record. */
   run<Name extends HandlerName>(
     name: Name,
     args: Parameters<NonNullable<Actor[Name]>>,
     ended?: (hasSucceeded: boolean, result?: unknown) => void,
-    begin?: () => void,
+    cause?: Cause,
   ): void {
     const { turn } = this.#owner;
     // `connection.close()` calls `onClose` within the turn of another handler.
@@ -81,7 +103,8 @@ export class Handlers {
     let result: unknown;
     if (!isNested) turn.keep();
     turn.bytes = 0;
-    begin?.();
+    cause?.begin?.();
+    if (!isNested) this.#cause = cause;
     this.#isInside = true;
     try {
       result = (this.actor?.[name] as ((...given: typeof args) => unknown) | undefined)?.apply(
@@ -96,7 +119,7 @@ export class Handlers {
     this.#isInside = isNested;
     if (!isNested) turn.keep();
     if (!isPromise(result)) return ended?.(true, result);
-    const call: Call = { name, since: this.#context.clock.now() };
+    const call: Call = { name, cause, since: this.#context.clock.now() };
     (this.#running ??= new Set()).add(call);
     void result.then((value) => ended?.(true, value), failed).finally(() => {
       this.#running?.delete(call);

@@ -6,6 +6,7 @@ import { Alarm } from "./alarm.ts";
 import { Commits } from "./commits.ts";
 import { type ActorClass, type Context, kindOf, lost, settlesWithin } from "./context.ts";
 import { Handlers, RUNNING_MAX } from "./handlers.ts";
+import { Holding, type Need } from "./holding.ts";
 import { EMPTY_MS, Journal, type Tenure } from "./journal.ts";
 import { Members } from "./members.ts";
 import { type Batch, type Data, ownData, type Receipt } from "./peers.ts";
@@ -18,8 +19,6 @@ export const START_MS = 20_000;
 export const STOP_HANDLERS_MS = 5_000;
 /** How long it then waits for its last messages to arrive, and for its release to be kept, in ms. */
 const STOP_DELIVERIES_MS = 2_000;
-/** What an instance counts in the ledger besides its storage. */
-const INSTANCE_BYTES = 4_096;
 /** What the scheduler counts for a batch besides its time: the commit and the deliveries that follow. */
 const BATCH_STEPS = 30;
 
@@ -38,6 +37,7 @@ function lossesOf({ cluster }: Context): number {
 export class Instance implements Backing {
   readonly key: string;
   readonly journal: Journal;
+  readonly holding: Holding;
   readonly turn: Turn;
   readonly state: State;
   readonly commits: Commits;
@@ -61,7 +61,7 @@ export class Instance implements Backing {
   #losses: number;
   #hasWrittenLate = false;
 
-  constructor(context: Context, host: Host, key: string, tenure: Tenure) {
+  constructor(context: Context, host: Host, key: string, tenure: Tenure, need: Need) {
     this.#context = context;
     this.#host = host;
     this.key = key;
@@ -69,12 +69,12 @@ export class Instance implements Backing {
     this.journal = new Journal(context, key, tenure);
     this.#losses = lossesOf(context);
     this.turn = new Turn(context.clock, () => this.changed());
-    this.state = new State(this, context.memory);
+    this.holding = new Holding(context.budget, key, need);
+    this.state = new State(this, context.budget);
     this.commits = new Commits(context, this);
     this.handlers = new Handlers(context, this);
     this.members = new Members(context, this);
     this.alarm = new Alarm(context, this);
-    context.memory.add(INSTANCE_BYTES);
     this.claimed = this.journal.claim().catch((thrown: unknown) => (this.end(thrown), false));
     this.#start().catch((thrown: unknown) => this.end(thrown));
   }
@@ -130,6 +130,7 @@ export class Instance implements Backing {
     if (!await this.claimed) throw lost(key, "another node has claimed it");
     serving.tally.actors.claims++;
     const recovered = await journal.load((body, isSnapshot) => state.apply(body, isSnapshot));
+    this.holding.loaded();
     goOn();
     // Any record would keep the next instance from hearing of the loss, so none is written before `onStart` has.
     if (recovered) this.#tidy();
@@ -319,7 +320,7 @@ export class Instance implements Backing {
   /** Discards the instance at once, with all that is not kept. */
   end(thrown: unknown): void {
     if (this.#phase === "ended") return;
-    const { memory, cluster: { serving: { logger } } } = this.#context;
+    const { cluster: { serving: { logger } } } = this.#context;
     const isLost = (["node-lost", "not-running", "timeout", "no-leader", "unavailable"] as const).some((
       code,
     ) => hasCode(thrown, code));
@@ -335,10 +336,9 @@ export class Instance implements Backing {
       });
     }
     this.#enter("ended");
-    memory.give(INSTANCE_BYTES);
     this.commits.end(this.#failure);
     for (const reject of this.#requests ?? []) reject(this.#failure);
-    for (const part of [this.state, this.handlers, this.members]) part.end();
+    for (const part of [this.holding, this.handlers, this.members]) part.end();
     this.alarm.arm();
     this.#host.ended(this, this.#fault);
     this.#ending?.abort(this.#failure);

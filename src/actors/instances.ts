@@ -3,6 +3,7 @@ import { every, type Timer } from "../lib/clock.ts";
 import { type FlotillaError, hasCode } from "../lib/errors.ts";
 import { RETRY_MS } from "../log/reading.ts";
 import { type Context, kindOf, lost } from "./context.ts";
+import type { Need } from "./holding.ts";
 import { type Host, Instance } from "./instance.ts";
 
 /** The pause before an actor that has failed starts again, in ms. It doubles with each further failure. */
@@ -36,9 +37,10 @@ export class Instances implements Host {
 
   /** Whether this node could claim an actor now, even if it is leaving. */
   canHost(key: string): boolean {
-    const { kinds, memory, cluster: { serving: { consumers: { runs } } } } = this.#context;
-    return kinds.has(kindOf(key)) && !runs.isGuest && runs.own !== undefined && !this.#isClosed &&
-      memory.fits(0);
+    const { kinds, memory, budget, cluster: { serving: { consumers: { runs } } } } = this.#context;
+    if (!kinds.has(kindOf(key)) || runs.isGuest || runs.own === undefined || this.#isClosed) return false;
+    if (!memory.fits(0)) budget.noteFull(key);
+    return memory.fits(0);
   }
 
   /** Throws the fault of an actor that pauses after a failure. */
@@ -49,10 +51,10 @@ export class Instances implements Host {
   }
 
   /** Resolves with whether this node hosts the actor now. `canHost()` must be true. */
-  claim(key: string, epoch: number): Promise<boolean> {
+  claim(key: string, epoch: number, need: Need): Promise<boolean> {
     const { clock, idleMs, cluster: { serving: { consumers: { runs }, tally } } } = this.#context;
     const instance = this.get(key) ??
-      new Instance(this.#context, this, key, { epoch, run: runs.own as string });
+      new Instance(this.#context, this, key, { epoch, run: runs.own as string }, need);
     tally.actors.running = this.all.set(key, instance).size;
     this.#review ??= every(clock, Math.min(idleMs, REVIEW_MS), () => this.#reviewAll());
     return instance.isPresent();

@@ -74,12 +74,15 @@ async function read({ cluster }: Context, key: string, query: Query): Promise<Sl
   throw new FlotillaError("unsupported", `cannot load the actor ${shown(key)}: ${why}`);
 }
 
-/** Resolves with the latest claim on an actor, or with undefined if it has no journal. */
-export async function latestTenure(context: Context, key: string): Promise<Tenure | undefined> {
+/** Resolves with the latest claim on an actor and the size of its journal, or with undefined if it has no journal. */
+export async function latestTenure(
+  context: Context,
+  key: string,
+): Promise<Tenure & { readonly bytes: number } | undefined> {
   const { info, entries: [last] } = await read(context, key, LAST_ENTRY);
-  if (last === undefined) return info && { epoch: context.clock.wallTime(), run: NOBODY };
+  if (last === undefined) return info && { epoch: context.clock.wallTime(), run: NOBODY, bytes: 0 };
   const { epoch, run } = decodeEntry(last.bytes);
-  return { epoch, run };
+  return { epoch, run, bytes: info?.bytes ?? 0 };
 }
 
 /** Passes on the records up to the claim of `own`. */

@@ -8,6 +8,7 @@ import type { ActorConnection } from "./actor.ts";
 import type { Commits } from "./commits.ts";
 import { type Context, settlesWithin } from "./context.ts";
 import type { Handlers } from "./handlers.ts";
+import type { Holding } from "./holding.ts";
 import { type Batch, type Closing, type Hello, ownData, type Receipt } from "./peers.ts";
 import type { Sender, State } from "./state.ts";
 import type { Turn } from "./turn.ts";
@@ -34,12 +35,14 @@ interface Owner {
   readonly commits: Commits;
   readonly handlers: Handlers;
   readonly turn: Turn;
+  readonly holding: Holding;
   /** Makes an attachment call its host. */
   poke(nodeId: string, id: string): void;
 }
 
 interface Member {
   readonly connection: ActorConnection;
+  readonly holder: string | undefined;
   /** Its present attachment. */
   id: string;
   nodeId: string;
@@ -142,7 +145,7 @@ export class Members {
       met === undefined ? this.#greet(member, hello, known !== undefined || hasMoved) : met.greeting;
   }
 
-  #newMember({ id, connectionId, userId, info = "null" }: Hello, nodeId: string): Member {
+  #newMember({ id, connectionId, userId, holder, info = "null" }: Hello, nodeId: string): Member {
     const connection: ActorConnection = {
       id: connectionId,
       userId,
@@ -155,6 +158,7 @@ export class Members {
     };
     const member: Member = {
       connection,
+      holder,
       id,
       nodeId,
       greeting: undefined,
@@ -164,6 +168,7 @@ export class Members {
       runningBytes: 0,
     };
     this.#members.set(connectionId, member);
+    this.#owner.holding.join(holder);
     return member;
   }
 
@@ -175,15 +180,21 @@ export class Members {
       "onConnect",
       [member.connection, { request: new Request(url, { headers }), resumed }],
       (hasSucceeded) => {
-        if (!hasSucceeded) this.#close(member, FAILED);
+        if (!hasSucceeded) this.#close(member, this.#failureOf(member));
         resolve();
       },
+      { holder: member.holder, bytes: 0 },
     );
     if (handlers.count === count) return undefined;
     return member.greeting = settlesWithin(this.#context.clock, GREETING_MS, promise).then((hasEnded) => {
       member.greeting = undefined;
       if (!hasEnded) this.#close(member, FAILED);
     });
+  }
+
+  #failureOf({ holder }: Member): Closing {
+    const { isDropped, closingFor } = this.#owner.turn;
+    return isDropped && closingFor !== undefined ? closingFor(holder) : FAILED;
   }
 
   /** Whether an attachment's messages must wait until a handler ends. */
@@ -203,20 +214,26 @@ export class Members {
     const [connectionId, run] = sender, member = this.#members.get(connectionId);
     if (end !== undefined) return this.#leave(id, sender, end), { handled: sender[2] };
     if (member === undefined && sender[3] === null) return { handled: sender[2], needsHello: true };
-    const { clock } = this.#context, until = clock.now() + SLICE_MS;
+    const { clock, budget } = this.#context, until = clock.now() + SLICE_MS;
     let latest = sender;
     for (let at = Math.max(sender[2] + 1 - first, 0); member !== undefined && at < messages.length; at++) {
       if (
         turn.isDropped || latest[3] !== null || this.isBusy(id) || (latest !== sender && clock.now() > until)
       ) break;
       const before = latest[2], data = ownData(messages[at] as string), bytes = data.length;
+      const { holder } = member;
+      const closing = budget.closingBefore(holder, bytes);
+      if (closing !== undefined) {
+        this.#close(member, closing);
+        return { handled: before, close: closing, isFinal: true };
+      }
       let isCurrent = true;
       this.#countRunning(member, 1, bytes);
       handlers.run("onMessage", [member.connection, data], (hasSucceeded) => {
         this.#countRunning(member, -1, -bytes);
         // A message whose handler has failed at once is not confirmed.
-        if (!hasSucceeded) this.#close(member, FAILED, isCurrent ? before : undefined);
-      }, () => state.setSender(id, [connectionId, run, first + at, null], false));
+        if (!hasSucceeded) this.#close(member, this.#failureOf(member), isCurrent ? before : undefined);
+      }, { holder, bytes, begin: () => state.setSender(id, [connectionId, run, first + at, null], false) });
       isCurrent = false;
       latest = state.senders.get(id) as Sender;
     }
@@ -238,6 +255,7 @@ export class Members {
     this.#owner.state.setSender(id, null, true);
     if (member?.id !== id) return;
     this.#members.delete(connectionId);
+    this.#owner.holding.leave(member.holder);
     this.#owner.handlers.run("onClose", [member.connection, code, reason]);
   }
 
@@ -305,6 +323,7 @@ export class Members {
       sender = state.senders.get(id);
     if (this.#members.get(connection.id) !== member || sender === undefined) return;
     this.#members.delete(connection.id);
+    this.#owner.holding.leave(member.holder);
     turn.onDrop(() => this.#members.set(connection.id, member));
     state.setSender(id, [sender[0], sender[1], Math.min(number ?? Infinity, sender[2]), closing], true);
     commits.hold(() => void Promise.resolve(member.delivery).then(() => this.#owner.poke(member.nodeId, id)));

@@ -23,6 +23,7 @@ import { FlotillaError, shown } from "../lib/errors.ts";
 import { TIMER_MS_MAX } from "../lib/limits.ts";
 import { checkOptions, whole } from "../lib/option_rules.ts";
 import { isPlainObject } from "../lib/plain_object.ts";
+import { USER_BYTES_PER_HOUR_DEFAULT } from "../load/growth.ts";
 import type { ServedProtocol } from "../server/protocols.ts";
 import { PLAIN_PATH } from "../server/routes.ts";
 import { Actor } from "./actor.ts";
@@ -55,6 +56,14 @@ export interface ActorsOptions {
    * hour. Further ones are closed with 1013. `false` allows any number. Default 1,000.
    */
   readonly newActorsPerHour?: number | false | undefined;
+  /**
+   * How many bytes the messages of one user, or without a user those of one address, may add to the storage of a node's
+   * actors in an hour. What they overwrite or delete is given back. Beyond that, the client is closed with 4429. Default
+   * 33,554,432 (32 MiB).
+   */
+  readonly userBytesPerHour?: number | undefined;
+  /** How much memory the running actors of this node may take, in bytes. Default an eighth of the process's memory, up to 1 GiB. */
+  readonly memoryBytesMax?: number | undefined;
 }
 
 /** The options of `ActorHandle.request()`. */
@@ -101,6 +110,8 @@ export function actors(
       (value) => value === false || whole(0, Number.MAX_SAFE_INTEGER)(value),
       "a whole number, or false",
     ],
+    userBytesPerHour: [whole(1, Number.MAX_SAFE_INTEGER), "whole bytes above 0"],
+    memoryBytesMax: [whole(1, Number.MAX_SAFE_INTEGER), "whole bytes above 0"],
   });
   const classes = classesOf(kinds);
   if (served.has(cluster)) {
@@ -115,8 +126,10 @@ export function actors(
     path = "/parties",
     idleMs = ACTOR_IDLE_MS_DEFAULT,
     newActorsPerHour = NEW_ACTORS_PER_HOUR_DEFAULT,
+    userBytesPerHour = USER_BYTES_PER_HOUR_DEFAULT,
+    memoryBytesMax,
   } = options;
-  const node = new ActorNode(cluster, classes, idleMs);
+  const node = new ActorNode(cluster, classes, idleMs, { memoryBytesMax, userBytesPerHour });
   const routes = new Routes(cluster, node, path, newActorsPerHour === false ? Infinity : newActorsPerHour);
   return {
     paths: [`${path}/*`],

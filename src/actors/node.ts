@@ -2,9 +2,9 @@ import type { ServedCluster } from "../gateway/serving.ts";
 import { sleep } from "../lib/clock.ts";
 import { FlotillaError, shown } from "../lib/errors.ts";
 import { onAbort } from "../lib/on_abort.ts";
-import { openAccount } from "../load/ledger.ts";
 import { ACTORS_TOPIC } from "../observe/actors.ts";
 import { Attachments } from "./attachments.ts";
+import { Budget, type Limits } from "./budget.ts";
 import type { ActorClass, Context } from "./context.ts";
 import { Instances } from "./instances.ts";
 import { runningOn } from "./listing.ts";
@@ -26,14 +26,20 @@ export class ActorNode {
   #run: string | undefined;
   #listed: ReadonlyMap<string, unknown> = new Map();
 
-  constructor(cluster: ServedCluster, kinds: ReadonlyMap<string, ActorClass>, idleMs: number) {
+  constructor(
+    cluster: ServedCluster,
+    kinds: ReadonlyMap<string, ActorClass>,
+    idleMs: number,
+    limits: Limits,
+  ) {
     const { serving } = cluster;
+    const budget = new Budget(serving, limits);
     const peers = new Peers(cluster, {
       probe: async ({ key }) => await instances.get(key)?.isPresent() || null,
       batch: (batch, from) => instances.get(batch.key)?.batch(batch, from) ?? null,
       request: ({ key, data }) => instances.get(key)?.request(data) ?? null,
       wake: ({ key, wakeUp }) => instances.get(key)?.wake(wakeUp) ?? null,
-      place: ({ key }) => locator.place(key),
+      place: ({ key, holder }) => locator.place(key, holder),
       fetch: ({ key, connectionIds }) => this.attachments.fetch(key, connectionIds),
       poke: ({ ids }) => (this.attachments.poke(ids), true),
     });
@@ -43,7 +49,8 @@ export class ActorNode {
       peers,
       kinds,
       idleMs,
-      memory: openAccount("actors"),
+      memory: budget.memory,
+      budget,
     };
     const instances: Instances = this.instances = new Instances(context);
     const locator: Locator = this.#locator = new Locator(context, instances);

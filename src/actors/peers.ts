@@ -14,6 +14,8 @@ export interface Hello {
   readonly id: string;
   readonly connectionId: string;
   readonly userId: string | null;
+  /** Who is charged for what the connection adds: see ../load/growth.ts. */
+  readonly holder?: string | undefined;
   /** As JSON. */
   readonly info?: string | undefined;
   /** That of the attachment's node. */
@@ -55,7 +57,7 @@ export interface HostCalls {
 
 export interface Calls extends HostCalls {
   /** Asks a node to find or to become the host. It answers with the host, or says whether it could do that later. */
-  place: [{ readonly key: string }, string | boolean];
+  place: [{ readonly key: string; readonly holder?: string | undefined }, string | boolean];
   /** Asks for these connections of an actor. */
   fetch: [{ readonly key: string; readonly connectionIds: readonly string[] }, Hello[]];
   /** Asks these attachments to call their host. */

@@ -5,31 +5,39 @@ import { permissionFor } from "../gateway/permission.ts";
 import type { RouteOptions, ServedCluster } from "../gateway/serving.ts";
 import { hex } from "../lib/bytes.ts";
 import { describeThrown, FlotillaError, shown } from "../lib/errors.ts";
+import { isName } from "../lib/ids.ts";
 import { CLOSE } from "../net/close_codes.ts";
 import { Hono, type HonoApp } from "../runtime/packages/hono.ts";
 import { clientRoute } from "../server/client_route.ts";
 import { type ClientRouteOptions, withProtocols } from "../server/protocols.ts";
 import { requestContext, wantsWebSocket } from "../server/upgrade.ts";
-import { networkOf } from "../sockets/connection_limiter.ts";
+import { holderOf } from "../sockets/connection_limiter.ts";
 import type { ServerBindings } from "../sockets/contract.ts";
 import { thrownResponse } from "../sockets/errors.ts";
 import { decoded } from "../sockets/plain_path.ts";
 import type { Attachment } from "./attachments.ts";
-import { keyOf } from "./context.ts";
+import { ACTOR_NAME_BYTES_MAX, isKind, keyOf } from "./context.ts";
 import type { ActorNode } from "./node.ts";
 
 const HOUR_MS = 3_600_000;
 /** Of so many users and addresses, a node counts the new actors. Beyond that, it begins anew. */
 const CREATORS_MAX = 100_000;
-const LONG_PATH: Admission = {
-  admitted: false,
-  kind: "bad-request",
-  code: CLOSE.unauthorized,
-  reason:
-    "the path goes on behind the actor's name: write a slash in a name as %2F, with encodeURIComponent()",
-};
 
-const REFUSING: ClientHooks = { screen: () => Promise.resolve(LONG_PATH) };
+/** Returns why a path names no actor. The text fits into a close frame. */
+function problemOfPath(kind: string, name: string, rest: string): string | undefined {
+  if (rest !== "") {
+    return "the path goes on behind the actor's name: write a slash in a name as %2F, with encodeURIComponent()";
+  }
+  if (!isKind(kind)) return "an actor's kind must have 1 to 64 letters, digits and the characters _ -";
+  if (isName(name, ACTOR_NAME_BYTES_MAX)) return undefined;
+  return `an actor's name must be percent-encoded text of 1 to ${ACTOR_NAME_BYTES_MAX} bytes, without control characters`;
+}
+
+/** A client cannot read why a handshake has failed, and would try again. So its socket is opened and then closed. */
+function refusing(reason: string): ClientHooks {
+  const admission: Admission = { admitted: false, kind: "bad-request", code: CLOSE.unauthorized, reason };
+  return { screen: () => Promise.resolve(admission) };
+}
 
 /** Serves the clients of actors at `path/KIND/NAME`, as ordinary connections. */
 export class Routes {
@@ -57,12 +65,16 @@ export class Routes {
       if (!wantsWebSocket(c)) return await next();
       const { url, headers } = c.req.raw, { pathname } = new URL(url);
       // The application may have mounted the routes below a path of its own.
-      const [kind = "", name = "", ...rest] = pathname.slice(pathname.indexOf(path) + path.length).split("/");
-      if (rest.join("/") !== "") {
-        return await clientRoute(this.#cluster, { ...options, ...REFUSING })(c);
+      const [kind = "", encoded = "", ...rest] = pathname.slice(pathname.indexOf(path) + path.length).split(
+        "/",
+      );
+      const name = decoded(encoded) ?? "";
+      const problem = problemOfPath(kind, name, rest.join("/"));
+      if (problem !== undefined) {
+        return await clientRoute(this.#cluster, { ...options, ...refusing(problem) })(c);
       }
-      const address = networkOf(requestContext(c)?.remote.address ?? "");
-      const hooks = this.#hooks(keyOf(kind, decoded(name) ?? ""), options, url, [...headers], address);
+      const address = requestContext(c)?.remote.address ?? "";
+      const hooks = this.#hooks(keyOf(kind, name), options, url, [...headers], address);
       return await clientRoute(this.#cluster, { ...options, ...hooks })(c);
     });
     return app;
@@ -83,12 +95,13 @@ export class Routes {
       screen: (admission) => this.#screen(admission, key, authorize, (given) => info = given),
       onOpen: (sink, hasMoved) => {
         const { connectionId, identity: { userId = null } } = sink;
-        const beforeCreating = (): void =>
-          this.#countNew(userId === null ? `address ${address}` : `user ${userId}`);
+        const holder = holderOf(userId, address);
+        const beforeCreating = (): void => this.#countNew(holder);
         attachment = this.#node.attachments.open({
           key,
           connectionId,
           userId,
+          holder,
           info,
           url,
           headers,

@@ -1,10 +1,12 @@
 /** All that an actor's journal keeps, in memory. A record's body is the CBOR of `Stored`. */
-import type { ByteBudget } from "../lib/byte_budget.ts";
 import { type Bytes, isBytes } from "../lib/bytes.ts";
 import { decodeCbor, encodeCbor } from "../lib/codec/cbor.ts";
 import { utf8Length } from "../lib/codec/utf8_length.ts";
 import { FlotillaError, shown } from "../lib/errors.ts";
+import { CLOSE } from "../net/close_codes.ts";
 import type { ActorStorage } from "./actor.ts";
+import type { Budget, Shortage } from "./budget.ts";
+import type { Holding } from "./holding.ts";
 import { jsonProblemOf } from "./json.ts";
 import { type Closing, type Data, ownData } from "./peers.ts";
 import type { Turn } from "./turn.ts";
@@ -14,6 +16,8 @@ export const TURN_BYTES_MAX = 1_048_576;
 export const STORAGE_KEY_BYTES_MAX = 2_048;
 /** What a key takes in memory besides its text and its value, and about what a sender takes in a record. */
 const ITEM_BYTES = 64;
+
+const OUTGROWN: Closing = [CLOSE.internal, `a handler failed: an actor may store ${STORAGE_BYTES_MAX} bytes`];
 
 /** An attachment, with the number of its latest message. `close` is set once the actor has closed its connection. */
 export type Sender = readonly [connectionId: string, run: string, number: number, close: Closing | null];
@@ -30,6 +34,9 @@ type Stored = [
 export interface Owner {
   readonly key: string;
   readonly turn: Turn;
+  readonly holding: Holding;
+  readonly handlers: { readonly author: string | undefined };
+  readonly isRunning: boolean;
   /** Called when the application has changed the storage or the alarm. */
   wrote(): void;
   /** Called when there is something to commit. */
@@ -47,17 +54,18 @@ export class State implements ActorStorage {
   /** By the id of the attachment. */
   readonly senders: Map<string, Sender> = new Map();
   readonly #owner: Owner;
-  /** Undefined once the instance has ended. */
-  #memory: ByteBudget | undefined;
+  readonly #budget: Budget;
   readonly #values = new Map<string, Data>();
   #bytes = 0;
+  /** The size at the latest record. */
+  #recordedBytes = 0;
   #changedKeys: Set<string> | undefined;
   #deletedKeys: Set<string> | undefined;
   #changedSenders: Set<string> | undefined;
 
-  constructor(owner: Owner, memory: ByteBudget) {
+  constructor(owner: Owner, budget: Budget) {
     this.#owner = owner;
-    this.#memory = memory;
+    this.#budget = budget;
   }
 
   /** About the size of a snapshot. */
@@ -76,12 +84,12 @@ export class State implements ActorStorage {
 
   set(key: string, value: unknown): void {
     const { turn } = this.#owner;
-    const refuse = (code: "invalid-option" | "too-large", why: string): never => {
+    const refuse = (code: FlotillaError["code"], why: string, closingFor?: Shortage["closingFor"]): never => {
       const refusal = new FlotillaError(
         code,
         `cannot store ${shown(key)} in the actor ${shown(this.#owner.key)}: ${why}`,
       );
-      turn.refused(refusal);
+      turn.refused(refusal, closingFor);
       throw refusal;
     };
     if (typeof key !== "string" || !key.isWellFormed() || utf8Length(key) > STORAGE_KEY_BYTES_MAX) {
@@ -98,10 +106,19 @@ export class State implements ActorStorage {
       );
     }
     if (total > STORAGE_BYTES_MAX) {
-      refuse("too-large", `its storage may have ${STORAGE_BYTES_MAX} bytes; delete keys`);
+      refuse("too-large", `its storage may have ${STORAGE_BYTES_MAX} bytes; delete keys`, () => OUTGROWN);
     }
+    const shortage = this.#shortageAt(total);
+    if (shortage !== undefined) refuse(shortage.code, shortage.why, shortage.closingFor);
     turn.bytes += bytes;
     this.#change(key, stored);
+  }
+
+  #shortageAt(total: number): Shortage | undefined {
+    const { holding, handlers, isRunning } = this.#owner;
+    // An actor must be able to start, in order to delete, and to save its fields when it stops.
+    if (!isRunning || total <= Math.max(this.#bytes, this.#recordedBytes)) return undefined;
+    return this.#budget.shortageOf(holding, total - this.#bytes, handlers.author);
   }
 
   delete(key: string): boolean {
@@ -121,7 +138,7 @@ export class State implements ActorStorage {
   #change(key: string, value: Data | null): void {
     const before = this.#values.get(key) ?? null;
     this.#owner.turn.onDrop(() => this.#put(key, before));
-    this.#put(key, value);
+    this.#charge(this.#put(key, value));
     (this.#changedKeys ??= new Set()).add(key);
     if (value === null) {
       (this.#deletedKeys ??= new Set()).add(key);
@@ -129,6 +146,14 @@ export class State implements ActorStorage {
     }
     this.#owner.wrote();
     this.changed();
+  }
+
+  #charge(bytes: number): void {
+    const { quotas } = this.#budget;
+    const holder = bytes === 0 ? undefined : this.#owner.handlers.author;
+    if (holder === undefined) return;
+    quotas.charge(holder, bytes);
+    this.#owner.turn.onDrop(() => quotas.charge(holder, -bytes));
   }
 
   setAlarm(time: number | null): void {
@@ -139,12 +164,14 @@ export class State implements ActorStorage {
     this.changed();
   }
 
-  #put(key: string, value: Data | null): void {
+  /** Returns by how many bytes the storage has grown. */
+  #put(key: string, value: Data | null): number {
     const growth = sizeOf(key, value ?? undefined) - sizeOf(key, this.#values.get(key));
     this.#bytes += growth;
-    this.#memory?.add(growth);
+    this.#owner.holding.resize(this.#bytes);
     if (value === null) this.#values.delete(key);
     else this.#values.set(key, value);
+    return growth;
   }
 
   /** A new number alone is worth no commit, since its message has changed nothing. It goes along with the next one. */
@@ -188,6 +215,7 @@ export class State implements ActorStorage {
     this.#changedKeys = this.#deletedKeys = this.#changedSenders = undefined;
     if (isSnapshot) this.hasDeleted = false;
     this.isDirty = false;
+    this.#recordedBytes = this.#bytes;
     return encodeCbor(stored);
   }
 
@@ -201,11 +229,7 @@ export class State implements ActorStorage {
     for (const [id, sender] of senders) this.#putSender(id, sender);
     this.hasDeleted = !isSnapshot && (this.hasDeleted || values.some(([, value]) => value === null));
     [this.alarm, this.wakeUp] = [alarm, wakeUp];
-  }
-
-  end(): void {
-    this.#memory?.give(this.#bytes);
-    this.#memory = undefined;
+    this.#recordedBytes = this.#bytes;
   }
 }
 

@@ -1,4 +1,5 @@
 import type { Clock } from "../lib/clock.ts";
+import type { Shortage } from "./budget.ts";
 
 /**
  * Can take back what an instance has done in one stretch of code, if its handler fails because the storage has refused a
@@ -10,6 +11,8 @@ export class Turn {
   bytes = 0;
   isInDoubt = false;
   isDropped = false;
+  /** Set if the latest refusal names a limit that a client should learn of. */
+  closingFor: Shortage["closingFor"] | undefined;
   readonly #clock: Pick<Clock, "timer">;
   readonly #resume: () => void;
   /** Oldest first. */
@@ -32,8 +35,9 @@ export class Turn {
     if (!this.isInDoubt) this.#reversals.length = 0;
   }
 
-  refused(refusal: Error): void {
+  refused(refusal: Error, closingFor?: Shortage["closingFor"]): void {
     this.#refusal = refusal;
+    this.closingFor = closingFor;
     if (this.isInDoubt) return;
     this.isInDoubt = true;
     this.#clock.timer(0, () => {

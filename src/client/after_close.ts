@@ -11,6 +11,7 @@ const FINAL: ReadonlySet<number> = new Set([
   CLOSE.protocolError,
   CLOSE.unauthorized,
   CLOSE.replaced,
+  CLOSE.overLimit,
 ]);
 
 export type NextStep =

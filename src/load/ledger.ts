@@ -119,7 +119,8 @@ export const ACCOUNTS: Readonly<Record<AccountName, AccountTerms>> = {
     part: 8,
     bytesMax: 1_024 * MIB,
     holds: "the storage of running actors, and messages that wait for their handlers or commits",
-    beyond: "other nodes host further actors, and messages wait for the running handlers of their actor",
+    beyond:
+      "from three quarters of it on, the largest actors and users get `memory-limit`; other nodes host further actors",
   },
   documents: {
     part: 8,

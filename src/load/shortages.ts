@@ -11,7 +11,9 @@ const WARNINGS: Readonly<Record<ScarceAccount, Warning>> = {
   documents: asWarning(
     "the memory for documents is full, so the largest are refused: add nodes or memory, or raise memoryBytesMax of documents()",
   ),
-  actors: asWarning("the memory for actors is full, so the largest are refused: add nodes or memory"),
+  actors: asWarning(
+    "the memory for actors is full, so the largest are refused: add nodes or memory, or raise memoryBytesMax of actors()",
+  ),
 };
 
 /** Tells the operator which accounts of the ledger have lately refused something. */

@@ -32,6 +32,8 @@ export const CLOSE = {
   peerRefused: 4009,
   /** A newer connection with the same connectionId replaced this one. The client must not reconnect. */
   replaced: 4409,
+  /** The client has taken more than its share of the actors' memory or store. The SDK does not reconnect. */
+  overLimit: 4429,
 } as const;
 
 /** The code that is reported for a connection that ended without a close frame (RFC 6455, 7.1.5). */

@@ -138,7 +138,9 @@ export class Simulation extends Site {
     const { run } = await machine.start(),
       { store } = run.cluster.serving.logs,
       write = store.write.bind(store);
-    run.node = new ActorNode(run.cluster, new Map([["game", gameFor(this, run.clock)]]), 1_000);
+    run.node = new ActorNode(run.cluster, new Map([["game", gameFor(this, run.clock)]]), 1_000, {
+      userBytesPerHour: 1e9,
+    });
     store.write = async (name, given) => {
       if (run.store === "away") throw new FlotillaError("unavailable", "the store is away");
       if (run.stall !== undefined) await run.stall;

@@ -35,7 +35,7 @@ class Boxes extends Site {
         rung.set(this.name, run.clock.wallTime());
       }
     }
-    run.node = new ActorNode(run.cluster, new Map([["box", Box]]), IDLE_MS);
+    run.node = new ActorNode(run.cluster, new Map([["box", Box]]), IDLE_MS, { userBytesPerHour: 1e9 });
   }
 
   async run(machine, name, job) {
