@@ -20,6 +20,8 @@ export const LONG_TESTS = {
     "the log wins",
     "the digest",
     "another node has open",
+    "takes back no saved value",
+    "tab is still open",
   ],
   "test/hocuspocus/keeping.test.ts": ["engine > get their template once", "after FLUSHALL"],
 

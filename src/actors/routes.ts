@@ -92,7 +92,13 @@ export class Routes {
       // The attachment keeps the order.
       concurrency: Infinity,
       takes: "addressed",
-      screen: (admission) => this.#screen(admission, key, authorize, (given) => info = given),
+      screen: async (admission) => {
+        let granted: string | undefined;
+        const screened = await this.#screen(admission, key, authorize, (given) => granted = given);
+        if (attachment === undefined) info = granted;
+        else if (admission.admitted) closeIfChanged(attachment, screened, granted !== info);
+        return screened;
+      },
       onOpen: (sink, hasMoved) => {
         const { connectionId, identity: { userId = null } } = sink;
         const holder = holderOf(userId, address);
@@ -161,5 +167,14 @@ export class Routes {
       this.#cluster.serving.logger.warn(`refused a new actor: ${why}`, { creator: shown(creator) });
     }
     throw new FlotillaError("unauthorized", `cannot create an actor: ${why}`);
+  }
+}
+
+/** Acts on a later answer of `authorize`. An actor gets a client's `info` only when that connects. */
+function closeIfChanged({ arrival: { sink } }: Attachment, screened: Admission, hasNewInfo: boolean): void {
+  if (screened.admitted) {
+    if (hasNewInfo) sink.close(CLOSE.tryAgainLater, "the client's info has changed; connect again");
+  } else if (screened.kind === "unauthorized") {
+    sink.close(screened.code, screened.reason);
   }
 }

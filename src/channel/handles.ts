@@ -86,6 +86,8 @@ interface Parts {
 
 /** The nodes that take part in something of Flotilla's own. No client, option or consumer can name it. */
 export interface InternalAudience {
+  /** Resolves with the ids of the nodes that listen, which may include this one. */
+  nodes(): Promise<readonly string[]>;
   /** Resolves when the other nodes know that this one listens. Never rejects. */
   readonly confirmed: Promise<void>;
   /** Also reaches this node's listeners. */
@@ -146,6 +148,7 @@ export class Handles {
       leave: messageListeners.on(audience, listener),
       confirmed: audiences.confirmed(audience),
       publish: (data) => publisher.publish({ audience }, data, audiences),
+      nodes: () => audiences.allNodesOf(audience),
     };
   }
 

@@ -18,16 +18,6 @@ export async function digestOf(doc: Doc): Promise<string> {
   return hex(new Uint8Array(await crypto.subtle.digest("SHA-256", utf8(text))));
 }
 
-/** How many characters and elements were ever inserted. */
-export function insertionsIn(doc: Doc): number {
-  return Y.decodeStateVector(Y.encodeStateVector(doc)).values().reduce((sum, clock) => sum + clock, 0);
-}
-
-/** Whether a root is a text, an array or a fragment with content. Unlike a map, that doubles if it is built twice. */
-export function hasSequence(doc: Doc): boolean {
-  return doc.share.values().some((root) => root._start !== null);
-}
-
 function describe(type: SharedType): { keys: Record<string, unknown>; runs: Run[] } {
   const entries = [...type._map].filter(([, item]) => !item.deleted);
   const keys = Object.fromEntries(entries.map(([key, item]) => [key, valuesIn(item.content).at(-1)]));

@@ -1,12 +1,14 @@
 import { isBytes } from "../lib/bytes.ts";
-import { sleep } from "../lib/clock.ts";
+import { sleep, type Timer } from "../lib/clock.ts";
 import { FlotillaError, hasCode, reasonOf, shown } from "../lib/errors.ts";
+import { STEPS_PER_MS } from "../load/time_share.ts";
 import { Changes } from "../log/changes.ts";
 import { patiently, RETRY_MS } from "../log/reading.ts";
 import { type Doc, type Document, Y } from "../runtime/packages/yjs.ts";
 import { type Context, inTime } from "./context.ts";
 import { type Reason, refusal } from "./reasons.ts";
-import { digestOf, hasSequence, insertionsIn } from "./content.ts";
+import { Additions } from "./additions.ts";
+import { digestOf } from "./content.ts";
 import type { Database, Probe } from "./database.ts";
 import { Encoding } from "./encoding.ts";
 import { Footprint } from "./footprint.ts";
@@ -33,6 +35,9 @@ const APPEND_MS = 5_000;
 /** After this much silence, in ms, a copy makes sure that it has missed nothing. */
 const SILENCE_MS = 15_000;
 
+/** After a save, a document must rest so many times as long as it takes to load, before it is compared. */
+const COMPARE_PAUSE_FACTOR = 30;
+
 const WHY_ENDED: Partial<Record<Reason, string>> = {
   "document-erased": "it was erased",
   "memory-limit": "this node has no memory for it; raise memoryBytesMax",
@@ -41,7 +46,7 @@ const WHY_ENDED: Partial<Record<Reason, string>> = {
 /** The origin of what other nodes have sent. By its `source`, Hocuspocus knows not to store it. */
 export const REMOTE = { source: "redis" } as const;
 
-/** Ends a load whose hook has written the whole document a second time. Without a message, Hocuspocus does not print it. */
+/** Ends a load whose hook has written its row over the document. Without a message, Hocuspocus does not print it. */
 export const DOUBLED: FlotillaError = new FlotillaError("conflict", "");
 
 /** Joins one `Document` of Hocuspocus to its log: see README.md. It ends when the document is destroyed. */
@@ -66,6 +71,7 @@ export class Copy {
   #ownOffset: string | undefined;
   /** How many notes that the document is open or closed are on their way to the log. */
   #notes = 0;
+  #comparison: Timer | undefined;
   #lastNote: Promise<void> = Promise.resolve();
 
   /** `holder` opens the document. Throws if the node has no memory for it. */
@@ -90,6 +96,7 @@ export class Copy {
     this.#reader = this.#newReader();
     document.on("destroy", () => {
       this.#changes.end();
+      this.#comparison?.cancel();
       const why = WHY_ENDED[this.fate ?? "try-again-later"] ?? "this node has closed it";
       ending.abort(refusal(this.fate ?? "try-again-later", "closed", `cannot use ${this.#title}: ${why}`));
     });
@@ -106,12 +113,12 @@ export class Copy {
   // --- Loading and saving ---
 
   /** Applies the log, runs the application's `onLoadDocument`, and appends what that has added. May reject with `DOUBLED`. */
-  async load(runHooks: () => Promise<unknown>): Promise<void> {
+  async load(runHooks: () => Promise<unknown>, isAlone: () => Promise<boolean>): Promise<void> {
     const { clock } = this.#context.cluster.serving;
     const read = (): Promise<unknown> => patiently(clock, () => this.catchUp());
     this.writer.contentType = await patiently(
       clock,
-      () => this.#database.yieldToChange(this.name, this.probe),
+      () => this.#database.yieldToChange(this.name, this.probe, isAlone),
     );
     await read();
     const complete = (): Promise<void> => this.#complete(runHooks);
@@ -154,18 +161,14 @@ export class Copy {
     const { cluster: { serving: { clock } }, hookTimeoutMs } = this.#context;
     const { document } = this;
     const wasFilled = this.#isFilled;
-    const insertionsBefore = insertionsIn(document);
+    const additions = new Additions(document);
     const added: Uint8Array[] = [];
     const collect = (update: Uint8Array): void => void added.push(update);
     document.on("update", collect);
     await inTime(clock, hookTimeoutMs, `run onLoadDocument for ${this.#title}`, runHooks());
     document.off("update", collect);
-    if (!wasFilled || added.length === 0) return added;
-    // A hook that adds as much as it does to an empty document has not looked at what is there.
-    const insertions = insertionsIn(document) - insertionsBefore;
-    if (await this.probe((loaded) => hasSequence(loaded) && insertionsIn(loaded) === insertions)) {
-      throw DOUBLED;
-    }
+    const mayRepeat = wasFilled && added.length > 0 && additions.collide;
+    if (mayRepeat && await this.probe((loaded) => additions.repeat(loaded))) throw DOUBLED;
     return added;
   }
 
@@ -216,6 +219,7 @@ export class Copy {
       await inTime(clock, hookTimeoutMs, `run onStoreDocument for ${this.#title}`, runHooks());
       if (offset === undefined || reader.offset !== offset) return;
       await awhile(this.writer.append(KINDS.saved, savedUpTo(offset)));
+      this.#compareSoon();
     });
   }
 
@@ -235,7 +239,18 @@ export class Copy {
 
   /** Must be called before the document is unloaded. Never rejects. */
   async close(): Promise<void> {
+    this.#comparison?.cancel();
     await this.#note(true);
+  }
+
+  /** This save may be the last one, and the row may change before the document is closed. */
+  #compareSoon(): void {
+    const delayMs = Math.ceil(COMPARE_PAUSE_FACTOR * this.footprint.steps / STEPS_PER_MS);
+    this.#comparison?.cancel();
+    this.#comparison = this.#context.cluster.serving.clock.timer(delayMs, () => {
+      if (!this.isEdited && !this.signal.aborted) void this.#note(false);
+    });
+    this.#comparison.unref?.();
   }
 
   /** Another node, or this one, may have sealed the log although this copy is open. */

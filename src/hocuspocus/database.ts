@@ -13,7 +13,6 @@ import { inspectLog, type Tail, tailOf } from "./reader.ts";
 import {
   bodyOf,
   CONTENT_TYPE,
-  isSealed,
   KINDS,
   piecesOf,
   PREFIX,
@@ -69,19 +68,47 @@ export class Database {
     });
   }
 
-  /** Empties a sealed log if the database has something else now. Resolves with the log's content type afterwards. */
-  async yieldToChange(name: string, probe: Probe): Promise<string | undefined> {
-    if (!this.isComparable) return undefined;
-    const sealed = await tailOf(this.#store, PREFIX + name);
-    if (sealed === undefined || !isSealed(sealed.saved)) return sealed?.contentType;
-    if (await probe(digestOf) === sealed.saved?.digest) return sealed.contentType;
+  /** Empties a log if the database has changed behind its back. Resolves with the log's content type afterwards. */
+  async yieldToChange(
+    name: string,
+    probe: Probe,
+    isAlone: () => Promise<boolean>,
+  ): Promise<string | undefined> {
+    const seen = this.isComparable ? await tailOf(this.#store, PREFIX + name) : undefined;
+    if (seen === undefined) return undefined;
+    const digest = await this.#outdatedDigest(name, seen, probe, isAlone);
+    if (digest === undefined) return seen.contentType;
     let contentType: string | undefined;
     await underLease(this.#context, name, async () => {
       const tail = await tailOf(this.#store, PREFIX + name);
-      const isUntouched = tail !== undefined && tail.offset === sealed.offset;
-      contentType = isUntouched ? await this.#empty(name, tail) : tail?.contentType;
+      const isUntouched = tail !== undefined && tail.offset === seen.offset;
+      contentType = isUntouched ? await this.#empty(name, tail, digest) : tail?.contentType;
     });
     return contentType;
+  }
+
+  /** Resolves with what the database had by the log, if it has something else now that must win. */
+  async #outdatedDigest(
+    name: string,
+    { saved, mayBeCut }: Tail,
+    probe: Probe,
+    isAlone: () => Promise<boolean>,
+  ): Promise<string | undefined> {
+    if (saved?.isClosed === true) {
+      return saved.digest !== undefined && await probe(digestOf) !== saved.digest ? saved.digest : undefined;
+    }
+    // A backup has caught the document open. Its later edits have reached only the database.
+    if (!mayBeCut || !await isAlone()) return undefined;
+    return await inspectLog(
+      this.#store,
+      PREFIX + name,
+      (logged, latestDigest) =>
+        latestDigest && probe(async (loaded) => {
+          const merges = loaded.store.clients.keys().some((client) => logged.store.clients.has(client));
+          const isKnown = [latestDigest, await digestOf(logged)].includes(await digestOf(loaded));
+          return merges || isKnown ? undefined : latestDigest;
+        }),
+    );
   }
 
   /** See `Documents.replaced`. */
@@ -90,17 +117,17 @@ export class Database {
     return await inspectLog(this.#store, REPLACED_PREFIX + name, (doc) => Y.encodeStateAsUpdate(doc));
   }
 
-  async #empty(name: string, tail: Tail): Promise<string> {
+  async #empty(name: string, tail: Tail, digest: string): Promise<string> {
     const { cluster: { serving: { logger, random } }, keepMs } = this.#context;
     await this.#setAside(name);
     // From here on, the store refuses the appends of a copy that a frozen node may still have.
     const contentType = typeAfterReplacement(tail.contentType, hex(random.bytes(8)));
-    const offset = await this.#append(name, tail, tail.saved as Saved, { contentType, ttlMs: keepMs });
+    const offset = await this.#append(name, tail, { isClosed: true, digest }, { contentType, ttlMs: keepMs });
     const hasNewEdit = countOf(offset) !== countOf(tail.offset) + 1;
     if (hasNewEdit) return contentType;
     await this.#store.write(PREFIX + name, { kind: "trim", offset });
     logger.info(
-      "the database has changed a closed document; for a day, replaced() returns its earlier content",
+      "the database has replaced a document; for a day, replaced() returns its earlier content",
       {
         document: shown(name),
       },

@@ -1,5 +1,5 @@
 import type { Addressee, Close, Subject, Watcher } from "../channel/orders/contract.ts";
-import type { Timer } from "../lib/clock.ts";
+import { sleep, type Timer } from "../lib/clock.ts";
 import { shown } from "../lib/errors.ts";
 import { CLOSE, EXPIRED } from "../net/close_codes.ts";
 import type { Connection } from "../runtime/packages/yjs.ts";
@@ -9,6 +9,9 @@ import type { Access, Applicant, SignIn, SignInPayload } from "./sign_in.ts";
 
 /** Timers do not notice when the system clock jumps, so an expiry is looked at after at most this many ms. */
 const CLOCK_CHECK_MS = 60_000;
+/** A page whose clock is behind takes its token for valid a little longer, so it is asked again. */
+const EXPIRED_RETRIES = 10;
+const EXPIRED_RETRY_MS = 500;
 /** How Hocuspocus ends a document in `closeConnections()`. */
 const RESET: Close = { code: 4205, reason: "Reset Connection" };
 const REVOKED: Close = { code: CLOSE.normal, reason: "access-revoked" satisfies Reason };
@@ -115,7 +118,7 @@ export class Pass implements Watcher {
     release();
   }
 
-  async #askAgain(): Promise<void> {
+  async #askAgain(retries: number = EXPIRED_RETRIES): Promise<void> {
     const visitor = this.#visitor;
     const earlier = this.#access;
     if (earlier.isFromToken && !visitor.canRenew) return this.#end(undefined);
@@ -132,9 +135,12 @@ export class Pass implements Watcher {
       this.#access = access;
       Object.assign(this.#connection.context, access.context);
     } catch (thrown) {
-      const isPassing =
-        (thrown as { reason?: unknown } | undefined)?.reason === ("try-again-later" satisfies Reason);
-      this.#end(isPassing ? undefined : REVOKED);
+      const { reason, hasExpired = false } = (thrown ?? {}) as { reason?: Reason; hasExpired?: boolean };
+      if (hasExpired && retries > 0 && visitor.canRenew) {
+        await sleep(this.#context.cluster.serving.clock, EXPIRED_RETRY_MS);
+        return this.#isRevoked ? undefined : await this.#askAgain(retries - 1);
+      }
+      this.#end(reason === "try-again-later" ? undefined : REVOKED);
     }
   }
 

@@ -1,4 +1,5 @@
 import { FlotillaError, shown } from "../lib/errors.ts";
+import { eraOf } from "../lib/offset.ts";
 import type { LogInfo, LogStore, Query, Slice } from "../log/store.ts";
 import { type Doc, Y } from "../runtime/packages/yjs.ts";
 import { Assembler, CONTENT_TYPE, KINDS, type LogRecord, type Saved, savedIn, updatesIn } from "./records.ts";
@@ -11,12 +12,14 @@ export interface Tail {
   readonly offset: string;
   readonly contentType: string;
   readonly isErased: boolean;
+  /** Whether later entries may be lost, as after a restore. */
+  readonly mayBeCut: boolean;
   readonly saved: Saved | undefined;
 }
 
 /** Resolves with undefined if there is no log. */
 export async function tailOf(store: Pick<LogStore, "read">, name: string): Promise<Tail | undefined> {
-  const { info, entries: [entry] } = await store.read(name, LAST_ENTRY);
+  const { info, entries: [entry], eraFloor = 0 } = await store.read(name, LAST_ENTRY);
   if (info === undefined) return undefined;
   demandKnownFormat(name, info);
   const record = entry && new Assembler().take(entry, "");
@@ -25,6 +28,7 @@ export async function tailOf(store: Pick<LogStore, "read">, name: string): Promi
     offset: info.lastOffset,
     contentType: info.contentType,
     isErased,
+    mayBeCut: eraOf(info.lastOffset) < eraFloor,
     saved: record && savedIn(record),
   };
 }
@@ -33,16 +37,18 @@ export async function tailOf(store: Pick<LogStore, "read">, name: string): Promi
 export async function inspectLog<Result>(
   store: Pick<LogStore, "read" | "peek">,
   name: string,
-  inspect: (doc: Doc) => Result | Promise<Result>,
+  inspect: (doc: Doc, latestDigest: string | undefined) => Result | Promise<Result>,
 ): Promise<Result> {
   // Keeps what the application's own options have kept.
   const doc = new Y.Doc({ gc: false });
+  let latestDigest: string | undefined;
   const take = (records: readonly LogRecord[]): void => {
+    for (const record of records) latestDigest = savedIn(record)?.digest ?? latestDigest;
     doc.transact(() => records.flatMap(updatesIn).forEach((update) => Y.applyUpdate(doc, update)));
   };
   try {
     const isWhole = await new Reader(store, name).read(true, take);
-    return await (isWhole ? inspect(doc) : inspectLog(store, name, inspect));
+    return await (isWhole ? inspect(doc, latestDigest) : inspectLog(store, name, inspect));
   } finally {
     doc.destroy();
   }

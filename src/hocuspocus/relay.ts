@@ -17,10 +17,12 @@ export interface Relay extends Pick<Cursors, "heardFrom"> {
   /** Resolves when the other nodes know of this copy. */
   readonly confirmed: Promise<unknown>;
   broadcast(stateless: string): void;
+  /** Resolves with whether no other node has the document open. */
+  isAlone(): Promise<boolean>;
 }
 
 /** Relays until the copy ends. */
-export function relay({ cluster: { serving } }: Context, copy: Copy): Relay {
+export function relay({ cluster: { serving, nodeId } }: Context, copy: Copy): Relay {
   const { document, name, signal, writer: { id } } = copy, { awareness } = document;
   const cursors = new Cursors(document);
   const send = (kind: number, body: Uint8Array): void => {
@@ -59,6 +61,7 @@ export function relay({ cluster: { serving } }: Context, copy: Copy): Relay {
   signal.addEventListener("abort", audience.leave);
   return {
     confirmed: audience.confirmed.then(() => signal.aborted || send(WHO_IS_THERE, new Uint8Array())),
+    isAlone: async () => (await audience.nodes()).every((other) => other === nodeId),
     heardFrom: (connection, clients) => cursors.heardFrom(connection, clients),
     broadcast: (stateless) => send(STATELESS, utf8(stateless)),
   };

@@ -8,6 +8,7 @@ import { DECISION_MS_MAX } from "../gateway/with_deadline.ts";
 import { describeThrown, FlotillaError, shown } from "../lib/errors.ts";
 import { CONNECTION_ID_RULE, isConnectionId } from "../lib/ids.ts";
 import { within } from "../lib/within.ts";
+import { EXPIRED } from "../net/close_codes.ts";
 import type { Hocuspocus, HookPayloadByName } from "../runtime/packages/yjs.ts";
 import type { RemoteAddress } from "../sockets/contract.ts";
 import type { Context, HookContext } from "./context.ts";
@@ -115,7 +116,8 @@ export class SignIn {
       authenticate === undefined ? {} : authenticate(withToken(request, token.trim() || undefined), remote);
     const admission = await authenticated(identify, null, serving);
     if (!admission.admitted) {
-      throw admission.kind === "handler-failed" ? this.#failure(name) : this.#denial(name, DENIED);
+      if (admission.kind === "handler-failed") throw this.#failure(name);
+      throw Object.assign(this.#denial(name, DENIED), { hasExpired: admission.reason === EXPIRED });
     }
 
     const { original, userId = null, expiresAt = Infinity } = admission.identity;

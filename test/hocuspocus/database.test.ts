@@ -3,6 +3,7 @@ import * as Y from "yjs";
 import { digestOf } from "../../src/hocuspocus/content.ts";
 import { tailOf } from "../../src/hocuspocus/reader.ts";
 import { DOCUMENT_DIGESTS } from "../../src/link/capabilities.ts";
+import { someRedis, withoutBrokers } from "../support/redis.ts";
 import { until } from "../support/until.ts";
 import { built, DATABASES } from "./hooks.ts";
 import { Site, textOf } from "./site.ts";
@@ -28,7 +29,7 @@ async function siteWith(kind, count = 1, more = {}) {
   return Object.assign(site, database, { rows });
 }
 
-const savedOf = async (site) => (await tailOf(site.store, "./documents/plan"))?.saved;
+const savedOf = async (site, name = "plan") => (await tailOf(site.store, `./documents/${name}`))?.saved;
 const FROM_ROW = "returns a document built from a row";
 
 describe.each(Object.keys(DATABASES))("with a hook that %s", (kind) => {
@@ -72,6 +73,17 @@ describe("a change in the database", () => {
     },
     30_000,
   );
+
+  test("wins if it is made after the last save, while a tab is still open", async () => {
+    await using site = await siteWith(FROM_ROW);
+    const ann = site.page(site.nodes[0], "plan");
+    ann.type("old");
+    await until("the comparison", async () => (await savedOf(site))?.digest !== undefined);
+    site.change("plan", "new");
+    ann.leave();
+    await site.unloaded();
+    expect(await visit(site)).toBe("new");
+  });
 
   test("is loaded once by nodes that open the document at the same time", async () => {
     await using site = await siteWith(FROM_ROW, 3);
@@ -154,6 +166,73 @@ describe("the log wins", () => {
     expect(await site.nodes[0].all.replaced("plan")).toBe(undefined);
   });
 });
+
+describe("a hook that writes its row into any document", () => {
+  const NEVER_SAVES = { debounce: 60_000, maxDebounce: 60_000 };
+
+  test("takes back no saved value of a map", async () => {
+    const onLoadDocument = async ({ document }) => {
+      document.getMap("form").set("title", "old");
+      document.getMap("form").set("notes", new Y.Text("old"));
+    };
+    await using site = await Site.start(2, { hooks: { onLoadDocument, ...NEVER_SAVES } });
+    const ann = site.page(site.nodes[0], "plan");
+    await ann.saved();
+    ann.doc.getMap("form").set("title", "new");
+    ann.doc.getMap("form").get("notes").insert(0, "not ");
+    await ann.saved();
+    const bob = site.page(site.nodes[1], "plan");
+    await bob.saved();
+    expect(bob.doc.getMap("form").toJSON()).toEqual({ title: "new", notes: "not old" });
+  });
+
+  test("doubles no text if it also sets a default", async () => {
+    const onLoadDocument = async ({ document }) => {
+      document.getText("text").insert(0, "hello");
+      if (!document.getMap("meta").has("title")) document.getMap("meta").set("title", "Untitled");
+    };
+    await using site = await Site.start(1, { hooks: { onLoadDocument } });
+    expect([await visit(site), await visit(site), await visit(site)]).toEqual(["hello", "hello", "hello"]);
+  });
+});
+
+describe.each(withoutBrokers ? ["embedded"] : ["embedded", "engine"])(
+  "a restore into the store %s",
+  (store) => {
+    test(
+      "keeps the newer rows of documents that were open in the backup, and saves an edit that no row has",
+      async () => {
+        const rows = new Map(),
+          { hooks } = DATABASES[FROM_ROW](rows),
+          names = ["idle", "typing", "unchanged"];
+        const slow = () => ({ ...hooks(), debounce: 60_000, maxDebounce: 60_000 });
+        for (const name of names) rows.set(name, "monday");
+        await using source = await Site.start(1, { hooks: slow });
+        for (const name of names) {
+          const page = source.page(source.nodes[0], name);
+          await until("the digest", async () => (await savedOf(source, name))?.digest !== undefined);
+          if (name !== "idle") page.type("!");
+          await page.saved();
+        }
+        const backup = await new Response(source.nodes[0].cluster.backup()).blob();
+        for (const name of ["idle", "typing"]) rows.set(name, "tuesday");
+        await using redis = store === "engine" ? await someRedis() : undefined;
+        await using target = await Site.start(1, { hooks, cluster: redis && { engine: redis.url } });
+        await target.nodes[0].cluster.restore(backup.stream());
+        for (const name of names) {
+          await until(
+            "the close",
+            async () => (await savedOf(target, name))?.isClosed,
+            20_000,
+          );
+        }
+        expect([...rows.values()]).toEqual(["tuesday", "tuesday", "monday!"]);
+        await Promise.all(names.map((name) => target.page(target.nodes[0], name).shows(rows.get(name))));
+      },
+      60_000,
+    );
+  },
+);
 
 test("a page that returns with its copy doubles nothing while the row is unchanged", async () => {
   await using site = await siteWith(FROM_ROW);

@@ -88,21 +88,31 @@ describe("without onAuthenticate", () => {
     expect((await afterBothTyped(ann, eve)).member).toBe("member;");
   });
 
-  test("a page stays if it has a new token when the old one expires, and otherwise loses the document", async () => {
-    const issued = (name) => `${name} ${Date.now() + 400}`;
-    const identityOf = (token) => {
-      const [userId, expiresAt] = token.split(" ");
-      return { userId, expiresAt: Number(expiresAt) };
-    };
-    await using site = await siteWithRights(1, { identityOf });
-    const [node] = site.nodes;
-    const ann = site.page(node, "plan", { token: () => issued("ann") });
-    const eve = site.page(node, "plan", { token: issued("eve") });
-    await eve.synced();
-    await lastEnd(eve);
-    expect(await afterBothTyped(ann, eve)).toEqual(APART);
-    expect(ann.socket.closes).toEqual([]);
-  });
+  test(
+    "a page stays if it has a new token when the old one expires, and otherwise loses the document",
+    async () => {
+      const issued = (name) => `${name} ${Date.now() + 400}`;
+      // Her clock is behind, so she first sends the expired token again.
+      let token, renewsAt = 0;
+      const cached = (name) => {
+        if (Date.now() > renewsAt) [token, renewsAt] = [issued(name), Date.now() + 700];
+        return token;
+      };
+      const identityOf = (token) => {
+        const [userId, expiresAt] = token.split(" ");
+        return { userId, expiresAt: Number(expiresAt) };
+      };
+      await using site = await siteWithRights(1, { identityOf });
+      const [node] = site.nodes;
+      const ann = site.page(node, "plan", { token: () => cached("ann") });
+      const eve = site.page(node, "plan", { token: issued("eve") });
+      await eve.synced();
+      await lastEnd(eve);
+      expect(await afterBothTyped(ann, eve)).toEqual(APART);
+      expect([ann.socket.closes, ann.ends]).toEqual([[], []]);
+    },
+    30_000,
+  );
 
   test("a document's socket is not online, and gets no message", async () => {
     await using site = await siteWithRights(1);

@@ -3,6 +3,7 @@ import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Centrifuge } from "centrifuge";
 import { createClient, createCluster, serve, silentLogger } from "../../mod.ts";
+import { Actor, actors } from "../../src/actors/mod.ts";
 import { centrifuge } from "../../src/centrifuge/mod.ts";
 import { until } from "../support/until.ts";
 
@@ -17,10 +18,17 @@ function authenticate({ url }) {
 
 /** Has "eve plain:1" if she is refused there. */
 const refused = new Set();
+const admins = new Set();
 /** By user. Each is awaited first in that hook. */
 const slow = { authorize: new Map(), onPublish: new Map(), onMessage: new Map() };
 const handled = [], nodes = [];
 let names = 0, caller, owner;
+
+class Table extends Actor {
+  onConnect(connection) {
+    connection.send(JSON.stringify(connection.info));
+  }
+}
 
 async function startNode() {
   const cluster = createCluster({
@@ -37,11 +45,12 @@ async function startNode() {
   const listener = await serve(cluster, {
     port: 0,
     apiToken: API_TOKEN,
-    protocols: [centrifuge()],
+    protocols: [centrifuge(), actors(cluster, { table: Table })],
     authenticate,
     async authorize({ identity: { userId, granted }, name }) {
       await slow.authorize.get(userId)?.();
-      return granted?.includes(name) ?? !refused.has(`${userId} ${name}`);
+      const isAllowed = granted?.includes(name) ?? !refused.has(`${userId} ${name}`);
+      return isAllowed && { info: { isAdmin: admins.has(userId) } };
     },
     onPublish: ({ identity }) => slow.onPublish.get(identity.userId)?.(),
     async onMessage(_id, text, _cluster, { userId }) {
@@ -211,6 +220,28 @@ describe("reauthorize()", () => {
     await sleep(100);
     expect(eve.got[name]).toEqual([]);
   });
+
+  test(
+    "gives an actor her new info, and ends her socket at once if her new token lacks the actor",
+    async () => {
+      let granted = "table/1";
+      admins.add("player");
+      const client = createClient(`${owner.url}/parties/table/1`, {
+        token: () => `player ${granted}`,
+        logger: silentLogger,
+      });
+      const roles = [], closed = new Promise((resolve) => client.on("close", resolve));
+      client.on("message", (text) => roles.push(JSON.parse(text).isAdmin));
+      await until("her first role", () => roles.length === 1, WAIT_MS);
+      admins.delete("player");
+      await caller.cluster.user("player").reauthorize();
+      await until("her second role", () => roles.length === 2, WAIT_MS);
+      granted = "table/2";
+      await caller.cluster.user("player").reauthorize();
+      expect([roles, (await closed).reason]).toEqual([[true, false], "not allowed in this actor"]);
+    },
+    20_000,
+  );
 
   test("has a route", async () => {
     const name = room();
