@@ -185,7 +185,12 @@ export const LONG_TESTS = {
   ],
   "test/log/redis/verdicts.test.ts": ["a loss is told once", "a backup of Redis"],
   "test/log/redis/providers.test.ts": [],
-  "test/latest/latest.test.ts": ["current value once", "has little on its way", "format 1"],
+  "test/latest/latest.test.ts": [
+    "current value once",
+    "has little on its way",
+    "format 1",
+    "are deleted by erase",
+  ],
   "test/latest/sequences.test.ts": ["with Redis"],
   "test/log/redis/crowding.test.ts": ["leaves a large history alone"],
   "test/log/redis/warnings.test.ts": [],

@@ -162,6 +162,7 @@ export const LIMITS = {
     ["such ids that a history remembers", `${time(constant("ONCE_MS"))}; the latest ${count(constant("ONCE_MAX"))}`, "a repetition is kept again"],
     ["appends that wait on a node", bytes(constant("WAITING_BYTES_MAX", "write_queue.ts")), "`backpressure`"],
     ["a page of `last()` or `history()`", `${count(PAGE_ENTRIES_MAX)} entries; ${bytes(PAGE_BYTES_MAX)}, for a client ${bytes(constant("CLIENT_PAGE_BYTES_MAX"))}`, "it has fewer entries"],
+    ["a page of `history()` with `after`", bytes(constant("SLICE_BYTES", "reading.ts")), "it has fewer messages, and at least one"],
     ["logs that one client reads at once", count(constant("READERS_MAX")), "`backpressure`"],
     ["a reader's wait for its log to be created", time(constant("CREATION_MS")), "`not-found`"],
     ["the wait of a reader, a `writable()` or a first `subscribe()` for the store", time(constant("OUTAGE_MS")), "it fails with the store's error"],

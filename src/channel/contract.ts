@@ -146,7 +146,7 @@ export interface Channel {
    * After any error, it is safe to call again.
    */
   deleteMessage(offset: string): Promise<Erased>;
-  /** Deletes all messages of the history, like `deleteMessage()`. */
+  /** Deletes all messages of the history, or the value of a channel with `latest`, like `deleteMessage()`. */
   clearHistory(): Promise<Erased>;
   /**
    * Subscribes a connection, which may be on any node, until the connection closes or is removed. Once the

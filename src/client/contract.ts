@@ -423,7 +423,7 @@ export interface SubscriptionOptions {
   readonly last?: number | undefined;
   /** Called for each message. */
   readonly onMessage?: ((data: string | Bytes, info: MessageInfo) => void) | undefined;
-  /** Called when a message of the history was deleted. */
+  /** Called when a message of the history, or the value of a channel with `latest`, was deleted. */
   readonly onDeleted?: ((deletion: Deletion) => void) | undefined;
   /** Called when a member joins. Needs the channel option `presence` and the action `presence`, like `onLeave`. */
   readonly onJoin?: ((member: Member) => void) | undefined;
@@ -514,7 +514,7 @@ export interface ClientChannel {
    */
   members(options?: RequestOptions): Promise<Member[]>;
   on(event: "message", listener: (data: string | Bytes, info: MessageInfo) => void): Unsubscribe;
-  /** Calls `listener` when a message of the history was deleted, also if the client was away then. */
+  /** Calls `listener` when a message of the history or a latest value was deleted, also if the client was away then. */
   on(event: "deleted", listener: (deletion: Deletion) => void): Unsubscribe;
   /**
    * Calls `listener` when a member joins or leaves. A user with several connections joins only once, and
