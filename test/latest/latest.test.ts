@@ -247,14 +247,14 @@ describe("a channel with latest", () => {
 
 describe.skipIf(withoutBrokers)("latest values on nodes whose clocks differ", () => {
   for (const store of ["the embedded store", "Redis"]) {
-    async function startSkewed(held) {
+    const startSkewed = async (held) => {
       const all = held.use(await start(1, store === "Redis" ? inRedis(held.use(await someRedis())) : {}));
       await all.add("behind", skewed(-20_000));
       await all.add("ahead", skewed(20_000));
       const haveMet = (cluster) => cluster.ready && cluster.view().nodes.length === 3;
       await until("the nodes", () => all.clusters.every(haveMet), 20_000);
       return all;
-    }
+    };
 
     test(`end as the one that was published last, in ${store}`, async () => {
       await using held = new AsyncDisposableStack();
