@@ -326,6 +326,14 @@ export const scenarios = {
     onOneRuntime: true,
     short: { "test/alarms/alarms.verify.ts": { env: { ALARMS_SECONDS: "1" } } },
   },
+  greedy: {
+    claim:
+      "One user within all default limits cannot take a node of 512 MB or its store from the others, and ordinary heavy " +
+      "use is possible. After a ban and erasing, the cluster has room again. It runs on each runtime and both stores.",
+    files: ["test/greedy/greedy.verify.ts"],
+    onOneRuntime: true,
+    short: { "test/greedy/greedy.verify.ts": { env: { GREEDY_RUNTIME: "node", GREEDY_STORE: "engine" } } },
+  },
   rights: {
     claim:
       "A ban or a removal holds on each kind of client although links are cut, Redis is away, or the user's node is " +

@@ -1,12 +1,26 @@
 /** The loops of the greedy client, and what the processes of the benchmark tell each other. */
 
-export const LOOPS = ["members", "joins", "single-joins", "renewals"] as const;
+export const LOOPS = [
+  "members",
+  "joins",
+  "single-joins",
+  "renewals",
+  "openings",
+  "syncs",
+  "edits",
+  "notes",
+] as const;
 export type Loop = typeof LOOPS[number];
 
 /** The large channel. Like all channels of the node, it has presence. */
 export const ROOM = "room";
 
+/** The document of the loops that have one. */
+export const TABLE = "table";
+
 export interface Plan {
+  /** The size of `TABLE`. */
+  readonly cells: number;
   /** The clients in `ROOM`, apart from the watchers. */
   readonly members: number;
   /** The clients that get the presence events of `ROOM`. */

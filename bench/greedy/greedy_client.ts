@@ -3,9 +3,12 @@
  * process is ready when its loop has begun, and the loop runs until the process is told to end.
  */
 import process from "node:process";
+import * as Y from "yjs";
+import { connect } from "../../mod.ts";
 import { encodeSubscribe, KIND, TOPIC } from "../../src/protocol/sdk/frames.ts";
+import { ThinPage } from "../../test/support/thin_page.ts";
 import { serveCommands } from "../support/worker.ts";
-import { type Counts, type GreedyOrder, type Loop, ROOM } from "./contract.ts";
+import { type Counts, type GreedyOrder, type Loop, ROOM, TABLE } from "./contract.ts";
 import { ScriptedClient } from "./scripted_client.ts";
 
 /**
@@ -15,6 +18,10 @@ import { ScriptedClient } from "./scripted_client.ts";
  */
 const FIRST_LIFETIME_MS = 8_000;
 const LEFT_AT_REQUEST_MS = FIRST_LIFETIME_MS / 10;
+
+const UNKNOWN_AUTHOR = Uint8Array.of(1, 1, 1);
+const EDITED_CELLS = 2_000;
+const NOTE_BYTES = 100_000;
 
 const { url, plan, loop } = JSON.parse(process.argv[2] ?? "{}") as GreedyOrder;
 const id = `greedy-${loop}`;
@@ -54,6 +61,44 @@ const SCRIPTS: Readonly<Record<Loop, () => Promise<void>>> = {
     begun.resolve();
     await client.closed;
   },
+
+  async openings() {
+    for (let isOpen = true; isOpen;) {
+      using page = await openTable();
+      isOpen = await sync(page);
+    }
+  },
+
+  async syncs() {
+    using page = await openTable();
+    while (await sync(page, UNKNOWN_AUTHOR));
+  },
+
+  async edits() {
+    using page = await openTable();
+    const doc = new Y.Doc();
+    doc.on("update", (update) => page.edit(update));
+    for (let round = 0;; round++) {
+      doc.transact(() => {
+        for (let row = 0; row < EDITED_CELLS; row++) doc.getMap("cells").set(`50:${row}`, round);
+      });
+      if (!await sync(page, page.stateVector)) return;
+    }
+  },
+
+  async notes() {
+    const client = await connect(`${new URL("/parties/board/own", url)}?id=${id}`, { reconnect: false });
+    begun.resolve();
+    await inLanes(plan.inFlight, async () => {
+      for (let round = 0;; round++) {
+        const outcome = await client.send(`${round}`.padEnd(NOTE_BYTES), { acknowledge: true }).catch(() =>
+          "closed"
+        );
+        if (outcome === "closed") return;
+        counts[outcome === "acknowledged" ? "answered" : "refused"]++;
+      }
+    });
+  },
 };
 
 void runForever();
@@ -71,6 +116,18 @@ async function joinAndLeave(lanes: number): Promise<void> {
     await ask(client, TOPIC.subscribe, encodeSubscribe(ROOM, true));
     await ask(client, TOPIC.unsubscribe, ROOM);
   });
+}
+
+function openTable(): Promise<ThinPage> {
+  begun.resolve();
+  return ThinPage.open(`${new URL(`/collab/${TABLE}`, url)}?id=${id}`);
+}
+
+/** Resolves with whether the page is still open. */
+async function sync(page: ThinPage, stateVector?: Uint8Array): Promise<boolean> {
+  await page.ask(stateVector);
+  if (page.end === undefined) counts.answered++;
+  return page.end === undefined;
 }
 
 async function ask(client: ScriptedClient, topic: number, data: string): Promise<void> {

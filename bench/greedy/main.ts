@@ -2,7 +2,7 @@
  * `npm run bench -- greedy`: measures how much of a core one client can take from a node, by repeating an expensive
  * request as fast as the node answers. Runs on Node. Options:
  *   --runtimes LIST   runtimes of the node (default: bun,deno,node)
- *   --loops LIST      members, joins, single-joins or renewals (default: all; a partial run saves no results)
+ *   --loops LIST      those of contract.ts (default: all; a partial run saves no results)
  *   --seconds N       measured seconds of each loop (default: 8)
  *   --in-flight N     requests of the client that are under way at a time (default: 64)
  *   --renewal-ms N    time from one renewal to the next (default: 100; raise it if the client is closed)
@@ -29,6 +29,7 @@ const { values } = parseArgs({
 });
 const loops = namesAmong("--loops", values.loops, LOOPS);
 const plan: Plan = {
+  cells: 100_000,
   members: 5_000,
   watchers: 50,
   channels: 1_000,
@@ -53,10 +54,11 @@ for (const runtime of runtimesNamed("--runtimes", values.runtimes)) {
 if (!isWhole) say("the results were not saved, because not all loops ran");
 
 function paper(all: readonly RuntimeResult[]): string {
-  const { members, watchers, channels, renewalMs, inFlight, warmUpMs } = plan;
+  const { cells, members, watchers, channels, renewalMs, inFlight, warmUpMs } = plan;
   const runs = all.map((result) => {
     const load = `load before ${result.loadBefore.toFixed(1)}`;
-    return `- ${result.runtime}: ${ranOn(result, [result.runtime, "bun"])}; ${load}`;
+    const encoding = `one encoding of the table takes ${result.encodingMs.toFixed(0)} ms`;
+    return `- ${result.runtime}: ${ranOn(result, [result.runtime, "bun"])}; ${load}; ${encoding}`;
   });
   return `## One greedy client
 
@@ -69,8 +71,11 @@ keeps ${inFlight} requests under way. The first ${warmUpMs / 1_000} seconds of a
 - *single-joins* has only one request under way, so that every join reaches the watchers.
 - *renewals* is in ${channels} channels, and has credentials so short-lived that the node asks for new ones every
   ${renewalMs} ms. Each renewal changes the client's \`info\` in all its channels.
-- *cores* is the node's processor time, minus that of the *idle* row.
-- *p50* and *p99* are the times in which the node echoes the message of a bystander.
+- *openings* opens and closes a shared table of ${cells} cells. *syncs* keeps it open, and asks for all of it with a
+  state vector that no cache can answer. *edits* overwrites 2,000 of its cells at a time. These have one request under way.
+- *notes* overwrites a value of 100 kB in an actor.
+- *cores* is all of the node's processor time, so it includes that of the *idle* row.
+- *p50*, *p99* and *max* are the times in which the node echoes the message of a bystander.
 - *answered* and *refused* count the client's requests or renewals, and *events* the presence events of one watcher.
 - *closed* is how often the node has closed the client, which then connects again.
 

@@ -15,13 +15,13 @@ export interface RuntimeResult extends Provenance, Measured {
 export function table(results: readonly RuntimeResult[]): string {
   const roundTrips = (
     { roundTripMs }: Period,
-  ): string[] => [roundTripMs.p50.toFixed(1), roundTripMs.p99.toFixed(1)];
+  ): string[] => [roundTripMs.p50.toFixed(1), roundTripMs.p99.toFixed(1), roundTripMs.max.toFixed(0)];
   const rows = results.flatMap(({ runtime, plan, idle, loops }) => [
-    [runtime, "idle", `(${idle.coreShare.toFixed(2)})`, ...roundTrips(idle), "–", "–", "–", "–"],
+    [runtime, "idle", idle.coreShare.toFixed(2), ...roundTrips(idle), "–", "–", "–", "–"],
     ...Object.entries(loops).map(([loop, period]) => [
       runtime,
       loop,
-      (period.coreShare - idle.coreShare).toFixed(2),
+      period.coreShare.toFixed(2),
       ...roundTrips(period),
       ...[period.answered, period.refused, period.eventsPerWatcher].map((n) =>
         `${Math.round(n * 1_000 / plan.ms)}`
@@ -35,6 +35,7 @@ export function table(results: readonly RuntimeResult[]): string {
     "cores",
     "p50 ms",
     "p99 ms",
+    "max ms",
     "answered/s",
     "refused/s",
     "events/s",

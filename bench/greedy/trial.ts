@@ -16,7 +16,7 @@ export interface Period {
   /** The node's processor time, including its helper threads, as a share of one core. */
   readonly coreShare: number;
   /** The time in which the node echoes a bystander's message. */
-  readonly roundTripMs: { readonly p50: number; readonly p99: number };
+  readonly roundTripMs: { readonly p50: number; readonly p99: number; readonly max: number };
 }
 
 /** The counts are those of the measured period. */
@@ -26,6 +26,8 @@ export interface LoopPeriod extends Period, Counts {
 
 export interface Measured {
   readonly idle: Period;
+  /** How long the node takes to encode the table once. */
+  readonly encodingMs: number;
   readonly loops: Readonly<Partial<Record<Loop, LoopPeriod>>>;
 }
 
@@ -42,6 +44,7 @@ export async function measureLoops(runtime: Runtime, names: readonly Loop[], pla
   const isFull = async (): Promise<boolean> => await node.ask("members") === plan.members + plan.watchers;
   await until("the room to fill", isFull, WAIT_MS_MAX);
 
+  const encodingMs = await node.ask("fillTable", plan.cells) as number;
   await sleep(plan.warmUpMs);
   const idle = await measurePeriod(node, plan.ms);
   const loops: Partial<Record<Loop, LoopPeriod>> = {};
@@ -66,7 +69,7 @@ export async function measureLoops(runtime: Runtime, names: readonly Loop[], pla
     const closed = await crowd.ask("closed");
     if (closed !== 0) throw new Error(`${runtime}, ${loop}: the node has closed ${closed} other clients`);
   }
-  return { idle, loops };
+  return { idle, encodingMs, loops };
 }
 
 function startClients(file: string, order: CrowdOrder | GreedyOrder): Promise<Worker> {
@@ -90,7 +93,11 @@ async function measurePeriod(node: Worker, ms: number): Promise<Period> {
     const after = await node.ask("sample") as Sample;
     return {
       coreShare: (after.cpuMs - before.cpuMs) / (after.at - before.at),
-      roundTripMs: { p50: percentile(roundTripsMs, 0.5), p99: percentile(roundTripsMs, 0.99) },
+      roundTripMs: {
+        p50: percentile(roundTripsMs, 0.5),
+        p99: percentile(roundTripsMs, 0.99),
+        max: Math.max(...roundTripsMs),
+      },
     };
   } finally {
     bystander.close();

@@ -13,7 +13,7 @@ const KEPT_MS = 5_000;
 /** What a newcomer costs besides the bytes that she gets. */
 const TURN_STEPS = 1_000;
 /** Finding the deletions of a document costs this share of encoding it. */
-const DELETIONS_SHARE = 0.05;
+const DELETIONS_SHARE = 0.01;
 
 /** The whole document for one newcomer. She then only asks Hocuspocus for what has come after `stateVector`. */
 export interface Head {
