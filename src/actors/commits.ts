@@ -114,12 +114,13 @@ export class Commits {
     const isSnapshot = this.#needsSnapshot || this.isOutgrown;
     const leavesDeleted = state.hasDeleted && !isSnapshot;
     const wakeUps = wakeUpsFor(this.#context, state, leavesDeleted && this.#purgeFiledAt === undefined);
+    const mayOverfill = state.addsNothing(isSnapshot);
     const body = state.cut(isSnapshot);
     this.#purgeFiledAt = leavesDeleted ? this.#purgeFiledAt ?? this.#context.clock.now() : undefined;
     this.#needsSnapshot = false;
     return async () => {
-      for (const wakeUp of wakeUps) await fileWakeUp(this.#context, key, wakeUp);
-      await journal.commit(body, isSnapshot, isEmpty);
+      for (const wakeUp of wakeUps) await fileWakeUp(this.#context, key, wakeUp, mayOverfill);
+      await journal.commit(body, { isSnapshot, isEmpty, mayOverfill });
     };
   }
 

@@ -12,10 +12,11 @@ import { ByteReader, ByteWriter } from "../lib/codec/varint.ts";
 import { FlotillaError, shown } from "../lib/errors.ts";
 import { eraOf } from "../lib/offset.ts";
 import { ACTORS_PREFIX } from "../log/archive.ts";
+import { writeToErase } from "../log/erasing.ts";
 import { floorOf } from "../log/losses.ts";
 import { RETRY_MS } from "../log/reading.ts";
 import { isPassing, offsetOfAppend } from "../log/refusals.ts";
-import type { LogSettings, Query, Slice, Written } from "../log/store.ts";
+import type { Append, LogSettings, Query, Slice, Written } from "../log/store.ts";
 import { type Context, lost } from "./context.ts";
 
 export const PREFIX: string = ACTORS_PREFIX;
@@ -49,6 +50,15 @@ interface Entry extends Tenure {
   readonly index: number;
   readonly count: number;
   readonly piece: Uint8Array;
+}
+
+/** How a record is kept. */
+export interface Terms {
+  readonly isSnapshot: boolean;
+  /** Whether the actor has neither storage nor an alarm. */
+  readonly isEmpty: boolean;
+  /** Whether a full store must take the record, because the actor could otherwise not delete anything. */
+  readonly mayOverfill: boolean;
 }
 
 interface Replayed {
@@ -158,12 +168,16 @@ export class Journal implements Tenure {
   claim(): Promise<boolean> {
     // A later claim cannot know whether the earlier host has just stored something.
     this.expires = this.epoch === 0;
-    return this.#append(KINDS.claim, 0, 1, new Uint8Array(), this.expires ? EXPIRING : KEPT);
+    return this.#append(this.#claimFor(this.run), this.expires ? EXPIRING : KEPT, this.epoch > 0);
   }
 
   /** Says that this instance has ended. It must commit nothing afterwards. */
   async release(): Promise<void> {
-    await this.#append(KINDS.claim, 0, 1, new Uint8Array(), this.expires ? EXPIRING : KEPT, NOBODY);
+    await this.#append(this.#claimFor(NOBODY), this.expires ? EXPIRING : KEPT, true);
+  }
+
+  #claimFor(run: string): Omit<Entry, "epoch"> {
+    return { kind: KINDS.claim, run, index: 0, count: 1, piece: new Uint8Array() };
   }
 
   /** Passes on the records before this instance's claim. Resolves with false if the store may have lost some. */
@@ -175,7 +189,7 @@ export class Journal implements Tenure {
   }
 
   /** Resolves when the store has the record. A snapshot replaces all earlier ones. */
-  async commit(body: Uint8Array, isSnapshot: boolean, isEmpty: boolean): Promise<void> {
+  async commit(body: Uint8Array, { isSnapshot, isEmpty, mayOverfill }: Terms): Promise<void> {
     const size = Math.max(this.#context.cluster.serving.logs.appendBytesMax - HEAD_BYTES_MAX, 1);
     const count = Math.ceil(body.length / size), kind = isSnapshot ? KINDS.snapshot : KINDS.changes;
     const settings = isEmpty ? EXPIRING : KEPT;
@@ -183,7 +197,8 @@ export class Journal implements Tenure {
     for (let index = 0; index < count; index++) {
       const last = isSnapshot ? { ...settings, retain: { entries: count } } : settings;
       const piece = body.subarray(index * size, (index + 1) * size);
-      if (!await this.#append(kind, index, count, piece, index === count - 1 ? last : KEPT)) {
+      const entry = { kind, run: this.run, index, count, piece };
+      if (!await this.#append(entry, index === count - 1 ? last : KEPT, mayOverfill)) {
         throw this.#fenced();
       }
     }
@@ -196,12 +211,9 @@ export class Journal implements Tenure {
 
   /** Resolves with false if the store has fenced this instance. Tries for as long as this node's run is alive. */
   async #append(
-    kind: number,
-    index: number,
-    count: number,
-    piece: Uint8Array,
+    { kind, run, index, count, piece }: Omit<Entry, "epoch">,
     settings: LogSettings,
-    run: string = this.run,
+    mayOverfill: boolean,
   ): Promise<boolean> {
     const { clock, cluster: { serving: { logs: { store }, consumers: { runs } } } } = this.#context;
     const producer = { id: "host", epoch: this.epoch, sequence: this.#sequence++, checksum: this.#checksum };
@@ -212,12 +224,22 @@ export class Journal implements Tenure {
     writer.varint(count);
     writer.rest(piece);
     const entry = writer.take();
-    const append = { kind: "append", entries: [entry], producer, settings, replacesSettings: true } as const;
+    // To find room for the piece that sets `retain`, a full store would drop the snapshot's earlier pieces.
+    const makesRoom = (settings.retain !== undefined && count > 1) || undefined;
+    const append: Append = {
+      kind: "append",
+      entries: [entry],
+      producer,
+      settings,
+      replacesSettings: true,
+      makesRoom,
+    };
+    const name = PREFIX + this.#key;
     let written: Written | undefined;
     while (written === undefined) {
       if (runs.own !== this.run) throw lost(this.#key, "its host has lost touch with the store");
       try {
-        written = await store.write(PREFIX + this.#key, append);
+        written = await (mayOverfill ? writeToErase(store, name, append) : store.write(name, append));
       } catch (thrown) {
         if (!isPassing(thrown)) throw thrown;
         await sleep(clock, RETRY_MS);

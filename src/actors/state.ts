@@ -18,6 +18,10 @@ export const STORAGE_KEY_BYTES_MAX = 2_048;
 const ITEM_BYTES = 64;
 
 const OUTGROWN: Closing = [CLOSE.internal, `a handler failed: an actor may store ${STORAGE_BYTES_MAX} bytes`];
+const TOO_MUCH_AT_ONCE: Closing = [
+  CLOSE.internal,
+  `a handler failed: one turn may store ${TURN_BYTES_MAX} bytes`,
+];
 
 /** An attachment, with the number of its latest message. `close` is set once the actor has closed its connection. */
 export type Sender = readonly [connectionId: string, run: string, number: number, close: Closing | null];
@@ -103,6 +107,7 @@ export class State implements ActorStorage {
       refuse(
         "too-large",
         `one turn may set ${TURN_BYTES_MAX} bytes; split the value, and await storage.sync() between`,
+        () => TOO_MUCH_AT_ONCE,
       );
     }
     if (total > STORAGE_BYTES_MAX) {
@@ -191,6 +196,12 @@ export class State implements ActorStorage {
   changed(): void {
     this.isDirty = true;
     this.#owner.changed();
+  }
+
+  /** Whether the next record shrinks the storage, leaves it alone, or replaces the journal without having grown. */
+  addsNothing(isSnapshot: boolean): boolean {
+    if (this.#bytes !== this.#recordedBytes) return this.#bytes < this.#recordedBytes;
+    return isSnapshot || this.#changedKeys === undefined;
   }
 
   /** Returns the body of the next record. */

@@ -7,9 +7,10 @@ import { Bell } from "../consumer/bell.ts";
 import { hex } from "../lib/bytes.ts";
 import { reasonOf, shown } from "../lib/errors.ts";
 import { ACTORS_RESTORED } from "../log/archive.ts";
+import { writeToErase } from "../log/erasing.ts";
 import { patiently } from "../log/reading.ts";
 import { offsetOfAppend } from "../log/refusals.ts";
-import type { Written } from "../log/store.ts";
+import type { Create, Written } from "../log/store.ts";
 import { type Context, settlesWithin } from "./context.ts";
 import { latestRecord, PREFIX as JOURNALS } from "./journal.ts";
 import { type State, wakeUpIn } from "./state.ts";
@@ -48,10 +49,19 @@ export function wakeUpsFor(context: Context, state: State, needsPurge: boolean):
   return [...wakeUps, state.wakeUp];
 }
 
-export async function fileWakeUp({ cluster, clock }: Context, key: string, wakeUp: string): Promise<void> {
+/** For `mayOverfill`, see `Terms`. */
+export async function fileWakeUp(
+  { cluster, clock }: Context,
+  key: string,
+  wakeUp: string,
+  mayOverfill = false,
+): Promise<void> {
   const settings = { contentType: "application/x-flotilla-wake-up.1" };
+  const { store } = cluster.serving.logs;
+  const name = `${PREFIX}${wakeUp}/${key}`;
+  const create: Create = { kind: "create", settings, entries: [] };
   const write = (): Promise<Written> =>
-    cluster.serving.logs.store.write(`${PREFIX}${wakeUp}/${key}`, { kind: "create", settings, entries: [] });
+    mayOverfill ? writeToErase(store, name, create) : store.write(name, create);
   offsetOfAppend(await patiently(clock, write), `store the actor ${shown(key)}`);
 }
 

@@ -1,5 +1,6 @@
 import { hex } from "../lib/bytes.ts";
 import { shown } from "../lib/errors.ts";
+import { writeToErase } from "../log/erasing.ts";
 import { offsetOfAppend } from "../log/refusals.ts";
 import type { Context } from "./context.ts";
 import { underLease } from "./lease.ts";
@@ -16,7 +17,7 @@ export async function eraseLog(context: Context, name: string): Promise<void> {
   // Beside older nodes, later appends could not clear `retain` again.
   await demandTrim(context, name);
   await underLease(context, name, async () => {
-    const written = await store.write(PREFIX + name, {
+    const written = await writeToErase(store, PREFIX + name, {
       kind: "append",
       entries: piecesOf(KINDS.erased, 0, new Uint8Array(), Infinity),
       settings: { contentType, ttlMs: ERASED_MS, retain: { entries: 1 } },

@@ -24,6 +24,8 @@ export const UPKEEP = "upkeep";
 export const TRIM = "trim";
 /** Tells the time of its store of logs, and understands `Slice.order`. */
 export const STORE_TIME = "store-time";
+/** Takes writes with `makesRoom` from its peers. */
+export const MAKES_ROOM = "makes-room";
 /** Reads the `state` of a member, and when the member was updated. */
 export const MEMBER_STATE = "member-state";
 export const QUIET_LINKS = "quiet-links";

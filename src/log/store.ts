@@ -92,6 +92,8 @@ export interface Create {
   readonly settings: LogSettings;
   readonly entries: readonly Uint8Array[];
   readonly close?: Closing | undefined;
+  /** As in `Append`. */
+  readonly makesRoom?: boolean | undefined;
 }
 
 /**
@@ -136,6 +138,8 @@ export interface Append {
   readonly holdMs?: number | undefined;
   /** Whether a client has published the entries. A store may make room early for a flood of these. */
   readonly isFromClient?: boolean | undefined;
+  /** Whether a full store must take the write, because it is part of erasing. See `writeToErase()`. */
+  readonly makesRoom?: boolean | undefined;
   readonly close?: Closing | undefined;
 }
 

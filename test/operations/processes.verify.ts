@@ -138,7 +138,7 @@ test("clients chat through each kind of an operator's steps", async () => {
         "offset",
       );
     }
-    expect((await fleet.http(all[1], "/healthz")).warnings.join()).toContain("80%");
+    expect((await fleet.http(all[1], "/healthz")).warnings.join()).toMatch(/histories is (above 80%|full)/);
     await fleet.command("clear-history", "pictures", "--yes");
   });
   await chat.during("change retention", async () => {

@@ -21,6 +21,7 @@ import { isBacklogWrite, type NoteChange } from "../backlogs.ts";
 import {
   type Append,
   type Closing,
+  type Create,
   type LatestAppend,
   type LogInfo,
   type LogSettings,
@@ -78,6 +79,11 @@ export function forOlderNodes({ name, change }: NamedChange): NamedChange {
 export interface NamedChange {
   readonly name: string;
   readonly change: Change;
+}
+
+/** The encoding of a change lacks this. It travels as the capacity of a batch, or as the topic of a call. */
+export function makesRoom({ change }: NamedChange): boolean {
+  return (change.kind === "append" || change.kind === "create") && change.makesRoom === true;
 }
 
 /** What the store may hold. */
@@ -207,7 +213,11 @@ const APPEND_KIND = Uint8Array.of(0);
 const ONCE_KIND = Uint8Array.of(255);
 const ONCE = record({ key: TEXT, checksum: NUMBER });
 const OF_BACKLOG = { shard: NUMBER, consumer: TEXT };
-const CHANGE = union<Exclude<Change, Append> | Omit<Append, "once" | "isFromClient">, "kind">("kind", {
+type Encoded =
+  | Exclude<Change, Append | Create>
+  | Omit<Append, "once" | "isFromClient" | "makesRoom">
+  | Omit<Create, "makesRoom">;
+const CHANGE = union<Encoded, "kind">("kind", {
   append: APPEND,
   create: { settings: SETTINGS, entries: list(BYTES), close: CLOSE },
   touch: {},

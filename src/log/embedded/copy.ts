@@ -9,7 +9,7 @@ import type { Annex, AnnexCommand, AnnexDraft, AnnexHost, AppliedLog, Shelf } fr
 import { BOARD, eventsName, isBacklogWrite } from "../backlogs.ts";
 import type { ListQuery, Query, Slice, Written } from "../store.ts";
 import { type Calls, LOGS_CAPABILITY } from "./calls.ts";
-import { BATCH, capabilityFor, type Capacity, forOlderNodes, type NamedChange } from "./codecs.ts";
+import { BATCH, capabilityFor, type Capacity, forOlderNodes, makesRoom, type NamedChange } from "./codecs.ts";
 import { Execution } from "./execute.ts";
 import { Fetch } from "./fetch.ts";
 import { ENTRY_BYTES, HEAD_BYTES, PRODUCER_BYTES } from "./head.ts";
@@ -29,6 +29,8 @@ const ENABLED_BY_USE = [[UPKEEP, "erase, restore, or use consumers and messageId
   TRIM,
   "trim a log",
 ]] as const;
+
+const UNLIMITED: Capacity = { bytesMax: Number.MAX_SAFE_INTEGER, headBytesMax: Number.MAX_SAFE_INTEGER };
 
 /** Undefined for a change that a restore or a move has held back. */
 type Results = readonly (Written | undefined)[];
@@ -154,7 +156,8 @@ export class LogCopy implements Annex {
         }
       }
     }
-    const { clock, random, capacity } = this.#context, id = randomBelow(random, BATCH_IDS);
+    const { clock, random } = this.#context, id = randomBelow(random, BATCH_IDS);
+    const capacity = changes.some(makesRoom) ? UNLIMITED : this.#context.capacity;
     const proposed: { id: number; results?: Results } = this.#proposed = { id };
     const time = Math.floor(clock.wallTime()), hasUpkeep = this.host.isEnabled(UPKEEP);
     await this.host.propose(encode(BATCH, { id, time, ...capacity, changes, hasUpkeep }))

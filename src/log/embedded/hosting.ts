@@ -62,6 +62,8 @@ export const WRITE: Topic<readonly NamedChange[], readonly (Written | FlotillaEr
 };
 /** Like `WRITE`, for hosts with `UPKEEP`. The results have all their fields. */
 export const WRITE_ANY: typeof WRITE = { ...WRITE, number: 20, result: list(resultOf(WHOLE_WRITTEN)) };
+/** Like `WRITE_ANY`, for writes that make room, and hosts with `MAKES_ROOM`. */
+export const WRITE_TO_ERASE: typeof WRITE = { ...WRITE_ANY, number: 28 };
 export const READ: Topic<{ readonly name: string; readonly query: Query }, Slice> = {
   number: 6,
   action: "read a log",
@@ -101,13 +103,14 @@ export class Hosting {
   constructor(calls: Calls, serving: () => Hosted | undefined) {
     this.#calls = calls;
     const copy = (): Hosted => serving() ?? refuse();
-    for (const topic of [WRITE, WRITE_ANY]) {
+    for (const topic of [WRITE, WRITE_ANY, WRITE_TO_ERASE]) {
       calls.handle(topic, (changes) => {
         const logs = copy();
         const results = Promise.all(
-          changes.map(({ name, change }) =>
-            logs.write(name, change as Write).catch((error: FlotillaError) => error)
-          ),
+          changes.map(({ name, change }) => {
+            const write = topic === WRITE_TO_ERASE ? { ...change, makesRoom: true } : change;
+            return logs.write(name, write as Write).catch((error: FlotillaError) => error);
+          }),
         );
         this.#writing.add(results);
         return results.finally(() => this.#writing.delete(results));

@@ -2,7 +2,7 @@ import { type Clock, every, sleep, type Timer } from "../../lib/clock.ts";
 import { FlotillaError, hasCode, hasCondition, notRunning, reasonOf, shown } from "../../lib/errors.ts";
 import type { Unsubscribe } from "../../lib/events.ts";
 import { type Random, randomBelow } from "../../lib/random.ts";
-import { STORE_TIME, TRIM, UPKEEP } from "../../link/capabilities.ts";
+import { MAKES_ROOM, STORE_TIME, TRIM, UPKEEP } from "../../link/capabilities.ts";
 import type { Links, Session } from "../../link/contract.ts";
 import type { StateArchive } from "../../raft/annex.ts";
 import type { RaftPart } from "../../raft/contract.ts";
@@ -13,7 +13,7 @@ import { Watchers } from "../watchers.ts";
 import { EmbeddedArchive } from "./archive.ts";
 import { BOARD_TOPIC, boardOf, CENSUS, EMPTY_BOARD, PENDING, viewsOf } from "./backlog_views.ts";
 import { Calls, type Topic } from "./calls.ts";
-import { capabilityFor, type Capacity, forOlderNodes, type NamedChange } from "./codecs.ts";
+import { capabilityFor, type Capacity, forOlderNodes, makesRoom, type NamedChange } from "./codecs.ts";
 import { LogCopy } from "./copy.ts";
 import { HEAD_BYTES } from "./head.ts";
 import {
@@ -28,6 +28,7 @@ import {
   WATCH,
   WRITE,
   WRITE_ANY,
+  WRITE_TO_ERASE,
 } from "./hosting.ts";
 import { isFrozen, movedAway } from "./move.ts";
 import { Places } from "./places.ts";
@@ -128,7 +129,7 @@ export class EmbeddedLogStore implements LogStore {
       backlogs,
       hosts: () => this.#hosts,
     });
-    links.greeting.capabilities.add(UPKEEP).add(TRIM).add(STORE_TIME);
+    links.greeting.capabilities.add(UPKEEP).add(TRIM).add(STORE_TIME).add(MAKES_ROOM);
     calls.handle(CHANGED, (name) => watchers.changed(name));
     calls.handle(GONE, (_, from) => this.#shun(from));
   }
@@ -255,7 +256,8 @@ export class EmbeddedLogStore implements LogStore {
         for (const capability of sent.map(capabilityFor)) {
           if (capability !== undefined) upgraded(host, WRITE.action, capability);
         }
-        const topic = host.capabilities.has(UPKEEP) ? WRITE_ANY : WRITE;
+        const usual = host.capabilities.has(UPKEEP) ? WRITE_ANY : WRITE;
+        const topic = sent.some(makesRoom) && host.capabilities.has(MAKES_ROOM) ? WRITE_TO_ERASE : usual;
         return await this.#call(host, topic, sent).catch((cause: unknown) => {
           if (!hasCode(cause, "node-lost") && !hasCode(cause, "not-running")) throw cause;
           throw new FlotillaError("timeout", `${reasonOf(cause)}; the write may have taken effect`, {

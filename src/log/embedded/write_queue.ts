@@ -2,7 +2,7 @@ import type { Clock, Timer } from "../../lib/clock.ts";
 import { Deque } from "../../lib/collections/deque.ts";
 import { FlotillaError, reasonOf } from "../../lib/errors.ts";
 import type { Written } from "../store.ts";
-import type { Change, NamedChange } from "./codecs.ts";
+import { type Change, makesRoom, type NamedChange } from "./codecs.ts";
 
 /** The size of a batch, unless one change is longer. A write to the shared state waits behind one batch of each node. */
 const BATCH_BYTES = 262_144;
@@ -12,7 +12,7 @@ const CHANGE_BYTES = 256;
 /** Erasing a message rewrites a block, so a batch must not have thousands. */
 const ERASURE_BYTES = 512;
 
-/** Sends a batch. Resolves with a result or an error for each change. */
+/** Sends a batch. Resolves with a result or an error for each change. All of them make room, or none does. */
 export type Submit = (changes: readonly NamedChange[]) => Promise<readonly (Written | FlotillaError)[]>;
 
 /** No literal, because it waits: see "Garbage" in bench/README.md. */
@@ -112,8 +112,10 @@ export class WriteQueue {
   async #send(): Promise<void> {
     const batch: Waiting[] = [];
     for (let bytes = 0; this.#waiting.size > 0;) {
-      bytes += (this.#waiting.front() as Waiting).bytes;
-      if (bytes > BATCH_BYTES && batch.length > 0) break;
+      const next = this.#waiting.front() as Waiting;
+      const first = batch[0];
+      bytes += next.bytes;
+      if (first !== undefined && (bytes > BATCH_BYTES || makesRoom(next) !== makesRoom(first))) break;
       batch.push(this.#take());
     }
     try {

@@ -168,6 +168,7 @@ local function refusalOf(log, step)
   if mark and sequence < mark.previous then return 'gap', known end
   if step.holdMs and mark and mark.claims and head.holdMs and not known then return 'held' end
   if step.order and head.order and not sortsAfter(step.order, head.order) then return 'out-of-order' end
+  if step.makesRoom then return nil, known end
   if step.replacesSettings then settings = step.settings or settings end
   if isOutOfMemory and (#step.sizes > 0 or not head.settings) then return 'full' end
   if #step.sizes > 0 and step.bytes + (settings.retain and 0 or head.bytes or 0) > call.bytesMax then return 'full' end

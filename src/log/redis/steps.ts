@@ -272,6 +272,7 @@ function appendFields(write: Omit<Append, "kind"> & Pick<Write, "kind">, bytes: 
     once,
     order,
     holdMs: finite(holdMs),
+    makesRoom: write.makesRoom,
     closes: close && true,
     failure: close && JSON.stringify(close.failure),
   };
