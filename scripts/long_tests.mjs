@@ -192,7 +192,7 @@ export const LONG_TESTS = {
     "are deleted by erase",
   ],
   "test/latest/sequences.test.ts": ["with Redis"],
-  "test/log/redis/crowding.test.ts": ["leaves a large history alone"],
+  "test/log/redis/crowding.test.ts": ["leaves a large history alone", "the largest of 60 rooms"],
   "test/log/redis/warnings.test.ts": [],
   "test/log/redis/sentinel_faults.test.ts": [],
   "test/log/redis/server_faults.test.ts": [],

@@ -98,7 +98,7 @@ export interface LogArchive {
   load(token: number, name: string, piece: Piece | null): Promise<boolean>;
   release(token: number): Promise<boolean>;
   unreached(): Promise<Unreached>;
-  /** While the store is nearly full, shortens the large histories that nobody uses. One node should call it regularly. */
+  /** While the store is nearly full, shortens the largest histories. One node should call it regularly. */
   relieve?(): Promise<void>;
 }
 

@@ -13,8 +13,9 @@ import type { Fullness } from "../fullness.ts";
 import { isRestoreStepDone } from "../refusals.ts";
 import { isHistory, type ListQuery } from "../store.ts";
 import { exportStep, loadStep, restoreStep, scanStep, summaryStep } from "./archive_steps.ts";
-import { QuietHistories } from "./crowding.ts";
+import type { Memory } from "./crowding.ts";
 import { bucketOf, BUCKETS, historyPattern } from "./keys.ts";
+import { Relief } from "./relief.ts";
 import { plainStep, type Step } from "./steps.ts";
 
 /** The hold of the first bucket says whether the store is claimed. It is set first and released last. */
@@ -30,26 +31,30 @@ interface Parts {
   wipe(name: string, goal: number): Promise<void>;
   masterOf(bucket: number): string | undefined;
   fullness(): number;
-  shareBytes(): number | undefined;
+  isCrowded(): boolean;
+  memoryOf(bucket: number): Memory | undefined;
   readonly clock: Clock;
 }
 
 export class RedisArchive implements LogArchive {
   readonly backlogs: LogArchive["backlogs"];
   readonly #parts: Parts;
-  readonly #quiet: QuietHistories;
+  readonly #relief: Relief;
   #indexed: Promise<void> | undefined;
 
   constructor(parts: Parts) {
     this.#parts = parts;
     this.backlogs = parts.backlogs;
-    const visit = (name: string): Promise<LogSummary | undefined> =>
-      parts.run(bucketOf(name), summaryStep(name));
-    this.#quiet = new QuietHistories({ ...parts, archive: this, visit });
+    this.#relief = new Relief({
+      ...parts,
+      archive: this,
+      memoryOf: (name) => parts.memoryOf(bucketOf(name)),
+      shorten: (name, bytesMax) => parts.run(bucketOf(name), summaryStep(name, bytesMax)),
+    });
   }
 
   relieve(): Promise<void> {
-    return this.#quiet.relieve();
+    return this.#relief.relieve();
   }
 
   get fullness(): Fullness {

@@ -30,8 +30,12 @@ export function scanStep(pattern: string, cursor: string): Step<Scanned> {
   );
 }
 
-export function summaryStep(name: string): Step<LogSummary & { readonly wipeGoal: number } | undefined> {
-  return plainStep(name, { kind: "summarize", passesHold: true }, (answer) => {
+/** With `bytesMax`, the log first drops its oldest entries, if need be all, until it has at most this size. */
+export function summaryStep(
+  name: string,
+  bytesMax?: number,
+): Step<LogSummary & { readonly wipeGoal: number } | undefined> {
+  return plainStep(name, { kind: "summarize", passesHold: true, bytesMax }, (answer) => {
     if (answer === 0) return undefined;
     const [settings, entries, bytes, appendedAt, wipeGoal] = answer as [
       string,

@@ -17,7 +17,7 @@ import type { Space } from "./access.ts";
 import { type Appended, type Appends, Part, type PlainStep } from "./appends.ts";
 import type { runScript, ScriptResult } from "./call_tcp.ts";
 import { Continuity, type Expectation } from "./continuity.ts";
-import { countChange, Inflow, shareBytesOf, SHED_BYTES } from "./crowding.ts";
+import { countChange, Inflow, isTight, shareBytesOf, SHED_BYTES } from "./crowding.ts";
 import { isHistory, type Written } from "../store.ts";
 import { BACKLOGS_KEY, bucketKeys, logKeys, spareKey } from "./keys.ts";
 import type { Master, Masters } from "./masters.ts";
@@ -137,7 +137,8 @@ export class Bucket {
       this.#floodShare = this.#inflow.add(appended, now, master);
       // The short script has one share for all buckets.
       const isFlooding = this.#floodShare > 0 && shareBytesOf(master, now, this.#floodShare) !== undefined;
-      const isShort = !this.#mustFence && !this.#needsFullScript && !isFlooding && arePlain(call);
+      const isShort = !this.#mustFence && !this.#needsFullScript && !isFlooding && !isTight(master) &&
+        arePlain(call);
       const part = isShort ? this.#partOf(master, call) : undefined;
       this.#needsFullScript = false;
       return await (part === undefined ? this.#send(master, call) : this.#append(master, call, part));
@@ -286,6 +287,7 @@ export class Bucket {
       bytesMax,
       lingerBytes: master.lingerBytes,
       shareBytes: shareBytesOf(master, clock.now(), this.#floodShare),
+      isTight: isTight(master) || undefined,
       database: database || undefined,
       names: [...logs.keys()].map((name) => !isHistory(name) && name),
       steps,

@@ -1,16 +1,14 @@
-/** Keeps one history from filling Redis: see "Crowding" in README.md. */
-import type { Clock } from "../../lib/clock.ts";
-import { HISTORY_PREFIXES, type LogArchive, type LogSummary, surveyAll } from "../archive.ts";
+/** Keeps histories from filling Redis: see "Crowding" in README.md. */
 import { WARNING_SHARE } from "../fullness.ts";
 import type { ServerLink } from "./server_link.ts";
 
 /** A server counts as full for this many milliseconds after it has said so. */
 const FULL_MS = 5_000;
 /** In a crowded server, a history may keep this share of `maxmemory`, or these bytes if that is unknown. */
-const HISTORY_SHARE = 1 / 16;
-const HISTORY_SHARE_BYTES = 16_777_216;
+export const HISTORY_SHARE: number = 1 / 16;
+export const HISTORY_SHARE_BYTES = 16_777_216;
 /** Redis itself takes more than this, so smaller histories are not what fills it. */
-const HISTORY_SHARE_BYTES_MIN = 262_144;
+export const HISTORY_SHARE_BYTES_MIN = 262_144;
 /** One call shortens a history by this many bytes, so that it blocks Redis only briefly. */
 export const SHED_BYTES = 2_097_152;
 /** A node asks for the used memory again when it has written or dropped this share of `maxmemory`. */
@@ -20,8 +18,8 @@ const UNSAMPLED_SHARE = 1 / 128;
  * fills Redis's buffers, by megabytes at a time, for which a small server that stays at 80% has no room.
  */
 const FLOOD = { aheadMs: 2_000, shareMin: 1 / 32, shareMax: 0.3 };
-/** The pause between two searches for large histories: at least so many ms, and so many times as long as the last took. */
-const SEARCH_PAUSE = { ms: 10_000, factor: 50 };
+/** Above this share of `maxmemory`, a server is _tight_: no history grows beyond `HISTORY_SHARE_BYTES_MIN`. */
+const TIGHT_SHARE = 0.9;
 
 /** What a node knows of the memory of a master. */
 export interface Memory {
@@ -50,6 +48,11 @@ export function shareBytesOf(master: Memory, now: number, floodShare = 0): numbe
     : Math.max(Math.ceil(maxmemory * HISTORY_SHARE), HISTORY_SHARE_BYTES_MIN);
 }
 
+/** Only a search finds out which histories are the largest, and a flood of many rooms could fill the server meanwhile. */
+export function isTight(master: Memory): boolean {
+  return master.fullness > TIGHT_SHARE;
+}
+
 /** Counts bytes that this node has written or dropped. One client could fill a small Redis between two regular checks. */
 export function countChange(master: Memory, bytes: number): void {
   if (master.maxmemory === 0 || (master.unsampledBytes += bytes) < master.maxmemory * UNSAMPLED_SHARE) return;
@@ -70,49 +73,5 @@ export class Inflow {
       maxmemory;
     this.#at = now;
     return share < FLOOD.shareMin ? 0 : Math.min(share, FLOOD.shareMax);
-  }
-}
-
-interface Parts {
-  readonly clock: Clock;
-  readonly archive: Pick<LogArchive, "survey">;
-  /** The lowest of all masters. */
-  shareBytes(): number | undefined;
-  /** Has the script look at a history, which shortens it. */
-  visit(name: string): Promise<LogSummary | undefined>;
-}
-
-/** Shortens the large histories that nobody uses. */
-export class QuietHistories {
-  readonly #parts: Parts;
-  /** Those that the last search has found, the largest last. */
-  #large: LogSummary[] = [];
-  #searchAt = -Infinity;
-
-  constructor(parts: Parts) {
-    this.#parts = parts;
-  }
-
-  /** See `LogArchive.relieve`. */
-  async relieve(): Promise<void> {
-    const { clock, shareBytes, visit } = this.#parts;
-    for (let share; (share = shareBytes()) !== undefined;) {
-      if (this.#large.length === 0 && clock.now() >= this.#searchAt) await this.#search(share);
-      const before = this.#large.pop();
-      if (before === undefined) return;
-      const after = await visit(before.name);
-      // In a Redis Cluster, its own master may have room.
-      if (after !== undefined && after.bytes > share && after.bytes < before.bytes) this.#large.push(after);
-    }
-  }
-
-  async #search(shareBytes: number): Promise<void> {
-    const { archive, clock } = this.#parts, startedAt = clock.now();
-    this.#searchAt = startedAt + SEARCH_PAUSE.ms;
-    for await (const page of surveyAll(archive, clock, HISTORY_PREFIXES)) {
-      this.#large.push(...page.filter(({ bytes }) => bytes > shareBytes));
-    }
-    this.#large.sort((one, other) => one.bytes - other.bytes);
-    this.#searchAt = Math.max(this.#searchAt, startedAt + SEARCH_PAUSE.factor * (clock.now() - startedAt));
   }
 }

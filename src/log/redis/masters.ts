@@ -92,12 +92,11 @@ export class Masters {
     );
   }
 
-  /** The lowest `shareBytesOf()` of the connected masters. */
-  get shareBytes(): number | undefined {
-    const shares = this.#connected.flatMap((master) =>
-      shareBytesOf(master, this.#surroundings.clock.now()) ?? []
+  /** Whether any connected master is. */
+  get isCrowded(): boolean {
+    return this.#connected.some((master) =>
+      shareBytesOf(master, this.#surroundings.clock.now()) !== undefined
     );
-    return shares.length === 0 ? undefined : Math.min(...shares);
   }
 
   get #connected(): Master[] {

@@ -7,7 +7,7 @@
  */
 import { KINDS } from "../events.ts";
 import { EARLY_STOP_MS, EARLY_STOPS_MAX, PRODUCER_IDLE, PRODUCER_LOST } from "../store.ts";
-import { SHED_BYTES } from "./crowding.ts";
+import { HISTORY_SHARE_BYTES_MIN, SHED_BYTES } from "./crowding.ts";
 import { BUCKETS, TIME_BYTES } from "./keys.ts";
 import { NOTICES } from "./notice.ts";
 import { ARCHIVE } from "./script_archive.ts";
@@ -89,6 +89,12 @@ local function noteEvictions(log)
   end
 end
 
+-- Makes the next trim() shorten a history. If that is urgent, what it drops does not linger.
+local function shed(log, bytesMax)
+  log.bytesMax, log.isChanged, shedName = math.min(bytesMax, log.bytesMax or bytesMax), true, nameOf(log)
+  log.isUrgent = call.isTight
+end
+
 local logs = {}
 local function logAt(index)
   local log, isFirstUse = logs[index], not logs[index]
@@ -108,7 +114,7 @@ local function logAt(index)
   if isFirstUse then
     noteEvictions(log)
     if call.shareBytes and not log.name and (log.head.bytes or 0) > call.shareBytes and messagesOf(log.head) > 1 then
-      log.bytesMax, log.isChanged, shedName = math.max(log.head.bytes - ${SHED_BYTES}, call.shareBytes), true, nameOf(log)
+      shed(log, math.max(log.head.bytes - ${SHED_BYTES}, call.shareBytes))
     end
   end
   local failsAt, failure = failureOf(log.head)
@@ -225,6 +231,9 @@ function steps.append(log, step)
   end
   local head = log.head
   log.isNews = not carry(log, step)
+  if call.isTight and not log.name and head.bytes > 0 and head.bytes + step.bytes > ${HISTORY_SHARE_BYTES_MIN} then
+    shed(log, math.max(head.bytes, ${HISTORY_SHARE_BYTES_MIN}))
+  end
   if #step.sizes > 0 then addEntries(log, step) end
   if step.producer then
     redis.call('ZADD', log.recency, whole((head.producerWrites or 0) + 1), step.producer.id)

@@ -13,13 +13,17 @@ function steps.scan(_, step)
 end
 
 -- Also corrects the index of histories, which lacks those of earlier releases, and has those that have expired.
-function steps.summarize(log)
+function steps.summarize(log, step)
   local head = log.head
   if not head.settings then
     redis.call('ZREM', HISTORIES, nameOf(log))
     return 0
   end
   if not log.name then redis.call('ZADD', HISTORIES, 0, nameOf(log)) end
+  if step.bytesMax and head.bytes > step.bytesMax then
+    shed(log, step.bytesMax)
+    log.isUrgent, log.mayEmpty = true, true
+  end
   trim(log)
   return { head.settings.json, messagesOf(head), head.bytes, head.lastTime, head.wipeGoal or 0 }
 end

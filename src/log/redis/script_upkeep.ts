@@ -83,7 +83,8 @@ local function trim(log)
   if not retain then return end
   local function isSurplus(time)
     return head.kept - (head.notices or 0) > (retain.entries or math.huge) or now - time > (retain.ageMs or math.huge) or
-      head.bytes > math.min(retain.bytes or math.huge, call.bytesMax, log.bytesMax or math.huge) and messagesOf(head) > 1
+      head.bytes > math.min(retain.bytes or math.huge, call.bytesMax, log.bytesMax or math.huge) and
+        messagesOf(head) > (log.mayEmpty and 0 or 1)
   end
   local before, pageSize = head.kept, math.max(2, head.kept - (head.notices or 0) + 1 - (retain.entries or head.kept))
   while head.kept > 0 and isSurplus(head.oldestTime) do
@@ -99,7 +100,9 @@ local function trim(log)
       return #run > ${2 * PAGE_ENTRIES_MAX} or bytes - head.bytes > ${PAGE_BYTES_MAX}
     end)
     if head.kept == kept then break end
-    if not log.name and not isOutOfMemory then linger(log, run, bytes - head.bytes + ${LINGERING_BYTES} * (kept - head.kept)) end
+    if not log.name and not isOutOfMemory and not log.isUrgent then
+      linger(log, run, bytes - head.bytes + ${LINGERING_BYTES} * (kept - head.kept))
+    end
     pageSize = math.min(2 * pageSize, ${PAGE_ENTRIES_MAX})
   end
   if head.kept == before then return end

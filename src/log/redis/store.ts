@@ -156,7 +156,8 @@ export class RedisLogStore implements LogStore, RedisAccess {
       wipe: (name, goal) => this.#wipe(name, goal),
       masterOf: (bucket) => this.#topology.masterOf(bucketPrefix(options.clusterName, bucket))?.address,
       fullness: () => this.#masters.fullness,
-      shareBytes: () => this.#masters.shareBytes,
+      isCrowded: () => this.#masters.isCrowded,
+      memoryOf: (bucket) => this.#masters.ready(bucketPrefix(options.clusterName, bucket)),
       clock,
     });
   }

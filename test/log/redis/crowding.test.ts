@@ -105,6 +105,50 @@ describe.skipIf(withoutBrokers)("a Redis that is nearly full", () => {
     expect((await cluster.log("log").info()).entries).toBe(110);
   }, 60_000);
 
+  test.each([[60, 250_000], [400, 40_000], [40, 900_000]])(
+    "shortens the largest of %d rooms with messages of %d bytes until it is below 80 percent",
+    async (rooms, size) => {
+      await using held = new AsyncDisposableStack();
+      const { redis, cluster, bytesOf, used } = await start(held, "noeviction", 0);
+      await cluster.channel("chat").publish("x".repeat(20_000));
+      await cluster.user("bob").publish("unread");
+      for (let at = 0; at * size < 32e6; at++) {
+        await cluster.channel(`hog-${at % rooms}`).publish("x".repeat(size));
+      }
+      const maxmemory = await used() - MIB;
+      await askRedis(redis.url, "CONFIG", "SET", "maxmemory", String(maxmemory));
+      await until("room", async () => await used() < 0.8 * maxmemory, WAIT_MS);
+      await cluster.channel("chat").publish("after");
+      const kept = (await cluster.histories({ prefix: "hog-", limit: 1_000 })).map(({ bytes }) => bytes);
+      expect(kept.reduce((sum, bytes) => sum + bytes)).toBeGreaterThan(12e6);
+      expect(await bytesOf("chat")).toBeGreaterThan(20_000);
+      expect(await cluster.user("bob").history({ last: 1 })).toMatchObject([{ data: "unread" }]);
+    },
+    60_000,
+  );
+
+  test("refuses no message while one client floods many rooms", async () => {
+    await using held = new AsyncDisposableStack();
+    const { all, cluster } = await start(held, "noeviction", 40 * MIB);
+    const hog = await all.client(all.nodes[1]);
+    for (let at = 0; at < 400; at++) {
+      await hog.channel(`hog-${at % 30}`).publish("x".repeat(150_000));
+      await cluster.channel("chat").publish(String(at));
+    }
+    expect(await cluster.channel("chat").history({ last: 1_000 })).toHaveLength(400);
+  }, 60_000);
+
+  test("leaves small histories alone if logs fill it", async () => {
+    await using held = new AsyncDisposableStack();
+    const { redis, cluster, bytesOf, used, fill } = await start(held, "noeviction", 0);
+    await fill((text) => cluster.channel("chat").publish(text), 4);
+    await fill((text) => cluster.log("log").append(text), 80);
+    await askRedis(redis.url, "CONFIG", "SET", "maxmemory", String(Math.round(await used() / 0.9)));
+    await until("the warning", () => cluster.warnings.length > 0, WAIT_MS);
+    await cluster.serving.logs.archive.relieve();
+    expect(await bytesOf("chat")).toBeGreaterThan(MIB);
+  }, 60_000);
+
   test("keeps all that the application imports quickly, below 80%", async () => {
     await using held = new AsyncDisposableStack();
     const { cluster, bytesOf, fill } = await start(held, "noeviction", 80 * MIB);
