@@ -226,14 +226,8 @@ export class Journal implements Tenure {
     const entry = writer.take();
     // To find room for the piece that sets `retain`, a full store would drop the snapshot's earlier pieces.
     const makesRoom = (settings.retain !== undefined && count > 1) || undefined;
-    const append: Append = {
-      kind: "append",
-      entries: [entry],
-      producer,
-      settings,
-      replacesSettings: true,
-      makesRoom,
-    };
+    const fields = { settings, replacesSettings: true, makesRoom };
+    const append: Append = { kind: "append", entries: [entry], producer, ...fields };
     const name = PREFIX + this.#key;
     let written: Written | undefined;
     while (written === undefined) {
