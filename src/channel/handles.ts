@@ -86,8 +86,6 @@ interface Parts {
 
 /** The nodes that take part in something of Flotilla's own. No client, option or consumer can name it. */
 export interface InternalAudience {
-  /** Resolves with the ids of the nodes that listen, which may include this one. */
-  nodes(): Promise<readonly string[]>;
   /** Resolves when the other nodes know that this one listens. Never rejects. */
   readonly confirmed: Promise<void>;
   /** Also reaches this node's listeners. */
@@ -148,8 +146,12 @@ export class Handles {
       leave: messageListeners.on(audience, listener),
       confirmed: audiences.confirmed(audience),
       publish: (data) => publisher.publish({ audience }, data, audiences),
-      nodes: () => audiences.allNodesOf(audience),
     };
+  }
+
+  /** Resolves with the ids of the nodes that listen to an internal audience, which may include this one. */
+  listenersOfInternal(name: string): Promise<readonly string[]> {
+    return this.#parts.audiences.allNodesOf(internalAudience(name));
   }
 
   /** See `Channel.publish`. `sender` is the publishing connection. It is omitted when a server publishes.

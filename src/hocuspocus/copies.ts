@@ -199,7 +199,7 @@ export class Copies {
     const copy = new Copy(this.#context, this.#database, document, probe, holder);
     const relaying = relay(this.#context, copy);
     this.#copies.set(document, copy);
-    await copy.load(() => run().catch(pass), relaying.isAlone).catch((thrown: unknown) => {
+    await copy.load(() => run().catch(pass)).catch((thrown: unknown) => {
       throw passing.has(thrown) ? thrown : this.#explained(thrown, name);
     });
     // The document is also compared with the database, when it is opened and when it is closed.

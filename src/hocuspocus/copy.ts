@@ -113,12 +113,12 @@ export class Copy {
   // --- Loading and saving ---
 
   /** Applies the log, runs the application's `onLoadDocument`, and appends what that has added. May reject with `DOUBLED`. */
-  async load(runHooks: () => Promise<unknown>, isAlone: () => Promise<boolean>): Promise<void> {
+  async load(runHooks: () => Promise<unknown>): Promise<void> {
     const { clock } = this.#context.cluster.serving;
     const read = (): Promise<unknown> => patiently(clock, () => this.catchUp());
     this.writer.contentType = await patiently(
       clock,
-      () => this.#database.yieldToChange(this.name, this.probe, isAlone),
+      () => this.#database.yieldToChange(this.name, this.probe),
     );
     await read();
     const complete = (): Promise<void> => this.#complete(runHooks);

@@ -6,6 +6,7 @@ import { DOCUMENT_DIGESTS } from "../link/capabilities.ts";
 import { offsetOfAppend } from "../log/refusals.ts";
 import type { LogSettings, LogStore } from "../log/store.ts";
 import { type Doc, Y } from "../runtime/packages/yjs.ts";
+import { isOpenElsewhere } from "./audience.ts";
 import { digestOf } from "./content.ts";
 import type { Context } from "./context.ts";
 import { underLease } from "./lease.ts";
@@ -72,11 +73,10 @@ export class Database {
   async yieldToChange(
     name: string,
     probe: Probe,
-    isAlone: () => Promise<boolean>,
   ): Promise<string | undefined> {
     const seen = this.isComparable ? await tailOf(this.#store, PREFIX + name) : undefined;
     if (seen === undefined) return undefined;
-    const digest = await this.#outdatedDigest(name, seen, probe, isAlone);
+    const digest = await this.#outdatedDigest(name, seen, probe);
     if (digest === undefined) return seen.contentType;
     let contentType: string | undefined;
     await underLease(this.#context, name, async () => {
@@ -92,13 +92,12 @@ export class Database {
     name: string,
     { saved, mayBeCut }: Tail,
     probe: Probe,
-    isAlone: () => Promise<boolean>,
   ): Promise<string | undefined> {
     if (saved?.isClosed === true) {
       return saved.digest !== undefined && await probe(digestOf) !== saved.digest ? saved.digest : undefined;
     }
     // A backup has caught the document open. Its later edits have reached only the database.
-    if (!mayBeCut || !await isAlone()) return undefined;
+    if (!mayBeCut || await isOpenElsewhere(this.#context, name)) return undefined;
     return await inspectLog(
       this.#store,
       PREFIX + name,

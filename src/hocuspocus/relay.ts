@@ -3,6 +3,7 @@ import { type Bytes, concatBytes, fromUtf8, getUint48, setUint48, utf8 } from ".
 import { reasonOf, shown } from "../lib/errors.ts";
 import { awarenessProtocol } from "../runtime/packages/y_awareness.ts";
 import type { Connection } from "../runtime/packages/yjs.ts";
+import { audienceOf } from "./audience.ts";
 import type { Context } from "./context.ts";
 import { type Copy, REMOTE } from "./copy.ts";
 import { Cursors } from "./cursors.ts";
@@ -17,12 +18,10 @@ export interface Relay extends Pick<Cursors, "heardFrom"> {
   /** Resolves when the other nodes know of this copy. */
   readonly confirmed: Promise<unknown>;
   broadcast(stateless: string): void;
-  /** Resolves with whether no other node has the document open. */
-  isAlone(): Promise<boolean>;
 }
 
 /** Relays until the copy ends. */
-export function relay({ cluster: { serving, nodeId } }: Context, copy: Copy): Relay {
+export function relay({ cluster: { serving } }: Context, copy: Copy): Relay {
   const { document, name, signal, writer: { id } } = copy, { awareness } = document;
   const cursors = new Cursors(document);
   const send = (kind: number, body: Uint8Array): void => {
@@ -38,7 +37,7 @@ export function relay({ cluster: { serving, nodeId } }: Context, copy: Copy): Re
   const sendCursors = (clients: number[]): void => {
     if (clients.length > 0) send(CURSORS, awarenessProtocol.encodeAwarenessUpdate(awareness, clients));
   };
-  const audience = serving.channels.handles.internal(`documents/${name}`, (data) => {
+  const audience = serving.channels.handles.internal(audienceOf(name), (data) => {
     const message = data as Bytes, body = message.subarray(HEAD_BYTES);
     if (getUint48(message, 1) === id) return;
     if (message[0] === CURSORS) awarenessProtocol.applyAwarenessUpdate(awareness, body, REMOTE);
@@ -61,7 +60,6 @@ export function relay({ cluster: { serving, nodeId } }: Context, copy: Copy): Re
   signal.addEventListener("abort", audience.leave);
   return {
     confirmed: audience.confirmed.then(() => signal.aborted || send(WHO_IS_THERE, new Uint8Array())),
-    isAlone: async () => (await audience.nodes()).every((other) => other === nodeId),
     heardFrom: (connection, clients) => cursors.heardFrom(connection, clients),
     broadcast: (stateless) => send(STATELESS, utf8(stateless)),
   };

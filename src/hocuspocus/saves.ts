@@ -4,6 +4,7 @@ import { Backoff } from "../lib/backoff.ts";
 import type { Timer } from "../lib/clock.ts";
 import { reasonOf, shown } from "../lib/errors.ts";
 import type { Document } from "../runtime/packages/yjs.ts";
+import { isOpenElsewhere } from "./audience.ts";
 import type { Context } from "./context.ts";
 import type { Database } from "./database.ts";
 import { type Tail, tailOf } from "./reader.ts";
@@ -104,6 +105,10 @@ export class Saves {
     const { hocuspocus, cluster } = this.#context;
     if (!this.#database.isComparable) return;
     try {
+      // The event may be old. Whoever has opened the document since closes it.
+      const isOpen = hocuspocus.documents.has(name) || hocuspocus.loadingDocuments.has(name) ||
+        await isOpenElsewhere(this.#context, name);
+      if (isOpen || (await this.#tailOf(name))?.saved?.isClosed !== false) return;
       const document = await this.#open(name, {});
       this.#closing.add(name);
       await hocuspocus.unloadDocument(document);

@@ -270,6 +270,23 @@ describe.skipIf(withoutBrokers)("latest values on nodes whose clocks differ", ()
       );
     }, 30_000);
 
+    test(
+      `leave the store once subscribers are told of a deletion that has failed halfway, in ${store}`,
+      async () => {
+        await using held = new AsyncDisposableStack();
+        const all = await startSkewed(held);
+        const [a] = all.clusters;
+        const { has } = hold(await all.client(all.nodes[0]), "cpu");
+        await a.channel("cpu").publish("stored");
+        await a.channel("cpu").publish("waiting");
+        await has("waiting");
+        await a.serving.channels.latest.deletions.beforeClear("ccpu");
+        await until("the store to follow", async () => (await stored(a.channel("cpu"))).length === 0, 15_000);
+        await has("deleted");
+      },
+      30_000,
+    );
+
     test.each(["clearHistory", "erase"])(
       `are deleted by %s() before they are stored, and subscribers are told, in ${store}`,
       async (call) => {

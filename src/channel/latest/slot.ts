@@ -162,6 +162,8 @@ export class Slot implements Follower {
       const newest = entries.length === 0 ? undefined : new Page(this.audience, opened).publications.at(-1);
       const value = newest && Value.of(this.audience, newest);
       if (value !== undefined && value.version >= order) this.#acceptStored(value);
+      // The store still has a deleted value. The next check removes it, should that deletion have failed halfway.
+      else if (value !== undefined) this.accept(new NoValue(this.audience, order));
       else if (order !== "") this.#acceptStored(new NoValue(this.audience, order));
       if (this.group === undefined && !this.#hasEnded) this.#feed.begin(this, opened);
     }
