@@ -128,7 +128,7 @@ describe("when the memory for actors runs out", () => {
     expect(await pin(await site.sdk(a, "board/ann?user=ann"), 1)).toBe(1);
   });
 
-  test("a node with 512 MB still runs 10,000 small actors", async () => {
+  test("small actors may use its reserve, so that 10,000 fit on a node with 512 MB", async () => {
     await using site = await Site.start(1, KINDS, { memoryBytesMax: 512e6 / 8 / 100 });
     const [a] = site.nodes;
     // A hundredth of the account must do for a hundredth of the actors.
