@@ -86,7 +86,12 @@ export class EmbeddedLogStore implements LogStore {
     this.#copy = attach &&
       new LogCopy({ ...context, attach, calls, changed: (name) => watchers.changed(name) });
     this.#trusted = this.#copy;
-    const time = this.#time = new EmbeddedTime({ clock, calls, keeper: () => this.#timeKeeper });
+    const time = this.#time = new EmbeddedTime({
+      clock,
+      calls,
+      keeper: () => this.#timeKeeper,
+      isWhole: () => this.#isWhole,
+    });
     const copy = this.#copy, hosted = copy && hostedOf(copy, watchers, time, context);
     this.places = new Places(
       links,
@@ -278,6 +283,11 @@ export class EmbeddedLogStore implements LogStore {
     if (this.#ownCopy === undefined) return this.#chooseHost();
     if (raft?.leaderId === links.nodeId) return this.#ownCopy;
     return this.#hosts.find(({ nodeId }) => nodeId === raft?.leaderId);
+  }
+
+  get #isWhole(): boolean {
+    const reached = [this.#context.links, ...this.#hosts].map(({ nodeId }) => nodeId);
+    return this.#copy?.host.members().every((nodeId) => reached.includes(nodeId)) === true;
   }
 
   get #canHost(): boolean {

@@ -39,6 +39,8 @@ interface Context {
   readonly calls: Calls;
   /** Returns this node's copy if it leads, and otherwise the peer to ask. */
   keeper(): LogCopy | Session | undefined;
+  /** Whether this node is connected to all members. */
+  isWhole(): boolean;
 }
 
 export class EmbeddedTime {
@@ -86,16 +88,19 @@ export class EmbeddedTime {
   }
 
   async #keep(copy: LogCopy): Promise<void> {
-    const { clock } = this.#context;
+    const { clock, isWhole } = this.#context;
     const stored = this.now() === undefined ? await copy.current((table) => this.#newestIn(table)) : 0;
     const now = clock.now();
-    const heard = this.#estimate.at(now)?.latest ?? -Infinity;
+    const heard = this.#estimate.at(now);
     // A machine that has slept has a monotonic clock that is behind.
-    const time = heard > clock.wallTime() - WRONG_MS ? heard : Math.max(clock.wallTime(), stored + 1);
-    this.#estimate = new RemoteClock();
-    this.#estimate.sample(time, time, now, now);
+    const isUsable = heard !== undefined && heard.latest > clock.wallTime() - WRONG_MS;
     this.#source = copy;
     this.#heardAt = now;
+    // A former leader that is cut off counts on from its own time, which lies anywhere within the bounds.
+    if (isUsable && heard.latest - heard.earliest <= PRECISE_MS && !isWhole()) return;
+    const time = isUsable ? heard.latest : Math.max(clock.wallTime(), stored + 1);
+    this.#estimate = new RemoteClock();
+    this.#estimate.sample(time, time, now, now);
   }
 
   /** After a restart of all nodes, the leader's clock may be behind the time that the cluster has had. */

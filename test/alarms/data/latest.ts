@@ -106,7 +106,12 @@ export function latestValues({ site, random, signal, counts }) {
   return {
     options: { channels: { "place:*": { latest: true } } },
 
-    start: () => Promise.all(Array.from({ length: DASHBOARDS }, addDashboard)),
+    async start() {
+      // A new cluster is ready before it has a leader, and its store has no time until then.
+      const hasTime = ({ cluster }) => cluster.serving.logs.store.timeOf("") !== undefined;
+      await until("the store's time", () => site.nodes.every(hasTime), SETTLE_MS);
+      await Promise.all(Array.from({ length: DASHBOARDS }, addDashboard));
+    },
 
     /** One dashboard misses the step. */
     before() {
