@@ -725,6 +725,7 @@ export class ClusterManager implements Cluster, AsyncDisposable {
     const hasFoundAll = (): boolean => !this.#channels.isFinding && directory.circles?.isSeeking !== true;
     if (!hasFoundAll()) await this.#drain.awaitCondition(hasFoundAll);
     if (!this.#consumers.leave()) await this.#drain.awaitCondition(() => this.#consumers.leave());
+    if (!settings.force && !this.#consumers.leave()) await this.#consumers.hurry();
     this.#consumers.stop();
     if (!this.#store.leave()) await this.#drain.awaitCondition(() => this.#store.leave());
     this.#state = "stopped";

@@ -1,4 +1,5 @@
 /** A node's part in all consumers: see README.md. */
+import { sleep } from "../lib/clock.ts";
 import { FlotillaError, notRunning, shown } from "../lib/errors.ts";
 import { asWarning, type Warning } from "../lib/warning.ts";
 import { BOARD, type NoteChange, QUIETLY } from "../log/backlogs.ts";
@@ -24,6 +25,8 @@ import { Steward, type StewardContext } from "./steward.ts";
 export const CONSUMERS_MAX = 64;
 /** How long a shutdown waits for the handlers, and then for the store, in ms. */
 export const HANDOVER_MS = { handlers: 5_000, store: 2_000 } as const;
+const HURRY_MS = 500;
+const HURRY_POLL_MS = 5;
 const OLDER_PEERS = "the consumers miss what happens on nodes of an older release: upgrade them";
 
 /** What the channels of a node tell its consumers. A method is set only while a consumer may want it. */
@@ -220,6 +223,15 @@ export class Consumers {
     const limitMs = HANDOVER_MS.store + (this.#own.size > 0 ? HANDOVER_MS.handlers : 0);
     if (this.#isDone && this.#roster.isPosting) this.#roster.bell.ring();
     return (this.#isDone && !this.#roster.isPosting) || now >= this.#leftAt + limitMs;
+  }
+
+  /** Takes this node's card back after the deadline of a shutdown, if that is quick. A card that stays would cause a gap. */
+  async hurry(): Promise<void> {
+    if (this.#roster.notes.exposed.length === 0) return;
+    const { clock } = this.#context;
+    const deadline = clock.now() + HURRY_MS;
+    for (const { runner } of this.#own.values()) runner.interrupt();
+    while (!this.leave() && clock.now() < deadline) await sleep(clock, HURRY_POLL_MS);
   }
 
   stop(): void {

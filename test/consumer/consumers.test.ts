@@ -170,6 +170,19 @@ for (const [store, Site] of [["the embedded store", EmbeddedSite], ["Redis", Red
       TEST_MS,
     );
 
+    test("a node that holds nothing is no gap, even if its shutdown meets the deadline", async () => {
+      await using site = await Site.open(3);
+      const backend = await site.consume(MESSAGES);
+      const [a, , c] = site.running;
+      await site.settle(a.cluster.channel("live").publish("before"));
+      await site.pass(site.quietMs);
+      await site.settle(c.cluster.shutdown({ deadlineMs: 0 }));
+      await site.pass(2 * site.quietMs);
+      await site.settle(a.cluster.channel("live").publish("after"));
+      await backend.heard(2);
+      expect(backend.lines).toEqual(["message live before", "message live after"]);
+    }, TEST_MS);
+
     test("a restore is a gap", async () => {
       await using source = await Site.open(1);
       await source.settle(source.any.channel("room:1").publish("kept"));
