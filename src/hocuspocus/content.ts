@@ -1,5 +1,5 @@
 /** Compares documents by their text and structure. Yjs's bytes also say who has typed what, and what was deleted. */
-import { hex, isBytes, utf8 } from "../lib/bytes.ts";
+import { type Bytes, hex, isBytes, utf8 } from "../lib/bytes.ts";
 import { isPlainObject } from "../lib/plain_object.ts";
 import { type Doc, Y } from "../runtime/packages/yjs.ts";
 
@@ -10,12 +10,15 @@ type Content = NonNullable<SharedType["_start"]>["content"];
 type Run = { text: string; readonly formats: string } | { readonly value: unknown; readonly formats: string };
 
 /** Returns a SHA-256 in hex. It is stored, so a change of this function makes all closed documents seem changed. */
-export async function digestOf(doc: Doc): Promise<string> {
+export function digestOf(doc: Doc): Promise<string> {
   // A root does not know its class until somebody asks for it, and exists from then on, also if it is empty.
   const roots = Array.from(doc.share, ([name, root]) => [name, describe(root)] as const)
     .filter(([, { keys, runs }]) => Object.keys(keys).length > 0 || runs.length > 0);
-  const text = canonical(Object.fromEntries(roots));
-  return hex(new Uint8Array(await crypto.subtle.digest("SHA-256", utf8(text))));
+  return sha256(utf8(canonical(Object.fromEntries(roots))));
+}
+
+async function sha256(bytes: Bytes): Promise<string> {
+  return hex(new Uint8Array(await crypto.subtle.digest("SHA-256", bytes)));
 }
 
 function describe(type: SharedType): { keys: Record<string, unknown>; runs: Run[] } {

@@ -17,6 +17,8 @@ import { Database, type Probe } from "./database.ts";
 import { eraseLog } from "./erase.ts";
 import { SYNC } from "./frames.ts";
 import { type LoadPayload, probeOf } from "./probe.ts";
+import { tailOf } from "./reader.ts";
+import { PREFIX } from "./records.ts";
 import { type Relay, relay } from "./relay.ts";
 import { Saves } from "./saves.ts";
 import { stepsFor } from "./weight.ts";
@@ -177,7 +179,7 @@ export class Copies {
   }
 
   async #load(payload: LoadPayload, run: RunHooks): Promise<void> {
-    const { clock, consumers, tally } = this.#context.cluster.serving;
+    const { clock, consumers, logs, tally } = this.#context.cluster.serving;
     const { document, documentName: name } = payload;
     checkName(name);
     if (!(document as unknown instanceof Y.Doc)) {
@@ -195,15 +197,21 @@ export class Copies {
     const probe: Probe = probeOf(this.#context, hooks, payload);
     const { budget } = this.#context;
     const holder = budget.holders.get(payload.connectionConfig);
-    await budget.rested(holder);
     const copy = new Copy(this.#context, this.#database, document, probe, holder);
     const relaying = relay(this.#context, copy);
     this.#copies.set(document, copy);
-    await copy.load(() => run().catch(pass)).catch((thrown: unknown) => {
+    const load = async (): Promise<void> => {
+      try {
+        await copy.load(() => run().catch(pass));
+      } finally {
+        // The document is also compared with the database.
+        budget.spend(holder, 3 * copy.footprint.steps);
+      }
+    };
+    const tail = await tailOf(logs.store, PREFIX + name).catch(() => undefined);
+    await budget.load(holder, tail?.bytes, load).catch((thrown: unknown) => {
       throw passing.has(thrown) ? thrown : this.#explained(thrown, name);
     });
-    // The document is also compared with the database, when it is opened and when it is closed.
-    budget.spend(holder, 3 * copy.footprint.steps);
     await inTime(clock, PEERS_MS, "reach the other nodes", relaying.confirmed).catch(() => {});
     copy.signal.throwIfAborted();
     const release = consumers.claim(name);
@@ -219,7 +227,10 @@ export class Copies {
   /** Logs why a document cannot be loaded. Its clients only learn that they should come back. */
   #explained(thrown: unknown, name: string): unknown {
     const { logger } = this.#context.cluster.serving;
-    if ((thrown as { reason?: Reason } | undefined)?.reason === "memory-limit") return thrown;
+    // The budget has logged that.
+    if (
+      hasCode(thrown, "too-large") || (thrown as { reason?: Reason } | undefined)?.reason === "memory-limit"
+    ) return thrown;
     logger.warn("cannot load a document", { document: shown(name), reason: reasonOf(thrown) });
     return thrown instanceof FlotillaError ? refusal("try-again-later", thrown.code, thrown.message) : thrown;
   }

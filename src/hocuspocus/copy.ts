@@ -71,6 +71,8 @@ export class Copy {
   #ownOffset: string | undefined;
   /** How many notes that the document is open or closed are on their way to the log. */
   #notes = 0;
+  /** The error that has ended this copy, if any. */
+  #cause: unknown;
   #comparison: Timer | undefined;
   #lastNote: Promise<void> = Promise.resolve();
 
@@ -89,7 +91,7 @@ export class Copy {
     this.document = document;
     this.name = document.name;
     this.signal = ending.signal;
-    this.footprint = new Footprint(context, document, holder);
+    this.footprint = new Footprint(context, document, holder, () => this.end("memory-limit"));
     this.encoding = new Encoding(context, document, this.footprint);
     this.writer = new Writer(context, this);
     this.#changes = new Changes(logs.store, PREFIX + this.name, clock);
@@ -98,7 +100,9 @@ export class Copy {
       this.#changes.end();
       this.#comparison?.cancel();
       const why = WHY_ENDED[this.fate ?? "try-again-later"] ?? "this node has closed it";
-      ending.abort(refusal(this.fate ?? "try-again-later", "closed", `cannot use ${this.#title}: ${why}`));
+      ending.abort(
+        this.#cause ?? refusal(this.fate ?? "try-again-later", "closed", `cannot use ${this.#title}: ${why}`),
+      );
     });
   }
 
@@ -165,7 +169,12 @@ export class Copy {
     const added: Uint8Array[] = [];
     const collect = (update: Uint8Array): void => void added.push(update);
     document.on("update", collect);
-    await inTime(clock, hookTimeoutMs, `run onLoadDocument for ${this.#title}`, runHooks());
+    await inTime(
+      clock,
+      hookTimeoutMs,
+      `run onLoadDocument for ${this.#title}`,
+      this.footprint.guard(runHooks),
+    );
     document.off("update", collect);
     const mayRepeat = wasFilled && added.length > 0 && additions.collide;
     if (mayRepeat && await this.probe((loaded) => additions.repeat(loaded))) throw DOUBLED;
@@ -323,6 +332,7 @@ export class Copy {
       return true;
     } catch (thrown) {
       if (!hasCode(thrown, "too-large")) throw thrown;
+      this.#cause = thrown;
       this.end((thrown as { reason?: Reason }).reason ?? "try-again-later");
       return false;
     }

@@ -26,7 +26,7 @@ import {
 /** How long the content of a replaced document is kept, in ms: a day. */
 export const REPLACED_MS = 86_400_000;
 
-/** Runs the application's `onLoadDocument` on a new, empty document, and resolves with what `inspect` says of that. */
+/** Runs the application's `onLoadDocument` on a new, empty document. `inspect` must read that before its first `await`. */
 export type Probe = <Result>(inspect: (loaded: Doc) => Result | Promise<Result>) => Promise<Result>;
 
 export class Database {
@@ -104,7 +104,8 @@ export class Database {
       (logged, latestDigest) =>
         latestDigest && probe(async (loaded) => {
           const merges = loaded.store.clients.keys().some((client) => logged.store.clients.has(client));
-          const isKnown = [latestDigest, await digestOf(logged)].includes(await digestOf(loaded));
+          const digest = await digestOf(loaded);
+          const isKnown = digest === latestDigest || digest === await digestOf(logged);
           return merges || isKnown ? undefined : latestDigest;
         }),
     );

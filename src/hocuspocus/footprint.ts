@@ -14,6 +14,7 @@ const EMPTY_BYTES = 32_768;
 const CURSOR_BYTES = 200;
 /** Measuring a document means encoding it, so clients can cause that only once in this many ms. */
 const MEASURE_MS = 1_000;
+const UNMEASURED_BYTES = 65_536;
 /** An edit that only deletes so many ranges is never refused. */
 const FREE_DELETIONS = 1_000;
 
@@ -25,6 +26,7 @@ export class Footprint implements Holding {
   bytes = 0;
   /** As the ledger counts it. */
   heapBytes = 0;
+  readonly evict: () => void;
   readonly #context: Context;
   readonly #document: Document;
   #contentBytes = 0;
@@ -34,10 +36,12 @@ export class Footprint implements Holding {
   /** What each holder was charged since the document was measured. */
   readonly #charged = new Map<string, number>();
   #measuredAt = -Infinity;
+  #measuredBytes = 0;
 
   /** `holder` opens the document. Throws if there is no room for an empty one. */
-  constructor(context: Context, document: Document, holder: string | undefined) {
+  constructor(context: Context, document: Document, holder: string | undefined, evict: () => void) {
     const { budget } = context;
+    this.evict = evict;
     this.#context = context;
     this.#document = document;
     this.name = document.name;
@@ -71,8 +75,20 @@ export class Footprint implements Holding {
   admitStored(updates: readonly Uint8Array[]): void {
     const weights = updates.map(weigh);
     const heapBytes = weights.reduce((sum, weight) => sum + heapOf(weight), 0);
+    if (this.#mayBeOverestimated(heapBytes)) this.measure();
     this.#context.budget.demandMemory(this, heapBytes);
     updates.forEach((update, at) => this.add(update, weights[at]));
+  }
+
+  /** Runs a hook that loads into the document. While there is no room at all, what it tries to write throws. */
+  async guard(hook: () => Promise<unknown>): Promise<void> {
+    const demandRoom = (): void => this.#context.budget.demandMemory(this, EMPTY_BYTES);
+    this.#document.on("beforeAllTransactions", demandRoom);
+    try {
+      await hook();
+    } finally {
+      this.#document.off("beforeAllTransactions", demandRoom);
+    }
   }
 
   /** Counts what a hook has loaded into the document already. Throws if it cannot stay. */
@@ -93,7 +109,9 @@ export class Footprint implements Holding {
     if (weight.structs === 0) return this.#admitDeletions(weight.deletions, holder);
     const isTooLarge = (): boolean => this.bytes + news.length > documentBytesMax;
     const lacksQuota = holder !== undefined && !budget.quotas.allows(holder, news.length);
-    if (isTooLarge() || lacksQuota) await this.#measureSoon(holder);
+    if (isTooLarge() || lacksQuota || this.#mayBeOverestimated(heapOf(weight), holder)) {
+      await this.#measureSoon(holder);
+    }
     if (isTooLarge()) {
       const why = `it would have ${
         this.bytes + news.length
@@ -133,10 +151,17 @@ export class Footprint implements Holding {
     }
     this.#charged.clear();
     this.bytes = state.length;
+    this.#measuredBytes = state.length;
     this.#contentBytes = weigh(state).contentBytes;
     this.#measuredAt = this.#context.cluster.serving.clock.now();
     this.#settle();
     return state;
+  }
+
+  /** Whether growth would be refused, although the estimate may count content that was deleted. */
+  #mayBeOverestimated(heapBytes: number, holder?: string): boolean {
+    return this.bytes > this.#measuredBytes + UNMEASURED_BYTES &&
+      !this.#context.budget.hasRoom(this, heapBytes, holder);
   }
 
   get #title(): string {

@@ -32,7 +32,8 @@ export function probeOf(context: Context, hooks: Hocuspocus["hooks"], payload: L
     try {
       const loading = hooks("onLoadDocument", { ...payload, document }, take);
       await inTime(clock, hookTimeoutMs, `run onLoadDocument for the document ${shown(name)}`, loading);
-      return await inspect(document);
+      // Not awaited, so that the documents of several probes are not in memory together.
+      return inspect(document);
     } finally {
       document.destroy();
     }

@@ -11,6 +11,8 @@ const LAST_ENTRY: Query = { direction: "backward", limit: 1, bytesMax: 1, isFres
 export interface Tail {
   readonly offset: string;
   readonly contentType: string;
+  /** The size of the whole log. */
+  readonly bytes: number;
   readonly isErased: boolean;
   /** Whether later entries may be lost, as after a restore. */
   readonly mayBeCut: boolean;
@@ -27,6 +29,7 @@ export async function tailOf(store: Pick<LogStore, "read">, name: string): Promi
   return {
     offset: info.lastOffset,
     contentType: info.contentType,
+    bytes: info.bytes,
     isErased,
     mayBeCut: eraOf(info.lastOffset) < eraFloor,
     saved: record && savedIn(record),

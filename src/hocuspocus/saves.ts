@@ -15,6 +15,8 @@ export const CONSUMER = "flotilla.documents";
 export const PAUSE_MS = { first: 1_000, max: 30_000 } as const;
 /** How many documents are loaded at once. */
 const ROUND = 16;
+/** A node that has just left a document, or has crashed, may still seem to have it open for so many ms. */
+const LOOK_AGAIN_MS = 5_000;
 
 interface Retry {
   readonly pauses: Backoff;
@@ -74,15 +76,29 @@ export class Saves {
 
   async #saveUnsaved(names: readonly string[]): Promise<void> {
     for (let at = 0; at < names.length; at += ROUND) {
-      await Promise.all(
-        names.slice(at, at + ROUND).map(async (name) => {
-          const tail = await this.#tailOf(name);
-          if (tail === undefined || tail.isErased) return;
-          if (tail.saved === undefined) await this.#save(name);
-          else if (!this.#closing.delete(name) && !tail.saved.isClosed) await this.#close(name);
-        }),
-      );
+      await Promise.all(names.slice(at, at + ROUND).map((name) => this.#finish(name, true)));
     }
+  }
+
+  /** Saves and closes a document that its last node has left unfinished. */
+  async #finish(name: string, mayLookAgain: boolean): Promise<void> {
+    const { hocuspocus, cluster: { serving: { clock, hasStopped } } } = this.#context;
+    const isFinished = (tail: Tail | undefined): boolean =>
+      tail === undefined || tail.isErased || tail.saved?.isClosed === true;
+    const wasClosing = this.#closing.delete(name);
+    if (isFinished(await this.#tailOf(name))) return;
+    // The event may be old. A save here could overwrite a row that the application changes after the real close.
+    const isOpen = hocuspocus.documents.has(name) || hocuspocus.loadingDocuments.has(name) ||
+      await isOpenElsewhere(this.#context, name);
+    if (isOpen) {
+      const again = (): void => void this.#finish(name, false).catch(() => hasStopped() || this.repeat(name));
+      if (mayLookAgain) clock.timer(LOOK_AGAIN_MS, again).unref?.();
+      return;
+    }
+    const tail = await this.#tailOf(name);
+    if (isFinished(tail)) return;
+    if (tail?.saved === undefined) await this.#save(name);
+    else if (!wasClosing) await this.#close(name);
   }
 
   #tailOf(name: string): Promise<Tail | undefined> {
@@ -105,10 +121,6 @@ export class Saves {
     const { hocuspocus, cluster } = this.#context;
     if (!this.#database.isComparable) return;
     try {
-      // The event may be old. Whoever has opened the document since closes it.
-      const isOpen = hocuspocus.documents.has(name) || hocuspocus.loadingDocuments.has(name) ||
-        await isOpenElsewhere(this.#context, name);
-      if (isOpen || (await this.#tailOf(name))?.saved?.isClosed !== false) return;
       const document = await this.#open(name, {});
       this.#closing.add(name);
       await hocuspocus.unloadDocument(document);

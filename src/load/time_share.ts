@@ -16,12 +16,15 @@ const DEBT_MS_MAX = 300;
  */
 export class TimeShare {
   readonly #clock: Pick<Clock, "now" | "timer">;
-  #balanceMs = BURST_MS;
+  readonly #burstMs: number;
+  #balanceMs: number;
   #at = 0;
   #waiting: { readonly timer: Timer; readonly resume: () => void } | undefined;
 
-  constructor(clock: Pick<Clock, "now" | "timer">) {
+  constructor(clock: Pick<Clock, "now" | "timer">, burstMs: number = BURST_MS) {
     this.#clock = clock;
+    this.#burstMs = burstMs;
+    this.#balanceMs = burstMs;
   }
 
   /** How long the client must wait before its next work, in ms. */
@@ -57,8 +60,8 @@ export class TimeShare {
 
   #refill(): number {
     const now = this.#clock.now();
-    if (this.#balanceMs < BURST_MS) {
-      this.#balanceMs = Math.min(this.#balanceMs + (now - this.#at) * SHARE, BURST_MS);
+    if (this.#balanceMs < this.#burstMs) {
+      this.#balanceMs = Math.min(this.#balanceMs + (now - this.#at) * SHARE, this.#burstMs);
     }
     this.#at = now;
     return this.#balanceMs;

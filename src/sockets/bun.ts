@@ -20,7 +20,7 @@ import {
   KEEP_ALIVE_MS,
   notAHandshake,
 } from "./exchange.ts";
-import { LingeringSockets } from "./bun_lingering.ts";
+import { LingeringSockets, watchMemory } from "./bun_lingering.ts";
 import { LISTENER_CLOSE_MS, OpenSockets } from "./open_sockets.ts";
 import { admitRequest } from "./pace.ts";
 import { decoded, hasLongHost, SEGMENTS_MAX } from "./plain_path.ts";
@@ -84,6 +84,7 @@ export function listenOnBun(settings: ListenSettings): AdapterServer {
   const lingering = connections <= defaultConnections ? new LingeringSockets(settings) : undefined;
   const limiter = new ConnectionLimiter(settings, Math.min(connections, findRoom().clients), lingering);
   const sockets = new OpenSockets(settings, limiter);
+  const memoryWatch = lingering && watchMemory(settings, sockets);
   const { tls } = settings;
   let certificate = tls && readCertificate(tls);
   let isClosing = false;
@@ -134,7 +135,7 @@ export function listenOnBun(settings: ListenSettings): AdapterServer {
       error: (thrown) => failureResponse(settings, thrown),
       websocket: bunSockets({
         closeOnBackpressureLimit: false,
-        maxPayloadLength: settings.messageBytesMax,
+        maxPayloadLength: settings.longestBytesMax,
         idleTimeout: settings.heartbeatTimeoutMs < IDLE_SECONDS * 1_000 ? IDLE_SECONDS : 0,
         sendPings: false,
         perMessageDeflate: settings.compress,
@@ -160,6 +161,7 @@ export function listenOnBun(settings: ListenSettings): AdapterServer {
     async close() {
       isClosing = true;
       renewal?.cancel();
+      memoryWatch?.cancel();
       await sockets.closeAll();
       // `stop(false)` is not used, because it might never resolve: it also waits for connections that never
       // send a whole request.

@@ -3,16 +3,19 @@
  * cannot terminate such a socket, and does not report when it frees one. An honest client ends its TCP connection
  * at once, which frees the socket. So the limits in this file apply only while the process is short of memory.
  */
-import type { Clock } from "../lib/clock.ts";
+import { type Clock, every, type Timer } from "../lib/clock.ts";
 import { Deque } from "../lib/collections/deque.ts";
 import { memoryBytes, usedMemoryBytes } from "../runtime/memory.ts";
-import type { ClientSettings } from "./contract.ts";
+import type { ClientSettings, ListenSettings } from "./contract.ts";
 import { type ClosedSockets, connectionsInMemory } from "./connection_limiter.ts";
 
 /** How long Bun keeps a closed socket whose client neither reads nor ends the TCP connection. */
 const LINGER_MS = 16_000;
 /** Memory is short if the process uses this share of it. */
 const MEMORY_SHARE_MAX = 0.75;
+/** The process is about to run out of memory at this share, which is looked at every `WATCH_MS`. */
+const EMERGENCY_SHARE = 0.9;
+const WATCH_MS = 100;
 /** The share of the memory that the send buffers of closed sockets may take while memory is short. */
 const BUFFERS_SHARE_MAX = 1 / 8;
 /** A send buffer may always grow to this size, which is twice the default of `sinkBytesMax`. */
@@ -39,6 +42,34 @@ export class LingeringSockets implements ClosedSockets {
     if (connections + this.#sockets.sum() < this.#socketsMax) return true;
     return usedMemoryBytes() + connections * this.#messageBytesMax < this.#bytesMax;
   }
+}
+
+/**
+ * Documents allow longer messages than the default of `limits.connections` reckons with. Should unfinished ones fill the
+ * memory, this keeps only as many clients as could all have one.
+ */
+export function watchMemory(
+  settings: ListenSettings,
+  sockets: { keepOnly(count: number): number },
+): Timer | undefined {
+  const { clock, logger, longestBytesMax, messageBytesMax } = settings;
+  if (longestBytesMax <= messageBytesMax) return undefined;
+  const bytesMax = memoryBytes() * EMERGENCY_SHARE;
+  const safeCount = connectionsInMemory({ messageBytesMax: longestBytesMax });
+  const timer = (delayMs: number, fire: () => void): Timer => {
+    const pending = clock.timer(delayMs, fire);
+    pending.unref?.();
+    return pending;
+  };
+  return every({ timer }, WATCH_MS, () => {
+    const dropped = usedMemoryBytes() > bytesMax ? sockets.keepOnly(safeCount) : 0;
+    if (dropped > 0) {
+      logger.warn(
+        "dropped clients, because the memory is nearly full: add memory, or lower documentBytesMax",
+        { dropped },
+      );
+    }
+  });
 }
 
 /** Tracks the unsent bytes of closed sockets. `clientBytesMax` covers only open sockets. */

@@ -103,7 +103,7 @@ export class ConnectionLimiter {
  * Returns how many clients can each send a message of the maximum size before half of the memory is full.
  * Assumes this worst case because Bun does not report the size of partly received messages.
  */
-export function connectionsInMemory({ messageBytesMax }: ClientSettings): number {
+export function connectionsInMemory({ messageBytesMax }: Pick<ClientSettings, "messageBytesMax">): number {
   return Math.floor(memoryBytes() / 2 / messageBytesMax);
 }
 

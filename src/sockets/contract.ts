@@ -212,6 +212,8 @@ export interface ExchangeSettings extends ClientSettings {
 
 /** ListenOptions with all defaults applied. */
 export interface ListenSettings extends ExchangeSettings {
+  /** The longest message of any route, such as that of documents, in bytes. */
+  readonly longestBytesMax: number;
   readonly hostname: string;
   readonly port: number;
   readonly tls: TlsFiles | undefined;

@@ -55,7 +55,7 @@ export function listen(options: ListenOptions): Promise<Listener> {
 /** Like `listen()`, for routes whose messages may have `bytesMax` bytes. Bun has one limit for all sockets of a port. */
 export async function listenForMessagesOf(bytesMax: number, options: ListenOptions): Promise<Listener> {
   const resolved = resolve(options);
-  const settings = { ...resolved, messageBytesMax: Math.max(resolved.messageBytesMax, bytesMax) };
+  const settings = { ...resolved, longestBytesMax: Math.max(resolved.messageBytesMax, bytesMax) };
   const { hostname } = settings;
   if (!isServerRuntime()) {
     throw new FlotillaError(
@@ -112,7 +112,7 @@ const RULES: OptionRules<CurrentOptions> = {
   logger: LOGGER_RULE,
 };
 
-function resolve(written: ListenOptions): ListenSettings {
+function resolve(written: ListenOptions): Omit<ListenSettings, "longestBytesMax"> {
   const options = currentListenOptions(written);
   checkOptions<CurrentOptions>(options, RULES);
   // The types require a port, but callers in JavaScript may leave it out.

@@ -84,6 +84,13 @@ export class OpenSockets {
     force.cancel();
   }
 
+  /** Terminates the sockets of clients beyond `count`, and returns how many. */
+  keepOnly(count: number): number {
+    const surplus = this.#sockets.filter(({ visit }) => visit !== undefined).slice(count);
+    for (const socket of surplus) socket.terminate();
+    return surplus.length;
+  }
+
   get #sockets(): ServerSocket[] {
     return this.#shares.flatMap((share) => [...share]);
   }

@@ -3,6 +3,8 @@ import process from "node:process";
 
 process.constrainedMemory = () => 512_000_000;
 const { Hocuspocus } = await import("@hocuspocus/server");
+const Y = await import("yjs");
+const { tableOf } = await import("../support/thin_page.ts");
 const { createCluster, serve, silentLogger } = await import("../../mod.ts");
 const { Actor, actors } = await import("../../src/actors/mod.ts");
 const { documents } = await import("../../src/hocuspocus/mod.ts");
@@ -31,7 +33,14 @@ const cluster = createCluster({
   ...JSON.parse(process.argv[2]),
 });
 const boards = actors(cluster, { board: Board });
-const texts = documents(cluster, new Hocuspocus());
+/** The rows of the application's database are all this one table. */
+let row;
+const hocuspocus = new Hocuspocus({
+  async onLoadDocument({ document, documentName }) {
+    if (documentName.startsWith("row")) Y.applyUpdate(document, row);
+  },
+});
+const texts = documents(cluster, hocuspocus);
 const chores = {
   async ban(userId) {
     banned.add(userId);
@@ -42,6 +51,7 @@ const chores = {
     for (const name of documents) await texts.erase(name);
     for (const name of names) await boards.get("board", name).request("clear");
   },
+  import: (cells) => void (row = tableOf(cells)),
   count: (name) => boards.get("board", name).request(""),
   look() {
     (globalThis.Bun?.gc ?? globalThis.gc)(true);

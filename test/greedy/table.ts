@@ -45,6 +45,15 @@ export const FLOODS = {
       return repeat(12, async (at) => (await fill(site, `table${at}`, table)).end);
     },
   },
+  "opens twelve tables of the database at once": {
+    told: /^memory-limit$/,
+    async run(site) {
+      await site.chore("import", 100_000);
+      const pages = await Promise.all(range(12).map((at) => site.thinPage("hog", `row${at}`)));
+      await Promise.all(pages.map((page) => page.ask()));
+      return [...new Set(pages.flatMap(({ end }) => end ?? []))].join();
+    },
+  },
   "opens thousands of documents": {
     told: /^memory-limit$/,
     run(site) {

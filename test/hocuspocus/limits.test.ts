@@ -56,6 +56,41 @@ test(
   30_000,
 );
 
+test("a user with many documents gives way to one who has none", async () => {
+  await using site = await Site.start(1, { hooks, memoryBytesMax: 4 * MIB });
+  const [a] = site.nodes, hogs = [];
+  do {
+    hogs.push(site.page(a, `text ${hogs.length}`, { token: "hog" }));
+    hogs.at(-1).type("x".repeat(100_000));
+  } while (await outcome(hogs.at(-1)) === "saved");
+  const carl = site.page(a, "table", { token: "carl" });
+  fill(carl, 2_500);
+  expect(await outcome(carl)).toBe("saved");
+  await until("her loss", () => hogs.filter(({ ends }) => ends[0] === "memory-limit").length > 1);
+}, 30_000);
+
+test.each([
+  ["a text whose parts were replaced", (page, at) => {
+    if (at >= 6) page.text.delete(0, 100_000);
+    page.type("x".repeat(100_000));
+  }, 12],
+  ["a whiteboard that has grown to the limit", ({ doc }, at) =>
+    doc.transact(() => {
+      for (let shape = 0; shape < 10; shape++) doc.getMap("shapes").set(`${shape}`, at);
+    }), 1_000],
+])("%s can be opened again", async (_, edit, times) => {
+  await using site = await Site.start(1, {
+    hooks: { ...hooks, onLoadDocument: undefined },
+    memoryBytesMax: 2 * MIB,
+  });
+  const [a] = site.nodes, ann = site.page(a, "plan", { token: "ann" });
+  for (let at = 0; at < times && await outcome(ann) === "saved"; at++) edit(ann, at);
+  await outcome(ann);
+  ann.leave();
+  await site.unloaded();
+  expect(await outcome(site.page(a, "plan", { token: "bob" }))).toBe("saved");
+}, 60_000);
+
 test("a document that grows through another node cannot fill this one", async () => {
   await using site = await Site.start(2, { hooks, memoryBytesMax: 2 * MIB });
   const [a, b] = site.nodes, page = site.page(a, "table", { token: "hog" });
