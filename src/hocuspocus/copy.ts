@@ -248,8 +248,15 @@ export class Copy {
 
   /** Must be called before the document is unloaded. Never rejects. */
   async close(): Promise<void> {
-    this.#comparison?.cancel();
-    await this.#note(true);
+    let isOutdated: boolean;
+    do {
+      this.#comparison?.cancel();
+      this.#comparison = undefined;
+      const note = this.#note(true);
+      await note;
+      // A client may have come, edited and gone meanwhile.
+      isOutdated = note !== this.#lastNote || this.#comparison !== undefined;
+    } while (isOutdated && this.document.getConnectionsCount() === 0);
   }
 
   /** This save may be the last one, and the row may change before the document is closed. */

@@ -13,7 +13,8 @@ export interface Tail {
   readonly contentType: string;
   /** The size of the whole log. */
   readonly bytes: number;
-  readonly isErased: boolean;
+  /** Whether the document was erased, or was emptied for a row that is gone. */
+  readonly isEmpty: boolean;
   /** Whether later entries may be lost, as after a restore. */
   readonly mayBeCut: boolean;
   readonly saved: Saved | undefined;
@@ -25,12 +26,12 @@ export async function tailOf(store: Pick<LogStore, "read">, name: string): Promi
   if (info === undefined) return undefined;
   demandKnownFormat(name, info);
   const record = entry && new Assembler().take(entry, "");
-  const isErased = record?.kind === KINDS.erased;
+  const isEmpty = entry === undefined || record?.kind === KINDS.erased;
   return {
     offset: info.lastOffset,
     contentType: info.contentType,
     bytes: info.bytes,
-    isErased,
+    isEmpty,
     mayBeCut: eraOf(info.lastOffset) < eraFloor,
     saved: record && savedIn(record),
   };

@@ -84,7 +84,7 @@ export class Saves {
   async #finish(name: string, mayLookAgain: boolean): Promise<void> {
     const { hocuspocus, cluster: { serving: { clock, hasStopped } } } = this.#context;
     const isFinished = (tail: Tail | undefined): boolean =>
-      tail === undefined || tail.isErased || tail.saved?.isClosed === true;
+      tail === undefined || tail.isEmpty || tail.saved?.isClosed === true;
     const wasClosing = this.#closing.delete(name);
     if (isFinished(await this.#tailOf(name))) return;
     // The event may be old. A save here could overwrite a row that the application changes after the real close.
@@ -137,7 +137,7 @@ export class Saves {
     const { hocuspocus: instance, cluster } = this.#context;
     try {
       const tail = await this.#tailOf(documentName);
-      const isGone = tail === undefined ? !instance.documents.has(documentName) : tail.isErased;
+      const isGone = tail === undefined ? !instance.documents.has(documentName) : tail.isEmpty;
       if (isGone) return this.#done(documentName);
       // If the load keeps failing, the log must outlast `keepMs`.
       await cluster.serving.logs.store.write(PREFIX + documentName, { kind: "touch" });

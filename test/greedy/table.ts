@@ -171,6 +171,8 @@ export const HEAVY_USES = {
   },
   "has 10,000 small actors": {
     told: /^0$/,
+    // They stay, and take half of Redis.
+    usedMax: 0.7,
     async run(site) {
       const counts = new Set();
       for (const batch of range(100)) {
@@ -186,7 +188,7 @@ export const HEAVY_USES = {
 };
 
 /** Runs a row beside ordinary users. Then bans and erases its user, and expects room for the next heavy one. */
-export async function runRow({ run, told }, runtime, store) {
+export async function runRow({ run, told, usedMax = 0.5 }, runtime, store) {
   await using site = new Site();
   await site.start(runtime, store);
   let heard;
@@ -197,7 +199,7 @@ export async function runRow({ run, told }, runtime, store) {
   await site.chore("ban", "hog");
   const made = Object.entries(site.made).map(([kind, names]) => [kind, [...names]]);
   await site.chore("erase", { userId: "hog", ...Object.fromEntries(made) });
-  await until("room in the store", async () => (await site.chore("look")).fullness < 0.5, WAIT_MS);
+  await until("room in the store", async () => (await site.chore("look")).fullness < usedMax, WAIT_MS);
   const page = site.page("fay", "afterwards");
   page.type("x".repeat(2 * MB));
   expect(await page.outcome()).toBe("saved");

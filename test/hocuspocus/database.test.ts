@@ -1,4 +1,5 @@
 import { describe, expect, test } from "bun:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import * as Y from "yjs";
 import { digestOf } from "../../src/hocuspocus/content.ts";
 import { tailOf } from "../../src/hocuspocus/reader.ts";
@@ -125,6 +126,51 @@ describe("a change in the database", () => {
     site.change("plan", "new");
     expect(await visit(site)).toBe("old");
   });
+
+  test("that deletes a row is not undone by a visit", async () => {
+    await using site = await siteWith(FROM_ROW);
+    const [{ cluster }] = site.nodes;
+    await until("the consumer", async () => (await cluster.consumers())[0].nodeId !== null, 10_000);
+    await visit(site, "old");
+    site.rows.clear();
+    const page = site.page(site.nodes[0], "plan");
+    await page.saved();
+    await sleep(300);
+    page.leave();
+    await site.unloaded();
+    await sleep(300);
+    await until("the consumer to rest", async () => (await cluster.consumers())[0].backlog.events === 0);
+    expect([...site.rows]).toEqual([]);
+  }, 30_000);
+
+  test("wins after a client has come, edited and gone while its node was closing the document", async () => {
+    await using site = await siteWith(FROM_ROW);
+    const [a] = site.nodes;
+    const ann = site.page(a, "plan"), closing = Promise.withResolvers(), gate = Promise.withResolvers();
+    ann.type("one");
+    await until("the comparison", async () => (await savedOf(site))?.digest !== undefined);
+    const acquire = a.cluster.state.acquireLease.bind(a.cluster.state);
+    a.cluster.state.acquireLease = async (...args) => {
+      a.cluster.state.acquireLease = acquire;
+      closing.resolve();
+      await gate.promise;
+      return await acquire(...args);
+    };
+    ann.leave();
+    await closing.promise;
+    const bob = site.page(a, "plan");
+    await bob.shows("one");
+    bob.type(" two");
+    await until("the row", () => site.read("plan") === "one two");
+    await sleep(50);
+    bob.leave();
+    await until("him to go", () => a.hocuspocus.documents.get("plan").getConnectionsCount() === 0);
+    gate.resolve();
+    await site.unloaded();
+    await sleep(50);
+    site.change("plan", "new");
+    expect(await visit(site)).toBe("new");
+  }, 30_000);
 
   test("leaves nothing of the replaced content after erase()", async () => {
     await using site = await siteWith(FROM_ROW);
