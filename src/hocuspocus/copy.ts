@@ -71,6 +71,7 @@ export class Copy {
   #ownOffset: string | undefined;
   /** How many notes that the document is open or closed are on their way to the log. */
   #notes = 0;
+  #closing: Promise<void> | undefined;
   /** The error that has ended this copy, if any. */
   #cause: unknown;
   #comparison: Timer | undefined;
@@ -247,7 +248,13 @@ export class Copy {
   // --- Open and closed ---
 
   /** Must be called before the document is unloaded. Never rejects. */
-  async close(): Promise<void> {
+  close(): Promise<void> {
+    // A shutdown may call this during an unload. Two closes would outdate each other for ever.
+    this.#closing ??= this.#close().finally(() => this.#closing = undefined);
+    return this.#closing;
+  }
+
+  async #close(): Promise<void> {
     let isOutdated: boolean;
     do {
       this.#comparison?.cancel();

@@ -358,6 +358,20 @@ describe("a hook of the application", () => {
     expect(textOf(site.database.get("plan"))).toBe("one");
   });
 
+  test("that is slow while its document is being unloaded does not keep its node from stopping", async () => {
+    await using site = await Site.start(1);
+    const [a] = site.nodes, ann = site.page(a, "plan"), loading = Promise.withResolvers();
+    await ann.saved();
+    site.before.load = () => (loading.resolve(), sleep(200));
+    site.before.store = () => ann.leave();
+    ann.type("one");
+    await loading.promise;
+    await sleep(50);
+    await a.cluster.shutdown();
+    await site.unloaded();
+    expect(textOf(site.database.get("plan"))).toBe("one");
+  }, 30_000);
+
   test("saves before its node has shut down, however long the debounce is", async () => {
     await using site = await Site.start(1, {
       hooks: { debounce: 60_000, maxDebounce: 60_000, unloadImmediately: false },
