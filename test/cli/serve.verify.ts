@@ -39,6 +39,7 @@ test(
     };
     await using started = new AsyncDisposableStack();
     const flags = [
+      "--allow-in-memory",
       "--nodes",
       ports.map((port) => `ws://127.0.0.1:${port}`).join(),
       "--origins",

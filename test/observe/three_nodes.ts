@@ -23,6 +23,7 @@ export async function startThree() {
       SECRET,
     ],
     ...[
+      "--allow-in-memory",
       "--history",
       "room:*=100",
       "--inbox",

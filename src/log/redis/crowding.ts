@@ -1,6 +1,5 @@
 /** Keeps histories from filling Redis: see "Crowding" in README.md. */
 import { WARNING_SHARE } from "../fullness.ts";
-import type { ServerLink } from "./server_link.ts";
 
 /** A server counts as full for this many milliseconds after it has said so. */
 const FULL_MS = 5_000;
@@ -23,7 +22,8 @@ const TIGHT_SHARE = 0.9;
 
 /** What a node knows of the memory of a master. */
 export interface Memory {
-  readonly link: ServerLink;
+  /** Not the class, whose types would need the package redis. */
+  readonly link: { check(): void };
   /** The share of `maxmemory` that is used; 0 without that limit. */
   fullness: number;
   /** 0 if there is no such limit, or the server does not tell. */
