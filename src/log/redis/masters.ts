@@ -24,6 +24,7 @@ const LINGER_SHARE = 1 / 256;
 const LINGER_BYTES_MIN = 2_097_152;
 
 export interface Master extends Memory {
+  readonly link: ServerLink;
   readonly client: RedisClient;
   readonly isCluster: boolean;
   /** Whether all keys of a call must be in one hash slot. Some providers demand that without being a Redis Cluster. */

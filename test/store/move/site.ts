@@ -16,6 +16,8 @@ export const OPTIONS = {
 export const WAIT_MS = 30_000;
 
 export const textsOf = async (room) => (await room.history({ last: 10_000 })).map(({ data }) => data);
+/** A restore moves them beyond its gap. */
+const withoutPositions = async (room) => (await room.history()).map(({ position: _, ...message }) => message);
 
 export class Site {
   lines = [];
@@ -89,7 +91,7 @@ export class Site {
   /** Resolves with a function that checks that a node has these histories. */
   async fill(rooms, text = "old") {
     const names = numbers(0, rooms).map((number) => `quiet:${number}`);
-    const pagesOf = (cluster) => Promise.all(names.map((name) => cluster.channel(name).history()));
+    const pagesOf = (cluster) => Promise.all(names.map((name) => withoutPositions(cluster.channel(name))));
     await Promise.all(names.map((name) => this.any.channel(name).publish(text)));
     const pages = await pagesOf(this.any);
     return async (cluster = this.any) => expect(await pagesOf(cluster)).toEqual(pages);
