@@ -409,14 +409,15 @@ describe.skipIf(withoutBrokers)("a cluster that is on Redis already", () => {
     await using site = await Site.open(1);
     await site.restart("a");
     const checkRooms = await site.fill(3);
-    await site.add("b", {});
+    const folder = emptyFolder();
+    await site.add("b", { dataDir: folder });
     await site.warned(/different stores/);
     await site.restart("a");
     await checkRooms();
     await site.warned(/different stores/);
     await site.nodes[0].cluster.channel("stray").publish("embedded");
     await site.nodes[0].cluster.channel("quiet:0").publish("embedded");
-    await site.restart("b");
+    await site.restart("b", { dataDir: folder, logs: { store: site.redis.url } });
     await checkRooms();
   }, TEST_MS);
 
