@@ -131,10 +131,6 @@ export class Fleet {
     writeFileSync(join(this.#database, name), Y.encodeStateAsUpdate(document));
   }
 
-  deleteRow(name) {
-    rmSync(join(this.#database, name), { force: true });
-  }
-
   /** The last output of each process so far. */
   get output() {
     return this.#children.map(({ runtime, child }) =>

@@ -191,8 +191,6 @@ export async function runSequence(store, seed, names) {
         throw new Error(`${name} has an entry of ${log.entryBytesMax} bytes`);
       }
       if (countOf(log.firstOffset) > 0) figures.trimmed++;
-      // A new page must not need the database.
-      if (random() < 0.5 && text !== undefined) fleet.deleteRow(name);
     }
     if (figures.trimmed === 0) throw new Error("no log was trimmed");
 

@@ -22,6 +22,7 @@ const WARNING_MS = 10_000;
 /** Without INFO, a replica that has been silent for so many ms counts as gone. Redis drops it then by default. */
 const GONE_MS = 60_000;
 const TOKEN_BYTES = 8;
+const SLOT_MOVED = /: (MOVED|ASK) /;
 const STALLED =
   "a failover of Redis could lose writes, because no replica acknowledges them in time: check that the replicas " +
   "run and keep up, and that the user may run WAIT";
@@ -132,15 +133,27 @@ export class Replicas {
     this.#next = undefined;
     if (!this.#mustWait) return undefined;
     for (const prefix of prefixes) {
-      failure = await this.#wait(prefix).then((count) => this.#judge(count), (thrown) => {
-        const reason = whyFailed(thrown), remedy = redisRemedy(reason, "the URL of Redis");
-        return `cannot wait for the replicas: ${remedy === undefined ? reason : `${reason}; ${remedy}`}`;
-      });
+      failure = await this.#failureOf(this.#wait(prefix));
       // This slot has just moved, but the master may still have that of another bucket.
-      if (!/: (MOVED|ASK) /.test(failure ?? "")) break;
+      if (!SLOT_MOVED.test(failure ?? "")) break;
     }
+    if (SLOT_MOVED.test(failure ?? "")) failure = await this.#failureOf(this.#waitWithoutBarrier());
     this.#warnsUntil = failure === undefined ? -Infinity : this.#options.clock.now() + WARNING_MS;
     return failure;
+  }
+
+  #failureOf(waiting: Promise<number | undefined>): Promise<string | undefined> {
+    return waiting.then((count) => this.#judge(count), (thrown) => {
+      const reason = whyFailed(thrown);
+      const remedy = redisRemedy(reason, "the URL of Redis");
+      return `cannot wait for the replicas: ${remedy === undefined ? reason : `${reason}; ${remedy}`}`;
+    });
+  }
+
+  /** Blocks the connection of the writes, which needs no key. Fails if the master has become a replica. */
+  async #waitWithoutBarrier(): Promise<number | undefined> {
+    const { link, wanted = 1 } = this.#options;
+    return await link.watch(sendWait(await link.client, wanted, REPLICAS_WAIT_MS_MAX));
   }
 
   /** Returns why the writes of a round fail, if they do. `count` is the result of `#wait()`. */
