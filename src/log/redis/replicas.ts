@@ -151,9 +151,11 @@ export class Replicas {
   }
 
   /** Blocks the connection of the writes, which needs no key. Fails if the master has become a replica. */
-  async #waitWithoutBarrier(): Promise<number | undefined> {
+  async #waitWithoutBarrier(): Promise<number> {
     const { link, wanted = 1 } = this.#options;
-    return await link.watch(sendWait(await link.client, wanted, REPLICAS_WAIT_MS_MAX));
+    const client = await link.client;
+    // `sendWait()` would take the error of a replica for a Redis without WAIT.
+    return await link.watch(client.sendCommand<number>(["WAIT", `${wanted}`, `${REPLICAS_WAIT_MS_MAX}`]));
   }
 
   /** Returns why the writes of a round fail, if they do. `count` is the result of `#wait()`. */
