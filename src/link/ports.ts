@@ -15,8 +15,7 @@ export const SUBSCRIPTIONS_PORT = 9;
 export const MEMBERS_PORT = 10;
 export const CHANNEL_REQUESTS_PORT = 11;
 export const CHANNEL_LISTS_PORT = 12;
-/** These two close users on nodes without the capability `ORDERS`. */
-export const CLOSE_NOTICES_PORT = 13;
+/** Only receives: a node of 0.5.0 closes users here until it has got the greeting. */
 export const CLOSE_REQUESTS_PORT = 14;
 export const MOVES_PORT = 15;
 export const BARRIER_PORT = 16;
@@ -31,6 +30,5 @@ export const PLACEMENT_PORT = 20;
 export const CIRCLES_PORT = 22;
 /** Only to peers with the capability in log/redis/peer_links.ts. */
 export const VERDICTS_PORT = 23;
-/** These two only to peers with the capability `ORDERS`. */
 export const ORDERS_PORT = 24;
 export const TRANSIT_PORT = 25;

@@ -28,8 +28,8 @@ interface Parts {
 }
 
 /**
- * The calls that close and remove connections. A call for one connection first asks its node, which may be of an older
- * release, and thereby keeps its place among the messages and the calls of `add()`.
+ * The calls that close and remove connections. A call for one connection first asks its node, and thereby keeps its
+ * place among the messages and the calls of `add()`.
  */
 export class Bans {
   readonly #parts: Parts;
@@ -38,7 +38,7 @@ export class Bans {
     this.#parts = parts;
   }
 
-  /** Closes, removes or asks again for the connections of a user, `except` some. Nodes of older releases only close all of them. */
+  /** Closes, removes or asks again for the connections of a user, `except` some. */
   async ofUser(userId: string, effect: Effect, except: readonly string[] = []): Promise<Ordered> {
     if ("code" in effect) checkClose(effect.code, effect.reason);
     const order = { userId, ...effect, ...except.length > 0 && { except } };

@@ -4,9 +4,9 @@ import { FlotillaError, hasCode, shown } from "../../lib/errors.ts";
 import type { Fence } from "../../lib/fence.ts";
 import { nextMoment } from "../../lib/moment.ts";
 import type { Random } from "../../lib/random.ts";
-import { ORDERS, REAUTHORIZE } from "../../link/capabilities.ts";
+import { REAUTHORIZE } from "../../link/capabilities.ts";
 import type { Links, Session } from "../../link/contract.ts";
-import { CLOSE_NOTICES_PORT, CLOSE_REQUESTS_PORT, ORDERS_PORT } from "../../link/ports.ts";
+import { CLOSE_REQUESTS_PORT, ORDERS_PORT } from "../../link/ports.ts";
 import { CLOSE, EXPIRED } from "../../net/close_codes.ts";
 import type { NodeRequestsContext } from "../../router/node_requests.ts";
 import { type Audiences, userAudience } from "../audiences.ts";
@@ -47,8 +47,8 @@ type OrderRequests = ChannelRequests<{
   readonly decided: (id: string) => Promise<void> | undefined;
 }>;
 
-/** How nodes without the capability close users. */
-type OldRequests = ChannelRequests<{
+/** A node of 0.5.0 closes users this way until it has got this node's greeting. */
+type CloseRequests = ChannelRequests<{
   readonly close: (closes: readonly (Close & { readonly userId: string })[]) => number[];
 }>;
 
@@ -72,7 +72,7 @@ export class Orders {
   readonly #audiences: Pick<Audiences, "allNodesOf">;
   readonly #transit: Transit;
   readonly #requests: OrderRequests;
-  readonly #oldRequests: readonly [OldRequests, OldRequests];
+  readonly #closeRequests: CloseRequests;
   readonly #couriers = new WeakMap<Session, Courier>();
   /** The orders that a node may lack, and that no peer has got. */
   readonly #unshared = new WeakSet<KnownOrder>();
@@ -97,11 +97,9 @@ export class Orders {
       pass: (parcel: Parcel) => this.#receive(parcel),
       decided: (id: string) => book.get(id)?.undecided,
     });
-    const oldRequests = (port: number): OldRequests =>
-      new ChannelRequests({ ...context, options, port }, {
-        close: (closes: readonly Order[]) => closes.map((order) => this.#learn(order, this.now()).count),
-      });
-    this.#oldRequests = [oldRequests(CLOSE_REQUESTS_PORT), oldRequests(CLOSE_NOTICES_PORT)];
+    this.#closeRequests = new ChannelRequests({ ...context, options, port: CLOSE_REQUESTS_PORT }, {
+      close: (closes: readonly Order[]) => closes.map((order) => this.#learn(order, this.now()).count),
+    });
   }
 
   /** The time for `issue()`, and for a sign-in. */
@@ -162,7 +160,7 @@ export class Orders {
     // The other nodes may reach those, or outlive this one.
     if (addMissed(known, missed).length > 0) {
       for (const peer of peers) {
-        if (counts.has(peer.nodeId) && takesOrders(peer)) void this.#send(peer, known);
+        if (counts.has(peer.nodeId)) void this.#send(peer, known);
       }
     }
     if (full !== undefined) {
@@ -183,7 +181,6 @@ export class Orders {
 
   /** Must be called when a peer has said that it is a host. */
   met(peer: Session): void {
-    if (!takesOrders(peer)) return;
     const { links } = this.#context, now = this.#clock.now();
     const mayLack = (nodeId: string): boolean =>
       nodeId === peer.nodeId || (nodeId !== links.nodeId && links.session(nodeId) === undefined);
@@ -202,7 +199,7 @@ export class Orders {
         { calls },
       );
     }
-    for (const requests of [this.#transit, this.#requests, ...this.#oldRequests]) requests.stop();
+    for (const requests of [this.#transit, this.#requests, this.#closeRequests]) requests.stop();
     for (const end of this.#waits) end();
   }
 
@@ -226,6 +223,8 @@ export class Orders {
 
   #send(peer: Session, known: KnownOrder): ReturnType<Courier["send"]> | undefined {
     if ("document" in known.order && !peer.capabilities.has(REAUTHORIZE)) return undefined;
+    // Until the greeting, `orderFor()` would make a close of it. `met()` sends it later.
+    if ("reauthorize" in known.order && peer.settings === undefined) return undefined;
     const courier = this.#courierTo(peer);
     return courier.isFull ? undefined : courier.send(known);
   }
@@ -239,30 +238,17 @@ export class Orders {
 
   async #deliver(peer: Session, batch: readonly KnownOrder[]): Promise<Receipt> {
     if (!peer.live) throw new FlotillaError("node-lost", "cannot pass orders on: the session has ended");
-    const patience = { timeoutMs: BATCH_TIMEOUT_MS }, sentAt = this.#clock.now();
-    if (takesOrders(peer)) {
-      const orders = batch.map(({ id, order, missed, issuedAt }) => ({
-        id,
-        order: orderFor(peer, order),
-        missed,
-        ageMs: sentAt - issuedAt,
-      }));
-      const parcel = { from: this.#context.links.nodeId, sentAt, orders };
-      const receipt = await this.#requests.call(peer.nodeId, "pass", parcel, patience);
-      for (const known of batch) this.#unshared.delete(known);
-      return receipt;
-    }
-    // For the other orders, the caller has asked the connection's node itself.
-    const closes = batch.flatMap(({ order }) =>
-      "userId" in order && "code" in order && !order.except ? [order] : []
-    );
-    const counts = closes.length === 0
-      ? []
-      : await this.#oldRequests[0].call(peer.nodeId, "close", closes, patience);
-    return {
-      counts: batch.map(({ order }) => counts[(closes as Order[]).indexOf(order)] ?? 0),
-      unreached: [],
-    };
+    const sentAt = this.#clock.now();
+    const orders = batch.map(({ id, order, missed, issuedAt }) => ({
+      id,
+      order: orderFor(peer, order),
+      missed,
+      ageMs: sentAt - issuedAt,
+    }));
+    const parcel = { from: this.#context.links.nodeId, sentAt, orders };
+    const receipt = await this.#requests.call(peer.nodeId, "pass", parcel, { timeoutMs: BATCH_TIMEOUT_MS });
+    for (const known of batch) this.#unshared.delete(known);
+    return receipt;
   }
 
   async #receive(parcel: Parcel): Promise<Receipt> {
@@ -275,7 +261,7 @@ export class Orders {
       const added = addMissed(known, missed);
       for (const nodeId of earlier === undefined ? missed : added) {
         const peer = links.session(nodeId);
-        if (peer !== undefined && takesOrders(peer)) void this.#send(peer, known);
+        if (peer !== undefined) void this.#send(peer, known);
       }
       return known;
     });
@@ -313,10 +299,6 @@ export class Orders {
       void work?.then(() => end(true));
     });
   }
-}
-
-function takesOrders({ capabilities }: Session): boolean {
-  return capabilities.has(ORDERS);
 }
 
 /** A node that cannot ask again closes the user's connections, so that they sign in again. */
