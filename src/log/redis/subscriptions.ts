@@ -26,7 +26,7 @@ export class Subscriptions {
   readonly #held = new Map<string, () => void>();
   /** The wanted channels that wait for the next attempt. */
   readonly #waiting = new Set<string>();
-  /** The wanted channels whose latest attempt has failed. */
+  /** The wanted channels whose latest attempt has failed. Waiting for the master's address is no attempt. */
   readonly #failed = new Set<string>();
   /** By address. */
   readonly #subscribers = new Map<string, Subscriber>();
@@ -68,7 +68,6 @@ export class Subscriptions {
     if (signal.aborted || !this.#wanted.has(channel)) return;
     this.#topology.doubt();
     this.#waiting.add(channel);
-    this.#failed.add(channel);
     this.#retry ??= clock.timer(RETRY_MS, () => {
       const channels = [...this.#waiting];
       this.#retry = undefined;
@@ -106,8 +105,9 @@ export class Subscriptions {
     }
     stopListening();
     this.#held.delete(channel);
-    if (link.signal.aborted) this.#placeLater(channel);
-    else this.#place(channel);
+    if (!link.signal.aborted) return this.#place(channel);
+    if (this.#wanted.has(channel)) this.#failed.add(channel);
+    this.#placeLater(channel);
   }
 
   #open(server: RedisServer): Subscriber {

@@ -66,8 +66,6 @@ async function expectAllToWork(url: string, redisTls?: BrokerTls): Promise<void>
     for (const text of ["1", "2"]) await a.channel(name).publish(text);
     await until(`the messages in ${name}`, () => seen.data.join() === "1,2");
   }
-  // After a slow start, a warning lasts until the next check.
-  await until("no warnings", () => a.warnings.length + b.warnings.length === 0, 10_000).catch(() => {});
   expect([(await b.histories()).length, a.warnings, b.warnings]).toEqual([1, [], []]);
   const records = new RedisRecords({
     url,
@@ -110,6 +108,19 @@ describe.skipIf(withoutBrokers)("a rented Redis", () => {
     storeSuite("keeps logs", (bytesMax = Infinity) => openRedisStores(url, { bytesMax }));
     test("serves as engine and witness", () => expectAllToWork(url), PATIENCE_MS);
   });
+
+  test("is never out of service in the first seconds of a healthy node", async () => {
+    await using redis = await startRedis();
+    const options = { engine: redis.url, nodes: undefined, bootstrapExpect: undefined };
+    await using all = await LogNodes.start(2, options);
+    const seen = new Set();
+    const end = performance.now() + 3_500;
+    while (performance.now() < end) {
+      for (const cluster of all.clusters) cluster.warnings.forEach((warning) => seen.add(warning));
+      await new Promise(setImmediate);
+    }
+    expect([...seen]).toEqual([]);
+  }, PATIENCE_MS);
 
   test("that evicts under traffic tells each client who misses a message", async () => {
     const small = ["--maxmemory", "6mb", "--maxmemory-policy", "volatile-random"];
