@@ -21,7 +21,8 @@
  * ```
  * @module
  */
-export { type ClusterOptions, createCluster } from "./src/create_public.ts";
+export { createCluster } from "./src/create_reloadable.ts";
+export type { ClusterOptions } from "./src/cluster/options.ts";
 export type { ServableCluster } from "./src/create.ts";
 export type * from "./src/cluster/contract.ts";
 export type { RankWeights } from "./src/cluster/rank_targets.ts";
@@ -109,7 +110,7 @@ export type {
   WebSocketConstructor,
 } from "./src/client/contract.ts";
 
-export { CLOSE } from "./src/deprecated/close_codes.ts";
+export { CLOSE } from "./src/net/close_codes.ts";
 export { type ErrorCode, FlotillaError } from "./src/lib/errors.ts";
 export type { Clock, Timer } from "./src/lib/clock.ts";
 export type { Unsubscribe } from "./src/lib/events.ts";
@@ -119,6 +120,4 @@ export type { BrokerTls } from "./src/net/broker_tls.ts";
 export type { TlsFiles } from "./src/net/tls_files.ts";
 export type { Socket, SocketEvents } from "./src/net/socket.ts";
 
-export * from "./src/deprecated/moved.ts";
-export * from "./src/deprecated/replaced.ts";
 export { VERSION } from "./src/lib/version.ts";

@@ -56,7 +56,8 @@ function problemOf(options: NodeOptions): string | undefined {
       // The folder must stay untouched, but counts as a store.
       ...text(dataDir) && { dataDir: undefined, allowInMemory: true },
     } as ClusterOptions);
-    const { path, tls } = checkServeOptions(cluster, options.serve);
+    checkServeOptions(cluster, options.serve);
+    const { path, tls } = options.serve;
     nodeRoutes(cluster, path);
     for (const files of [tls, nodeTls]) if (files !== undefined) readCertificate(files);
     if (options.jwt !== undefined) jwt({ ...options.jwt, logger: silentLogger });

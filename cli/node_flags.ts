@@ -72,7 +72,6 @@ export interface NodeSettings {
   readonly noticeMs?: number;
   readonly rebalance?: boolean;
   readonly dev?: boolean;
-  readonly allowInsecure?: boolean;
 }
 
 export type ParsedFlags =
@@ -343,11 +342,6 @@ const FLAGS: readonly { readonly [Name in keyof Required<NodeSettings>]: Flag<Na
       name: "dev",
       kind: onOff,
       help: "for development on this machine: needs no secret, no token and no login",
-    },
-    {
-      name: "allowInsecure",
-      kind: onOff,
-      help: "deprecated: lets everybody join as a node or as any client",
     },
   ];
 

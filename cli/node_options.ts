@@ -60,7 +60,6 @@ export const OPTION_PATHS: {
   heartbeatMs: "cluster.heartbeatMs",
   rebalance: "cluster.rebalance",
   dev: "cluster.dev",
-  allowInsecure: "cluster.allowInsecure",
   host: "serve.hostname",
   port: "serve.port",
   clusterPort: "serve.clusterPort",

@@ -165,7 +165,7 @@ export const LONG_TESTS = {
   "test/server/api_backup.test.ts": ["histories are listed", "only the right all", "a backup restores"],
   "test/engine/contract.test.ts": ["the shared state in Raft", "the shared state in a single rented Redis"],
   "test/log/embedded_faults.test.ts": ["a dataDir of format", "a damaged entry", "a node does not start"],
-  "test/store/move/rollout.test.ts": ["keeps its chat whole"],
+  "test/store/move/rollout.test.ts": ["keeps its chat whole", "release 0.3 has switched"],
   "test/log/redis/applications.test.ts": ["a reader on another node", "a producer that", "a rolling restart"],
   "test/log/scrub.test.ts": ["erased texts leave all files"],
 

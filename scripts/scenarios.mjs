@@ -270,12 +270,10 @@ export const scenarios = {
   "move-to-redis": {
     claim:
       "Three embedded nodes with 10,000 histories move to Redis while clients chat, also if the leader is killed. " +
-      "Clients get nothing twice, miss nothing, and are told of no loss. Needs the git history.",
+      "Clients get nothing twice, miss nothing, and are told of no loss.",
     files: [
       "test/store/move/processes.verify.ts",
-      "test/store/move/releases.verify.ts",
       "test/store/move/rollout.test.ts",
-      "test/log/redis/releases.verify.ts",
     ],
     onOneRuntime: true,
     short: {
@@ -371,7 +369,7 @@ export const scenarios = {
   latest: {
     claim:
       "In channels with latest, every kind of client ends with the newest value, and the SDK never goes back, through " +
-      "stalls, deploys and crashes, also beside a node and an SDK of release 0.4.",
+      "stalls, deploys and crashes, also beside a node and an SDK of release 0.5.0.",
     files: ["test/latest/sequences.test.ts", "test/latest/releases.verify.ts"],
     onOneRuntime: true,
   },
@@ -412,20 +410,17 @@ export const scenarios = {
   },
   upgrade: {
     claim:
-      "The nodes of a 411be956 cluster are replaced one by one under traffic. SDKs of both releases stay connected, and no acknowledged write is lost. " +
-      "So are those of a d91c66d4 cluster with histories in each store, which stay whole and reach each client once and in order. " +
-      "Tokens, ephemeral messages, states and consumers work beside nodes of 0.3. Needs the git history.",
+      "The nodes of a cluster of release 0.5.0 are replaced one by one under traffic. SDKs of both releases stay connected, and no acknowledged write is lost. " +
+      "Histories in each store stay whole, and reach each client once and in order. " +
+      "A cluster of 0.5.0 keeps its data in Redis. Needs the git history.",
     files: [
       "test/processes/upgrade/upgrade.verify.ts",
       "test/processes/upgrade/histories.verify.ts",
-      "test/protocol/releases.verify.ts",
-      "test/consumer/releases.verify.ts",
       "test/log/redis/owner_releases.verify.ts",
-      "test/http_clients/releases.verify.ts",
     ],
     short: {
       "test/processes/upgrade/upgrade.verify.ts": {
-        only: ["over WebSockets, with its state on disk", "logs and history in the nodes"],
+        only: ["over WebSockets, with its state on disk"],
       },
     },
   },

@@ -27,11 +27,9 @@ import { RedisIndex } from "./engine/index/redis_index.ts";
 import { checkBrokerTlsFiles } from "./net/broker_tls.ts";
 import { loadRedis } from "./net/redis/redis.ts";
 import { Observer } from "./observe/observer.ts";
-import { type DeprecatedClusterOptions, trustingIds } from "./old_options.ts";
 import { outdatedRuntime } from "./runtime/runtime.ts";
 import { QUIET_LINKS } from "./link/capabilities.ts";
 import { ClusterLinks } from "./link/links.ts";
-import { UNNAMED_WITNESS } from "./raft/options.ts";
 import type { Expectation } from "./raft/peers/identity.ts";
 import { RaftNode } from "./raft/raft_node.ts";
 import { RecordTable } from "./raft/witness/record_table.ts";
@@ -49,23 +47,20 @@ import type { ClusterTransport, ListedNode, NodeLister, SocketAcceptor } from ".
 /** A node that `serve` and `flotillaRoutes` accept. */
 export type ServableCluster = ClusterManager & { readonly serving: Serving };
 
-/** Like `createCluster()` of create_public.ts, but without old options and hot reloading. */
+/** Like `createCluster()` of create_reloadable.ts, but without hot reloading. */
 export function createCluster(options: ClusterOptions): ServableCluster {
-  return createNode(options, false);
+  return createNode(options);
 }
 
-/** Like `createCluster()`. `isUnnamedWitness`: see raft/witness/unnamed.ts. `index` replaces that of `engine`. */
-export function createNode(
-  options: ClusterOptions,
-  isUnnamedWitness: boolean,
-  index?: NameIndex,
-): ServableCluster {
-  const resolved = resolveOptions(options), { dataDir, raft, guest } = resolved;
+/** Like `createCluster()`. `index` replaces that of `engine`. */
+export function createNode(options: ClusterOptions, index?: NameIndex): ServableCluster {
+  const resolved = resolveOptions(options);
+  const { dataDir, raft, guest } = resolved;
   const isRemembered = options.nodeId === undefined && dataDir !== undefined && raft && !guest;
   const claim = isRemembered ? claimFile(dataDir) : undefined;
   try {
     const nodeId = claim?.nodeId ?? resolved.nodeId;
-    return assemble(options, Object.freeze({ ...resolved, nodeId }), isUnnamedWitness, claim, index);
+    return assemble(options, Object.freeze({ ...resolved, nodeId }), claim, index);
   } catch (thrown) {
     claim?.take()?.close();
     throw thrown;
@@ -75,7 +70,6 @@ export function createNode(
 function assemble(
   options: ClusterOptions,
   resolved: ResolvedOptions,
-  isUnnamedWitness: boolean,
   claim: FileClaim | undefined,
   givenIndex: NameIndex | undefined,
 ): ServableCluster {
@@ -95,7 +89,6 @@ function assemble(
   if (isSlow) links.greeting.capabilities.add(SLOW_HEARTBEATS);
   // Guests come and go, so they stay off the ring.
   if (resolved.guest) links.greeting.capabilities.delete(QUIET_LINKS);
-  if (isUnnamedWitness) links.greeting.capabilities.add(UNNAMED_WITNESS);
   const redis = resolved.engine === undefined ? undefined : openRedis(resolved);
   const index = givenIndex ?? (redis && new RedisIndex(redis, resolved));
   const circles = index && new Circles({ links, index, clock, logger });
@@ -134,12 +127,12 @@ function mayHaveEmbeddedHistory(
  * Creates the Raft part of a node. It stores its log with SQLite if there is a `dataDir`. While
  * `isDiscovering` returns true, the node forms no cluster by itself or with the nodes that it has found so far.
  */
-export function raftNode(
+function raftNode(
   links: ClusterLinks,
   transport: ClusterTransport,
   options: ResolvedOptions,
-  isDiscovering?: () => boolean,
-  claim?: FileClaim,
+  isDiscovering: () => boolean,
+  claim: FileClaim | undefined,
 ): RaftNode {
   const { nodeId, clock, random, logger, dataDir, witness } = options;
   const isRedisWitness = witness?.includes("//") === true;
@@ -171,15 +164,8 @@ export function raftNode(
 }
 
 /** Creates the Raft component for a witness process. */
-export function witnessNode(links: ClusterLinks, options: ResolvedOptions): WitnessNode;
-export function witnessNode(
-  links: ClusterLinks,
-  options: ResolvedOptions,
-  third?: ResolvedOptions,
-): WitnessNode {
-  // Release 0.1 passed the transport before the options, and its nodes did not name their witness.
-  if (third !== undefined) links.greeting.capabilities.add(UNNAMED_WITNESS);
-  const { nodeId, clock, random, logger, dataDir } = third ?? options;
+function witnessNode(links: ClusterLinks, options: ResolvedOptions): WitnessNode {
+  const { nodeId, clock, random, logger, dataDir } = options;
   const openTable = async (hasFailed: boolean): Promise<RecordTable> => {
     if (dataDir === undefined) return new RecordTable();
     const { openSqliteRecords } = await import("./raft/witness/sqlite_records.ts");
@@ -250,7 +236,7 @@ export function servable(
   };
   const served = Object.assign(cluster, { serving });
   Observer.of(served);
-  return trustingIds(served, options as DeprecatedClusterOptions);
+  return served;
 }
 
 /**

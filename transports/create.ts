@@ -2,7 +2,6 @@ import type { BrokerTls } from "../src/net/broker_tls.ts";
 import { FlotillaError, shown } from "../src/lib/errors.ts";
 import type { Secret } from "../src/lib/secret.ts";
 import type { TlsFiles } from "../src/net/tls_files.ts";
-import { withoutAllowInsecure } from "../src/old_options.ts";
 import {
   type ClusterTransport,
   TRANSPORT_NAMES,
@@ -53,7 +52,6 @@ export interface TransportSettings {
  * missing connection string, and for a broker without a secret (unless `dev` is set).
  */
 export function createTransport(settings: TransportSettings, context: TransportContext): ClusterTransport {
-  settings = withoutAllowInsecure(settings);
   const { transportType, channelName, redisTls, rabbitMQTls: rabbitMqTls, advertise = () => undefined } =
     settings;
   switch (transportType) {

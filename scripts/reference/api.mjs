@@ -57,7 +57,7 @@ class Reference {
       this.#places.set(surface.symbolOf(name), { name, page, heading });
     }
     for (const module of surface.modules) {
-      for (const { name, symbol } of currentExports(module)) {
+      for (const { name, symbol } of sortedExports(module)) {
         const [node] = nodesOf(symbol);
         this.#symbols.set(node, symbol);
         // The main module repeats the client's names, which belong on the client's page.
@@ -79,7 +79,7 @@ class Reference {
     const modules = this.#surface.modules.map((module) => [
       `[\`${module.name}\`](api/${pageOf(module)}.md)`,
       oneLine(module.comment).split(/(?<=\.) /)[0],
-      currentExports(module).filter(({ symbol }) => !["interface", "type"].includes(kindOf(symbol)))
+      sortedExports(module).filter(({ symbol }) => !["interface", "type"].includes(kindOf(symbol)))
         .map(({ name, symbol }) => link(`\`${name}\``, this.#places.get(symbol), "api/")).join(", "),
     ]);
     return paragraphs(
@@ -91,9 +91,6 @@ class Reference {
       "## Entry points",
       "The page of an entry point also has its types.",
       table(["import from", "purpose", "functions, constants and classes"], modules),
-      "## Deprecated names",
-      "These exports still work, unless their row says otherwise. [Upgrading](upgrading.md#deprecated-names) also lists the deprecated options.",
-      table(["what to do", "names"], this.#deprecatedRows()),
     ) + "\n";
   }
 
@@ -108,7 +105,7 @@ class Reference {
   }
 
   modulePage(module) {
-    const page = pageOf(module), exports = currentExports(module);
+    const page = pageOf(module), exports = sortedExports(module);
     const own = exports.filter(({ symbol }) => this.#places.get(symbol).page === page);
     const others = exports.filter((each) => !own.includes(each));
     const links = (some) => some.map(({ symbol }) => this.#linkTo(symbol)).join(", ");
@@ -124,15 +121,8 @@ class Reference {
     ) + "\n";
   }
 
-  #deprecatedRows() {
-    const deprecated = this.#surface.modules.flatMap(({ exports }) => exports)
-      .filter(({ deprecation }) => deprecation !== undefined).sort(byName);
-    return [...Map.groupBy(deprecated, ({ deprecation }) => oneLine(deprecation))]
-      .map(([advice, names]) => [advice, names.map(({ name }) => `\`${name}\``).join(", ")]);
-  }
-
   #membersOf({ prefix, types }) {
-    return types.flatMap((type) => this.#currentMembers(this.#surface.symbolOf(type)))
+    return types.flatMap((type) => this.#surface.membersOf(this.#surface.symbolOf(type)))
       .map((member) => ({ name: nameOf(member), nodes: nodesOf(member) }))
       .filter(({ name }, index, all) => all.findIndex((each) => each.name === name) === index)
       .map(({ name, nodes }) => {
@@ -141,10 +131,6 @@ class Reference {
           : `event \`${name}\``;
         return { name, nodes, heading };
       });
-  }
-
-  #currentMembers(symbol) {
-    return this.#surface.membersOf(symbol).filter((each) => this.#surface.deprecationOf(each) === undefined);
   }
 
   #objectsOn(page) {
@@ -191,7 +177,7 @@ class Reference {
       isPublic(node) && (node.name === undefined || node.modifierFlags & ModifierFlags.Static)
     );
     const contracts = this.#contractsOf(declaration);
-    for (const member of this.#currentMembers(symbol)) {
+    for (const member of this.#surface.membersOf(symbol)) {
       const nodes = nodesOf(member), name = nameOf(member);
       const contract = commentOf(nodes[0]) === "" ? contracts.get(name) : undefined;
       const owner = contract ?? this.#symbols.get(nodes[0].parent) ?? symbol;
@@ -211,7 +197,9 @@ class Reference {
       )
       .filter((symbol) => this.#places.has(symbol));
     return new Map(
-      contracts.flatMap((symbol) => this.#currentMembers(symbol).map((member) => [nameOf(member), symbol])),
+      contracts.flatMap((symbol) =>
+        this.#surface.membersOf(symbol).map((member) => [nameOf(member), symbol])
+      ),
     );
   }
 
@@ -252,10 +240,9 @@ class Reference {
   }
 }
 
-function currentExports({ exports }) {
+function sortedExports({ exports }) {
   const rank = ({ symbol }) => [...KINDS.values()].indexOf(kindOf(symbol).replace("type", "interface"));
-  return exports.filter(({ deprecation }) => deprecation === undefined)
-    .sort((a, b) => rank(a) - rank(b) || byName(a, b));
+  return exports.toSorted((a, b) => rank(a) - rank(b) || byName(a, b));
 }
 
 function kindOf(symbol) {

@@ -26,13 +26,12 @@ class Surface {
 
   constructor({ checker, program }) {
     this.#checker = checker;
-    /** Each entry point, as `{ name, comment, exports: [{ name, symbol, deprecation }] }`. */
+    /** Each entry point, as `{ name, comment, exports: [{ name, symbol }] }`. */
     this.modules = Object.entries(manifest.exports).map(([subpath, path]) => {
       const file = program.getSourceFile(`${root}/${path.slice(2)}`);
       const exports = checker.getExportsOfModule(checker.getSymbolAtLocation(file)).map((exported) => {
         const symbol = this.#original(exported);
-        const deprecation = this.deprecationOf(exported) ?? this.deprecationOf(symbol);
-        return { name: exported.name, symbol, deprecation };
+        return { name: exported.name, symbol };
       });
       const comment = unstarred(/\/\*\*[^]*?\*\//.exec(file.text)[0]);
       return { name: `flotilla${subpath.slice(1)}`, comment, exports };
@@ -50,11 +49,6 @@ class Surface {
   typeNamed(name, node) {
     const symbol = this.#checker.resolveName(name, SymbolFlags.Type | SymbolFlags.Alias, node);
     return symbol && this.#original(symbol);
-  }
-
-  /** Returns the text after `@deprecated`, or undefined. */
-  deprecationOf(symbol) {
-    return symbol.getJsDocTags(this.#checker).find(({ name }) => name === "deprecated")?.text;
   }
 
   /** Returns the public members of an interface or class, also inherited ones, but none that are not Flotilla's. */

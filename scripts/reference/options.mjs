@@ -110,7 +110,7 @@ const SECTIONS = [
 /** Returns the options of a section by name, each with its declaration. */
 function optionsOf(surface, types) {
   const options = types.flatMap((type) => surface.membersOf(surface.symbolOf(type)))
-    .filter((option) => option.name !== "signal" && surface.deprecationOf(option) === undefined);
+    .filter((option) => option.name !== "signal");
   // If several types have an option, the first one counts.
   return new Map(options.reverse().map((option) => [option.name, nodesOf(option)[0]]));
 }

@@ -108,8 +108,7 @@ const EVENTS: readonly (keyof Events)[] = [
 export interface ChannelHost {
   /** See `Publications`. */
   readonly canRetry: () => boolean;
-  /** See `ServerConnection.hasState`. Undefined without a connection. */
-  hasState(): boolean | undefined;
+  hasConnection(): boolean;
   /** Resolves with true if the node has accepted a fresh token, which may have more rights. */
   refresh(): Promise<boolean>;
 }
@@ -342,9 +341,6 @@ export class Channel implements ClientChannel {
 
   /** Makes a request that is only of use now. Resolves with nothing if there is no connection. */
   async #tell(topic: number, data: Bytes, options: RequestOptions): Promise<string | Bytes | undefined> {
-    if (this.#host.hasState() === false) {
-      throw new FlotillaError("unsupported", "ephemeral and setState() need a node of release 0.4 or later");
-    }
     try {
       return await this.#ask(topic, data, options, { isOnce: true });
     } catch (thrown) {
@@ -446,7 +442,7 @@ export class Channel implements ClientChannel {
     if (isNew) this.#pause?.cancel();
     this.#isSubscribing ||= isNew;
     const wantsPresence = this.#wantsPresence = this.#presenceListeners.size > 0;
-    const state = this.#host.hasState() && this.#state;
+    const state = this.#state;
     const request = state ? this.#withState(state) : encodeSubscribe(this.name, this.#wantsPresence);
     const number = ++this.#lastNumber;
     const misses = this.#misses;
@@ -484,9 +480,7 @@ export class Channel implements ClientChannel {
       if (error.code === "unauthorized" && mayRefresh && typeof this.#settings.token === "function") {
         // The right may be newer than the token. A later request, or the next connection, decides instead of this one.
         const isRenewed = number === this.#lastNumber && await this.#host.refresh();
-        if (this.#wanted !== wanted || number < this.#lastNumber || this.#host.hasState() === undefined) {
-          return;
-        }
+        if (this.#wanted !== wanted || number < this.#lastNumber || !this.#host.hasConnection()) return;
         if (isRenewed) return void this.#enter(true, false, false);
       }
       if (error.code === "handler-failed" && wanted.backoff) this.#enterLater(wanted.backoff);

@@ -249,7 +249,7 @@ export class Client implements FlotillaClient {
     if (channel === undefined) {
       channel = new Channel(name, this.#asker, this.#settings, {
         canRetry: () => this.#hasHistory && !this.#ended,
-        hasState: () => this.#connection?.hasState,
+        hasConnection: () => this.#connection !== undefined,
         refresh: async () =>
           this.#settings.clock.now() > this.#renewedAt + FRESH_MS &&
           await this.#connection?.refresh() === true,
@@ -507,16 +507,12 @@ export class Client implements FlotillaClient {
     const { feed } = frame;
     if (feed.startsWith("c")) return this.#channels.get(feed.slice(1))?.follower.received(frame);
     if (feed.startsWith("r")) return this.#logs.received(frame);
-    // An older node names the user only here.
-    if ((this.#dialler.userId ??= feed.slice(1)) !== feed.slice(1)) {
-      return this.close(CLOSE.unauthorized, USER_CHANGED);
-    }
     this.#inbox.received(frame);
   }
 
   #lost(connection: ServerConnection, close: ClientClose): void {
     this.#connection = this.#seenPresence = undefined;
-    // A load balancer may have led the move to a node of an older release, which has replaced the connection.
+    // A server that has taken the move for an ordinary connection has replaced this one.
     if (this.#move?.isRunning === true && close.code === CLOSE.replaced) this.#dialler.abandoned();
     this.#move?.abort();
     this.#move = undefined;

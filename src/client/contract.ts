@@ -51,8 +51,6 @@ export type WebSocketConstructor = new (
   protocols: string[],
 ) => StandardWebSocket & {
   readonly protocol: string;
-  /** Why the socket may not have opened yet. Only a `Fallback` says that. */
-  readonly problem?: string | undefined;
 };
 
 /** What `overHttp` is. It returns the class with which one client makes its connections. */
@@ -234,7 +232,7 @@ export interface ClientEvents {
 export interface FlotillaClient extends AsyncDisposable {
   /** Identifies this connection in the whole cluster. Empty until the client has connected, like `nodeId`. */
   readonly connectionId: string;
-  /** The client's user, who never changes. Without the option `userId`, null until a node has named one, which those before 0.4 may not do. */
+  /** The client's user, who never changes. Without the option `userId`, null until a node has named one. */
   readonly userId: string | null;
   /** The id of the node that the client is connected to. */
   readonly nodeId: string;

@@ -80,11 +80,6 @@ export class Move {
     if (signal.aborted) return next.close(CLOSE.normal, "");
     this.#next = next;
     next.over = () => this.#fail();
-    if (!next.canMove) {
-      // A node of an older release has registered the connection, which may replace the old one.
-      this.#dialler.abandoned();
-      return this.#fail();
-    }
     if (next.end !== undefined || next.nodeId === old.nodeId) return this.#fail();
     this.isPaused = true;
     // What the client sends to the new node must not overtake anything that the old one has yet to handle.

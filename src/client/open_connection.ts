@@ -83,8 +83,7 @@ class Attempt {
     this.#signal?.addEventListener("abort", this.#onAbort);
     const { clock, connectTimeoutMs } = this.#settings;
     this.#timer = clock.timer(connectTimeoutMs, () => {
-      const problem = this.#webSocket?.problem;
-      this.#fail("timeout", `no hello within ${connectTimeoutMs} ms${problem ? `: ${problem}` : ""}`);
+      this.#fail("timeout", `no hello within ${connectTimeoutMs} ms`);
     });
   }
 
@@ -138,7 +137,7 @@ class Attempt {
     }
     webSocket.removeEventListener("close", this.#onClose);
     if (token && webSocket.protocol === SUBPROTOCOL) {
-      // An older node has looked for the token in the URL, and may have admitted the client without it.
+      // A server that uses `acceptor()` has looked for the token in the URL, and may have admitted the client without it.
       webSocket.removeEventListener("error", this.#onError);
       webSocket.addEventListener("error", () => {});
       webSocket.close();

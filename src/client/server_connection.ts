@@ -10,9 +10,7 @@ import {
   KIND,
   LONG_UPLOAD_BYTES,
   MOVE,
-  RENEW,
   RENEWAL_BYTES_MAX,
-  STATE,
   type ToClient,
 } from "../protocol/sdk/frames.ts";
 import { malformed } from "../protocol/fields.ts";
@@ -74,11 +72,7 @@ export interface ConnectionEvents {
 export class ServerConnection implements StreamFeedback {
   /** After a move, the client replaces the id of the `hello` with that of its old connection. */
   connectionId: string;
-  /** Whether the node takes clients over without loss. */
-  readonly canMove: boolean;
   readonly hasHistory: boolean;
-  /** Whether the node knows ephemeral publications and the states of members. */
-  readonly hasState: boolean;
   /** Undefined if the node does not say. */
   readonly userId: string | null | undefined;
   readonly nodeId: string;
@@ -104,7 +98,6 @@ export class ServerConnection implements StreamFeedback {
   readonly #settings: ClientSettings;
   readonly #streams = new Map<number, Incoming>();
   readonly #watch: SilenceWatch;
-  readonly #answersRenewals: boolean;
   /** The latest token that the node has accepted. */
   #token: string;
   /** The renewal in progress. Resolves with whether the node has accepted it. */
@@ -128,15 +121,12 @@ export class ServerConnection implements StreamFeedback {
   constructor(socket: Socket, url: URL, hello: Hello, settings: ClientSettings, token = "") {
     this.#token = token;
     this.userId = hello.userId;
-    this.hasState = hello.capabilities.includes(STATE);
-    this.#answersRenewals = hello.capabilities.includes(RENEW);
     this.url = url;
     this.connectionId = hello.connectionId;
     this.nodeId = hello.nodeId;
     this.#messageBytesMax = hello.messageBytesMax;
     this.#socket = socket;
     this.hasHistory = hello.capabilities.includes(HISTORY);
-    this.canMove = hello.capabilities.includes(MOVE);
     // A client that does not reconnect ends when its node leaves.
     const capabilities = hello.capabilities.filter((name) => name !== MOVE || settings.reconnect);
     if (capabilities.length > 0) socket.send(encodeCapabilities(capabilities));
@@ -364,7 +354,7 @@ export class ServerConnection implements StreamFeedback {
   /** Shows the node a fresh token, if the application has one. Resolves with whether the node has accepted it. */
   async refresh(): Promise<boolean> {
     const { token, clock, connectTimeoutMs } = this.#settings;
-    if (typeof token !== "function" || !this.#answersRenewals) return false;
+    if (typeof token !== "function") return false;
     return await (this.#renewal ??= new Promise<boolean>((resolve) => {
       const timer = clock.timer(connectTimeoutMs, () => resolve(false));
       void this.#renew(false).then(resolve).then(() => timer.cancel());
@@ -386,7 +376,7 @@ export class ServerConnection implements StreamFeedback {
     // A longer renewal would make the node close the client for good. If the client skips the renewal, it
     // reconnects when its credentials expire.
     if (renewal.byteLength > (isInFrame ? CREDENTIALS_BYTES_MAX : RENEWAL_BYTES_MAX)) return false;
-    if (!this.#socket.send(renewal) || !this.#answersRenewals) return false;
+    if (!this.#socket.send(renewal)) return false;
     this.#renewalAnswered(false);
     const isAccepted = await new Promise<boolean>((resolve) => this.#renewalAnswered = resolve);
     if (isAccepted) this.#token = credentials.token;

@@ -8,7 +8,6 @@ import {
 } from "../channel/contract.ts";
 import { CLIENT_MEMORY_DEFAULTS } from "../connection/client_memory.ts";
 import { OUTBOX_DEFAULTS, type OutboxOptions } from "../connection/outbox.ts";
-import { currentClusterOptions, type DeprecatedClusterOptions } from "../old_options.ts";
 import { DIRECTORY_DEFAULTS, type DirectoryOptions } from "../directory/options.ts";
 import { checkEngine, checkStoredData, engineDefaults } from "../store/options.ts";
 import { BROKER_TLS_RULE, type BrokerTls, checkBrokerTls } from "../net/broker_tls.ts";
@@ -55,7 +54,7 @@ import {
 import { type ClusterTransport, TRANSPORT_NAMES, type TransportName } from "../transport.ts";
 
 /** The options of `createCluster()`. All have defaults. */
-export interface ClusterOptions extends DeprecatedClusterOptions {
+export interface ClusterOptions {
   /**
    * The URL of a Redis that keeps the logs, histories, shared state and leases, so that nodes need no disk, no lasting
    * name and no majority. It also carries the packets between nodes, unless `nodes` or `transportType` is set. Written
@@ -363,12 +362,10 @@ type Optional =
   | BrokerUrl;
 type BrokerUrl = "redisConnectionString" | "rabbitMQConnectionString";
 
-type CurrentOptions = Omit<ClusterOptions, keyof DeprecatedClusterOptions>;
-
 /** All options, checked and with defaults applied. */
 export type ResolvedOptions =
   & {
-    readonly [Name in Exclude<keyof CurrentOptions, Optional>]-?: Exclude<
+    readonly [Name in Exclude<keyof ClusterOptions, Optional>]-?: Exclude<
       ClusterOptions[Name],
       undefined
     >;
@@ -448,7 +445,7 @@ const SECRET_OPTIONS: readonly string[] = [
 ];
 
 /** For each option, a check and a description of the valid values for error messages. */
-const RULES: OptionRules<CurrentOptions> = {
+const RULES: OptionRules<ClusterOptions> = {
   engine: [text, "a URL redis://host:port"],
   nodeId: [isNodeId, "1 to 128 bytes of text without control characters"],
   nodeAddress: [isHost, "a host name or address"],
@@ -536,10 +533,9 @@ const RULES: OptionRules<CurrentOptions> = {
  *
  * @throws FlotillaError `invalid-option`, which names the option, its value and the valid values.
  */
-export function resolveOptions(written: ClusterOptions): ResolvedOptions {
-  const options = currentClusterOptions<CurrentOptions>(written);
-  checkChannelKeys((options as Partial<CurrentOptions> | null)?.channels);
-  checkOptions<CurrentOptions>(options, RULES, SECRET_OPTIONS);
+export function resolveOptions(options: ClusterOptions): ResolvedOptions {
+  checkChannelKeys((options as Partial<ClusterOptions> | null)?.channels);
+  checkOptions<ClusterOptions>(options, RULES, SECRET_OPTIONS);
   checkEngine(options);
   const all = { ...DEFAULTS, ...engineDefaults(options), ...given(options) } as ResolvedOptions;
   const isSimulated = typeof all.transportType === "object" && all.transportType.isSimulated === true;
@@ -549,8 +545,6 @@ export function resolveOptions(written: ClusterOptions): ResolvedOptions {
     nodeId: options.nodeId ?? `node-${hex(all.random.bytes(5))}`,
     allowInMemory: all.allowInMemory || all.dev || isSimulated,
     logger: briefLogger(all.logger, all.clock),
-    // For `servable()`, which gets only these options.
-    allowInsecure: written.allowInsecure ?? false,
   });
   const { pingIntervalMs, peerTimeoutMs, seal, dev, guest, transportType, nodes } = resolved;
   if (guest && transportType === "ws" && nodes.every((entry) => entry.trim() === "")) {
@@ -612,7 +606,7 @@ function checkRedisOptions({ witness, redisTls, logs, redisConnectionString = ""
 
 /** Throws `invalid-option` for a public URL that peers would not accept. Null and undefined are valid. */
 export function checkPublicUrl(publicUrl: string | null | undefined): void {
-  checkOptions<CurrentOptions>({ publicUrl }, RULES);
+  checkOptions<ClusterOptions>({ publicUrl }, RULES);
 }
 
 /** Returns the options for `ClusterLinks`. */

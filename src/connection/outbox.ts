@@ -8,7 +8,6 @@ import { type ClientProtocol, type Frame, sizeOf, withoutPublications } from "..
 import { PLAIN } from "../protocol/plain/protocol.ts";
 import { type ClientMemory, type Consumer, SLOW_MS } from "./client_memory.ts";
 import { Fill, type Pace } from "./fill.ts";
-import { impliedProtocol } from "./implied_protocol.ts";
 import type { ConnectionSink } from "./sink.ts";
 
 /** The outcome of one `send()`. A subset of `Outcome` in `lib/outcome.ts`. */
@@ -168,7 +167,7 @@ export class Outbox implements Consumer {
 
   /** What the client understands. May change when the client names its capabilities. */
   get protocol(): ClientProtocol {
-    const protocol = this.sink.protocol ?? impliedProtocol(this.sink);
+    const protocol = this.sink.protocol ?? PLAIN;
     return this.#isAddressedOnly ? withoutPublications(protocol) : protocol;
   }
 

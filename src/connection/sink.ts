@@ -1,4 +1,3 @@
-import type { Bytes } from "../lib/bytes.ts";
 import type { Socket } from "../net/socket.ts";
 import type { ClientProtocol } from "../protocol/contract.ts";
 
@@ -40,15 +39,8 @@ export interface ConnectionSink
   movedAway?(): void;
   /** Whether the client's identity names a connectionId. */
   readonly hasGivenId?: boolean | undefined;
-  /** What the client understands. Default: the SDK's protocol if there is an `envelope`, and otherwise plain messages. */
+  /** What the client understands. Default: plain messages. */
   readonly protocol?: ClientProtocol | undefined;
-  /**
-   * For a sink without `protocol`: wraps a binary message of the application, so that an SDK client can distinguish it
-   * from other frames.
-   */
-  readonly envelope?: ((message: Bytes) => Bytes) | undefined;
-  /** For a sink with `envelope`: the additions to the protocol that its SDK has named. */
-  readonly capabilities?: readonly string[] | undefined;
   /** Calls `listener` once the client's protocol is final. Without this method, it is final from the start. */
   whenIntroduced?(listener: () => void): void;
   /**

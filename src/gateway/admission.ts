@@ -218,7 +218,7 @@ export async function identify(
   }
   if (authenticate === undefined) {
     if (wished === null) return admitted(randomId(serving.random), false, copyIdentity({}));
-    if (serving.dev || serving.trustsIds) return admitted(wished, true, copyIdentity({}));
+    if (serving.dev) return admitted(wished, true, copyIdentity({}));
     const rule = "set the option authenticate, or dev for development (--jwt-secret, --dev)";
     return refused("unauthorized", CLOSE.unauthorized, `?id= needs authentication on this server: ${rule}`);
   }

@@ -30,8 +30,6 @@ export interface Serving {
   readonly secured: boolean;
   /** See `ClusterOptions.dev`. */
   readonly dev: boolean;
-  /** Whether clients may choose their id with `?id=` even without `dev`, if there is no `authenticate`. */
-  readonly trustsIds?: boolean;
   /** Returns `cluster.publicUrl` if the application has set it, and null if it is a default. */
   givenUrl?(): string | null;
   /** See `ClusterOptions.nodeTls`. */

@@ -57,7 +57,7 @@ export function publicKey(given: string | object, logger: Logger): Keys {
   const keyFor = typeof key === "string" ? keyInText(key) : keyInObject(key);
   if (typeof keyFor === "function") return { algorithms: FOR_PUBLIC_KEYS, keyFor };
   const reason = `publicKey ${keyFor.problem}`;
-  if (typeof key === "string" && !keyFor.isTolerated) refuse(reason);
+  if (typeof key === "string") refuse(reason);
   logger.warn("all tokens will be refused", { reason });
   return {
     algorithms: FOR_PUBLIC_KEYS,

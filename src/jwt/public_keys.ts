@@ -9,8 +9,6 @@ import { pemOf } from "./der.ts";
 /** Why something is no public key, as the rest of a sentence that begins with its name. */
 export interface KeyProblem {
   readonly problem: string;
-  /** Whether earlier releases have started with such a key, although it checks no token. */
-  readonly isTolerated?: boolean;
 }
 
 const PRIVATE = "is a private key, which only the signer of tokens should have; " +
@@ -22,13 +20,12 @@ export function keyInText(given: string): CompactVerifyGetKey | KeyProblem {
   if (text.startsWith("{")) return keyInJson(text);
   // In the environment, line breaks are often written as `\n`.
   const flat = text.replace(/\\+[rn]|\s/g, "").replaceAll("\\/", "/");
-  const [, label, body] = /-----BEGIN((?:RSA)?PUBLICKEY|CERTIFICATE)-----([^-]+)-----END/.exec(flat) ?? [];
+  const [, body] = /-----BEGIN(?:(?:RSA)?PUBLICKEY|CERTIFICATE)-----([^-]+)-----END/.exec(flat) ?? [];
   const bytes = fromBase64(body ?? flat), pem = bytes && pemOf(bytes);
   if (pem !== undefined && pem !== "private") return keyInPem(pem);
-  const isTolerated = label === "PUBLICKEY" || label === "CERTIFICATE";
-  if (pem === "private" || text.includes("PRIVATE KEY")) return { problem: PRIVATE, isTolerated };
+  if (pem === "private" || text.includes("PRIVATE KEY")) return { problem: PRIVATE };
   if (text.includes("-----BEGIN")) {
-    return { problem: "is damaged or cut off; copy all its lines", isTolerated };
+    return { problem: "is damaged or cut off; copy all its lines" };
   }
   const decoded = new TextDecoder().decode(bytes);
   if (/^\s*(-----BEGIN|\{")/.test(decoded)) return keyInText(decoded);

@@ -43,8 +43,6 @@ export const RAFT_NODE_DEFAULTS: RaftNodeOptions = {
 export const LISTED_NODES_MAX = 256;
 /** The nodeId under which a Redis witness appears in the list of members. No node may use this nodeId. */
 export const REDIS_WITNESS = "redis:witness";
-/** The capability by which a witness introduces itself to nodes that do not name it (witness/unnamed.ts). */
-export const UNNAMED_WITNESS = "unnamed-witness";
 
 /** Maximum number of voters in a cluster. Further members are learners, without a vote (thesis, 4.2.1). */
 export const VOTERS_MAX = 5;

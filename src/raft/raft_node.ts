@@ -42,7 +42,7 @@ import { MemberRequests } from "./membership/member_requests.ts";
 import { Membership, type MembershipHost } from "./membership/membership.ts";
 import { Risks } from "./membership/risks.ts";
 import { Roster } from "./membership/roster.ts";
-import { RAFT_NODE_DEFAULTS, type RaftNodeOptions, type Ticks, ticksOf, UNNAMED_WITNESS } from "./options.ts";
+import { RAFT_NODE_DEFAULTS, type RaftNodeOptions, type Ticks, ticksOf } from "./options.ts";
 import type { Expectation } from "./peers/identity.ts";
 import { LEARNER_PATIENCE, LearnerBeats } from "./peers/learner_beats.ts";
 import { PeerTable } from "./peers/peer_table.ts";
@@ -53,7 +53,6 @@ import { DISK_WARNING, Reopening } from "./storage/reopening.ts";
 import type { RaftStorage } from "./storage/storage.ts";
 import type { Records } from "./witness/records.ts";
 import { SharedWitness } from "./witness/shared_witness.ts";
-import { withoutWitness } from "./witness/unnamed.ts";
 
 export interface RaftNodeContext {
   readonly links: Pick<Links, "nodeId" | "incarnation" | "greeting" | "register" | "peer"> & {
@@ -119,8 +118,6 @@ export class RaftNode implements LinkService, RaftPart {
   readonly #reopening: Reopening<RaftStorage>;
   #annex: Annex | undefined;
   #witness: SharedWitness | undefined;
-  /** The nodeId of the witness, if this node has learnt it from a greeting. */
-  #unnamedWitness: string | undefined;
   #state: "new" | "running" | "stopped" = "new";
   /** The timer that runs the pending work at the end of this turn of the event loop. */
   #turn: Timer | undefined;
@@ -152,10 +149,7 @@ export class RaftNode implements LinkService, RaftPart {
       ticks,
       peers,
       post: this.#post,
-      expected: () => {
-        const witness = this.#unnamedWitness;
-        return witness === undefined ? context.expected() : withoutWitness(context.expected(), witness);
-      },
+      expected: () => context.expected(),
       hasWitnessProcess: typeof context.witness === "string",
       isDiscovering: context.isDiscovering,
       host: this.#membershipHost(),
@@ -428,11 +422,7 @@ export class RaftNode implements LinkService, RaftPart {
   }
 
   greeted(session: Session): void {
-    const { nodeId, capabilities } = session;
     if (this.#membership.sharesMarks(session)) this.#membership.introduce(session);
-    if (this.#witness !== undefined || !capabilities.has(UNNAMED_WITNESS)) return;
-    this.#unnamedWitness = nodeId;
-    this.#useWitness(nodeId);
   }
 
   down(session: Session): void {

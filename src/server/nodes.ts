@@ -104,6 +104,5 @@ function whyStranger(
 ): string | undefined {
   const isOpen = secured || dev;
   if (!isOpen) return "this node has no secret, so no node may connect";
-  // Transports that were written for the first release have no `admits`. The link's handshake still checks the secret.
-  return acceptor.admits?.(protocol) === false ? "this node has another secret" : undefined;
+  return acceptor.admits(protocol) ? undefined : "this node has another secret";
 }

@@ -1,4 +1,3 @@
-import { currentServerOptions, type DeprecatedServerOptions } from "../old_options.ts";
 import { FlotillaError, shown } from "../lib/errors.ts";
 import { isLoopback } from "../net/loopback.ts";
 import type { Listener } from "../sockets/contract.ts";
@@ -17,7 +16,7 @@ import type { ClientRouteOptions } from "./protocols.ts";
 import type { ServedCluster } from "../gateway/serving.ts";
 
 /** The options of `serve()`: where to listen, and the options of `flotillaRoutes()`. */
-export interface ServeOptions extends ClientRouteOptions, ServerOptions, DeprecatedServerOptions {
+export interface ServeOptions extends ClientRouteOptions, ServerOptions {
   /**
    * The port for connections from other nodes. If you set it, nodes can no longer connect at `port`, and you
    * can use a firewall to restrict `clusterPort` to the nodes. Uses mutual TLS if the cluster has the option
@@ -40,7 +39,7 @@ export interface NodeListener extends Listener {
  * - if the cluster has the option `dev` and other machines can reach the address
  */
 export async function serve(cluster: ServedCluster, options: ServeOptions): Promise<NodeListener> {
-  const current = checkServeOptions(cluster, options);
+  checkServeOptions(cluster, options);
   const { clock, logger } = cluster.serving;
   const {
     hostname = HOSTNAME_DEFAULT,
@@ -52,7 +51,7 @@ export async function serve(cluster: ServedCluster, options: ServeOptions): Prom
     trustProxy,
     compress,
     ...routes
-  } = current;
+  } = options;
   const common = { hostname, clock, logger, heartbeatTimeoutMs, limits, trustProxy };
   const routesOfPort = clusterPort === undefined ? flotillaRoutes : publicRoutes;
   const refuse = refuseStrangers(cluster);
@@ -90,15 +89,12 @@ export async function serve(cluster: ServedCluster, options: ServeOptions): Prom
   };
 }
 
-/** Returns `options` without deprecated names. Throws `invalid-option` if `serve()` cannot use them. */
-export function checkServeOptions(
-  cluster: ServedCluster,
-  options: ServeOptions,
-): Omit<ServeOptions, keyof DeprecatedServerOptions> {
-  const current = currentServerOptions(options);
+/** Throws `invalid-option` if `serve()` cannot use `options`. */
+export function checkServeOptions(cluster: ServedCluster, options: ServeOptions): void {
   const rules = { ...ROUTE_RULES, ...SERVER_RULES, clusterPort: SERVER_RULES.port };
-  checkOptions<typeof current>(current, rules, ["apiToken", "apiTokens"]);
-  const { dev, acceptor } = cluster.serving, { hostname = HOSTNAME_DEFAULT, clusterPort } = current;
+  checkOptions<ServeOptions>(options, rules, ["apiToken", "apiTokens"]);
+  const { dev, acceptor } = cluster.serving;
+  const { hostname = HOSTNAME_DEFAULT, clusterPort } = options;
   if (dev && !isLoopback(hostname)) {
     const rule = "other machines reach this address, and a node with the option dev trusts every request; " +
       "listen on 127.0.0.1 or leave out dev";
@@ -108,6 +104,5 @@ export function checkServeOptions(
     const rule = "the nodes communicate through a broker and do not connect to each other; leave it out";
     throw new FlotillaError("invalid-option", `cannot use clusterPort ${clusterPort}: ${rule}`);
   }
-  resolveLimits(current.limits);
-  return current;
+  resolveLimits(options.limits);
 }

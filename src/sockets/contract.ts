@@ -16,7 +16,6 @@
  * The limits for clients (`limits.ts`): `ConnectionLimiter` refuses clients, `Pace` throttles those that send
  * too fast, and `UnfinishedMessages` closes those that do not finish their messages.
  */
-import type { DeprecatedListenOptions } from "../old_options.ts";
 import type { Bytes } from "../lib/bytes.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { Logger } from "../lib/logger.ts";
@@ -133,7 +132,7 @@ export interface ServerBindings {
 }
 
 /** The options of `listen()`. */
-export interface ListenOptions extends DeprecatedListenOptions {
+export interface ListenOptions {
   /** The name or address to listen on. Default `127.0.0.1`. */
   readonly hostname?: string | undefined;
   /** The port to listen on. 0 chooses a free port. */

@@ -1,6 +1,5 @@
 import { briefLogger } from "../lib/brief_logger.ts";
 import { FRAMING_BYTES_MAX } from "../protocol/contract.ts";
-import { currentListenOptions, type DeprecatedListenOptions } from "../old_options.ts";
 import { systemClock } from "../lib/clock.ts";
 import { FlotillaError } from "../lib/errors.ts";
 import { HEARTBEAT_TIMEOUT_MS_DEFAULT } from "../net/heartbeat.ts";
@@ -102,9 +101,7 @@ export const SERVER_RULES: OptionRules<ServerOptions> = {
   compress: [oneOf(true, false), "true or false"],
 };
 
-type CurrentOptions = Omit<ListenOptions, keyof DeprecatedListenOptions>;
-
-const RULES: OptionRules<CurrentOptions> = {
+const RULES: OptionRules<ListenOptions> = {
   ...SERVER_RULES,
   fetch: [callable, "a function"],
   refuse: [callable, "a function"],
@@ -112,9 +109,8 @@ const RULES: OptionRules<CurrentOptions> = {
   logger: LOGGER_RULE,
 };
 
-function resolve(written: ListenOptions): Omit<ListenSettings, "longestBytesMax"> {
-  const options = currentListenOptions(written);
-  checkOptions<CurrentOptions>(options, RULES);
+function resolve(options: ListenOptions): Omit<ListenSettings, "longestBytesMax"> {
+  checkOptions<ListenOptions>(options, RULES);
   // The types require a port, but callers in JavaScript may leave it out.
   if (options.port === undefined) throw new FlotillaError("invalid-option", `port must be ${RULES.port[1]}`);
   // Node does not accept the brackets that an IPv6 address has in a URL.

@@ -368,7 +368,7 @@ describe("tokens", () => {
     await all.shows("streaming", "Hi", "one two");
   });
 
-  test("an older node gets the token in the URL, and never as a message", async () => {
+  test("a server that selects the first subprotocol gets the token in the URL, and never as a message", async () => {
     await using all = await start();
     await all.show();
     all.relay.isOld = true;

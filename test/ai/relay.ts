@@ -13,7 +13,7 @@ export async function startRelay(target, userOf) {
     /** How many messages the pages have sent. */
     sent: 0,
     isDown: false,
-    /** Whether to select the first subprotocol and pass everything on, as an older node does. */
+    /** Whether to select the first subprotocol and pass everything on, as a server with `acceptor()` may. */
     isOld: false,
     /** Whether the node's messages are lost on new connections. */
     isDeaf: false,

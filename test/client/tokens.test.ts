@@ -70,7 +70,7 @@ test("a token that is too long or no text gets a clear error, and so does a long
   expect(failure.message).toContain("too long: use the option token");
 });
 
-test("an older node is dialled again with the token in the URL, and its first connection is not used", async () => {
+test("a server that takes no token in a frame is dialled again with the token in the URL, and its first connection is not used", async () => {
   const heard = [];
   const listener = await listen({
     port: 0,

@@ -3,7 +3,7 @@ import { describe, expect, test } from "bun:test";
 import type { DrainOptions, DrainReport } from "../../src/cluster/contract.ts";
 import type { ClusterOptions } from "../../src/cluster/options.ts";
 import { createCluster } from "../../src/create.ts";
-import { encodeMessage } from "../../src/protocol/sdk/frames.ts";
+import { SDK } from "../../src/protocol/sdk/protocol.ts";
 import { encodeReply } from "../../src/protocol/relayed.ts";
 import { sleep } from "../../src/lib/clock.ts";
 import { every } from "../../src/lib/clock.ts";
@@ -386,7 +386,7 @@ describe("a leaving node", () => {
   test("a leaving node redirects an SDK client even if the URL is too long for a close reason", async () => {
     const { sim, nodes: [a] } = await three(73);
     const sink = new FakeSink(a.clock);
-    const client = Object.assign(sink, { envelope: encodeMessage });
+    const client = Object.assign(sink, { protocol: SDK });
     const id = "x".repeat(120);
     a.cluster.registerConnection(id, { endpoint: "/ws", ownId: true }, client);
     const leaving = a.cluster.shutdown();
@@ -418,7 +418,7 @@ describe("a leaving node", () => {
 
   test("a client with a pending request is redirected 2 s before the shutdown deadline, and still gets the reply", async () => {
     const { sim, nodes: [a] } = await three(74);
-    const sink = Object.assign(new FakeSink(a.clock), { envelope: encodeMessage });
+    const sink = Object.assign(new FakeSink(a.clock), { protocol: SDK });
     a.cluster.registerConnection("alice", {}, sink);
     const { promise, resolve } = Promise.withResolvers<Uint8Array<ArrayBuffer>>();
     const replying = a.cluster.serving.reply("alice", sink, promise);

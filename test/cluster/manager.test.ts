@@ -1,5 +1,6 @@
 import { describe, expect, test } from "bun:test";
-import { decodeToClient, encodeGoodbye, encodeMessage, encodePong } from "../../src/protocol/sdk/frames.ts";
+import { decodeToClient, encodeGoodbye, encodePong } from "../../src/protocol/sdk/frames.ts";
+import { SDK } from "../../src/protocol/sdk/protocol.ts";
 import { encodeReply } from "../../src/protocol/relayed.ts";
 import type { ConnectionSink } from "../../src/connection/sink.ts";
 import { createCluster } from "../../src/create.ts";
@@ -272,7 +273,7 @@ describe("a node of the cluster", () => {
   test("during a shutdown, a node replaces long replies with errors once a slow SDK client's queue is full", async () => {
     const sim = new SimCluster(9);
     const node = await sim.node("a");
-    const sink = Object.assign(new FakeSink(node.clock, 1_000), { envelope: encodeMessage });
+    const sink = Object.assign(new FakeSink(node.clock, 1_000), { protocol: SDK });
     node.cluster.registerConnection("alice", {}, sink);
     const leaving = node.cluster.shutdown();
     await sim.clock.runUntil(() => sink.received.length === 1);

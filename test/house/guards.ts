@@ -238,7 +238,7 @@ export const GUARDS: readonly Guard[] = [
   {
     harm: "clients take over the connections of others with ?id=",
     file: "src/gateway/admission.ts",
-    guard: "if (serving.dev || serving.trustsIds) return admitted(wished, true, copyIdentity({}));",
+    guard: "if (serving.dev) return admitted(wished, true, copyIdentity({}));",
     instead: "if (wished !== null) return admitted(wished, true, copyIdentity({}));",
     testFile: "test/server/clients.test.ts",
     testName:

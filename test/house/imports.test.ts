@@ -81,7 +81,7 @@ const ROOMS: readonly Room[] = [
   { room: "protocol events", may: ["lib", "protocol"], because: "only encodes, and reads the ids of events" },
   {
     room: "transports",
-    may: ["lib", "transport", "old options"],
+    may: ["lib", "transport"],
     because: "transports only carry packets; the links above provide all guarantees",
   },
   {
@@ -201,13 +201,13 @@ const ROOMS: readonly Room[] = [
   },
   {
     room: "cluster",
-    may: [...BELOW_CLUSTER.filter((room) => !BEHIND_THE_DOOR.includes(room)), "old options"],
+    may: BELOW_CLUSTER.filter((room) => !BEHIND_THE_DOOR.includes(room)),
     types: ["cluster contract"],
     because: "combines the parts, and works with every transport and every store",
   },
   {
     room: "sockets",
-    may: ["lib", "load", "transport", "connection", "protocol", "old options"],
+    may: ["lib", "load", "transport", "connection", "protocol"],
     because: "listens and carries WebSocket messages on each runtime, without knowing the cluster",
   },
   {
@@ -240,7 +240,6 @@ const ROOMS: readonly Room[] = [
       "protocol plain",
       "protocol sdk",
       "protocol events",
-      "old options",
     ],
     types: ["cluster contract", "router", "stream", "raft contract", "transports"],
     because: "uses the cluster only through its contract",
@@ -252,20 +251,9 @@ const ROOMS: readonly Room[] = [
   },
   {
     room: "create",
-    may: [...BELOW_CLUSTER, "cluster", "gateway", "observe", "server", "transports", "old options"],
+    may: [...BELOW_CLUSTER, "cluster", "gateway", "observe", "server", "transports"],
     types: ["cluster contract"],
     because: "the composition root",
-  },
-  {
-    room: "old options",
-    may: ["lib"],
-    because: "translates deprecated options for the rooms that take them",
-  },
-  {
-    room: "deprecated",
-    may: ["lib", "old options", "cluster", "create", "parts", "transports", "testing"],
-    types: ["cluster contract", "sockets", "gateway", "server"],
-    because: "gives the names of earlier releases to today's parts",
   },
   {
     room: "mod",
@@ -278,7 +266,6 @@ const ROOMS: readonly Room[] = [
       "client",
       "create",
       "transports",
-      "deprecated",
     ],
     types: ["cluster contract"],
     because: "the main module of the package",
@@ -425,8 +412,7 @@ const importsIn = (file: string): Import[] => importsByFile.get(file) ?? [];
 function roomOf(file: string): string {
   if (file === "mod.ts") return "mod";
   if (file === "src/cluster/contract.ts") return "cluster contract";
-  if (file === "src/create_public.ts") return "create";
-  if (file === "src/old_options.ts") return "old options";
+  if (file === "src/create_reloadable.ts") return "create";
   if (file.startsWith("transports/")) return "transports";
   if (/^src\/raft\/(contract|options|annex)\.ts$/.test(file)) return "raft contract";
   if (/^src\/store\/(contract|open|options)\.ts$/.test(file)) return "store door";

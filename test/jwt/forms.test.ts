@@ -57,6 +57,7 @@ test.each([
   ["a URL", "https://example.com/jwks.json", "pass it as jwksUrl"],
   ["a path", "./keys/public.pem", "content of the file"],
   ["the first line of PEM", "-----BEGIN PUBLIC KEY-----", "cut off"],
+  ["PEM that lacks a line", pem("spki").replace(/\n.*\n/, "\n"), "damaged"],
   ["a secret", secret, "pass a shared secret as secret"],
 ])("%s is refused as publicKey, with the way out", (_, publicKey, reason) => {
   expect(() => jwt({ publicKey })).toThrow(reason);
@@ -65,7 +66,6 @@ test.each([
 test.each([
   ["a private JWK", privateJwk, "is a private key"],
   ["a private key object", rsa.privateKey, "is a private key"],
-  ["PEM that lacks a line", pem("spki").replace(/\n.*\n/, "\n"), "damaged"],
 ])("%s as publicKey gets a warning at the start", (_, publicKey, reason) => {
   expect(checker({ publicKey }).lines).toEqual([expect.stringContaining(reason)]);
 });

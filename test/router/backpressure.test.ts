@@ -1,4 +1,5 @@
 import { describe, expect, test } from "bun:test";
+import { SDK } from "../../src/protocol/sdk/protocol.ts";
 import { SLOW_MS } from "../../src/connection/client_memory.ts";
 import type { Outbox } from "../../src/connection/outbox.ts";
 import { MESSAGES } from "../../src/link/contract.ts";
@@ -234,7 +235,7 @@ describe("a full lane to another node", () => {
     const cluster = new FakeCluster(2, { router: { waitingBytesMax: 25_000 } });
     cluster.network.laneBytes = 3_000;
     const [a, b] = [cluster.node(0), cluster.node(1)];
-    Object.assign(b.connect("bob"), { envelope: {} });
+    Object.assign(b.connect("bob"), { protocol: SDK });
     await cluster.clock.advance(5);
     // The second round shows that the first one has released its bytes.
     for (const numbers of [[1, 2, 3, 4], [5, 6, 7, 8]]) {
@@ -251,7 +252,7 @@ describe("a full lane to another node", () => {
     const cluster = new FakeCluster(2);
     cluster.network.laneBytes = 3_000;
     const [a, b] = [cluster.node(0), cluster.node(1)];
-    Object.assign(b.connect("bob"), { envelope: {} });
+    Object.assign(b.connect("bob"), { protocol: SDK });
     await cluster.clock.advance(5);
     const lengths = [2_000, 1_500, 10];
     const arrived: number[] = [];
@@ -271,7 +272,7 @@ describe("a full lane to another node", () => {
     const [a, b] = [cluster.node(0), cluster.node(1)];
     const names = ["alice", "amy"];
     for (const name of names) a.connect(name);
-    Object.assign(b.connect("bob"), { envelope: {} });
+    Object.assign(b.connect("bob"), { protocol: SDK });
     await cluster.clock.advance(5);
     const requests = Promise.all([1, 2].map(() => codeOf(a.router.request("bob", "?"))));
     await cluster.clock.advance(5);

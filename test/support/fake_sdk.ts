@@ -3,10 +3,10 @@ import {
   encodeCancel,
   encodeCredit,
   encodeFinished,
-  encodeMessage,
   type RequestFrame,
   TOPIC,
 } from "../../src/protocol/sdk/frames.ts";
+import { SDK } from "../../src/protocol/sdk/protocol.ts";
 import { encodeReply } from "../../src/protocol/relayed.ts";
 import type { StreamHead } from "../../src/protocol/values.ts";
 import { type Bytes, concatBytes, fromUtf8 } from "../../src/lib/bytes.ts";
@@ -38,7 +38,7 @@ export type Say = (frame: Bytes) => void;
  * node.
  */
 export class FakeSdk extends FakeSink {
-  readonly envelope: (message: Bytes) => Bytes = encodeMessage;
+  readonly protocol = SDK;
   /** All streams, in the order in which the node opened them. */
   readonly streams: SdkStream[] = [];
   /** The messages that the application has received. */

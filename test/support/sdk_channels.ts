@@ -13,7 +13,7 @@ export class SdkChannels extends ClientChannels {
       serving,
       authorize,
       connectionId,
-      Object.assign(sink, { protocol: sink.envelope ? SDK : BARE }),
+      Object.assign(sink, { protocol: sink.protocol ?? BARE }),
       ...rest,
     );
   }

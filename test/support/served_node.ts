@@ -11,9 +11,7 @@ import { MemoryIndex, withIndex } from "./memory_index.ts";
 
 const index = new MemoryIndex();
 const indexed = (options: ClusterOptions): ServableCluster =>
-  options.engine === undefined
-    ? createNode(options, false, index.of(options.nodeId))
-    : createCluster(options);
+  options.engine === undefined ? createNode(options, index.of(options.nodeId)) : createCluster(options);
 
 const THIS_RELEASE = {
   createCluster: (options: ClusterOptions): ServableCluster =>

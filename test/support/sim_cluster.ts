@@ -34,7 +34,6 @@ export class SimClusterNode {
         logger: silentLogger,
         ...options,
       },
-      false,
       sim.index?.of(nodeId, this.clock),
     );
     this.cluster.on("nodeup", (event) => void this.events.push(`up ${event.nodeId}`));

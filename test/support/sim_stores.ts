@@ -44,7 +44,6 @@ export class SimStores extends SimBase {
         ...this.options,
         ...more,
       },
-      false,
       this.index?.of(nodeId, clock),
     );
     await node.start();

@@ -14,7 +14,6 @@ import { type Bytes, concatBytes, equalBytes } from "../../src/lib/bytes.ts";
 import { FlotillaError } from "../../src/lib/errors.ts";
 import { type Secret, secretsOf } from "../../src/lib/secret.ts";
 import { asWarning, type Warning } from "../../src/lib/warning.ts";
-import { withoutAllowInsecure } from "../../src/old_options.ts";
 import type {
   ClusterTransport,
   TransportContext,
@@ -176,7 +175,6 @@ export class BrokerTransport implements ClusterTransport {
 
   /** @throws FlotillaError `invalid-option` if neither `secret` nor `dev` is set. */
   constructor(brokers: Brokers, options: BrokerOptions, context: TransportContext) {
-    options = withoutAllowInsecure(options);
     if (!options.secret && !options.dev) {
       throw new FlotillaError(
         "invalid-option",

@@ -10,8 +10,8 @@ import { Line, lost, objectIn } from "./line.ts";
 /** With this subprotocol, the token is the first message, and the node answers with the `userId`. */
 const TOKEN_PROTOCOL = "flotilla.token";
 /**
- * Is offered first. An older node selects the first offer, whatever it is, and would hand the token to the application
- * as a message.
+ * Is offered first. A server that uses `acceptor()` may select the first offer, whatever it is, and would hand the token
+ * to the application as a message.
  */
 const PLAIN_PROTOCOL = "flotilla.plain";
 /** The time for getting a token, connecting and signing in, in ms. */
@@ -19,7 +19,7 @@ const DIAL_MS = 15_000;
 
 export class Dialer {
   readonly #settings: () => AssistantSettings;
-  /** The user, as the nodes name it and as the tokens do. Older nodes tell no `userId`, and only a JWT has a `sub`. */
+  /** The user, as the nodes name it and as the tokens do. A server that uses `acceptor()` tells no `userId`, and only a JWT has a `sub`. */
   readonly #user = new Map<"userId" | "sub", unknown>();
   #hasWarned = false;
 

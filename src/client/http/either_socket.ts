@@ -42,10 +42,6 @@ export class EitherSocket extends Listeners {
     return this.#inner.protocol;
   }
 
-  get problem(): string | undefined {
-    return this.#inner.problem;
-  }
-
   send(data: string | Bytes): void {
     this.#inner.send(data);
   }

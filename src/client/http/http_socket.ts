@@ -3,7 +3,6 @@ import type { Clock, Timer } from "../../lib/clock.ts";
 import { toBase64 } from "../../lib/codec/base64.ts";
 import { FlotillaError, reasonOf } from "../../lib/errors.ts";
 import { ABNORMAL, CLOSE } from "../../net/close_codes.ts";
-import { TOKEN_SUBPROTOCOL } from "../../protocol/sdk/frames.ts";
 import {
   closeRecord,
   POLL_HEADER,
@@ -22,10 +21,6 @@ import { Uploads } from "./uploads.ts";
 const DOWNLOAD_BYTES_MAX = 134_217_728;
 /** How long the response may stay silent after the node has said that the session is over, in ms. It has the close code. */
 const LAST_RECORD_MS = 2_000;
-/** A response that begins later than this seems to be held back, in ms. A node that can be polled has ended it by then. */
-const HELD_BACK_MS = 3_000;
-const HELD_BACK =
-  "a proxy seems to buffer the response over HTTP, which only nodes newer than 0.4 can work with";
 
 export function httpSocketClass(clock: Clock): WebSocketConstructor {
   return class extends HttpSocket {
@@ -46,13 +41,11 @@ class HttpSocket extends Listeners {
   #lastRecord: Timer | undefined;
   readonly #records = new RecordReader(DOWNLOAD_BYTES_MAX);
   #receivedBytes = 0;
-  readonly #startedAt: number;
   #close: ClientClose = { code: ABNORMAL, reason: "" };
 
   constructor(url: string, protocols: string[], clock: Clock) {
     super();
     this.#clock = clock;
-    this.#startedAt = clock.now();
     this.#run(new URL(url.replace("ws", "http")), protocols).catch((thrown) => {
       if (this.readyState === CONNECTING) this.emit({ type: "error", message: reasonOf(thrown) });
     }).then(() => this.terminate());
@@ -60,11 +53,6 @@ class HttpSocket extends Listeners {
 
   get bufferedAmount(): number {
     return this.#uploads?.bytes ?? 0;
-  }
-
-  get problem(): string | undefined {
-    const isLate = this.readyState === CONNECTING && this.#clock.now() - this.#startedAt > HELD_BACK_MS;
-    return isLate ? `the node is slow, or ${HELD_BACK}` : undefined;
   }
 
   send(data: string | Bytes): void {
@@ -114,10 +102,7 @@ class HttpSocket extends Listeners {
     // Some proxies pass the headers on, and hold only the body back. The node takes a POST as proof that the body flows.
     let chunk = (await reader.read()).value;
     if (this.readyState !== CONNECTING) return;
-    const canPoll = headers.has(POLL_HEADER);
     this.protocol = headers.get(PROTOCOL_HEADER) ?? "";
-    // With this protocol, a node answers at once. An older one has ended the response because it has got no token.
-    const wasHeldBack = !canPoll && this.protocol === TOKEN_SUBPROTOCOL && this.problem !== undefined;
     url.search = "";
     const post = { ...init, headers: { ...init.headers, [SESSION_HEADER]: session } };
     const requests = new SessionRequests(url.href, post, this.#clock);
@@ -126,13 +111,10 @@ class HttpSocket extends Listeners {
     this.readyState = OPEN;
     this.emit({ type: "open" });
     for (; chunk !== undefined; chunk = (await reader.read()).value) {
-      if (!this.#read(chunk as Bytes)) continue;
-      if (wasHeldBack && this.#close.code === CLOSE.tryAgainLater) {
-        this.#close = { ...this.#close, reason: HELD_BACK };
-      }
-      return;
+      const hasClosed = this.#read(chunk as Bytes);
+      if (hasClosed) return;
     }
-    if (canPoll) await this.#poll(requests);
+    await this.#poll(requests);
   }
 
   /** Polls until the session is gone. So the node also learns that its close has arrived. */

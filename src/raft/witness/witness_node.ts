@@ -18,7 +18,6 @@ import {
   type Recovered,
   type ReplicatedMap,
 } from "../contract.ts";
-import { UNNAMED_WITNESS } from "../options.ts";
 import { decodeFrame, encodeFrame, type RaftFrame } from "../peers/frames.ts";
 import type { Identity } from "../peers/identity.ts";
 import { DISK_WARNING, Reopening } from "../storage/reopening.ts";
@@ -149,7 +148,7 @@ export class WitnessNode implements LinkService, RaftPart {
    */
   #met(session: Session, { expects }: Identity): void {
     if (expects.kind !== "list" || !expects.nodeIds.includes(this.nodeId)) return;
-    if (this.#mistaken.has(session) || this.#context.links.greeting.capabilities.has(UNNAMED_WITNESS)) return;
+    if (this.#mistaken.has(session)) return;
     this.#mistaken.add(session);
     const { nodeId: peer } = session;
     this.#context.logger.error("a peer is configured to treat this witness as an ordinary node", {

@@ -1,4 +1,4 @@
-/** Replaces the nodes of release 0.3 one by one with today's, while SDKs of both releases chat in a history. */
+/** Replaces the nodes of the last release one by one with today's, while SDKs of both releases chat in a history. */
 import { afterAll, beforeAll, expect, test } from "bun:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { FlotillaClient } from "../../../src/client/mod.ts";
@@ -7,11 +7,10 @@ import { type Child, startChild } from "../../support/child.ts";
 import { freePort } from "../../support/free_port.ts";
 import { report } from "../../support/measure.ts";
 import { startRedis } from "../../support/redis.ts";
-import { releaseFolder } from "../../support/release.ts";
+import { LAST_RELEASE, releaseFolder } from "../../support/release.ts";
 import { commandFor, ROOT, RUNTIMES } from "../../support/runtimes.ts";
 import { until } from "../../support/until.ts";
 
-const RELEASE = "d91c66d4";
 const CHANNELS = { "kept:*": { history: { entries: 1_000_000 } } };
 /** The clients chat in `ROOM`. Only the old release writes to `ARCHIVE`. */
 const ROOM = "kept:room", ARCHIVE = "kept:archive";
@@ -28,7 +27,7 @@ interface Entry {
 }
 
 let released: string;
-beforeAll(() => void (released = releaseFolder(RELEASE)), WAIT_MS);
+beforeAll(() => void (released = releaseFolder(LAST_RELEASE)), WAIT_MS);
 afterAll(removeFolders);
 
 /** Connects with the SDK in the folder `release`. */
@@ -117,7 +116,7 @@ function expectAgreement(chatters: readonly Chatter[], history: readonly Entry[]
 }
 
 test.each(["the nodes", "Redis"])(
-  "histories of release 0.3 in %s stay whole through a rolling upgrade, and reach SDKs of both releases once and in order",
+  "histories of the last release in %s stay whole through a rolling upgrade, and reach SDKs of both releases once and in order",
   async (store) => {
     await using stack = new AsyncDisposableStack();
     const dataDir = emptyFolder(), ports = [await freePort(), await freePort(), await freePort()];

@@ -24,12 +24,6 @@ await serve(cluster, {
   async onRequest(_id, request) {
     const [action, to] = request.split(" ");
     if (action === "count") return await count();
-    if (action === "append") {
-      return await cluster.log("log").append(to).then(
-        () => "done",
-        ({ code, message }) => `${code}: ${message}`,
-      );
-    }
     if (action === "text") return String(await cluster.routeText(to, "text"));
     return String(await cluster.routeStream(to, new Blob([new Uint8Array(300_000)]).stream()));
   },

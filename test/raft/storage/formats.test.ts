@@ -71,24 +71,6 @@ describe.each(FORMATS)("a dataDir of %s", (fixture) => {
   });
 });
 
-test("nodes that are configured for the first release, with `witness: true`, open its dataDir", async () => {
-  const options = { ...OPTIONS, witness: undefined, bootstrapExpect: 3, dataDir: copyOf("42fd0b9") };
-  await using witness = await serveNode({ ...options, nodeId: "w", witness: true });
-  await using b = await serveNode({ ...options, nodeId: "b", nodes: [witness.url] });
-  await expectWhole(b.cluster);
-});
-
-test("two nodes and one with `witness: true` form a cluster that survives the loss of a node", async () => {
-  const options = { ...OPTIONS, witness: undefined, bootstrapExpect: 3 };
-  await using witness = await serveNode({ ...options, nodeId: "w", witness: true });
-  await using a = await serveNode({ ...options, nodeId: "a", nodes: [witness.url] });
-  await using b = await serveNode({ ...options, nodeId: "b", nodes: [witness.url] });
-  const voters = () => b.cluster.view().raft.members.filter(({ votes }) => votes).length;
-  await until("the witness votes", () => voters() === 3, 15_000);
-  await a.cluster.shutdown({ force: true });
-  expect(await b.cluster.state.set("k", "v")).toBe(1);
-});
-
 test("a migration that fails halfway leaves the old content, so that the next one can succeed", async () => {
   const dataDir = copyOf("42fd0b9");
   change(

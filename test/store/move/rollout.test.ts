@@ -19,6 +19,19 @@ afterAll(removeFolders);
 const TEST_MS = 90_000;
 const headsIn = ({ redis }) => askRedis(redis.url, "KEYS", "*:head:*");
 
+/** Returns a copy of a stored folder, and a Redis with stored keys. */
+async function openFixtures(folder, keys) {
+  const dataDir = emptyFolder();
+  const source = fileURLToPath(new URL(`../../raft/storage/fixtures/${folder}`, import.meta.url));
+  cpSync(source, dataDir, { recursive: true });
+  const redis = await startRedis();
+  const dumps = readFileSync(new URL(`../../log/redis/fixtures/${keys}.json`, import.meta.url), "utf8");
+  for (const [key, dump] of Object.entries(JSON.parse(dumps))) {
+    await askRedis(redis.url, "RESTORE", key, "0", Buffer.from(dump, "base64"));
+  }
+  return { dataDir, redis };
+}
+
 describe.skipIf(withoutBrokers)("a cluster that moves to Redis", () => {
   test("keeps its chat whole through the rolling restart and the next deploy", async () => {
     await using site = await Site.open(3);
@@ -178,20 +191,21 @@ describe.skipIf(withoutBrokers)("a cluster that moves to Redis", () => {
   }
 
   test("completes a move that an earlier run has left in its folder and in Redis", async () => {
-    const dataDir = emptyFolder(), redis = await startRedis();
-    cpSync(fileURLToPath(new URL("../../raft/storage/fixtures/format-4-frozen", import.meta.url)), dataDir, {
-      recursive: true,
-    });
-    const dumps = JSON.parse(
-      readFileSync(new URL("../../log/redis/fixtures/move-1.json", import.meta.url), "utf8"),
-    );
-    for (const [key, dump] of Object.entries(dumps)) {
-      await askRedis(redis.url, "RESTORE", key, "0", Buffer.from(dump, "base64"));
-    }
+    const { dataDir, redis } = await openFixtures("format-4-frozen", "move-1");
     const options = { ...SAMPLE_OPTIONS, clusterName: "move-1", dataDir, logs: { store: redis.url } };
     await using site = await Site.open(1, { ...options, start: () => redis });
     await site.moved();
     await expectSample(site.any);
+  }, TEST_MS);
+
+  test("stays in Redis if release 0.3 has switched to it, and has left logs in its folder", async () => {
+    const { dataDir, redis } = await openFixtures("format-3-switched", "switched-1");
+    const options = { clusterName: "switched", dataDir, logs: { store: redis.url } };
+    await using site = await Site.open(2, { ...options, start: () => redis });
+    for (const { cluster } of site.nodes) {
+      const rooms = ["room:both", "room:redis", "room:embedded"].map((name) => cluster.channel(name));
+      expect(await Promise.all(rooms.map(textsOf))).toEqual([["in Redis"], ["in Redis"], []]);
+    }
   }, TEST_MS);
 
   longTest("is not set back by a leader that was paused during the copy", async () => {

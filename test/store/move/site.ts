@@ -23,7 +23,7 @@ export class Site {
   lines = [];
   stack = new AsyncDisposableStack();
 
-  static async open(count, { hasDisks = true, start = startRedis, release, ...more } = {}) {
+  static async open(count, { hasDisks = true, start = startRedis, ...more } = {}) {
     const site = new Site(), note = (text, fields) => site.lines.push(`${text} ${JSON.stringify(fields)}`);
     site.redis = site.stack.use(await start());
     site.withRedis = { logs: { store: site.redis.url } };
@@ -34,7 +34,7 @@ export class Site {
       logger: { ...silentLogger, info: note, warn: note },
       ...more,
     };
-    site.all = site.stack.use(await LogNodes.start(count, options, { authorize: () => true }, release));
+    site.all = site.stack.use(await LogNodes.start(count, options, { authorize: () => true }));
     return site;
   }
 
@@ -50,16 +50,16 @@ export class Site {
     return this.nodes.find(({ cluster }) => cluster.isLeader).cluster;
   }
 
-  async add(nodeId, options = this.withRedis, release = undefined) {
-    const { cluster } = await this.all.add(nodeId, options, release);
+  async add(nodeId, options = this.withRedis) {
+    const { cluster } = await this.all.add(nodeId, options);
     await until(`${nodeId} to be ready`, () => cluster.ready || options.guest, WAIT_MS);
     return cluster;
   }
 
-  async restart(nodeIds, options = this.withRedis, release = undefined) {
+  async restart(nodeIds, options = this.withRedis) {
     for (const nodeId of nodeIds) {
       await this.nodes.find(({ cluster }) => cluster.nodeId === nodeId)?.cluster.shutdown();
-      await this.add(nodeId, options, release);
+      await this.add(nodeId, options);
     }
   }
 
