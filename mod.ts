@@ -26,12 +26,14 @@ export type { ClusterOptions } from "./src/cluster/options.ts";
 export type { ServableCluster } from "./src/create.ts";
 export type * from "./src/cluster/contract.ts";
 export type { RankWeights } from "./src/cluster/rank_targets.ts";
+export type { DownReason, DropReason, LinkStats, PeerStatus, RefusalReason } from "./src/link/contract.ts";
 export type * from "./src/log/contract.ts";
 export type { ChannelMessage, MessagesOptions } from "./src/channel/reading/contract.ts";
 export { CompactedError } from "./src/lib/compacted.ts";
 export { arrived, type Outcome } from "./src/lib/outcome.ts";
 export { chunker } from "./src/stream/cutter.ts";
 export { OutgoingStream } from "./src/stream/outgoing.ts";
+export type { StreamsInFlight } from "./src/stream/streams.ts";
 export type {
   CompareResult,
   Lease,
@@ -117,6 +119,7 @@ export type { Unsubscribe } from "./src/lib/events.ts";
 export { type LogFields, type Logger, silentLogger } from "./src/lib/logger.ts";
 export type { Random } from "./src/lib/random.ts";
 export type { BrokerTls } from "./src/net/broker_tls.ts";
+export type { StandardWebSocket } from "./src/net/standard_socket.ts";
 export type { TlsFiles } from "./src/net/tls_files.ts";
 export type { Socket, SocketEvents } from "./src/net/socket.ts";
 

@@ -15,9 +15,11 @@ export {
   resolveOptions,
   routerOptionsOf,
 } from "./cluster/options.ts";
+export type { OutboxOptions } from "./connection/outbox.ts";
 export { Outboxes } from "./connection/outboxes.ts";
 export type { DirectoryContext } from "./directory/contract.ts";
 export { Directory } from "./directory/directory.ts";
+export type { DirectoryOptions } from "./directory/options.ts";
 export { ClusterLinks } from "./link/links.ts";
 export type { LinkOptions } from "./link/options.ts";
 export type { RaftNodeOptions } from "./raft/options.ts";
