@@ -41,6 +41,7 @@ import { type ChannelPublishOptions, type ChannelsOptions, checkChannelName } fr
 import { Feeds } from "./presence/feeds.ts";
 import { Handles } from "./handles.ts";
 import { Histories, type HistoriesContext } from "./history/histories.ts";
+import { BanTimes } from "./history/ban_times.ts";
 import { Starts, type StartsOptions } from "./history/starts.ts";
 import { Latest } from "./latest/latest.ts";
 import { saveEverywhere } from "./latest/save_requests.ts";
@@ -152,6 +153,7 @@ export class Channels {
    */
   readonly #listRequests: ListRequests;
   readonly #readers: Readers;
+  readonly #banTimes: BanTimes;
   readonly #missedFrames: MissedFrames;
   readonly #feeds: Feeds;
   readonly #memberLists: MemberLists;
@@ -178,7 +180,8 @@ export class Channels {
     this.#audiences = new Audiences(context, () => this.#missedFrames.sendToAll(), account("departed"));
     this.forConsumers = this.#audiences;
     const book = new OrderBook();
-    const starts = new Starts(options, clock, book);
+    this.#banTimes = new BanTimes(context.logs.store, clock, logger);
+    const starts = new Starts(options, clock, book, this.#banTimes);
     const histories = this.histories = new Histories({
       ...context,
       recoveries: tally.recoveries,
@@ -228,6 +231,11 @@ export class Channels {
       ownerRequests: this.#ownerRequests,
       scheduler: this.#scheduler,
       closeAtOwner: context.closeAtOwner,
+      clock,
+      record: (time, userId, channel) =>
+        histories.rules.isUsed
+          ? this.#banTimes.record(time, userId, channel && channelAudience(channel))
+          : undefined,
     });
     this.#listRequests = new ChannelRequests<ListCalls>({ ...context, port: CHANNEL_LISTS_PORT }, {
       members: (query) => queries.answer(query),
@@ -604,7 +612,12 @@ export class Channels {
    * the connection was not subscribed.
    */
   #removeAndNotify(outbox: Outbox, name: string, by: RemovedBy): boolean {
-    const wasSubscribed = this.#leave(channelAudience(name), outbox, true);
+    const audience = channelAudience(name);
+    const userId = this.#audiences.subscriptionOf(audience, outbox)?.userId ?? null;
+    if (userId !== null && this.histories.subscriberOf(audience, outbox) !== undefined) {
+      void this.#banTimes.record(Math.floor(this.#context.clock.wallTime()), userId, audience);
+    }
+    const wasSubscribed = this.#leave(audience, outbox, true);
     const wasWanted = outbox.sink.removedFrom?.(name, by) === true;
     const frames = outbox.protocol.channels;
     // A full outbox must not drop this frame, or the client would believe that it is still subscribed.

@@ -88,6 +88,7 @@ export class Follower {
     if (frame.kind === "over") {
       return this.#events.stalled?.(new FlotillaError(knownErrorCode(frame.code), frame.message));
     }
+    if (frame.kind === "position" && frame.from !== "") this.#start = frame.start || this.#start;
     // The confirmation may come much later, because it waits for the other nodes.
     if (this.#isEarly && this.#awaited === -1 && frame.kind === "position") return this.#resume();
     const isAnswer = frame.kind === "position" && frame.token !== 0;

@@ -8,7 +8,7 @@ import { Scheduler } from "../load/scheduler.ts";
 import { isMessage, TOMBSTONE } from "../log/deletions.ts";
 import { checkPageSize, offsetIn } from "../log/options.ts";
 import { SLICE_ENTRIES } from "../log/reading.ts";
-import { withoutDetails } from "../log/refusals.ts";
+import { isPassing, withoutDetails } from "../log/refusals.ts";
 import type { StoredEntry } from "../log/store.ts";
 import { DONE, type LogCall, type Result } from "../protocol/commands.ts";
 import type { ClientRights } from "./client_rights.ts";
@@ -191,7 +191,7 @@ export class ClientLogs {
     await this.#admit(after === undefined ? Math.min(last, SLICE_ENTRIES) : 0);
     const subscriber = this.#demandSubscriber(feed);
     const number = ++subscriber.resumes;
-    subscriber.bring(start);
+    await subscriber.bring(start).catch(askToRepeat);
     const notBefore = await limitOf(subscriber, this.#client.rights, after).catch(askToRepeat);
     if (after === undefined && notBefore !== undefined) warnOfLast(this.#client.serving, feed.slice(1));
     const from = after === undefined ? { last, notBefore } : { after, notBefore };
@@ -259,6 +259,7 @@ function hide(thrown: unknown): never {
 
 /** The SDKs repeat a `resume` only after `backpressure`. A gap would be the wrong answer while `authorize` is failing. */
 function askToRepeat(thrown: unknown): never {
+  if (isPassing(thrown)) throw new FlotillaError("backpressure", "cannot resume: the store is away");
   throw hasCode(thrown, "handler-failed") ? new FlotillaError("backpressure", reasonOf(thrown)) : thrown;
 }
 

@@ -150,6 +150,8 @@ export interface SubscriptionGate {
   admits(audience: string, from: string, to: string): boolean;
   /** The history goes on after `offset`, without entries that lead there. With `isGap`, some may be missing. */
   skipped(audience: string, offset: string, isGap: boolean): void;
+  /** The client, which is at `offset`, must show this signed start from now on. */
+  renewStart?(audience: string, offset: string, start: string): void;
 }
 
 export interface FeedFrames {

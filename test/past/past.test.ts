@@ -1,5 +1,9 @@
 /** What a client without the right `history` gets of the messages from before it was admitted, and of those it has missed. */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
+import { createHash } from "node:crypto";
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
 import { silentLogger } from "../../mod.ts";
 import { eraOf, offsetOf, ZERO_OFFSET } from "../../src/lib/offset.ts";
 import { open } from "../../src/channel/history/open.ts";
@@ -11,9 +15,11 @@ import { keyOf, positionOf } from "../../src/protocol/events/cursor.ts";
 import { channelStore } from "../../src/stores/mod.ts";
 import { sign, startSite as startCentrifugo } from "../centrifuge/site.ts";
 import { record } from "../support/log_nodes.ts";
+import { startRedis, withoutBrokers } from "../support/redis.ts";
 import { until } from "../support/until.ts";
 import { forger, pageOf, say, SECRET, startSite } from "./site.ts";
 
+const NO_BANS = { latest: () => 0 };
 const NEXT_SECRET = "the next secret of these tests";
 
 describe("on two nodes", () => {
@@ -176,6 +182,35 @@ describe("on two nodes", () => {
     expect([isGap, again.data]).toEqual([true, []]);
   });
 
+  test("an SDK that reauthorize() has left in its channel still recovers", async () => {
+    const { room } = await roomWithPast();
+    const { client, leave, comeBack } = await site.traveller(b, {}, "stays");
+    const seen = record(client.channel(room));
+    await seen.channel.subscribe();
+    await say(site, room, "before");
+    await a.cluster.user("stays").reauthorize();
+    await say(site, room, "after");
+    await until("the client has both", () => seen.data.length === 2);
+    await leave();
+    await say(site, room, "missed");
+    comeBack();
+    await until("the client is back", () => seen.recovered.length === 2);
+    await until("the client has caught up", () => seen.data.length === 3);
+    expect([seen.data, seen.recovered[1]]).toEqual([["before", "after", "missed"], true]);
+  });
+
+  test("an EventSource that reauthorize() has left in its channel still recovers", async () => {
+    const { room } = await roomWithPast();
+    using page = await pageOf(b, "watches", room);
+    await a.cluster.user("watches").reauthorize();
+    await say(site, room, "after");
+    await until("the page has the message", () => page.dataOf("message").length === 1);
+    const id = page.lastEventId;
+    await say(site, room, "missed");
+    using again = await pageOf(a, "watches", room, id);
+    expect(JSON.parse(again.dataOf("subscribed")[0]).recovered).toBe(true);
+  });
+
   test("an SDK without the capability gets no start, and a gap only if it has missed something", async () => {
     const { room } = await roomWithPast();
     using old = await forger(a, "guest", room, ["history"]);
@@ -222,6 +257,48 @@ describe("on two nodes", () => {
   });
 });
 
+describe.each(["embedded", "Redis"])(
+  "a start that is shown after a restart, with the logs in %s",
+  (store) => {
+    const bans = {
+      "close()": ({ cluster }) => cluster.user("eve").close(),
+      "reauthorize()": ({ cluster }) => cluster.user("eve").reauthorize(),
+      "remove()": ({ cluster }, connectionId) => cluster.channel("room:1").remove(connectionId),
+      "a removal from another channel": async ({ cluster }, connectionId) => {
+        await cluster.channel("room:2").add(connectionId);
+        await cluster.channel("room:2").remove(connectionId);
+      },
+      "a close of another user": ({ cluster }) => cluster.user("ann").close(),
+    };
+    test.skipIf(store === "Redis" && withoutBrokers).each(Object.keys(bans))("and after %s", async (ban) => {
+      await using redis = store === "Redis" ? await startRedis() : undefined;
+      const dataDir = mkdtempSync(join(tmpdir(), "past-"));
+      using _removal = { [Symbol.dispose]: () => rmSync(dataDir, { recursive: true }) };
+      const options = { clusterName: "past", dataDir, ...redis && { logs: { store: redis.url } } };
+      const first = await startSite(1, options);
+      await say(first, "room:1", "old");
+      const opened = Promise.withResolvers();
+      first.clusters[0].on("connectionopen", ({ connectionId }) => opened.resolve(connectionId));
+      using before = await forger(first.nodes[0], "eve", "room:1");
+      if (!ban.includes("remov")) {
+        before[Symbol.dispose]();
+        await until(
+          "she has left",
+          async () => (await first.clusters[0].user("eve").connections()).length === 0,
+        );
+      }
+      await bans[ban](first.nodes[0], await opened.promise);
+      await say(first, "room:1", "meanwhile");
+      await first[Symbol.asyncDispose]();
+
+      await using second = await startSite(1, options);
+      using again = await forger(second.nodes[0], "eve", "room:1");
+      await again.resume({ after: before.first.to, start: before.first.start });
+      expect(again.data).toEqual(ban.endsWith("()") ? [] : ["meanwhile"]);
+    });
+  },
+);
+
 test("a node that takes a start signs it again with its own secret", async () => {
   await using site = await startSite(1, { secret: [SECRET, NEXT_SECRET] });
   using early = await forger(site.nodes[0], "guest", "room:1");
@@ -230,13 +307,13 @@ test("a node that takes a start signs it again with its own secret", async () =>
   await until("the node is ready", () => node.cluster.ready);
   using client = await forger(node, "guest", "room:1");
   const { start } = await client.resume({ after: early.first.to, start: early.first.start });
-  expect([client.data, verified(start, { secret: NEXT_SECRET })?.offset]).toEqual([
+  expect([client.data, (await verified(start, { secret: NEXT_SECRET }))?.offset]).toEqual([
     ["missed"],
     early.first.to,
   ]);
 
   function verified(text, options) {
-    const starts = new Starts({ ...site.options, ...options }, systemClock, new OrderBook());
+    const starts = new Starts({ ...site.options, ...options }, systemClock, new OrderBook(), NO_BANS);
     return starts.verify(text, "croom:1", { connectionId: "any", userId: "guest" });
   }
 });
@@ -247,15 +324,32 @@ test.each([
   ["does not count with another secret", { secret: SECRET }, { secret: NEXT_SECRET }, false],
   ["does not count in another cluster", { secret: SECRET }, { secret: SECRET, clusterName: "other" }, false],
   ["cannot be computed for a node without a secret", {}, {}, false],
-])("a start %s", (_title, ofSigner, ofVerifier, counts) => {
+])("a start %s", async (_title, ofSigner, ofVerifier, counts) => {
   const [signer, verifier] = [ofSigner, ofVerifier].map((options) =>
-    new Starts({ clusterName: "flotilla", dev: false, ...options }, systemClock, new OrderBook())
+    new Starts({ clusterName: "flotilla", dev: false, ...options }, systemClock, new OrderBook(), NO_BANS)
   );
-  const start = { offset: offsetOf(7, 3), time: 1_000 };
+  const start = { offset: offsetOf(7, 3), time: Date.now() };
   const text = signer.sign(start, "croom", "ann");
-  expect(verifier.verify(text, "croom", { connectionId: "any", userId: "ann" })).toEqual(
+  expect(await verifier.verify(text, "croom", { connectionId: "any", userId: "ann" })).toEqual(
     counts ? start : undefined,
   );
+});
+
+test("a start expires before the store forgets a ban", async () => {
+  const starts = new Starts({ clusterName: "flotilla", dev: true }, systemClock, new OrderBook(), NO_BANS);
+  const text = starts.sign({ offset: offsetOf(7, 3), time: Date.now() - 29.5 * 86_400_000 }, "croom", "ann");
+  expect(await starts.verify(text, "croom", { connectionId: "any", userId: "ann" })).toBeUndefined();
+});
+
+test("the time of a ban has its stored form", async () => {
+  await using site = await startSite(1);
+  const before = Date.now();
+  await site.clusters[0].user("eve").close();
+  const digest = createHash("sha256").update('["eve",""]').digest("hex");
+  const query = { direction: "backward", limit: 0, bytesMax: 0, isFresh: true };
+  const { order } = await site.clusters[0].serving.logs.store.read(`./bans/1/${digest}`, query);
+  expect(order).toMatch(/^[0-9a-f]{12}$/);
+  expect(parseInt(order, 16)).toBeWithin(before, Date.now() + 2);
 });
 
 test("recovering asks authorize nothing about the history, and reading earlier waits while it fails", async () => {

@@ -245,6 +245,11 @@ export class Histories {
     return within(clock, Math.ceil(limitMs), all, () => {});
   }
 
+  /** See `Subscriber.survived`. */
+  survived(outbox: Outbox, time: number): void {
+    for (const [, subscriber] of this.#subscribers.get(outbox) ?? []) subscriber.survived(time);
+  }
+
   /** Calls `listener` for each later publication of a history. Returns undefined if the audience has none. */
   listen(audience: string, listener: MessageListener): Unsubscribe | undefined {
     const feed = this.#use(audience), since = this.#context.clock.now();

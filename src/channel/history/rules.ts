@@ -91,6 +91,11 @@ export class HistoryRules implements LinkService {
     links.register(HISTORY_PORT, this);
   }
 
+  /** Whether any node has histories. */
+  get isUsed(): boolean {
+    return this.hasAny || this.#differing.size > 0;
+  }
+
   /** Whether every publication in an audience with history has lately gone into that history. */
   get isComplete(): boolean {
     const now = this.#clock.now();

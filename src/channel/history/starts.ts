@@ -9,9 +9,12 @@ import { type Secret, secretsOf } from "../../lib/secret.ts";
 import { channelAudience } from "../audiences.ts";
 import type { OrderBook } from "../orders/book.ts";
 import type { Subject } from "../orders/contract.ts";
+import { BAN_KEPT_MS, type BanTimes } from "./ban_times.ts";
 
 /** 96 bits. Only a node can check a guess. */
 const SIGNATURE_CHARS = 16;
+/** A day less than the store keeps the time of a ban. */
+const START_LIFE_MS = BAN_KEPT_MS - 86_400_000;
 const SIGNED_START = /^((\w{1,11})\.(\w{1,11})\.(\w{1,11}))\.([\w-]{16})$/;
 
 interface Hmac {
@@ -31,7 +34,7 @@ interface BuiltInModules {
 export interface Start {
   /** The end of the history when the client was admitted. */
   readonly offset: string;
-  /** When that was, in milliseconds since the Unix epoch. */
+  /** No ban before this time concerns the client. In milliseconds since the Unix epoch. */
   readonly time: number;
 }
 
@@ -46,17 +49,20 @@ export class Starts {
   readonly #keys: readonly string[];
   readonly #clock: Pick<Clock, "now" | "wallTime">;
   readonly #orders: Pick<OrderBook, "concerning">;
+  readonly #banTimes: Pick<BanTimes, "latest">;
 
   constructor(
     { clusterName, secret, dev }: StartsOptions,
     clock: Pick<Clock, "now" | "wallTime">,
     orders: Pick<OrderBook, "concerning">,
+    banTimes: Pick<BanTimes, "latest">,
   ) {
     // Without a secret, anybody could compute the key. Such a node has no peers, so it can make one up.
     const secrets = secretsOf(secret ?? (dev ? "dev" : crypto.randomUUID()));
     this.#keys = secrets.map((each) => JSON.stringify(["flotilla starts", clusterName, each]));
     this.#clock = clock;
     this.#orders = orders;
+    this.#banTimes = banTimes;
   }
 
   sign({ offset, time }: Start, audience: string, userId: string | null): string {
@@ -66,8 +72,8 @@ export class Starts {
     return `${body}.${signatureOf(this.#keys[0] as string, body, audience, userId)}`;
   }
 
-  /** Returns undefined unless a node has signed `text` for this user and audience, and no ban that this node knows has followed. */
-  verify(text: string, audience: string, subject: Subject): Start | undefined {
+  /** Returns undefined unless a node has signed `text` for this user and audience, and no ban has followed. Rejects like `LogStore.read()`. */
+  async verify(text: string, audience: string, subject: Subject): Promise<Start | undefined> {
     const [, body, era = "", count = "", time = "", signature = ""] = SIGNED_START.exec(text) ?? [];
     if (body === undefined) return undefined;
     const isSigned = this.#keys.some((key) =>
@@ -75,16 +81,20 @@ export class Starts {
     );
     if (!isSigned) return undefined;
     const start = { offset: offsetOf(parseInt(era, 36), parseInt(count, 36)), time: parseInt(time, 36) };
-    return this.#wasBanned(subject, audience, start.time) ? undefined : start;
+    if (this.#clock.wallTime() - start.time > START_LIFE_MS) return undefined;
+    return await this.#wasBanned(subject, audience, start.time) ? undefined : start;
   }
 
   /** A user who is admitted again must not read what was said while she was out. */
-  #wasBanned(subject: Subject, audience: string, time: number): boolean {
-    const since = this.#clock.now() - (this.#clock.wallTime() - time);
-    return this.#orders.concerning(subject, since)
-      .some(({ order }) =>
-        "code" in order || ("channel" in order && channelAudience(order.channel) === audience)
-      );
+  async #wasBanned(subject: Subject, audience: string, time: number): Promise<boolean> {
+    const { userId } = subject;
+    if (userId !== null && time <= await this.#banTimes.latest(userId, audience)) return true;
+    // The store may not have the latest bans yet.
+    const signedAt = this.#clock.now() - (this.#clock.wallTime() - time);
+    return this.#orders.concerning(subject, -Infinity).some(({ order, issuedAt }) => {
+      if ("channel" in order && channelAudience(order.channel) !== audience) return false;
+      return order.time === undefined ? signedAt < issuedAt : time <= order.time;
+    });
   }
 }
 

@@ -48,6 +48,8 @@ export class Subscriber implements Follower {
   readonly #userId: string | null;
   /** When the connection has joined, by `Clock.now()`. */
   readonly #since: number;
+  /** No ban before this time concerns the subscriber. In milliseconds since the Unix epoch. */
+  #survivedUntil = 0;
   #hasLeft = false;
   readonly #outbox: Outbox;
   /** Changes whenever a pending search for a position is outdated. */
@@ -95,16 +97,38 @@ export class Subscriber implements Follower {
 
   /** Notes the end that the history had when the connection joined. */
   startAt(offset: string): void {
-    const { clock } = this.#context;
-    this.start ??= { offset, time: clock.wallTime() - (clock.now() - this.#since) };
+    this.start ??= this.#startOf(offset);
   }
 
-  /** Takes the start that the client has brought from an earlier connection, if it is valid. */
-  bring(signedStart: string): void {
+  /** Takes the start that the client has brought from an earlier connection, if it is valid. Rejects like `LogStore.read()`. */
+  async bring(signedStart: string): Promise<void> {
     const subject = { connectionId: this.#connectionId, userId: this.#userId };
-    const brought = this.#context.starts.verify(signedStart, this.feed.audience, subject);
+    const brought = await this.#context.starts.verify(signedStart, this.feed.audience, subject);
     if (brought === undefined) return;
-    if (this.start === undefined || brought.offset < this.start.offset) this.start = brought;
+    if (this.start === undefined || brought.offset < this.start.offset) {
+      this.start = this.#startOf(brought.offset);
+    }
+  }
+
+  /** Gives the client a start that outlasts the ban at `time`, which has left it in the channel. */
+  survived(time: number): void {
+    this.#survivedUntil = Math.max(this.#survivedUntil, time + 1);
+    if (this.start === undefined) return;
+    this.start = this.#startOf(this.start.offset);
+    const { histories, gate } = this.#outbox.protocol;
+    const start = this.signedStart();
+    const at = this.#reached;
+    if (start === "" || at === "") return;
+    if (gate !== undefined) gate.renewStart?.(this.feed.audience, at, start);
+    else if (histories?.tellsStart === true) {
+      this.#tell({ from: at, to: at, tail: at, token: 0, isGap: false, start });
+    }
+  }
+
+  #startOf(offset: string): Start {
+    const { clock } = this.#context;
+    const joinedAt = clock.wallTime() - (clock.now() - this.#since);
+    return { offset, time: Math.max(joinedAt, this.#survivedUntil) };
   }
 
   /** Returns the text for `bring()`, or "" if there is no start. An inbox needs none. */

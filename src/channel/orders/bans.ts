@@ -1,11 +1,13 @@
 import type { Directory } from "../../directory/directory.ts";
+import type { Clock } from "../../lib/clock.ts";
 import { hasCode } from "../../lib/errors.ts";
 import { isConnectionId } from "../../lib/ids.ts";
+import { within } from "../../lib/within.ts";
 import type { Scheduler } from "../../load/scheduler.ts";
 import { CLOSE } from "../../net/close_codes.ts";
 import { checkClose } from "../../router/checks.ts";
 import type { OwnerRequests } from "../owner_requests.ts";
-import type { Close, Effect, Order, Ordered } from "./contract.ts";
+import { ANSWER_WAIT_MS, type Close, type Effect, type Order, type Ordered } from "./contract.ts";
 import type { Orders } from "./orders.ts";
 
 /** What became of a call for one connection. */
@@ -23,6 +25,9 @@ interface Parts {
   readonly directory: Pick<Directory, "lookup">;
   readonly ownerRequests: OwnerRequests;
   readonly scheduler: Scheduler;
+  readonly clock: Clock;
+  /** See `BanTimes.record`. Returns undefined if no node has histories. */
+  readonly record: (time: number, userId: string, channel: string | undefined) => Promise<void> | undefined;
   /** See `ClusterRouter.closeConnection`. */
   readonly closeAtOwner: (connectionId: string, close: Close) => Promise<boolean>;
 }
@@ -41,8 +46,14 @@ export class Bans {
   /** Closes, removes or asks again for the connections of a user, `except` some. */
   async ofUser(userId: string, effect: Effect, except: readonly string[] = []): Promise<Ordered> {
     if ("code" in effect) checkClose(effect.code, effect.reason);
-    const order = { userId, ...effect, ...except.length > 0 && { except } };
-    return await this.#parts.scheduler.after(this.#parts.orders.issue(order));
+    const { clock, orders, scheduler, record } = this.#parts;
+    const time = Math.floor(clock.wallTime());
+    const ordered = orders.issue({ userId, time, ...effect, ...except.length > 0 && { except } });
+    const recorded = record(time, userId, "channel" in effect ? effect.channel : undefined);
+    // A script may end right after its ban, but a ban must also work while the store is away.
+    const stored = recorded && within(clock, ANSWER_WAIT_MS, recorded, () => {});
+    const [result] = await scheduler.after(Promise.all([ordered, stored]));
+    return result;
   }
 
   /** Ends a shared document for all its clients. */

@@ -40,8 +40,8 @@ export type Addressee =
   | { readonly document: string }
   | { readonly userId: string; readonly except?: readonly string[] };
 
-/** Travels as JSON. */
-export type Order = Addressee & Effect;
+/** Travels as JSON. That for a user has the `time` which the store keeps for it, unless it is from a node of 0.5.0. */
+export type Order = Addressee & Effect & { readonly time?: number };
 
 /** An order that this node knows. */
 export interface KnownOrder {

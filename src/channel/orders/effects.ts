@@ -19,7 +19,7 @@ interface Parts {
   readonly clock: Pick<Clock, "now">;
   readonly directory: Pick<Directory, "localConnection">;
   readonly audiences: Pick<Audiences, "of" | "subscriptionOf">;
-  readonly histories: Pick<Histories, "catchUp">;
+  readonly histories: Pick<Histories, "catchUp" | "survived">;
   /** Ends a membership, and tells the client. */
   readonly remove: (outbox: Outbox, channel: string) => void;
 }
@@ -54,10 +54,19 @@ export class Effects {
       else waits.push(earlier.then(apply));
     }
     if (waits.length > 0) known.pending = Promise.all(waits).then(() => known.pending = undefined);
-    if (known.pending === undefined && decisions.length === 0) return;
-    known.undecided = Promise.all(waits).then(() => Promise.all(decisions)).then(() =>
-      known.undecided = undefined
-    );
+    if (known.pending === undefined && decisions.length === 0) return this.#renewStarts(order);
+    known.undecided = Promise.all(waits).then(() => Promise.all(decisions)).then(() => {
+      known.undecided = undefined;
+      this.#renewStarts(order);
+    });
+  }
+
+  /** An order voids all starts of its user, so the connections that it has left open need new ones. */
+  #renewStarts(order: Order): void {
+    if (order.time === undefined || "channel" in order) return;
+    for (const { outbox } of this.#addressed(order)) {
+      if (outbox.open) this.#parts.histories.survived(outbox, order.time);
+    }
   }
 
   /** Closes a connection like an order that has just been issued. */

@@ -63,6 +63,10 @@ export class Cursor {
     if (start !== "" && this.#entered.has(key)) this.#entered.set(key, `.${start}`);
   }
 
+  carries(key: string): boolean {
+    return (this.#entered.get(key) ?? "") !== "";
+  }
+
   /** Makes room for a history. Returns false if the connection has too many. */
   enter(key: string): boolean {
     return this.#entered.set(key, "").size <= EVENT_HISTORIES_MAX;

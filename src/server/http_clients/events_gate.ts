@@ -53,6 +53,13 @@ export class EventsGate implements SubscriptionGate {
     );
   }
 
+  renewStart(audience: string, offset: string, start: string): void {
+    const key = keyOf(audience);
+    if (!this.#cursor.carries(key)) return;
+    this.#cursor.carry(key, start);
+    this.skipped(audience, offset, false);
+  }
+
   get #outbox(): Outbox | undefined {
     const { client } = this;
     return client && this.#serving.channels.outboxOf(client.connectionId, client);
@@ -108,7 +115,7 @@ export class EventsGate implements SubscriptionGate {
     isWanted: () => boolean,
   ): Promise<Opened | undefined> {
     const key = keyOf(subscriber.feed.audience);
-    subscriber.bring(this.#cursor.startOf(key));
+    await subscriber.bring(this.#cursor.startOf(key));
     const notBefore = await limitOf(subscriber, (this.client as Client).rights, after);
     if (notBefore !== undefined) this.#cursor.carry(key, subscriber.signedStart());
     return await subscriber.feed.open({ after, notBefore }, isWanted);
