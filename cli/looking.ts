@@ -3,9 +3,9 @@ import process from "node:process";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { ClusterView, ConnectionInfo } from "../mod.ts";
 import type { Overview } from "../src/observe/contract.ts";
-import { byNodeId, bytesText, NO_ANSWER, ratesOf, stateOf, versionOf } from "../src/observe/rates.ts";
+import { byNodeId, bytesText, NO_ANSWER, ratesOf, stateOf } from "../src/observe/rates.ts";
 import { type Api, part } from "./api.ts";
-import { EXIT, type Failure, report, table, write } from "./terminal.ts";
+import { EXIT, report, table, write } from "./terminal.ts";
 import { notReached } from "./channels.ts";
 
 const PAGE_MAX = 1_000;
@@ -13,19 +13,13 @@ const CLEAR_SCREEN = "\x1b[H\x1b[2J";
 
 export async function status(api: Api, options: { json?: boolean }): Promise<number> {
   const view = await api.json<ClusterView>("/api/cluster");
-  const overview = await api.json<Overview>("/api/overview").catch((thrown: Failure) => {
-    if (thrown.exitCode === EXIT.unreachable) throw thrown;
-    return undefined;
-  });
-  // A node of an older version can tell only its own warnings.
-  const warnings =
-    overview?.nodes.flatMap(({ nodeId, report, problem }) =>
-      (report?.warnings ?? (problem === NO_ANSWER ? [problem] : [])).map((each) => `${nodeId}: ${each}`)
-    ) ??
-      (await api.json<{ warnings?: string[] }>("/healthz")).warnings ?? [];
+  const overview = await api.json<Overview>("/api/overview");
+  const warnings = overview.nodes.flatMap(({ nodeId, report, problem }) =>
+    (report?.warnings ?? (problem === NO_ANSWER ? [problem] : [])).map((each) => `${nodeId}: ${each}`)
+  );
   const nodes = view.nodes.map((node) => ({
     ...node,
-    version: versionOf(overview?.nodes.find(({ nodeId }) => nodeId === node.nodeId)?.report) ?? null,
+    version: overview.nodes.find(({ nodeId }) => nodeId === node.nodeId)?.report?.version ?? null,
   }));
   const rows = nodes.toSorted(byNodeId).map((node) => [
     node.nodeId,

@@ -1,7 +1,7 @@
 /** The view of the whole cluster. */
 import type { JSX } from "preact";
 import type { NodeOverview, Overview } from "../src/observe/contract.ts";
-import { byNodeId, bytesText, type Rates, ratesOf, stateOf, versionOf } from "../src/observe/rates.ts";
+import { byNodeId, bytesText, type Rates, ratesOf, stateOf } from "../src/observe/rates.ts";
 import { actorCount } from "./actors.tsx";
 import { part } from "./api.ts";
 import { Chart, colourOf } from "./chart.tsx";
@@ -91,7 +91,7 @@ export function ClusterView(
     report?.residentBytes ? bytesText(report.residentBytes) : "–",
     report ? `${count(report.loopDelayMs)} ms` : "–",
     report?.runtime ?? "–",
-    versionOf(report) ?? "–",
+    report?.version ?? "–",
     report &&
     (node.draining
       ? (

@@ -14,7 +14,6 @@ export interface BackupContext {
     stateArchive(action: string): StateArchive | undefined;
     demandStore(action: string): void;
     demandStateStore(action: string): void;
-    demandUpkeep(action: string): void;
   };
   readonly clock: Clock;
   readonly random: Random;

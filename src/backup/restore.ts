@@ -41,7 +41,6 @@ export async function restore(
   const { pull, close } = openSource(source, options.signal);
   try {
     await context.joined(ACTION);
-    context.logs.demandUpkeep(ACTION);
     return await new Restore(context, new RecordReader(pull), options).run();
   } finally {
     close();

@@ -12,7 +12,6 @@ import { FlotillaError, shown } from "../lib/errors.ts";
 import type { Unsubscribe } from "../lib/events.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { Random } from "../lib/random.ts";
-import { MEMBER_STATE } from "../link/capabilities.ts";
 import { type Links, type LinkService, MESSAGES } from "../link/contract.ts";
 import { MEMBERS_PORT, SUBSCRIPTIONS_PORT } from "../link/ports.ts";
 import { Tally } from "../load/tally.ts";
@@ -40,7 +39,7 @@ export const internalAudience = (name: string): string => `i${name}`;
 export const isChannel = (audience: string): boolean => audience.startsWith("c");
 
 export interface AudiencesContext {
-  readonly links: Pick<Links, "nodeId" | "register" | "sessions">;
+  readonly links: Pick<Links, "nodeId" | "register">;
   readonly directory: Pick<Directory, "localConnection">;
   readonly circles?: Circles | undefined;
   readonly clock: Clock;
@@ -87,7 +86,6 @@ export class Audiences {
   readonly watchers: AudienceWatcher[] = [];
   readonly consumers: Listeners = { entered: undefined, left: undefined, published: undefined };
   readonly #directory: Pick<Directory, "localConnection">;
-  readonly #links: Pick<Links, "sessions">;
   readonly #circles: Circles | undefined;
   readonly #clock: Clock;
   readonly #options: AudiencesContext["options"];
@@ -113,7 +111,6 @@ export class Audiences {
     departed?: ByteBudget,
   ) {
     this.#directory = directory;
-    this.#links = links;
     this.#circles = circles;
     this.#clock = clock;
     this.#options = options;
@@ -435,19 +432,10 @@ export class Audiences {
     earlier?: Subscription,
     brought?: MemberChange,
   ): MemberChange | undefined {
-    const isNewInfo = earlier !== undefined && earlier.info !== info && this.#hasPresence(audience) &&
-      this.olderPeer === undefined;
+    const isNewInfo = earlier !== undefined && earlier.info !== info && this.#hasPresence(audience);
     const updatedAt = isNewInfo ? this.#clock.wallTime() : brought?.updatedAt ?? earlier?.updatedAt;
     const state = brought?.state ?? earlier?.state;
     return updatedAt === undefined ? undefined : { updatedAt, ...state !== undefined && { state } };
-  }
-
-  /** The id of a peer whose release knows no `MemberChange`. */
-  get olderPeer(): string | undefined {
-    for (const { nodeId, capabilities } of this.#links.sessions()) {
-      if (capabilities.size > 0 && !capabilities.has(MEMBER_STATE)) return nodeId;
-    }
-    return undefined;
   }
 
   /**

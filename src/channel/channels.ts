@@ -243,7 +243,7 @@ export class Channels {
       names: (query) => this.#channelList.known(query),
       saveValues: (userId) => latest.saver.flush(userId),
     });
-    this.barrier = new PublicationBarrier(context, this.#publisher, this.#listRequests);
+    this.barrier = new PublicationBarrier(context, this.#publisher);
     const queries = new MemberQueries(context, this.#audiences, this.#listRequests);
     this.#memberLists = new MemberLists(context, this.#audiences, queries, this.#feeds, account("lists"));
     this.#channelList = new ChannelList(context, this.#audiences, this.#listRequests);
@@ -483,11 +483,6 @@ export class Channels {
   /** Checks a client's new state. Throws `unsupported`, `too-large` or `invalid-option`. */
   stateChange(name: string, { json, ageMs }: StateChange): MemberChange {
     this.demand(name, "state");
-    const { olderPeer } = this.#audiences;
-    if (olderPeer !== undefined) {
-      const why = `node ${shown(olderPeer)} is of an older release; upgrade it`;
-      throw new FlotillaError("unsupported", `cannot use state in channel ${shown(name)}: ${why}`);
-    }
     return { state: stateOf(json), updatedAt: Math.max(this.#context.clock.wallTime() - ageMs, 1) };
   }
 

@@ -142,8 +142,7 @@ export interface Channel {
   messages(options?: MessagesOptions): AsyncIterableIterator<ChannelMessage, undefined>;
   /**
    * Deletes a message from the history, if that still has it. SDK subscribers get the event `deleted`, also when they
-   * return later. Rejects like `history()`, and with `unsupported` while the cluster has nodes of an older release.
-   * After any error, it is safe to call again.
+   * return later. Rejects like `history()`. After any error, it is safe to call again.
    */
   deleteMessage(offset: string): Promise<Erased>;
   /** Deletes all messages of the history, or the value of a channel with `latest`, like `deleteMessage()`. */

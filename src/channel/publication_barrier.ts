@@ -1,11 +1,9 @@
 import { FlotillaError, hasCode, shown } from "../lib/errors.ts";
-import { MOVE_CAPABILITY } from "../link/capabilities.ts";
 import type { Links, Session } from "../link/contract.ts";
 import { BARRIER_PORT } from "../link/ports.ts";
 import type { NodeRequestsContext } from "../router/node_requests.ts";
 import type { Publisher } from "../router/publisher.ts";
 import { ChannelRequests } from "./channel_requests.ts";
-import type { ListRequests } from "./member_queries.ts";
 
 /** The audience of a marker. It is neither a channel nor a user, so nobody gets the marker. */
 const NOBODY = "-";
@@ -18,7 +16,6 @@ export class PublicationBarrier {
   readonly #links: Pick<Links, "nodeId" | "sessions">;
   readonly #publisher: Publisher;
   readonly #requests: ChannelRequests<{ readonly mark: (nodeId: string) => Promise<void> }>;
-  readonly #listRequests: ListRequests;
   /** Settles when the latest round of markers has ended. */
   #latest: Promise<void> = Promise.resolve();
   /** The round that has not begun yet. Thousands of moving clients share it. */
@@ -27,11 +24,9 @@ export class PublicationBarrier {
   constructor(
     context: Omit<NodeRequestsContext, "port"> & { readonly links: Pick<Links, "sessions"> },
     publisher: Publisher,
-    listRequests: ListRequests,
   ) {
     this.#links = context.links;
     this.#publisher = publisher;
-    this.#listRequests = listRequests;
     this.#requests = new ChannelRequests({ ...context, port: BARRIER_PORT }, {
       mark: (nodeId: string) => this.#mark(nodeId),
     });
@@ -55,11 +50,9 @@ export class PublicationBarrier {
     await this.#mark(this.#links.nodeId);
   }
 
-  async #ask({ nodeId, capabilities }: Session): Promise<void> {
+  async #ask({ nodeId }: Session): Promise<void> {
     try {
-      if (capabilities.has(MOVE_CAPABILITY)) await this.#requests.call(nodeId, "mark", this.#links.nodeId);
-      // An older release sends no markers. Its reply also follows its publications, unless the lane is full.
-      else await this.#listRequests.call(nodeId, "counts", []);
+      await this.#requests.call(nodeId, "mark", this.#links.nodeId);
     } catch (thrown) {
       if (!hasCode(thrown, "node-lost") && !hasCode(thrown, "not-running")) throw thrown;
     }

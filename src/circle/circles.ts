@@ -82,7 +82,7 @@ export class Circles {
   /** Makes a table's claims go to circles. Peers without circles still get the whole table. */
   share(number: number, table: SharedTable): void {
     this.#tables[number] = table;
-    table.replication.onUngreeted = (session) => this.#service.greeted(session);
+    table.replication.awaitsDecision = true;
     table.claims.onOwnChange = (id, claim, step) => {
       const name = table.nameOf(id), holds = table.many === undefined ? step : 0;
       const known = this.#byName.get(name);

@@ -42,7 +42,6 @@ export class CirclePeers implements LinkService {
     peer.out.write({ kind: "hello", names: peer.names });
   }
 
-  /** Also called at the first frame of a release that sends no greeting. */
   greeted(session: Session): void {
     const { peers, tables } = this.#context, isWhole = !session.capabilities.has(CIRCLES_CAPABILITY);
     if (isWhole) this.down(session);

@@ -6,7 +6,6 @@ import type { Outboxes } from "../connection/outboxes.ts";
 import type { ConnectionDetails, ConnectionSink } from "../connection/sink.ts";
 import type { Directory } from "../directory/directory.ts";
 import { FlotillaError, shown } from "../lib/errors.ts";
-import { MOVE_CAPABILITY } from "../link/capabilities.ts";
 import type { Links } from "../link/contract.ts";
 import type { OwnConnections } from "./own_connections.ts";
 import { type Bearer, HANDOVER_MS_MAX, issuerOf, type Redemption } from "./tickets.ts";
@@ -42,7 +41,7 @@ export class Arrivals {
     const { channels, links, requests } = this.#parts;
     const issuer = issuerOf(ticket);
     // Also refuses this node's own tickets, which a load balancer may bring back.
-    if (links.session(issuer)?.capabilities.has(MOVE_CAPABILITY) !== true) {
+    if (links.session(issuer) === undefined) {
       throw new FlotillaError("not-found", `cannot move: ${shown(issuer)} is not another node; try again`);
     }
     const redemption: Redemption = { ...bearer, ticket, nodeId: links.nodeId };

@@ -586,7 +586,7 @@ export interface Cluster {
    * if the missing nodes have stopped: if they still run elsewhere, their later writes are lost.
    *
    * Changes nothing if the cluster has a majority. The default timeout is 30 seconds. Rejects with `not-found` if no
-   * connected node has a copy, with `unsupported` if such a node runs an older release, and with `timeout`.
+   * connected node has a copy, and with `timeout`.
    */
   recover(options?: WaitOptions): Promise<Recovered>;
   /** The cluster as this node sees it. */

@@ -9,12 +9,10 @@ import { Backoff } from "../lib/backoff.ts";
 import { type Clock, every, type Timer } from "../lib/clock.ts";
 import { FlotillaError } from "../lib/errors.ts";
 import type { Random } from "../lib/random.ts";
-import { MOVE_CAPABILITY } from "../link/capabilities.ts";
 import type { Links } from "../link/contract.ts";
 import { CLOSE, NOWHERE } from "../net/close_codes.ts";
 import type { MoveFrames } from "../protocol/contract.ts";
 import type { ClusterStreams } from "../stream/streams.ts";
-import type { NodeStatus, NodeStatuses } from "./node_status.ts";
 import type { Redirects } from "./redirects.ts";
 import { HANDOVER_MS_MAX, isSameUser, newTicket, type Redemption, TICKET_MS } from "./tickets.ts";
 
@@ -54,11 +52,10 @@ interface Attempt {
 interface Parts {
   readonly clock: Clock;
   readonly random: Random;
-  readonly links: Pick<Links, "nodeId" | "sessions">;
+  readonly links: Pick<Links, "nodeId">;
   readonly directory: Pick<Directory, "lookup" | "confirmed">;
   readonly channels: Pick<Channels, "transfers" | "barrier" | "orders">;
   readonly streams: Pick<ClusterStreams, "isBusy">;
-  readonly statuses: Pick<NodeStatuses, "of">;
   readonly redirects: Redirects;
 }
 
@@ -82,17 +79,9 @@ export class Departures {
     return this.#handedOver.size + this.#unsettled > 0;
   }
 
-  /**
-   * Whether the client's SDK can move, and so can every node that the URL of node `nodeId` may lead to. Without `nodeId`, all nodes that have a URL must be able to.
-   */
-  canMove({ outbox }: LocalConnection, nodeId?: string): boolean {
-    const { links, statuses } = this.#parts;
-    const isTarget = ({ publicUrl }: NodeStatus): boolean =>
-      nodeId === undefined ? publicUrl !== null : publicUrl === statuses.of(nodeId).publicUrl;
-    return outbox.protocol.moves !== undefined &&
-      [...links.sessions()].every((peer) =>
-        peer.capabilities.has(MOVE_CAPABILITY) || !isTarget(statuses.of(peer.nodeId))
-      );
+  /** Whether the client's SDK can move. */
+  canMove({ outbox }: LocalConnection): boolean {
+    return outbox.protocol.moves !== undefined;
   }
 
   isMoving({ outbox }: LocalConnection): boolean {

@@ -370,7 +370,7 @@ export class Drain {
    */
   #countMove(connection: LocalConnection, target: string | undefined): boolean {
     this.#forget(connection.connectionId);
-    if (target === undefined || !this.#mayMove || !this.#parts.departures.canMove(connection, target)) {
+    if (target === undefined || !this.#mayMove || !this.#parts.departures.canMove(connection)) {
       return false;
     }
     this.#expect(connection.connectionId, target);

@@ -173,7 +173,7 @@ export class ClusterManager implements Cluster, AsyncDisposable {
     this.#events = new Emitter(logger);
     this.#overview = new Overview({ ...common, raft, statuses, forgetsCrashed: engine !== undefined });
     const redirects = new Redirects(clock, statuses, this.#overview);
-    const departures = new Departures({ ...common, channels, streams, statuses, redirects });
+    const departures = new Departures({ ...common, channels, streams, redirects });
     this.#connections = new OwnConnections({ ...parts, channels, departures, events: this.#events });
     this.#moveRequests = new ChannelRequests({
       ...common,

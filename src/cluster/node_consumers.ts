@@ -22,8 +22,6 @@ export function nodeConsumers(
     places: { all: () => audiences.places(), leaveDelayMs: (channel) => audiences.leaveDelayMs(channel) },
     listeners: audiences.consumers,
     memoryShare: () => logs.archive.fullness.maxmemory ?? 0,
-    hasOlderPeers: () => logs.olderPeers.length > 0,
     demandStore: (action) => logs.demandStore(action),
-    demandUpkeep: (action) => logs.demandUpkeep(action),
   });
 }

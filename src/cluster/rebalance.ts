@@ -93,7 +93,7 @@ export class Rebalance {
       if (moved === count || considered++ === STEP_CONSIDERED_MAX) return;
       this.#consideredHandle = connection.handle;
       const { connectionId, details: { endpoint, ownId }, outbox } = connection;
-      const canMove = target !== undefined && departures.canMove(connection, target);
+      const canMove = target !== undefined && departures.canMove(connection);
       if (
         !outbox.open || (canMove ? outbox.openQuestions : outbox.openRequests) > 0 || streams.isBusy(outbox)
       ) continue;

@@ -1,7 +1,7 @@
 /** A node's part in all consumers: see README.md. */
 import { sleep } from "../lib/clock.ts";
 import { FlotillaError, notRunning, shown } from "../lib/errors.ts";
-import { asWarning, type Warning } from "../lib/warning.ts";
+import type { Warning } from "../lib/warning.ts";
 import { BOARD, type NoteChange, QUIETLY } from "../log/backlogs.ts";
 import { type Addressing, encodeEntry } from "../log/entry.ts";
 import { type Filter, filterOf, KINDS, type Terms } from "../log/events.ts";
@@ -27,7 +27,6 @@ export const CONSUMERS_MAX = 64;
 export const HANDOVER_MS = { handlers: 5_000, store: 2_000 } as const;
 const HURRY_MS = 500;
 const HURRY_POLL_MS = 5;
-const OLDER_PEERS = "the consumers miss what happens on nodes of an older release: upgrade them";
 
 /** What the channels of a node tell its consumers. A method is set only while a consumer may want it. */
 export interface Listeners {
@@ -202,10 +201,8 @@ export class Consumers {
   }
 
   get warnings(): Warning[] {
-    const { known } = this,
-      older = known.length > 0 && this.#context.hasOlderPeers() ? asWarning(OLDER_PEERS) : undefined;
-    const troubles = known.map((info) => warningOf(info, this.#roster.notes));
-    return [older, ...troubles, ...Array.from(this.#own.values(), ({ warning }) => warning)]
+    const troubles = this.known.map((info) => warningOf(info, this.#roster.notes));
+    return [...troubles, ...Array.from(this.#own.values(), ({ warning }) => warning)]
       .filter((warning) => warning !== undefined);
   }
 

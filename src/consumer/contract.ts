@@ -125,8 +125,7 @@ export interface Consumer {
   readonly name: string;
   /**
    * Resolves when the store has the consumer, so that it records all later events. Waits for as long as the store is out
-   * of service, or the cluster has nodes of an older release.
-   * Rejects with `not-running` if the consumer stops first.
+   * of service. Rejects with `not-running` if the consumer stops first.
    */
   readonly ready: Promise<void>;
   /** Lets the current call of the handler finish, and leaves the events to the other nodes. The store goes on recording. */

@@ -24,7 +24,7 @@ export interface Registration {
 
 /** What a running node says about itself. */
 export interface Card {
-  /** Missing on the cards of release 0.4, which knows neither failures nor orders. */
+  /** Nodes of 0.5.0 give no orders to a node whose card lacks it. */
   readonly version?: number;
   readonly nodeId: string;
   readonly beat: number;
@@ -123,12 +123,6 @@ export class Notes {
 
   orderOf(consumer: string): Order {
     return JSON.parse(this.get(ORDER + consumer) || '{"id":"","skipped":null}') as Order;
-  }
-
-  /** Whether a node of release 0.4 runs a consumer. */
-  hasOlderTenant(consumer: string): boolean {
-    const card = this.tenantOf(consumer);
-    return card !== undefined && card.version === undefined;
   }
 
   /** Returns the card of the node that has a lease. */

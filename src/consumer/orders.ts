@@ -8,14 +8,13 @@ import { Notes, ORDER, type Order } from "./notes.ts";
 export async function giveOrder(context: Context, consumer: string, skipped?: string): Promise<void> {
   const { store, views } = context, id = randomId(context);
   const action = skipped === undefined ? "retry" : `skip the event ${shown(skipped)} of`;
-  const refuse = (code: "not-found" | "conflict" | "unsupported", why: string): never => {
+  const refuse = (code: "not-found" | "conflict", why: string): never => {
     throw new FlotillaError(code, `cannot ${action} the consumer ${shown(consumer)}: ${why}`);
   };
   for (;;) {
     const notes = new Notes(await views.board(true)), before = notes.orderOf(consumer);
     if (before.id === id || (skipped !== undefined && before.skipped === skipped)) return;
     if (!notes.consumers.has(consumer)) refuse("not-found", "there is none; flotilla consumers lists them");
-    if (notes.hasOlderTenant(consumer)) refuse("unsupported", "a node of release 0.4 runs it; upgrade that");
     const event = notes.failureOf(consumer)?.event;
     if (skipped !== undefined && event?.id !== skipped) {
       const instead = event ? `now, that is ${shown(event.id)}` : "now, none does";

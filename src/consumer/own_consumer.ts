@@ -1,5 +1,5 @@
 /** One call of `consume()` on this node: keeps the consumer registered, and runs its handler while it has the lease. */
-import { FlotillaError, hasCode, reasonOf, shown } from "../lib/errors.ts";
+import { FlotillaError, reasonOf, shown } from "../lib/errors.ts";
 import { asWarning, type Warning } from "../lib/warning.ts";
 import { BOARD, type NoteChange, QUIETLY } from "../log/backlogs.ts";
 import { Bell } from "./bell.ts";
@@ -14,8 +14,6 @@ const PATIENCE_MS = 2_000;
 export interface OwnContext extends Context {
   /** Resolves when this node knows its peers. */
   joined(): Promise<unknown>;
-  /** Throws `unsupported` while a connected node is of a release that records no events. */
-  demandUpkeep(action: string): void;
 }
 
 export class OwnConsumer {
@@ -98,12 +96,11 @@ export class OwnConsumer {
         this.#ready.resolve();
         break;
       } catch (thrown) {
-        const why = hasCode(thrown, "unsupported")
-          ? "all nodes must run this release"
-          : "its store does not answer";
         if (this.warning === undefined && !this.#isStopping && clock.now() - since >= PATIENCE_MS) {
           logger.warn("cannot register a consumer yet", { consumer: this.name, reason: reasonOf(thrown) });
-          this.warning = asWarning(`the consumer ${shown(this.name)} is not registered yet: ${why}`);
+          this.warning = asWarning(
+            `the consumer ${shown(this.name)} is not registered yet: its store does not answer`,
+          );
         }
         await this.#pause.wait(this.#roster.beatMs / 4);
       }
@@ -127,18 +124,10 @@ export class OwnConsumer {
 
   async #register(): Promise<void> {
     const context = this.#context, { store, views } = context, { name: consumer, terms } = this;
-    const action = `register the consumer ${shown(consumer)}`;
-    context.demandUpkeep(action);
     await store.write(QUIETLY, { kind: "enrol", consumer, terms });
     await context.joined();
     const notes = new Notes(await views.board(true)), found = notes.consumers.get(consumer);
     if (found?.terms === terms) return;
-    try {
-      context.demandUpkeep(action);
-    } catch (thrown) {
-      await store.write(QUIETLY, { kind: "enrol", consumer, terms: found?.terms ?? "" });
-      throw thrown;
-    }
     if (found === undefined && this.#seenId !== undefined) await tellGap(context, this.#seenId, consumer);
     const value = JSON.stringify({ terms, id: randomId(context) });
     await store.write(BOARD, { kind: "post", notes: [notes.change(CONSUMER + consumer, value)] });

@@ -40,9 +40,7 @@ export function infosOf(notes: Notes, sizes: Sizes): ConsumerInfo[] {
   return Array.from(notes.consumers, ([name, registration]) => {
     const terms = JSON.parse(registration.terms) as Terms, card = notes.tenantOf(name);
     const backlog = Object.hasOwn(sizes, name) ? sizes[name] : undefined;
-    const failure = notes.hasOlderTenant(name)
-      ? { reason: card?.runs.find(([each]) => each === name)?.[1], event: null }
-      : notes.failureOf(name);
+    const failure = notes.failureOf(name);
     return {
       name,
       events: typesOf(terms),

@@ -27,8 +27,6 @@ const CROWDED = { share: 0.9, bytes: 1_048_576 };
 export interface StewardContext extends Context {
   /** The share of its memory that the store uses, if backlogs count towards that. */
   memoryShare(): number;
-  /** Whether a connected node is of a release that records no events. */
-  hasOlderPeers(): boolean;
 }
 
 export class Steward {
@@ -46,7 +44,6 @@ export class Steward {
   #situation = "";
   #countAt = 0;
   #fullCountAt = 0;
-  #hadOlderPeers = false;
   /** Whether a shard has changed its generation under this steward. The note of the generations may be lost with it. */
   #hasSeenLoss = false;
   #isBusy = false;
@@ -186,19 +183,19 @@ export class Steward {
 
   /** After a move to Redis, the number of shards differs, and the new generations are no loss. */
   async #tellLoss(notes: Notes, hasLost: boolean): Promise<void> {
-    const context = this.#context, checksum = new Checksum(), hasOlderPeers = context.hasOlderPeers();
+    const context = this.#context;
+    const checksum = new Checksum();
     checksum.update(utf8(this.#counts.map(({ generation }) => generation).join()));
     const generation = `${this.shards} ${checksum.value}`, known = notes.get("generation");
-    hasLost ||=
-      (known === "" ? this.#hasSeenLoss : known !== generation && known.startsWith(`${this.shards} `)) ||
-      (hasOlderPeers && !this.#hadOlderPeers);
+    hasLost ||= known === ""
+      ? this.#hasSeenLoss
+      : known !== generation && known.startsWith(`${this.shards} `);
     const changes = known === generation ? [] : [notes.change("generation", generation)];
     if (hasLost) {
       const id = randomId(context);
       await tellGap(context, id);
       changes.push(notes.change("loss", id));
     }
-    this.#hadOlderPeers = hasOlderPeers;
     this.#hasSeenLoss = false;
     if (changes.length > 0) await context.store.write(BOARD, { kind: "post", notes: changes });
   }

@@ -26,7 +26,7 @@ import {
   updatesIn,
   wasErasedBetween,
 } from "./records.ts";
-import { demandTrim, Writer } from "./writer.ts";
+import { Writer } from "./writer.ts";
 
 /** A log may have twice the size of its document and this many bytes, before a save takes a snapshot. */
 export const SLACK_BYTES = 65_536;
@@ -238,8 +238,6 @@ export class Copy {
     if (info === undefined || covered === undefined || info.bytes <= SLACK_BYTES) return;
     const state = this.footprint.measure(), { store } = this.#context.cluster.serving.logs;
     if (info.bytes <= 2 * state.length + SLACK_BYTES) return;
-    // Without a trim, the snapshot would only make the log longer.
-    await demandTrim(this.#context, this.name);
     if (await this.writer.append(KINDS.snapshot, bodyOf([state])) === undefined) return;
     await store.write(PREFIX + this.name, { kind: "trim", offset: covered });
     await this.catchUp();

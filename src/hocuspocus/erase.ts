@@ -5,7 +5,6 @@ import { offsetOfAppend } from "../log/refusals.ts";
 import type { Context } from "./context.ts";
 import { underLease } from "./lease.ts";
 import { CONTENT_TYPE, KINDS, piecesOf, PREFIX, REPLACED_PREFIX } from "./records.ts";
-import { demandTrim } from "./writer.ts";
 
 /** How long the store remembers that a document was erased, for nodes that are cut off, in ms: a day. */
 export const ERASED_MS = 86_400_000;
@@ -14,8 +13,6 @@ export const ERASED_MS = 86_400_000;
 export async function eraseLog(context: Context, name: string): Promise<void> {
   const { logs: { store }, random } = context.cluster.serving;
   const contentType = `${CONTENT_TYPE}.${hex(random.bytes(8))}`;
-  // Beside older nodes, later appends could not clear `retain` again.
-  await demandTrim(context, name);
   await underLease(context, name, async () => {
     const written = await writeToErase(store, PREFIX + name, {
       kind: "append",

@@ -1,7 +1,6 @@
 import { getUint48 } from "../lib/bytes.ts";
 import { sleep } from "../lib/clock.ts";
 import { FlotillaError, hasCode, reasonOf, shown } from "../lib/errors.ts";
-import { ZERO_OFFSET } from "../lib/offset.ts";
 import { storeHasRoomFor } from "../load/growth.ts";
 import { RETRY_MS } from "../log/reading.ts";
 import { isPassing, offsetOfAppend } from "../log/refusals.ts";
@@ -20,11 +19,6 @@ export interface Author {
   readonly footprint: { readonly bytes: number };
   /** Reads the log to its end. Resolves with the offset of this writer's latest record that readers have accepted. */
   catchUp(): Promise<string | undefined>;
-}
-
-/** Rejects with `unsupported` while the cluster has nodes of a release without `trim`. Changes nothing. */
-export async function demandTrim({ cluster }: Context, name: string): Promise<void> {
-  await cluster.serving.logs.store.write(PREFIX + name, { kind: "trim", offset: ZERO_OFFSET });
 }
 
 /** An update begins with the number of its authors. */

@@ -4,30 +4,23 @@
  * unknown frame ends the session.
  *
  * The greeting is the first frame of the control lane. So a service knows a peer's capabilities as soon as it has
- * received any frame from that peer on this lane. Releases from before the greeting send none, and ignore it.
+ * received any frame from that peer on this lane. A peer whose greeting lacks `ORDERS` is older than 0.5, and refused.
  */
 import type { Bytes } from "../lib/bytes.ts";
 import { decodeCbor, encodeCbor } from "../lib/codec/cbor.ts";
 import { asList, asText, asTuple } from "../lib/codec/shape.ts";
 import { PREFERS_CHACHA } from "./aead.ts";
 
-export const MOVE_CAPABILITY = "move";
-export const PATIENT_LEARNER = "patient-learner";
 /** Has a store of logs that understands `Slice.eraFloor`. */
 export const ERA_FLOOR = "era-floor";
-/**
- * Knows deleted messages, and the commands that erase, evict, restore and serve consumers. Raft enables it with the first
- * such command. It lacks the prefix `raft:`, so that even a new cluster admits older nodes until then.
- */
+/** Knows deleted messages, and the commands that erase, evict, restore and serve consumers. Raft enables it with the logs. */
 export const UPKEEP = "upkeep";
-/** Knows `trim`, and appends with both `mediaType` and `replacesSettings`. Raft enables it at first use, like `UPKEEP`. */
+/** Knows `trim`, and appends with both `mediaType` and `replacesSettings`. Raft enables it with the logs. */
 export const TRIM = "trim";
 /** Tells the time of its store of logs, and understands `Slice.order`. */
 export const STORE_TIME = "store-time";
 /** Takes writes with `makesRoom` from its peers. */
 export const MAKES_ROOM = "makes-room";
-/** Reads the `state` of a member, and when the member was updated. */
-export const MEMBER_STATE = "member-state";
 export const QUIET_LINKS = "quiet-links";
 export const CHACHA = "chacha";
 export const ORDERS = "orders";
@@ -36,11 +29,13 @@ export const DOCUMENT_DIGESTS = "document-digests";
 export const SAVE_VALUES = "save-values";
 
 /**
- * The capabilities of this release. Never rename or remove one. A name that begins with `raft:` must also be
- * enabled by the leader before it is used (raft/membership/capabilities.ts).
+ * The capabilities of this release. Never rename or remove one, even if no code here asks for it: 0.5.0 does.
+ * A name that begins with `raft:` must also be enabled by the leader before it is used
+ * (raft/membership/capabilities.ts).
  * - `recover`: takes part in forming a cluster anew after its majority was lost.
  * - `move`: takes SDK clients over without loss, and has the ports `MOVES_PORT` and `BARRIER_PORT`.
  * - `patient-learner`: as a learner, waits twice as long for its leader, so that fewer heartbeats do.
+ * - `member-state`: reads the `state` of a member, and when the member was updated.
  * - `quiet-links`: has the port `QUIET_PORT`, and reads the delay of an acknowledgement.
  * - `orders`: has the ports `ORDERS_PORT` and `TRANSIT_PORT`.
  * - `reauthorize`: knows the orders of `reauthorize()`, and those that close a document.
@@ -50,9 +45,9 @@ export const SAVE_VALUES = "save-values";
  */
 export const CAPABILITIES: readonly string[] = [
   "recover",
-  MOVE_CAPABILITY,
-  PATIENT_LEARNER,
-  MEMBER_STATE,
+  "move",
+  "patient-learner",
+  "member-state",
   QUIET_LINKS,
   ORDERS,
   REAUTHORIZE,

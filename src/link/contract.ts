@@ -35,8 +35,6 @@ export interface Session {
   readonly capabilities: ReadonlySet<string>;
   /** The settings in the peer's greeting. Undefined until it has arrived. */
   readonly settings?: ReadonlyMap<string, string> | undefined;
-  /** Whether the peer is of a release without greetings. False until its first frame on the control lane has arrived. */
-  readonly hasNoGreeting?: boolean;
   /** True until the session ends. Becomes false before any service's `down()` is called. */
   readonly live: boolean;
   /**

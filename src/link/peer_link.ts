@@ -60,6 +60,8 @@ export class PeerLink implements HandshakeLink, SessionLink {
   #incarnation: string | null = null;
   /** The incarnation named in the peer's latest `goodbye` message. Undefined if none has arrived. */
   #stoppedIncarnation: string | undefined;
+  /** The incarnation that `refuse()` has turned away. */
+  #refusedIncarnation: string | null = null;
   /** When the latest session ended or the latest handshake message arrived, whichever was later. */
   #activeAt = 0;
   #hasLeft = false;
@@ -234,6 +236,7 @@ export class PeerLink implements HandshakeLink, SessionLink {
   commit(agreement: Agreement, space: PacketSpace): void {
     // The peer's goodbye may arrive while this node is still verifying the peer's `confirm` message.
     if (agreement.incarnation === this.#stoppedIncarnation) return space.close();
+    if (agreement.incarnation === this.#refusedIncarnation) return space.close();
     const pathClosed = !this.paths.includes(space.path);
     if (pathClosed || (agreement.resumed && this.#session?.id !== agreement.sessionId)) {
       space.close();
@@ -279,6 +282,15 @@ export class PeerLink implements HandshakeLink, SessionLink {
         if (!this.proven) this.#reachable = false;
         return this.#retryIn(this.#backoff.next());
     }
+  }
+
+  refuse(): void {
+    this.#refusedIncarnation = this.#incarnation;
+    this.#node.logger.error(
+      "refused a node of release 0.4 or earlier: upgrade all nodes to 0.5.0 first, or stop all of them before this release starts",
+      { peer: this.nodeId },
+    );
+    this.end("fault");
   }
 
   replaceSpace(): void {

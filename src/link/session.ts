@@ -6,7 +6,7 @@ import { type Output, Scheduler } from "../load/scheduler.ts";
 import type { ClusterTransport } from "../transport.ts";
 import { ACK_DELAY_BYTES_MAX, type AckTimer } from "./ack_delay.ts";
 import type { Agreement } from "./agreement.ts";
-import { CHACHA, decodeGreeting, type Greeting } from "./capabilities.ts";
+import { CHACHA, decodeGreeting, type Greeting, ORDERS } from "./capabilities.ts";
 import { CongestionWindow } from "./congestion.ts";
 import {
   CONTROL,
@@ -81,6 +81,8 @@ export interface SessionLink {
    * threw an error (`fault`).
    */
   end(reason: "left" | "fault"): void;
+  /** Ends the session, and starts no other with this run of the peer, whose release is too old. */
+  refuse(): void;
   /** Replaces the packet space. Called when a path that should be lossless has lost a packet. */
   replaceSpace(): void;
 }
@@ -97,7 +99,6 @@ export class LinkSession implements Session {
   cutLanes: readonly Lane[] = [];
   capabilities: ReadonlySet<string> = NO_CAPABILITIES;
   settings: ReadonlyMap<string, string> | undefined = undefined;
-  hasNoGreeting = false;
   /** Whether neither node watches the other (quiet_links.ts). */
   isQuiet = false;
   /** Whether both nodes know acknowledgements that have waited. */
@@ -404,15 +405,18 @@ export class LinkSession implements Session {
   #deliver(lane: Lane, port: number, frame: Bytes): void {
     if (!this.#live) return;
     if (port === LINK_PORT) this.#setSendWindow(frame);
-    else if (port === GREETING_PORT && this.capabilities === NO_CAPABILITIES) {
-      const greeting = decodeGreeting(frame);
-      this.capabilities = greeting.capabilities;
-      this.settings = greeting.settings;
-      if (!this.#node.greeted(this, greeting) && this.#live) this.#link.end("fault");
-    } else {
-      if (lane === CONTROL && this.settings === undefined) this.hasNoGreeting = true;
-      this.#node.services.at(port).frame?.(this, lane, frame);
-    }
+    else if (lane === CONTROL && this.settings === undefined) this.#receiveFirst(port, frame);
+    else this.#node.services.at(port).frame?.(this, lane, frame);
+  }
+
+  /** Releases before 0.5 have the same handshake, so only their first control frame gives them away. */
+  #receiveFirst(port: number, frame: Bytes): void {
+    const greeting = port === GREETING_PORT ? decodeGreeting(frame) : undefined;
+    if (greeting?.capabilities.has(ORDERS) !== true) return this.#link.refuse();
+    this.capabilities = greeting.capabilities;
+    this.settings = greeting.settings;
+    const isAccepted = this.#node.greeted(this, greeting);
+    if (!isAccepted && this.#live) this.#link.end("fault");
   }
 
   /** Decides when to acknowledge the packet that `receive()` has handled. */

@@ -126,8 +126,8 @@ export interface Log {
   close(options?: { readonly failure?: string | undefined }): Promise<void>;
   /**
    * Drops the entries up to and including the one with this offset. A reader that is still before it gets `compacted`.
-   * Does nothing if they are gone already. Rejects with `not-found`, with `invalid-option` if the log has never had this
-   * offset, and with `unsupported` while the cluster has nodes of release 0.4 or earlier.
+   * Does nothing if they are gone already. Rejects with `not-found`, and with `invalid-option` if the log has never had
+   * this offset.
    */
   trim(offset: string): Promise<void>;
   /** Resolves with false if the log did not exist. */

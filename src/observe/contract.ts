@@ -7,16 +7,16 @@ import type { Usage } from "../runtime/usage.ts";
 
 /** What a node says about itself. Rates follow from two reports of one incarnation. */
 export interface NodeReport extends Usage {
-  /** The release of Flotilla. Nodes of 0.3 do not report it. */
-  readonly version?: string;
+  /** The release of Flotilla. */
+  readonly version: string;
   readonly incarnation: string;
   /** The node's monotonic clock, in ms. */
   readonly at: number;
   readonly ready: boolean;
   readonly warnings: readonly string[];
   readonly subscriptions: number;
-  /** The shared documents that are open. Nodes of 0.4 do not report it. */
-  readonly documents?: number;
+  /** The shared documents that are open. */
+  readonly documents: number;
   /** The counters of actors, once this node has started one. */
   readonly actors?: Readonly<Tally["actors"]>;
   readonly messagesIn: number;

@@ -1,4 +1,4 @@
-/** Lets any node tell what all nodes are doing. They ask each other by node requests, which older releases refuse. */
+/** Lets any node tell what all nodes are doing. They ask each other by node requests. */
 import type { DrainOptions } from "../cluster/contract.ts";
 import type { ServedCluster } from "../gateway/serving.ts";
 import type { Timer } from "../lib/clock.ts";
@@ -19,7 +19,6 @@ const WATCH_MS = 5_000;
 const WATCHES_MAX = 32;
 /** How many connections of a user a trace covers. */
 const TRACED_CONNECTIONS_MAX = 20;
-const OLDER = "it runs an older version of Flotilla";
 
 export type TraceKind = "connection" | "user" | "channel";
 
@@ -69,11 +68,7 @@ export class Observer {
       if (answer !== undefined && !(answer instanceof FlotillaError)) {
         return { ...node, report: answer, problem: null };
       }
-      const problem = answer?.code === "unsupported"
-        ? OLDER
-        : node.status === "down"
-        ? "it is gone"
-        : NO_ANSWER;
+      const problem = node.status === "down" ? "it is gone" : NO_ANSWER;
       return { ...node, report: null, problem };
     });
   }
@@ -133,13 +128,7 @@ export class Observer {
   }
 
   async #ask<Answer>(nodeId: string, question: Question): Promise<Answer> {
-    const answer = await this.#cluster.requestNode(nodeId, REQUEST, JSON.stringify(question)).catch(
-      (thrown: FlotillaError) => {
-        throw thrown.code === "unsupported"
-          ? new FlotillaError("unsupported", `cannot ask node ${shown(nodeId)}: ${OLDER}`)
-          : thrown;
-      },
-    );
+    const answer = await this.#cluster.requestNode(nodeId, REQUEST, JSON.stringify(question));
     return JSON.parse(answer as string);
   }
 

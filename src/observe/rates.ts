@@ -28,11 +28,6 @@ export function stateOf({ status, draining, connections }: Omit<NodeOverview, "r
   return !draining ? "serving" : connections > 0 ? "draining" : "drained";
 }
 
-/** Reports exist since 0.3, and have had the version since 0.4. */
-export function versionOf(report: NodeReport | null | undefined): string | undefined {
-  return report ? report.version ?? "0.3" : undefined;
-}
-
 export function bytesText(bytes: number): string {
   const step = Math.min(Math.max(Math.floor(Math.log10(bytes) / 3), 0), 4), value = bytes / 1_000 ** step;
   return `${value.toFixed(step > 0 && value < 10 ? 1 : 0)} ${["B", "kB", "MB", "GB", "TB"][step]}`;

@@ -46,8 +46,8 @@ export interface Shelf {
   commit(): void;
   /** Prepares the storage of an earlier release for `shrink()` and `wipe()`. May take as long as copying it. */
   migrate(): void;
-  /** Marks the storage as one that release 0.3 cannot read. If it `hasTrims`, neither can release 0.4. Returns whether that is new. */
-  raiseFormat(hasTrims?: boolean): boolean;
+  /** Gives the storage the newest format, which every command may need. Returns whether that is new. */
+  raiseFormat(): boolean;
   /** Gives some unused space back to the disk, if there is much. */
   shrink(): void;
   /** Removes all traces of what was deleted from the storage, and all unused space, in short steps. Each may commit. */
@@ -119,8 +119,6 @@ export interface AnnexHost {
   /** The nodeIds of the members that have the annex. */
   members(): string[];
   isEnabled(capability: string): boolean;
-  /** Whether `enable()` would succeed. */
-  mayEnable(capability: string): boolean;
   /** Enables a capability for the cluster. Rejects like `propose()`. `action` completes "cannot …" in the error. */
   enable(capability: string, action: string): Promise<void>;
   /** The shared state, which belongs into a backup with the annex. */

@@ -1,4 +1,4 @@
-import { UPKEEP } from "../link/capabilities.ts";
+import { TRIM, UPKEEP } from "../link/capabilities.ts";
 import type { AnnexHost } from "./annex.ts";
 import { stateArchive } from "./map/archive.ts";
 import type { Proposer } from "./map/proposer.ts";
@@ -28,9 +28,9 @@ export function annexHost(parts: Parts): AnnexHost {
   const { capability, membership, peers, proposer, reads } = parts;
   const isIntact = (): boolean => parts.isRunning() && !membership.isSuspended;
   const isEnabled = (name: string): boolean => membership.member?.state.capabilities.has(name) === true;
-  // All nodes with marks have `UPKEEP`, too, so nobody needs to wait for absent members then.
+  // Every node that has the annex also has these two, so nobody needs to wait for absent members.
   const isAllowed = (name: string): boolean =>
-    (isEnabled(MARKS_CAPABILITY) && name === UPKEEP) ||
+    (isEnabled(capability) && (name === UPKEEP || name === TRIM)) ||
     (membership.member !== undefined && mayEnable(name, membership.member, peers, parts.voterReplaceAfterMs));
   const hasDisks = (): boolean =>
     membership.member?.storage.durable === true ||
@@ -39,13 +39,11 @@ export function annexHost(parts: Parts): AnnexHost {
     if (isEnabled(name)) return;
     // The command that has enabled it may not have arrived yet.
     await reads.barrier();
-    // An upgraded cluster enables it only now, so that it can go back to its earlier release until then.
     if (isAllowed(name)) await proposer.run({ kind: "enable", capability: name });
     parts.demandCapability(name, action);
   };
   return {
     isEnabled,
-    mayEnable: isAllowed,
     enable,
     members: () =>
       [...membership.member?.state.members() ?? []].filter(({ witness }) => !witness).map(({ nodeId }) =>

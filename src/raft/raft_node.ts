@@ -10,7 +10,6 @@ import { JOIN_MS_MAX, TIMER_MS_MAX } from "../lib/limits.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { Random } from "../lib/random.ts";
 import { asWarning, type Warning } from "../lib/warning.ts";
-import { PATIENT_LEARNER } from "../link/capabilities.ts";
 import type { Lane, Links, LinkService, Session } from "../link/contract.ts";
 import { RAFT_PORT } from "../link/ports.ts";
 import type { Annex, AnnexDraft, AnnexHost } from "./annex.ts";
@@ -648,8 +647,7 @@ export class RaftNode implements LinkService, RaftPart {
     if (member === undefined || this.#witness?.takes(member, message) === true) return;
     if (message.type === "heartbeat" && !member.voters.includes(message.to)) {
       const { to, commit } = message, isUpToDate = commit === member.storage.lastIndex();
-      const isPatient = this.#peers.byRaftId(to)?.session.capabilities.has(PATIENT_LEARNER) === true;
-      if (isUpToDate && isPatient && !this.#learnerBeats.isDue(to, commit, this.#context.clock.now())) return;
+      if (isUpToDate && !this.#learnerBeats.isDue(to, commit, this.#context.clock.now())) return;
     }
     this.#post.message(member.state.clusterId, message, member.raw);
   }

@@ -46,11 +46,8 @@ export class Replication {
   readonly stats: ReplicationStats;
   /** A table that is flushed before this one, so that a peer gets its changes or its `behind` frame first. */
   follows: Replication | undefined;
-  /**
-   * If set, a peer gets nothing before `decide()`. Called if a peer sends a frame before that, which only a release
-   * without a greeting does.
-   */
-  onUngreeted: ((session: Session) => void) | undefined;
+  /** Whether a peer gets nothing before `decide()`. */
+  awaitsDecision = false;
   readonly #port: number;
   readonly #claims: Claims;
   readonly #clock: Clock;
@@ -161,7 +158,7 @@ export class Replication {
       isSuspect: false,
       owed: new Deque(),
     });
-    if (this.onUngreeted === undefined) this.decide(session, true);
+    if (!this.awaitsDecision) this.decide(session, true);
   }
 
   /** Sets whether the two nodes exchange their whole tables. Otherwise, the caller feeds the peer's receiver. */
@@ -196,7 +193,6 @@ export class Replication {
     const frame: ReplicaFrame = decodeFrame(bytes);
     const peer = this.#peers.get(session);
     if (peer === undefined) return;
-    if (peer.sender === undefined) this.onUngreeted?.(session);
     switch (frame.kind) {
       case "changes":
         return peer.receiver.changes(frame.first, frame.changes);

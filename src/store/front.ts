@@ -13,7 +13,6 @@ import type { Logger } from "../lib/logger.ts";
 import type { LogArchive } from "../log/archive.ts";
 import { StoreHealth } from "../log/health.ts";
 import type { ListQuery, LogStore, Query, Slice, TimeBounds, Write, Written } from "../log/store.ts";
-import { needsUpgrade } from "../raft/membership/capabilities.ts";
 
 /** How many bytes of calls may wait. Each call counts with its entries and `CALL_BYTES`. The stores take twice as much. */
 const WAITING_BYTES_MAX = 32 * 1_048_576;
@@ -38,8 +37,6 @@ interface Watch {
 }
 
 export class Front implements LogStore {
-  /** Returns the nodeIds of the peers that do not know `trim`. */
-  peersWithoutTrim: () => readonly string[] = () => [];
   /** Writes wait for it, so that none overtakes a ban. */
   fence: Pick<Fence, "turn"> = { turn: undefined };
   /** Counts this node's writes by what became of them. */
@@ -121,9 +118,6 @@ export class Front implements LogStore {
   }
 
   write(name: string, write: Write): Promise<Written> {
-    if (write.kind === "trim" && this.peersWithoutTrim().length > 0) {
-      return Promise.reject(needsUpgrade("trim a log", this.peersWithoutTrim()));
-    }
     const { turn } = this.fence;
     const written = turn === undefined ? this.#route.write(name, write) : this.#writeAfter(turn, name, write);
     written.then(this.#countAnswer, this.#countFailure);

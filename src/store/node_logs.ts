@@ -1,17 +1,15 @@
 import { STATE_IN_REDIS } from "../engine/placement.ts";
 import { FlotillaError, RESTORING } from "../lib/errors.ts";
 import { asWarning, type Warning } from "../lib/warning.ts";
-import { UPKEEP } from "../link/capabilities.ts";
 import type { Histogram } from "../load/tally.ts";
 import type { LogArchive, Unreached } from "../log/archive.ts";
 import { LOGS_CAPABILITY } from "../log/embedded/calls.ts";
 import { MOVED } from "../log/embedded/move.ts";
-import { type Places, STORE_SETTING } from "../log/embedded/places.ts";
+import type { Places } from "../log/embedded/places.ts";
 import { warningsOf } from "../log/fullness.ts";
 import { Logs } from "../log/logs.ts";
 import type { ResolvedLogsOptions } from "../log/options.ts";
 import type { StateArchive } from "../raft/annex.ts";
-import { needsUpgrade } from "../raft/membership/capabilities.ts";
 import type { StoreContext } from "./context.ts";
 import type { Front } from "./front.ts";
 import { demandLogStore, demandStateStore } from "./in_memory.ts";
@@ -30,7 +28,6 @@ export class NodeLogs extends Logs {
   readonly #context: StoreContext;
   readonly #stateInRedis: StateArchive | undefined;
   readonly #warnedAt = new Map<string, number>();
-  #hadOlderPeers = false;
 
   constructor(context: StoreContext, limits: ResolvedLogsOptions, stateInRedis: StateArchive | undefined) {
     super({ ...context, ...limits, store: context.front });
@@ -81,10 +78,10 @@ export class NodeLogs extends Logs {
   }
 
   /** See `EditableLogs.former`. */
-  get former(): Pick<NodeLogs, "store" | "archive" | "demandUpkeep"> | undefined {
+  get former(): Pick<NodeLogs, "store" | "archive"> | undefined {
     const store = this.#context.embedded;
     if (this.places.own !== "redis" || !store.hasLogs) return undefined;
-    return { store, archive: store.archive, demandUpkeep: (action) => this.demandUpkeep(action) };
+    return { store, archive: store.archive };
   }
 
   /** Members that have missed a move still have the logs in their files. Redis alone needs no leader. */
@@ -115,30 +112,13 @@ export class NodeLogs extends Logs {
     demandStateStore(this.#context, action);
   }
 
-  /** Throws `unsupported` while a connected node would not understand a deletion or a restore. */
-  demandUpkeep(action: string): void {
-    const older = this.olderPeers;
-    if (older.length > 0) throw needsUpgrade(action, older);
-  }
-
   /** Logs the warnings that no other part logs. Must be called regularly. */
   look(): void {
-    const { redis, clock, logger } = this.#context;
-    if (this.#hadOlderPeers) redis?.archive.doubtIndex();
-    this.#hadOlderPeers = redis !== undefined && this.olderPeers.length > 0;
+    const { clock, logger } = this.#context;
     for (const warning of warningsOf(this.archive.fullness).concat(this.#lackOfRedis ?? [])) {
       if (clock.now() < (this.#warnedAt.get(warning) ?? -Infinity) + REMIND_MS) continue;
       this.#warnedAt.set(warning, clock.now());
       logger.warn(warning);
     }
-  }
-
-  /** The nodeIds of the connected nodes that lack `UPKEEP`. */
-  get olderPeers(): string[] {
-    return [...this.#context.links.sessions()]
-      .filter(({ settings, capabilities }) =>
-        settings?.has(STORE_SETTING) === true && !capabilities.has(UPKEEP)
-      )
-      .map(({ nodeId }) => nodeId);
   }
 }

@@ -4,11 +4,10 @@ import { Placement, RAFT_PLACE } from "../engine/placement.ts";
 import { everyInStep, type Timer } from "../lib/clock.ts";
 import { relayedWarning } from "../lib/warning.ts";
 import type { Fence } from "../lib/fence.ts";
-import { ERA_FLOOR, TRIM } from "../link/capabilities.ts";
+import { ERA_FLOOR } from "../link/capabilities.ts";
 import type { ClusterLinks } from "../link/links.ts";
 import { RAFT_PORT } from "../link/ports.ts";
 import { HEAD_BYTES } from "../log/embedded/head.ts";
-import { STORE_SETTING } from "../log/embedded/places.ts";
 import { EmbeddedLogStore } from "../log/embedded/store.ts";
 import { resolveLogsOptions } from "../log/options.ts";
 import { RedisLogStore } from "../log/redis/store.ts";
@@ -77,7 +76,6 @@ export function openStore(
   if (redis === undefined) note?.demandNone();
   const context: StoreContext = { ...options, links, embedded, redis, front, note }, { places } = embedded;
   front.fence = node.fence;
-  front.peersWithoutTrim = () => places.without(TRIM);
   // With an engine, no member of Raft is expected back.
   const absentMs = engine !== undefined ? 0 : options.voterReplaceAfterMs;
   const leads = (): boolean => raft?.isLeader === true && node.isRunning();
@@ -87,10 +85,9 @@ export function openStore(
     clock,
     isGuest,
     timeoutMs: options.peerTimeoutMs,
-    usesRedis: (peer) => places.hasRedis(peer) || places.of(peer) === "redis",
+    usesRedis: (peer) => places.hasRedis(peer),
   });
   links.greeting.capabilities.add(ERA_FLOOR);
-  if (!isWitness && redis === undefined) links.greeting.settings.set(STORE_SETTING, "embedded");
 
   const logs = new NodeLogs(context, limits, engine?.archive);
   let looks: Timer | undefined;

@@ -2,17 +2,12 @@
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { Page } from "../../src/channel/history/page.ts";
 import { decodeFeedFrame } from "../../src/protocol/sdk/logs.ts";
-import { silentLogger } from "../../src/lib/logger.ts";
 import { offsetOf } from "../../src/lib/offset.ts";
-import { seededRandom } from "../../src/lib/random.ts";
-import { ClusterLinks } from "../../src/link/links.ts";
-import { HISTORY_PORT } from "../../src/link/ports.ts";
 import { noticeOf, TOMBSTONE } from "../../src/log/deletions.ts";
 import { encodeEntry } from "../../src/log/entry.ts";
 import { sdkProtocol } from "../../src/protocol/sdk/protocol.ts";
 import { failureOf, LogNodes, numbers, record } from "../support/log_nodes.ts";
 import { someRedis, withoutBrokers } from "../support/redis.ts";
-import { backupOf, chunksOf, SimStores } from "../support/sim_stores.ts";
 import { until } from "../support/until.ts";
 
 const publishAll = async (target, texts) =>
@@ -205,32 +200,4 @@ test("an SDK that does not know deletions gets only the messages of a page, and 
     to: offsets[2],
     entries: [{ data: "stays", offset: offsets[1] }],
   });
-});
-
-test("erasing and restoring are refused while a node of release 0.3 is connected, and a backup is not", async () => {
-  await using sim = await SimStores.start("a", { clusterName: "test" });
-  const { a } = sim.nodes,
-    context = { nodeId: "old", clock: sim.clock, random: seededRandom(99), logger: silentLogger };
-  const old = new ClusterLinks(
-    sim.hub.transport("old", sim.clock),
-    { clusterName: "test", seal: "never" },
-    context,
-  );
-  for (let port = 1; port <= HISTORY_PORT; port++) old.register(port, {});
-  old.greeting.settings.set("logs.store", "embedded");
-  await sim.publish("a", "room", ["0"]);
-  await sim.settle(old.start());
-  await sim.clock.advance(2_000);
-  const file = await sim.settle(backupOf(a));
-  for (
-    const call of [a.channel("room").clearHistory(), a.user("bob").erase(), a.restore(chunksOf(file))].map(
-      failureOf,
-    )
-  ) {
-    const { code, message } = await sim.settle(call);
-    expect([code, message]).toEqual(["unsupported", expect.stringContaining("old. Upgrade")]);
-  }
-  await sim.settle(old.stop());
-  await sim.clock.advance(100);
-  expect((await sim.settle(a.channel("room").clearHistory())).messages).toBe(1);
 });

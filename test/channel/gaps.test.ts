@@ -84,7 +84,7 @@ test("a client that has been connected to an empty history for days recovers", a
   expect(seen.recovered).toEqual([false, true]);
 });
 
-test("a peer whose greeting is late causes no alarm and gets no copies, unlike one of a release without greetings", async () => {
+test("a peer whose greeting is late causes no alarm and gets no copies", async () => {
   let skippedMs = 0;
   const clock = { ...systemClock, now: () => systemClock.now() + skippedMs };
   const greeting = { capabilities: new Set(), settings: new Map() },
@@ -92,7 +92,7 @@ test("a peer whose greeting is late causes no alarm and gets no copies, unlike o
   const rules = new HistoryRules(links, clock, { channels: { room: SHORT }, users: {} }, {
     isApart: () => false,
   });
-  const [late, lost, older] = ["b", "c", "d"].map((nodeId) => ({ nodeId, capabilities: new Set() }));
+  const [late, lost] = ["b", "c"].map((nodeId) => ({ nodeId, capabilities: new Set() }));
   for (const session of [late, lost]) rules.up(session);
   skippedMs += 2_000;
   const known = rules.greetings(), wasComplete = rules.isComplete;
@@ -101,13 +101,6 @@ test("a peer whose greeting is late causes no alarm and gets no copies, unlike o
   await known;
   expect([wasComplete, known === undefined, rules.isComplete, rules.follows("b", "croom")])
     .toEqual([true, false, true, true]);
-  rules.up(Object.assign(older, { hasNoGreeting: true }));
-  skippedMs += 2_000;
-  expect([rules.isComplete, rules.greetings(), rules.follows("d", "croom")]).toEqual([
-    false,
-    undefined,
-    false,
-  ]);
 });
 
 describe.skipIf(withoutBrokers)("with Redis", () => {

@@ -1,7 +1,6 @@
 /** Ephemeral publications, the states of members, and the event `update`. */
 import { expect, test } from "bun:test";
 import { createCluster } from "../../mod.ts";
-import { decodeMember, encodeMember } from "../../src/channel/stored_member.ts";
 import { randomBelow, seededRandom } from "../../src/lib/random.ts";
 import {
   decodeToClient,
@@ -183,13 +182,6 @@ test("the events keep a list equal to members(), whatever two users do in their 
     }
     for (const tab of [watcher, ...tabs]) tab.close();
   }
-});
-
-test("a node of release 0.3 still finds the info of a member that has a state", () => {
-  const member = { userId: "a,b", joinedAt: 5, info: '{"x":[1,2]}', updatedAt: 7, state: '{"a":";,","b":1}' };
-  const value = encodeMember(member), [head] = /^\[(null|"(?:[^"\\]|\\.)*"),([^,]+),/.exec(value);
-  expect(value.slice(head.length, -1)).toBe(member.info);
-  expect(decodeMember("c", "n", value)).toEqual({ ...member, connectionId: "c", nodeId: "n" });
 });
 
 test("a history of one entry gives a dashboard its latest value at first, and after an outage", async () => {

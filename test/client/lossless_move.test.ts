@@ -2,7 +2,6 @@
 import { expect, test } from "bun:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { acceptor, bunSockets, type ServableCluster } from "../../mod.ts";
-import { CAPABILITIES, MOVE_CAPABILITY } from "../../src/link/capabilities.ts";
 import { serveSockets } from "../server/own_server.ts";
 import { MoveCluster, type Recorded } from "../support/move_cluster.ts";
 import { until } from "../support/until.ts";
@@ -75,13 +74,6 @@ async function expectNoLoss(
 
 function connectAll(world: MoveCluster, url: string, count: number): Promise<Recorded[]> {
   return Promise.all(numbers(count).map(() => world.connect(`${url}/ws?user=ann`)));
-}
-
-/** Starts a node that does not name the capability for moves, like a node of an older release. */
-async function startOlder(world: MoveCluster, nodeId: string, options = {}) {
-  const at = CAPABILITIES.indexOf(MOVE_CAPABILITY);
-  CAPABILITIES.splice(at, 1);
-  return await world.start(nodeId, options).finally(() => CAPABILITIES.splice(at, 0, MOVE_CAPABILITY));
 }
 
 test("in a rolling restart, all messages to and from the clients arrive once and in order", async () => {
@@ -252,24 +244,6 @@ test(
   },
   PATIENCE_MS,
 );
-
-test("a move loses nothing that a node of an older release sends", async () => {
-  await using world = new MoveCluster();
-  const [older, a] = [await startOlder(world, "older"), await world.start("a"), await world.start("b")];
-  await older.cluster.drain();
-  await expectNoLoss(world, older.cluster, await connectAll(world, a.url, 2), () => a.cluster.shutdown());
-}, PATIENCE_MS);
-
-test("a client is redirected if its load balancer may lead it to a node of an older release", async () => {
-  await using world = new MoveCluster();
-  const route = ["a"], publicUrl = await world.balance(() => route.shift() ?? "b");
-  const [a] = [await world.start("a", { publicUrl }), await world.start("b", { publicUrl })];
-  await startOlder(world, "older", { publicUrl });
-  const { events } = await world.connect(`${publicUrl}/ws`);
-  await a.cluster.shutdown();
-  await until("the client is back", () => events.length === 2);
-  expect(events).toEqual(["disconnect 1001", "reconnected to b"]);
-}, PATIENCE_MS);
 
 test("a moved client renews its credentials at its new node", async () => {
   await using world = new MoveCluster({}, {

@@ -53,7 +53,7 @@ test.each([1, 10, 30])(
   async (callMs) => {
     const clock = new SimClock(), store = new SlowStore(clock, callMs);
     const context = { store, views: store, clock, random: seededRandom(1), logger: silentLogger };
-    const node = { ...context, memoryShare: () => 0, hasOlderPeers: () => false };
+    const node = { ...context, memoryShare: () => 0 };
     let steward;
     const roster = new Roster(context, {
       card: () => ({ nodeId: "a", holders: [], runs: [] }),

@@ -1,12 +1,10 @@
 import { expect, test } from "bun:test";
-import { execFileSync } from "node:child_process";
 import { setTimeout as sleep } from "node:timers/promises";
 import { stateSpace } from "../../src/engine/script.ts";
 import { bucketOf, bucketPrefix } from "../../src/log/redis/keys.ts";
-import { emptyFolder, shareNodeModules } from "../support/getting.ts";
+import { emptyFolder } from "../support/getting.ts";
 import { report } from "../support/measure.ts";
 import { askRedis, reshard, startPatientRedisCluster, startRedis } from "../support/redis.ts";
-import { ROOT } from "../support/runtimes.ts";
 import { until } from "../support/until.ts";
 import { Chat, ROOMS } from "./chat.ts";
 import { EngineFleet, WAIT_MS } from "./fleet.ts";
@@ -208,23 +206,3 @@ test.each(["redis", "ws"])(
   },
   300_000,
 );
-
-test("a node with the engine is not ready beside one of release 0.3, unless it also runs Raft", async () => {
-  await using released = emptyFolder();
-  const input = execFileSync("git", ["archive", "d91c66d4"], { cwd: ROOT, maxBuffer: 2 ** 28 });
-  execFileSync("tar", ["-x", "-C", released.path], { input });
-  shareNodeModules(released);
-  await using redis = await startRedis();
-  await using fleet = await EngineFleet.open(redis.url);
-  const { main, redisFlags } = fleet;
-  fleet.main = `${released.path}/cli/main.ts`;
-  fleet.redisFlags = ["--transport", "redis", "--redis", redis.url, "--logs", redis.url];
-  await fleet.start(1);
-  await fleet.http(fleet.running[0], "/api/state/k", { method: "PUT", body: "42" });
-  const [wrong] = await Object.assign(fleet, { main, redisFlags }).launch(1);
-  await wrong.child.waitFor(/set raft to true/);
-  await fleet.start(1, "--raft");
-  const answers = await Promise.all(fleet.running.map((node) => fleet.http(node, "/readyz")));
-  expect(answers.map(({ status }) => status)).toEqual(["ready", "unready", "ready"]);
-  expect(await fleet.http(fleet.running[2], "/api/state/k")).toBe(42);
-}, 300_000);

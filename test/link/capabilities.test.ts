@@ -1,6 +1,7 @@
 import { describe, expect, test } from "bun:test";
 import { encodeCbor } from "../../src/lib/codec/cbor.ts";
-import { CAPABILITIES, decodeGreeting } from "../../src/link/capabilities.ts";
+import { silentLogger } from "../../src/lib/logger.ts";
+import { CAPABILITIES, CHACHA, decodeGreeting, ORDERS, REAUTHORIZE } from "../../src/link/capabilities.ts";
 import { CONTROL } from "../../src/link/contract.ts";
 import { PACKET } from "../../src/link/packet.ts";
 import { numbered, SimLinks, TEST_PORT } from "../support/sim_links.ts";
@@ -26,18 +27,50 @@ describe("capabilities", () => {
     await sim.meet(a, b);
     await b.kill();
     const older = sim.node("b");
-    older.links.greeting.capabilities.clear();
+    older.links.greeting.capabilities.delete(REAUTHORIZE);
     await sim.start(older);
     await sim.clock.runUntil(() => older.links.session("a") !== undefined, 20_000);
     await sim.clock.advance(100);
-    expect(a.links.session("b").capabilities.size).toBe(0);
+    expect(a.links.session("b").capabilities.has(REAUTHORIZE)).toBe(false);
+    await sim.stop();
+  });
+
+  test.each([
+    ["greets without `orders`", (sim) => {
+      const old = sim.node("b");
+      old.links.greeting.capabilities.delete(ORDERS);
+      return old;
+    }],
+    ["does not begin with a greeting", (sim) => {
+      // A node logs "node up" just before it greets.
+      const info = () => old.links.session("a")?.send(CONTROL, TEST_PORT, numbered(1));
+      const old = sim.node("b", {}, { ...silentLogger, info });
+      return old;
+    }],
+  ])("a peer that %s is refused until it is upgraded, with the remedy in the log", async (_, oldNodeIn) => {
+    const sim = new SimLinks(4);
+    const errors = [];
+    const a = sim.node("a", {}, { ...silentLogger, error: (message) => errors.push(message) });
+    const old = oldNodeIn(sim);
+    const frames = [];
+    old.onUp = (session) => void session.send(CONTROL, TEST_PORT, numbered(1));
+    a.onFrame = (session) => void frames.push(session.nodeId);
+    await sim.start(a);
+    await sim.start(old);
+    await sim.clock.advance(30_000);
+    expect([a.links.session("b"), a.links.stats().sessionsStarted, frames]).toEqual([undefined, 1, []]);
+    expect(errors).toEqual([expect.stringMatching(/upgrade all nodes to 0\.5\.0 first, or stop all/)]);
+
+    await old.kill();
+    await sim.start(sim.node("b"));
+    await sim.clock.runUntil(() => a.links.session("b")?.capabilities.has(ORDERS) === true, 20_000);
     await sim.stop();
   });
 
   test("only Deno nodes seal with ChaCha, and only for a peer that has the capability", async () => {
     const sim = new SimLinks(3);
     const a = sim.node("a"), b = sim.node("b"), types = {}, heard = [];
-    b.links.greeting.capabilities.clear();
+    b.links.greeting.capabilities.delete(CHACHA);
     await sim.meet(a, b);
     await sim.clock.advance(100);
     sim.hub.tap(({ to, packet }) => void (types[to] = packet[0]));

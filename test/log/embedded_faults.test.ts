@@ -75,7 +75,7 @@ test("a dataDir of format 5 opens with trimmed logs, also after a restart, and a
   }
 });
 
-test("the first trim gives a dataDir a format that release 0.4 refuses, and outlasts a restart", async () => {
+test("the first write gives a dataDir of format 4 the format 5, and a trim outlasts a restart", async () => {
   const dataDir = copyOfFixture("", 4), formats = [];
   for (const trims of [false, true, false]) {
     {
@@ -88,7 +88,7 @@ test("the first trim gives a dataDir a format that release 0.4 refuses, and outl
     formats.push(db.prepare("PRAGMA user_version").get().user_version);
     db.close();
   }
-  expect(formats).toEqual([4, 5, 5]);
+  expect(formats).toEqual([5, 5, 5]);
 });
 
 test("a damaged entry is reported to its reader, while other logs and plain channels go on", async () => {

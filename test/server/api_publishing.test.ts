@@ -1,6 +1,6 @@
 /** Retries, batches and the closing of users over HTTP, on real nodes. */
 import { afterAll, beforeAll, expect, test } from "bun:test";
-import { FlotillaError, silentLogger } from "../../mod.ts";
+import { silentLogger } from "../../mod.ts";
 import { LogNodes, numbers, record } from "../support/log_nodes.ts";
 import { until } from "../support/until.ts";
 
@@ -53,24 +53,6 @@ test("an Idempotency-Key has no effect without history, and on an ephemeral mess
   }
   await until("all four", () => heard.length === 4);
   for (const stop of stops) stop();
-});
-
-test("while older nodes cannot remember ids, a request with a key is published without it, with a warning", async () => {
-  const { channel } = a, room = channel("room:old");
-  a.channel = () => ({
-    publish: (data, options) =>
-      options.messageId
-        ? Promise.reject(new FlotillaError("unsupported", "older"))
-        : room.publish(data, options),
-  });
-  try {
-    expect((await ask(0, "POST channels/room:old", "x", "key")).status).toBe(200);
-  } finally {
-    a.channel = channel;
-  }
-  expect([await kept(room), warnings.filter((text) => text.includes("Idempotency-Key")).length]).toEqual([[
-    "x",
-  ], 1]);
 });
 
 test("a batch has a result or an error for each publication, and a bad one stops no other", async () => {

@@ -20,7 +20,6 @@ const NEW_NODE: Facts = {
 const WITHOUT_OPTION = { place: "embedded", hasRedis: false, isMember: true } as const;
 const STILL_EMBEDDED = { place: "embedded", hasRedis: true, isMember: true } as const;
 const ON_REDIS = { place: "redis", hasRedis: true, isMember: true } as const;
-const OLD_ON_REDIS = { place: "redis", hasRedis: false, isMember: true } as const;
 const UNSURE = { place: "unsure", hasRedis: true, isMember: true } as const;
 
 /** The facts that differ from `NEW_NODE`, the answers in the order of the questions, and the result. */
@@ -29,11 +28,8 @@ type Case = readonly [Partial<Facts>, Partial<Record<Question, boolean>>, Place]
 /** By the first cell of the table's row. The first case of a row also has the facts of later rows, which must not count. */
 const ROWS: Readonly<Record<string, readonly Case[]>> = {
   "a move that has begun in its copy": [
-    [{ isMoving: true, peers: [OLD_ON_REDIS, ON_REDIS] }, {}, "embedded"],
+    [{ isMoving: true, peers: [ON_REDIS] }, {}, "embedded"],
     [{ isMoving: true, hasJoined: false }, {}, "embedded"],
-  ],
-  "a peer of release 0.3 that uses Redis": [
-    [{ peers: [OLD_ON_REDIS, STILL_EMBEDDED], hasNote: true, hasLogs: true }, {}, "redis"],
   ],
   "the file `logs-in-redis` in its folder (`redis_note.ts`)": [
     [{ hasNote: true, peers: [STILL_EMBEDDED] }, { redisHasLogs: true }, "redis"],

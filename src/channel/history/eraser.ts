@@ -27,8 +27,6 @@ const RULES: OptionRules<EraseOptions> = {
 export interface EditableLogs {
   readonly store: LogStore;
   readonly archive: Pick<LogArchive, "survey" | "unreached" | "relieve">;
-  /** Throws `unsupported` while the cluster has older nodes. */
-  demandUpkeep(action: string): void;
   /** The embedded logs that a cluster on Redis has left behind, if it has any. */
   readonly former?: EditableLogs | undefined;
   /** Replaces that of the archive. */
@@ -86,7 +84,6 @@ export class Eraser {
     };
     await joined();
     checkSignal();
-    logs.demandUpkeep(action);
     if (rules.hasLatest) await this.#context.unsaved?.().beforeErase(userId);
     await this.#context.redact?.({ userId });
     const inbox = await logs.store.write(logNameOf(userAudience(userId)), { kind: "clear" });
@@ -112,7 +109,6 @@ export class Eraser {
   async #edit(audience: string, edit: Edit, action: string): Promise<Erased> {
     const { logs, joined, demand, rules } = this.#context;
     await joined();
-    logs.demandUpkeep(action);
     const query = { direction: "backward", limit: 0, bytesMax: 0, isFresh: true } as const;
     // A history whose option was removed can still be erased.
     if ((await logs.store.read(logNameOf(audience), query)).info === undefined) demand(audience);

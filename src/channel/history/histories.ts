@@ -119,7 +119,6 @@ export class Histories {
       ? undefined
       : { connectionId: sender?.connectionId ?? "", userId: sender?.userId ?? "", except };
     const once = messageId === undefined ? undefined : onceOf(messageId, sender, payload);
-    if (once !== undefined) logs.demandUpkeep("publish with a messageId");
     const append = new HistoryAppend(
       encodeEntry(payload, text, addressing, allocate),
       settings,

@@ -82,7 +82,6 @@ export class QuietRetention {
   async #visit(): Promise<void> {
     const { logs, clock, logger } = this.#context;
     let histories = 0;
-    logs.demandUpkeep("change the retention");
     for await (const page of surveyAll(logs.archive, clock, HISTORY_PREFIXES)) {
       for (let at = 0; at < page.length;) {
         if (!this.#isInCharge) return void (this.#dueAt = 0);

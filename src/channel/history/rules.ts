@@ -175,8 +175,8 @@ export class HistoryRules implements LinkService {
 }
 
 /** On a busy node, a greeting can be seconds late. */
-function isKnown({ settings, hasNoGreeting }: Session): boolean {
-  return settings !== undefined || hasNoGreeting === true;
+function isKnown({ settings }: Session): boolean {
+  return settings !== undefined;
 }
 
 /** Returns the name of the log that has an audience's history. Applications cannot use such a name. */

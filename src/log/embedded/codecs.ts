@@ -15,9 +15,8 @@ import {
 import { wrong } from "../../lib/codec/shape.ts";
 import type { ByteReader } from "../../lib/codec/varint.ts";
 import { isOffset } from "../../lib/offset.ts";
-import { TRIM, UPKEEP } from "../../link/capabilities.ts";
 import type { LogImage, LogSummary, Piece } from "../archive.ts";
-import { isBacklogWrite, type NoteChange } from "../backlogs.ts";
+import type { NoteChange } from "../backlogs.ts";
 import {
   type Append,
   type Closing,
@@ -52,29 +51,6 @@ export type Stage = typeof STAGES[number];
 export type RestoreStep =
   | { readonly kind: "hold" | "claim" | "release"; readonly token: number }
   | { readonly kind: "load"; readonly token: number; readonly piece: Piece | null };
-
-/** Returns the capability without which a node does not know a change, if there is one. */
-export function capabilityFor({ change }: NamedChange): string | undefined {
-  const { kind } = change;
-  if (kind === "trim" || replacesIfTyped(change)) return TRIM;
-  if (kind === "append") return change.once === undefined ? undefined : UPKEEP;
-  const isUpkeep = kind === "erase" || kind === "clear" || kind === "configure" || kind === "move" ||
-    "token" in change || isBacklogWrite(change);
-  return isUpkeep ? UPKEEP : undefined;
-}
-
-/** Nodes without `TRIM` would compare the `mediaType` with the new settings. Their releases never write such an append. */
-function replacesIfTyped(change: Change): boolean {
-  return change.kind === "append" && change.replacesSettings === true && change.mediaType !== undefined;
-}
-
-/** Lets an append do without `TRIM`, by leaving the log's settings as they are. */
-export function forOlderNodes({ name, change }: NamedChange): NamedChange {
-  return {
-    name,
-    change: replacesIfTyped(change) ? { ...change as Append, replacesSettings: false } : change,
-  };
-}
 
 export interface NamedChange {
   readonly name: string;

@@ -9,10 +9,9 @@ import type { Annex, AnnexCommand, AnnexDraft, AnnexHost, AppliedLog, Shelf } fr
 import { BOARD, eventsName, isBacklogWrite } from "../backlogs.ts";
 import type { ListQuery, Query, Slice, Written } from "../store.ts";
 import { type Calls, LOGS_CAPABILITY } from "./calls.ts";
-import { BATCH, capabilityFor, type Capacity, forOlderNodes, makesRoom, type NamedChange } from "./codecs.ts";
+import { BATCH, type Capacity, makesRoom, type NamedChange } from "./codecs.ts";
 import { Execution } from "./execute.ts";
 import { Fetch } from "./fetch.ts";
-import { ENTRY_BYTES, HEAD_BYTES, PRODUCER_BYTES } from "./head.ts";
 import { Loans } from "./loans.ts";
 import { demandLogs, isFrozen, movedAway } from "./move.ts";
 import { Scrub } from "./scrub.ts";
@@ -24,11 +23,8 @@ import { WriteQueue } from "./write_queue.ts";
 const BATCH_IDS = 2 ** 32;
 /** So many digits at the end of the cluster's id are the generation. The id changes whenever writes may be lost. */
 const GENERATION_DIGITS = 12;
-/** The capabilities that are enabled at their first use, each with what completes "cannot …" in errors. */
-const ENABLED_BY_USE = [[UPKEEP, "erase, restore, or use consumers and messageId"], [
-  TRIM,
-  "trim a log",
-]] as const;
+/** What the cluster must have enabled before this node proposes a batch, in that order. */
+const CAPABILITIES = [LOGS_CAPABILITY, UPKEEP, TRIM];
 
 const UNLIMITED: Capacity = { bytesMax: Number.MAX_SAFE_INTEGER, headBytesMax: Number.MAX_SAFE_INTEGER };
 
@@ -138,29 +134,15 @@ export class LogCopy implements Annex {
   }
 
   async #propose(changes: readonly NamedChange[]): Promise<readonly (Written | FlotillaError)[]> {
-    for (const [capability, action] of ENABLED_BY_USE) {
+    for (const capability of CAPABILITIES) {
       if (this.host.isEnabled(capability)) continue;
-      const needsIt = (change: NamedChange): boolean => capabilityFor(change) === capability;
-      const isNeeded = changes.some(needsIt);
-      if (isNeeded || (capability === UPKEEP && this.#mayOverflow(changes) && this.host.mayEnable(UPKEEP))) {
-        const refusal = await this.host.enable(capability, action)
-          .catch((
-            error: FlotillaError,
-          ) => error.code === "unsupported" ? error : explained("write to a log")(error));
-        if (isNeeded && refusal !== undefined) {
-          changes = changes.map(forOlderNodes);
-          const others = [...await this.#propose(changes.filter((change) => !needsIt(change)))];
-          return changes.map((change) =>
-            needsIt(change) ? refusal : others.shift() as Written | FlotillaError
-          );
-        }
-      }
+      await this.host.enable(capability, "write to a log").catch(explained("write to a log"));
     }
     const { clock, random } = this.#context, id = randomBelow(random, BATCH_IDS);
     const capacity = changes.some(makesRoom) ? UNLIMITED : this.#context.capacity;
     const proposed: { id: number; results?: Results } = this.#proposed = { id };
-    const time = Math.floor(clock.wallTime()), hasUpkeep = this.host.isEnabled(UPKEEP);
-    await this.host.propose(encode(BATCH, { id, time, ...capacity, changes, hasUpkeep }))
+    const time = Math.floor(clock.wallTime());
+    await this.host.propose(encode(BATCH, { id, time, ...capacity, changes, hasUpkeep: true }))
       .catch(explained("write to a log"));
     if (proposed.results !== undefined) {
       const heldBack = isFrozen(this.#table) ? movedAway : restoring;
@@ -168,19 +150,6 @@ export class LogCopy implements Annex {
     }
     const why = "this node has fallen behind and missed the result; the write may have taken effect";
     throw new FlotillaError("timeout", `cannot write to a log: ${why}`);
-  }
-
-  /** Leaves a tenth of each limit for the batches that other nodes have under way. */
-  #mayOverflow(changes: readonly NamedChange[]): boolean {
-    const { bytesMax, headBytesMax } = this.#context.capacity;
-    let { bytes } = this.#table;
-    for (const { change } of changes) {
-      if ("entries" in change) {
-        for (const entry of change.entries) bytes += ENTRY_BYTES + entry.byteLength;
-      }
-    }
-    const headBytes = this.#table.headBytes + changes.length * (HEAD_BYTES + PRODUCER_BYTES);
-    return Math.max(bytes / bytesMax, headBytes / headBytesMax) > 0.9;
   }
 
   #newScrub(): Scrub {
@@ -212,7 +181,8 @@ export class LogCopy implements Annex {
     const wasHeld = this.#table.hold !== undefined;
     const results = batch.changes.map((change) => execution.run(change));
     this.#table.counters.applied = index;
-    if (batch.hasUpkeep === true) this.#table.shelf?.raiseFormat();
+    const isRaised = this.#table.shelf?.raiseFormat() === true;
+    this.#hasNewFormat ||= isRaised;
     if (execution.hasErased) {
       // Rewritten blocks are in the shelf's transaction, and must not be committed without their heads.
       this.#table.stage();
@@ -220,9 +190,7 @@ export class LogCopy implements Annex {
     }
     if (wasHeld && this.#table.hold === undefined) this.#context.changed(undefined);
     if (own !== undefined) own.results = results;
-    for (const each of batch.changes) {
-      const { name, change } = each;
-      if (capabilityFor(each) === TRIM) this.#hasNewFormat ||= this.#table.shelf?.raiseFormat(true) === true;
+    for (const { name, change } of batch.changes) {
       if (!isBacklogWrite(change) || name === BOARD) this.#context.changed(name);
     }
     if (execution.recorder.hasRecorded) this.#context.changed(eventsName(0));

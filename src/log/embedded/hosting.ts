@@ -3,19 +3,10 @@ import { type Codec, FLAG, list, record } from "../../lib/codec/codec.ts";
 import { NameMap } from "../../lib/collections/name_map.ts";
 import { FlotillaError } from "../../lib/errors.ts";
 import type { Unsubscribe } from "../../lib/events.ts";
-import { ERA_FLOOR, STORE_TIME, UPKEEP } from "../../link/capabilities.ts";
+import { STORE_TIME } from "../../link/capabilities.ts";
 import type { Session } from "../../link/contract.ts";
 import type { LogArchive, LogSummary } from "../archive.ts";
-import { isMessage } from "../deletions.ts";
-import {
-  isHistory,
-  type ListQuery,
-  type LogStore,
-  type Query,
-  type Slice,
-  type Write,
-  type Written,
-} from "../store.ts";
+import type { ListQuery, LogStore, Query, Slice, Write, Written } from "../store.ts";
 import { BOARD_TOPIC, CENSUS, PENDING } from "./backlog_views.ts";
 import { type Calls, NOTHING, peerError, type Topic } from "./calls.ts";
 import {
@@ -43,27 +34,25 @@ const WHOLE_WRITTEN: Codec<Written> = {
   read: (reader) => Object.assign(WRITTEN.read(reader), DETAILS.read(reader)),
 };
 
-const resultOf = (written: Codec<Written>): Codec<Written | FlotillaError> => ({
+const RESULT: Codec<Written | FlotillaError> = {
   write(writer, result) {
     FLAG.write(writer, result instanceof FlotillaError);
-    if (!(result instanceof FlotillaError)) return written.write(writer, result);
+    if (!(result instanceof FlotillaError)) return WHOLE_WRITTEN.write(writer, result);
     writer.text(result.code);
     writer.text(result.message);
   },
   read: (reader) =>
-    FLAG.read(reader) ? peerError(TEXT.read(reader), TEXT.read(reader)) : written.read(reader),
-});
+    FLAG.read(reader) ? peerError(TEXT.read(reader), TEXT.read(reader)) : WHOLE_WRITTEN.read(reader),
+};
 
 export const WRITE: Topic<readonly NamedChange[], readonly (Written | FlotillaError)[]> = {
-  number: 5,
+  number: 20,
   action: "write to a log",
   argument: CHANGES,
-  result: list(resultOf(WRITTEN)),
+  result: list(RESULT),
 };
-/** Like `WRITE`, for hosts with `UPKEEP`. The results have all their fields. */
-export const WRITE_ANY: typeof WRITE = { ...WRITE, number: 20, result: list(resultOf(WHOLE_WRITTEN)) };
-/** Like `WRITE_ANY`, for writes that make room, and hosts with `MAKES_ROOM`. */
-export const WRITE_TO_ERASE: typeof WRITE = { ...WRITE_ANY, number: 28 };
+/** Like `WRITE`, for writes that make room, and hosts with `MAKES_ROOM`. */
+export const WRITE_TO_ERASE: typeof WRITE = { ...WRITE, number: 28 };
 export const READ: Topic<{ readonly name: string; readonly query: Query }, Slice> = {
   number: 6,
   action: "read a log",
@@ -103,7 +92,7 @@ export class Hosting {
   constructor(calls: Calls, serving: () => Hosted | undefined) {
     this.#calls = calls;
     const copy = (): Hosted => serving() ?? refuse();
-    for (const topic of [WRITE, WRITE_ANY, WRITE_TO_ERASE]) {
+    for (const topic of [WRITE, WRITE_TO_ERASE]) {
       calls.handle(topic, (changes) => {
         const logs = copy();
         const results = Promise.all(
@@ -118,15 +107,7 @@ export class Hosting {
     }
     calls.handle(READ, async ({ name, query }, from) => {
       const whole = await copy().read(name, query);
-      const slice = from.capabilities.has(STORE_TIME) ? whole : { ...whole, order: undefined };
-      const { eraFloor: _, ...older } = slice;
-      if (from.capabilities.has(UPKEEP) || !isHistory(name) || slice.entries.every(isMessage)) {
-        return from.capabilities.has(ERA_FLOOR) ? slice : older;
-      }
-      throw new FlotillaError(
-        "unsupported",
-        "cannot read a history with deleted messages: upgrade this node",
-      );
+      return from.capabilities.has(STORE_TIME) ? whole : { ...whole, order: undefined };
     });
     calls.handle(TIME, () => answerOf(copy().timeOf?.("")));
     calls.handle(SURVEY, (query) => copy().archive.survey(query));

@@ -8,8 +8,6 @@ import { optional, TEXT } from "./codecs.ts";
 const CAPABILITY = "log-places";
 /** Has a Redis in its options, sends `STANDING`, and lets its peers use the logs there. */
 const HAS_REDIS = "logs-in-redis";
-/** Release 0.3 takes a peer without this setting for one with its own store. So a node with `HAS_REDIS` leaves it out. */
-export const STORE_SETTING = "logs.store";
 
 /**
  * - `unsure`: the node is looking at its disk and at Redis.
@@ -88,13 +86,6 @@ export class Places {
     return this.members.filter((member) => !this.hasRedis(member));
   }
 
-  /** Returns the nodeIds of the peers that use logs, and lack `capability`. */
-  without(capability: string): string[] {
-    return this.peers
-      .filter((peer) => this.of(peer) !== undefined || peer.settings?.has(STORE_SETTING))
-      .filter(({ capabilities }) => !capabilities.has(capability)).map(({ nodeId }) => nodeId);
-  }
-
   get trouble(): string | undefined {
     return [this.#own, ...this.#peers.values()].find((standing) => standing?.trouble !== undefined)?.trouble;
   }
@@ -113,9 +104,8 @@ export class Places {
 
   /** Undefined as for `own`. */
   of(session: Session): Place | undefined {
-    const { capabilities, settings } = session;
+    const { capabilities } = session;
     if (capabilities.has(HAS_REDIS)) return this.#peers.get(session)?.place ?? "unsure";
-    if (settings?.get(STORE_SETTING) === "Redis") return "redis";
     return capabilities.has(LOGS_CAPABILITY) ? "embedded" : undefined;
   }
 

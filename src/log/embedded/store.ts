@@ -1,5 +1,5 @@
 import { type Clock, every, sleep, type Timer } from "../../lib/clock.ts";
-import { FlotillaError, hasCode, hasCondition, notRunning, reasonOf, shown } from "../../lib/errors.ts";
+import { FlotillaError, hasCode, hasCondition, notRunning, reasonOf } from "../../lib/errors.ts";
 import type { Unsubscribe } from "../../lib/events.ts";
 import { type Random, randomBelow } from "../../lib/random.ts";
 import { MAKES_ROOM, STORE_TIME, TRIM, UPKEEP } from "../../link/capabilities.ts";
@@ -13,7 +13,7 @@ import { Watchers } from "../watchers.ts";
 import { EmbeddedArchive } from "./archive.ts";
 import { BOARD_TOPIC, boardOf, CENSUS, EMPTY_BOARD, PENDING, viewsOf } from "./backlog_views.ts";
 import { Calls, type Topic } from "./calls.ts";
-import { capabilityFor, type Capacity, forOlderNodes, makesRoom, type NamedChange } from "./codecs.ts";
+import { type Capacity, makesRoom, type NamedChange } from "./codecs.ts";
 import { LogCopy } from "./copy.ts";
 import { HEAD_BYTES } from "./head.ts";
 import {
@@ -27,7 +27,6 @@ import {
   UNWATCH,
   WATCH,
   WRITE,
-  WRITE_ANY,
   WRITE_TO_ERASE,
 } from "./hosting.ts";
 import { isFrozen, movedAway } from "./move.ts";
@@ -108,7 +107,7 @@ export class EmbeddedLogStore implements LogStore {
       this.#use(
         SURVEY,
         (copy) => copy.current((table) => surveyOf(table, query)),
-        (host) => this.#call(upgraded(host, SURVEY.action), SURVEY, query),
+        (host) => this.#call(host, SURVEY, query),
       );
     const view = <Query, Result>(
       topic: Topic<Query, Result>,
@@ -118,7 +117,7 @@ export class EmbeddedLogStore implements LogStore {
       this.#use(
         topic,
         (copy) => here(viewsOf(copy)),
-        (host) => this.#call(upgraded(host, topic.action), topic, query),
+        (host) => this.#call(host, topic, query),
       );
     const backlogs: BacklogViews = {
       board: (isFresh) => isFresh ? view(BOARD_TOPIC, true, (views) => views.board(true)) : this.#glance(),
@@ -243,7 +242,7 @@ export class EmbeddedLogStore implements LogStore {
   /** Returns the board without waiting for a copy. The watchers are told when one appears. */
   async #glance(): Promise<Board> {
     const table = this.#copy?.table, host = this.#chooseHost();
-    if (host?.capabilities.has(UPKEEP) === true) return await this.#call(host, BOARD_TOPIC, false);
+    if (host !== undefined) return await this.#call(host, BOARD_TOPIC, false);
     return table?.get(BOARD) === undefined ? EMPTY_BOARD : boardOf(table);
   }
 
@@ -257,13 +256,8 @@ export class EmbeddedLogStore implements LogStore {
         while (this.#copy?.writes.isIdle === false && this.#state !== "stopped") {
           await sleep(this.#context.clock, RETRY_MS);
         }
-        const sent = host.capabilities.has(TRIM) ? changes : changes.map(forOlderNodes);
-        for (const capability of sent.map(capabilityFor)) {
-          if (capability !== undefined) upgraded(host, WRITE.action, capability);
-        }
-        const usual = host.capabilities.has(UPKEEP) ? WRITE_ANY : WRITE;
-        const topic = sent.some(makesRoom) && host.capabilities.has(MAKES_ROOM) ? WRITE_TO_ERASE : usual;
-        return await this.#call(host, topic, sent).catch((cause: unknown) => {
+        const topic = changes.some(makesRoom) && host.capabilities.has(MAKES_ROOM) ? WRITE_TO_ERASE : WRITE;
+        return await this.#call(host, topic, changes).catch((cause: unknown) => {
           if (!hasCode(cause, "node-lost") && !hasCode(cause, "not-running")) throw cause;
           throw new FlotillaError("timeout", `${reasonOf(cause)}; the write may have taken effect`, {
             cause,
@@ -350,7 +344,7 @@ export class EmbeddedLogStore implements LogStore {
   #noCopy(action: string): FlotillaError {
     if (this.lacksRedis) return movedAway(action);
     const why = this.#copy === undefined
-      ? "no connected node keeps the logs. That takes a node of this release with the option raft, or a Redis in logs.store"
+      ? "no connected node keeps the logs. That takes a node with the option raft, or a Redis in logs.store"
       : this.#copy.host.obstacle() ?? "this node's copy of the logs is out of service";
     return new FlotillaError("no-leader", `cannot ${action}: ${why}`);
   }
@@ -404,13 +398,4 @@ function hostedOf(
     watch: (name, changed) => watchers.add(name, changed),
     archive: { survey: (query) => copy.current((table) => surveyOf(table, query)), backlogs: viewsOf(copy) },
   };
-}
-
-/** Returns `host`. Throws `unsupported` unless it has `capability`. */
-function upgraded(host: Session, action: string, capability: string = UPKEEP): Session {
-  if (host.capabilities.has(capability)) return host;
-  throw new FlotillaError(
-    "unsupported",
-    `cannot ${action}: node ${shown(host.nodeId)} runs an older release. Upgrade it`,
-  );
 }

@@ -12,7 +12,15 @@ import {
 import type { Fullness } from "../fullness.ts";
 import { isRestoreStepDone } from "../refusals.ts";
 import { isHistory, type ListQuery } from "../store.ts";
-import { exportStep, loadStep, restoreStep, scanStep, summaryStep } from "./archive_steps.ts";
+import {
+  exportStep,
+  indexedStep,
+  loadStep,
+  restoreStep,
+  scanStep,
+  summaryStep,
+  unindexedStep,
+} from "./archive_steps.ts";
 import type { Memory } from "./crowding.ts";
 import { bucketOf, BUCKETS, historyPattern } from "./keys.ts";
 import { Relief } from "./relief.ts";
@@ -62,15 +70,10 @@ export class RedisArchive implements LogArchive {
     return maxmemory > 0 ? { maxmemory } : {};
   }
 
-  /** Must be called while nodes of an earlier release may create histories, which they do not index. */
-  doubtIndex(): void {
-    this.#indexed = undefined;
-  }
-
   async survey({ prefix, after, limit }: ListQuery): Promise<readonly LogSummary[]> {
     if (isHistory(prefix) && after === "") {
       await (this.#indexed ??= this.#index().catch((thrown: unknown) => {
-        this.doubtIndex();
+        this.#indexed = undefined;
         throw thrown;
       }));
     }
@@ -129,21 +132,33 @@ export class RedisArchive implements LogArchive {
     return found;
   }
 
-  /** Searches the keys of each master for histories, and enters them into the index. */
+  /** Enters the histories that release 0.3 has stored into the index, unless Redis says that this was done. */
   async #index(): Promise<void> {
-    const { run, masterOf, clusterName } = this.#parts, pattern = historyPattern(clusterName);
+    const { run, masterOf } = this.#parts;
+    const epochs = await Promise.all([FIRST, ...OTHERS].map((bucket) => run(bucket, unindexedStep())));
     const searched = new Set<string | undefined>();
-    for (let bucket = 0; bucket < BUCKETS; bucket++) {
-      if (searched.has(masterOf(bucket) ?? "")) continue;
-      for (let cursor = "0", generation: number | undefined;;) {
-        const scanned = await run(bucket, scanStep(pattern, cursor));
-        await this.#summaries((scanned.keys ?? []).map((key) => key.slice(key.indexOf("/"))));
-        // The cursor of one server means nothing to its successor.
-        const isSame = (generation ?? scanned.generation) === scanned.generation;
-        if (isSame && scanned.cursor === "0") break;
-        [cursor, generation] = [isSame ? scanned.cursor : "0", scanned.generation];
-      }
+    for (const [bucket, epoch] of epochs.entries()) {
+      if (epoch === undefined || searched.has(masterOf(bucket) ?? "")) continue;
+      await this.#search(bucket);
       searched.add(masterOf(bucket));
+    }
+    await Promise.all(epochs.map((epoch, bucket) => epoch && run(bucket, indexedStep(epoch))));
+  }
+
+  /** Searches all keys of a bucket's master for histories. Their summaries enter them into the index. */
+  async #search(bucket: number): Promise<void> {
+    const { run, clusterName } = this.#parts;
+    const pattern = historyPattern(clusterName);
+    let cursor = "0";
+    let generation: number | undefined;
+    for (;;) {
+      const scanned = await run(bucket, scanStep(pattern, cursor));
+      await this.#summaries((scanned.keys ?? []).map((key) => key.slice(key.indexOf("/"))));
+      // The cursor of one server means nothing to its successor.
+      const isSame = (generation ?? scanned.generation) === scanned.generation;
+      if (isSame && scanned.cursor === "0") return;
+      cursor = isSame ? scanned.cursor : "0";
+      generation = scanned.generation;
     }
   }
 }

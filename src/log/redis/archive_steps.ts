@@ -2,6 +2,7 @@
 import { countOf, eraOf } from "../../lib/offset.ts";
 import type { Exported, LogImage, LogSummary, Piece } from "../archive.ts";
 import type { LogSettings, Written } from "../store.ts";
+import { INDEXED_KEY } from "./keys.ts";
 import {
   idOfOffset,
   offsetOfId,
@@ -20,6 +21,17 @@ interface Scanned {
   readonly cursor: string;
   readonly keys?: readonly string[];
   readonly generation: number;
+}
+
+/** Its result is the bucket's epoch, or undefined if the index has all histories. */
+export function unindexedStep(): Step<number | undefined> {
+  const step = plainStep(undefined, { kind: "unindexed" }, (answer) => answer as number || undefined);
+  return { ...step, ownKey: INDEXED_KEY };
+}
+
+/** Records that the index has all histories, unless `epoch` has ended. */
+export function indexedStep(epoch: number): Step<void> {
+  return { ...plainStep(undefined, { kind: "indexed", epoch }, () => {}), ownKey: INDEXED_KEY };
 }
 
 export function scanStep(pattern: string, cursor: string): Step<Scanned> {

@@ -277,7 +277,6 @@ export class Bucket {
       serverId: expected.serverId,
       run: expected.runId,
       isOriginal: expected.isOriginal || undefined,
-      isFirstVisit: expected.isFirstVisit || undefined,
       seen: expected.seen,
       doubted: expected.doubted,
       marker: expected.marker,

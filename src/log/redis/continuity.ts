@@ -4,8 +4,7 @@ import type { Master } from "./masters.ts";
 import { READ_STAMP } from "./script_start.ts";
 
 /** What a call tells the script. */
-export interface Expectation
-  extends Partial<Pick<Master, "serverId" | "runId" | "isOriginal" | "isFirstVisit">> {
+export interface Expectation extends Partial<Pick<Master, "serverId" | "runId" | "isOriginal">> {
   /** Epochs, each followed by the highest count of writes that was seen in it. */
   readonly seen: readonly number[];
   /** The script ends this epoch and any earlier one. */
@@ -62,8 +61,9 @@ export class Continuity {
 
   /** Returns undefined if `inquire()` must find it out. */
   expectation(master: Master): Expectation | undefined {
-    const { serverId, runId, isOriginal, isFirstVisit } = master, { seen } = this;
-    if (serverId !== undefined) return { serverId, runId, isOriginal, isFirstVisit, seen };
+    const { serverId, runId, isOriginal } = master;
+    const { seen } = this;
+    if (serverId !== undefined) return { serverId, runId, isOriginal, seen };
     return master === this.#master ? { seen, knownMarker: this.#knownMarker } : undefined;
   }
 

@@ -8,6 +8,9 @@ export const TIME_BYTES = 6;
 export const BACKLOGS_KEY = "backlogs";
 export const CLAIMS_KEY = "claims";
 
+/** Exists once the index of a bucket has all its histories. The number is the version of the format. */
+export const INDEXED_KEY = "indexed:1";
+
 /** The number is the version of the format. */
 const BOUNDARIES_KEY = "boundaries:1";
 

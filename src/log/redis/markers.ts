@@ -1,5 +1,4 @@
 /** The markers in one server's script cache, as one connection finds them: see ../../net/redis/redis_run.ts. */
-import { hex, utf8 } from "../../lib/bytes.ts";
 import type { Random } from "../../lib/random.ts";
 import { type RedisClient, unlessForbidden } from "../../net/redis/redis.ts";
 import { hasMarker, leaveMarker, MARKER_VERSION_MIN } from "../../net/redis/redis_run.ts";
@@ -38,31 +37,5 @@ export class Markers {
       this.#own = undefined;
       throw thrown;
     }
-  }
-}
-
-/** Tells a server that a cluster has not visited yet from one that was emptied. See "Losses" in README.md. */
-export class VisitMarker {
-  readonly #script: string;
-
-  constructor(clusterName: string, database: number) {
-    this.#script = `return "flotilla visit ${hex(utf8(clusterName))} ${database}"`;
-  }
-
-  /** Whether the marker is certain never to have been left on the server. `info` resolves with a section of INFO. */
-  async isFirstVisit(client: RedisClient, info: (section: string) => Promise<string>): Promise<boolean> {
-    const hash = hex(new Uint8Array(await crypto.subtle.digest("SHA-1", utf8(this.#script))));
-    if (await unlessForbidden(hasMarker(client, hash)) !== false) return false;
-    // Redis 6.2 does not count subcommands, so it cannot rule out that the marker was flushed.
-    const counts = await info("commandstats");
-    if (!counts.includes("cmdstat_script|exists:") || /cmdstat_script\|flush:calls=[1-9]/.test(counts)) {
-      return false;
-    }
-    // A user who may not leave the marker would be the first visitor for ever.
-    return await unlessForbidden(client.scriptLoad('return "flotilla"')) !== undefined;
-  }
-
-  async leave(client: RedisClient): Promise<void> {
-    await client.scriptLoad(this.#script);
   }
 }

@@ -1,5 +1,4 @@
 /** The connections on which the script runs: one to each master, opened when it is first needed. */
-import { reasonOf } from "../../lib/errors.ts";
 import { onAbort } from "../../lib/on_abort.ts";
 import type { Random } from "../../lib/random.ts";
 import type { Warning } from "../../lib/warning.ts";
@@ -7,7 +6,7 @@ import { type RedisClient, type RedisServer, unlessForbidden } from "../../net/r
 import { RemoteClock } from "../remote_clock.ts";
 import { LINGER_BYTES_MAX, type TimeBounds } from "../store.ts";
 import { fullnessOf, type Memory, shareBytesOf } from "./crowding.ts";
-import { Markers, type VisitMarker } from "./markers.ts";
+import { Markers } from "./markers.ts";
 import { Pipeline } from "./pipeline.ts";
 import { Replicas } from "./replicas.ts";
 import { Histogram } from "../../load/tally.ts";
@@ -46,8 +45,6 @@ export interface Master extends Memory {
   runId: number | undefined;
   /** Whether the server's data continue no other server's, as they do after a promotion. */
   isOriginal: boolean;
-  /** Whether no node has left the `VisitMarker` yet, so that a missing stamp is new, and not lost. */
-  isFirstVisit: boolean;
   /** Whether the server has refused a call as a replica. Its address may lead to the new master by now. */
   isDemoted: boolean;
   /** Why logs cannot be kept on this server, and what to do about it. */
@@ -61,9 +58,6 @@ export interface Master extends Memory {
 export interface MastersOptions {
   /** The option `redisReplicas`. */
   readonly replicas: number | undefined;
-  readonly visitMarker: VisitMarker;
-  /** Must lead to a visit to all buckets, and then to `visited()`. */
-  survey(): void;
 }
 
 export class Masters {
@@ -128,33 +122,19 @@ export class Masters {
       this.#connected.map(({ serverClock }) => serverClock.at(now)).find((time) => time !== undefined);
   }
 
-  /** All buckets have a stamp now, so one that is missing later has been lost. */
-  visited(): void {
-    for (const { master } of this.#known.values()) {
-      if (master?.isFirstVisit !== true) continue;
-      master.isFirstVisit = false;
-      // The next connection would be a first visit again.
-      this.#options.visitMarker.leave(master.client).catch((thrown) => master.link.end(reasonOf(thrown)));
-    }
-  }
-
   #open(server: RedisServer): void {
     const { clock, complain } = this.#surroundings, { isCluster } = this.#topology;
-    const { replicas: wanted, visitMarker, survey } = this.#options;
+    const { replicas: wanted } = this.#options;
     const known = { master: undefined as Master | undefined, retryAt: Infinity };
     this.#known.set(server.address, known);
     let mayHaveInfo = true;
-    /** These are asked only once for each connection. */
-    let aboutServer: Promise<string> | undefined, firstVisit: Promise<boolean> | undefined;
+    /** This is asked only once for each connection. */
+    let aboutServer: Promise<string> | undefined;
     const link: ServerLink = new ServerLink(server, this.#topology.ofMaster, async (client) => {
       const sections = mayHaveInfo
         ? [aboutServer ??= infoOf(client, "server"), infoOf(client, "memory"), infoOf(client, "replication")]
         : [];
-      firstVisit ??= visitMarker.isFirstVisit(
-        client,
-        async (section) => await aboutServer === "" ? "" : await infoOf(client, section),
-      );
-      const [isFirstVisit, ...texts] = await Promise.all([firstVisit, ...sections]);
+      const texts = await Promise.all(sections);
       const info = texts.join("\n").trim();
       // Each forbidden command adds to the server's count of refusals, on which operators have alarms.
       mayHaveInfo = info !== "";
@@ -166,7 +146,6 @@ export class Masters {
       if (facts.objection !== undefined && known.master?.objection === undefined) {
         complain(facts.objection, true);
       }
-      if (isFirstVisit && known.master === undefined) survey();
       known.master = Object.assign(
         known.master ??
           {
@@ -181,7 +160,6 @@ export class Masters {
             replicas,
             fullAt: -Infinity,
             unsampledBytes: 0,
-            isFirstVisit,
             isDemoted: false,
             steadySince: clock.now(),
           },

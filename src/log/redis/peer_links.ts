@@ -36,13 +36,9 @@ export class PeerLinks implements Peers, LinkService {
     links.register(VERDICTS_PORT, this);
   }
 
-  hasOlder(): boolean {
-    return [...this.#sessions].some((session) => !reports(session));
-  }
-
   ask(ids: readonly string[], bucket: number): void {
     for (const session of this.#sessions) {
-      if (!reports(session) || !ids.includes(session.incarnation)) continue;
+      if (!ids.includes(session.incarnation)) continue;
       if (this.#asked.size === 0) this.#context.clock.timer(COLLECT_MS, () => this.#sendAsked());
       this.#asked.set(session, (this.#asked.get(session) ?? new Set<number>()).add(bucket));
     }
@@ -51,7 +47,7 @@ export class PeerLinks implements Peers, LinkService {
   /** Returns whether a peer gets it. A shutdown waits for the lane of messages. */
   handOver({ seen, left, vanished }: Handover): boolean {
     const frame = encodeCbor([HANDOVER, seen, left, vanished]);
-    return [...this.#sessions].filter(reports).map((session) => session.send(MESSAGES, VERDICTS_PORT, frame))
+    return [...this.#sessions].map((session) => session.send(MESSAGES, VERDICTS_PORT, frame))
       .includes("sent");
   }
 
@@ -85,8 +81,4 @@ export class PeerLinks implements Peers, LinkService {
     }
     this.#asked.clear();
   }
-}
-
-function reports({ capabilities }: Session): boolean {
-  return capabilities.has(CAPABILITY);
 }

@@ -7,6 +7,14 @@ const HOLD_FORMAT = 1;
 const SCAN_KEYS = 2_000;
 
 export const ARCHIVE: string = `
+function steps.unindexed(_, step) return redis.call('GET', KEYS[step.own]) and 0 or epoch end
+
+-- A later epoch may have lost what the search has entered. If Redis is full, the next node searches again.
+function steps.indexed(_, step)
+  if step.epoch == epoch then redis.pcall('SET', KEYS[step.own], '') end
+  return 0
+end
+
 function steps.scan(_, step)
   local found = redis.call('SCAN', step.cursor, 'MATCH', step.pattern, 'COUNT', ${SCAN_KEYS})
   return { cursor = found[1], keys = #found[2] > 0 and found[2] or nil }

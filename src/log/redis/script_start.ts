@@ -108,13 +108,12 @@ do
     local endedEpoch, endedWrites = epoch, writes
     epoch, writes = math.max(now, (epoch or 0) + 1, newestSeen + 1), 0
     local unique = epoch * 100 + clock[2] % 100
-    -- Release 0.3 takes the server's id for the generation of every log.
     generation = isNewServer and not isAhead and not call.isSpace and call.serverId or unique
     if not packed or call.isSpace then
       -- Without a stamp, there are no logs either, so no offset needs a floor. A space does not wait for a verdict.
-      -- Readers take the generation from one release to another. But the server's id is the same after FLUSHALL.
+      -- The server's id would be no generation for them, because it is the same after FLUSHALL.
       boundaries = {
-        generation = call.isFirstVisit and generation or unique,
+        generation = unique,
         eraFloor = 0, lostAt = (isAhead or call.isSpace) and epoch or 0, ends = {},
       }
     else

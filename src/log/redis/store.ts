@@ -31,7 +31,6 @@ import { Canaries } from "./canaries.ts";
 import { Checkup } from "./checkup.ts";
 import { bucketOf, bucketPrefix, BUCKETS } from "./keys.ts";
 import { LogWatches } from "./log_watches.ts";
-import { VisitMarker } from "./markers.ts";
 import { Masters } from "./masters.ts";
 import { MoveTarget } from "./move_target.ts";
 import { PeerLinks } from "./peer_links.ts";
@@ -60,7 +59,7 @@ const STORE_ID_BYTES = 8;
 const QUIT_MS = 500;
 /** A listing skips ahead to this name, which sorts after nearly all internal ones. */
 const AFTER_INTERNAL = `${INTERNAL_PREFIX}\u{10ffff}`;
-const NO_PEERS: Peers = { isGuest: false, timeoutMs: 5_000, hasOlder: () => false, ask() {} };
+const NO_PEERS: Peers = { isGuest: false, timeoutMs: 5_000, ask() {} };
 const PROBE: Step = plainStep(undefined, { kind: "probe" }, () => {});
 const ONLY_INFO: Query = { direction: "forward", limit: 0, bytesMax: 0, isFresh: true };
 
@@ -141,8 +140,6 @@ export class RedisLogStore implements LogStore, RedisAccess {
     });
     this.#masters = new Masters(this.#topology, random, this.#surroundings, {
       replicas: options.redisReplicas,
-      visitMarker: new VisitMarker(options.clusterName, parsed.database),
-      survey: () => this.#verdicts?.survey(),
     });
     const run: RunInBucket = (bucket, step) => this.#run(bucket, step);
     const runAfterVerdict: RunInBucket = (bucket, step) => this.#runAfterVerdict(bucket, step);
@@ -243,7 +240,6 @@ export class RedisLogStore implements LogStore, RedisAccess {
       logger,
       signal: this.#life.signal,
       settled: (bucket, isLossy) => this.#settled(bucket, isLossy),
-      surveyed: () => this.#masters.visited(),
     });
     this.#started.resolve(this.#verdicts);
     this.#topology.connect();

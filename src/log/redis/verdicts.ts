@@ -20,8 +20,6 @@ const IN_DOUBT = Symbol();
 
 /** This node's place among the others. */
 export interface Peers extends Pick<PeerLinksContext, "isGuest" | "timeoutMs"> {
-  /** Whether a connected node uses this Redis, but is of a release that does not report. */
-  hasOlder(): boolean;
   /** Asks those of `ids` that are connected to visit a bucket. */
   ask(ids: readonly string[], bucket: number): void;
 }
@@ -44,8 +42,6 @@ export interface VerdictsContext {
   readonly signal: AbortSignal;
   /** A bucket has got a verdict. */
   settled(bucket: number, isLossy: boolean): void;
-  /** All buckets have been visited. */
-  surveyed(): void;
 }
 
 interface Doubt {
@@ -123,7 +119,6 @@ export class Verdicts {
         this.#survey = undefined;
         await Promise.all(buckets.map((_, bucket) => this.visit(bucket)));
         writers.forget(vanished);
-        if (!signal.aborted) this.#context.surveyed();
       },
     );
   }
@@ -165,7 +160,7 @@ export class Verdicts {
     while (visit.isDue && !signal.aborted) {
       const doubt = this.#doubts.get(bucket);
       const hasWaited = doubt !== undefined &&
-        (peers.hasOlder() || clock.now() >= doubt.since + peers.timeoutMs);
+        clock.now() >= doubt.since + peers.timeoutMs;
       const fields = {
         kind: "report",
         // A report that settled a doubt before this node knew of it would go uncounted.

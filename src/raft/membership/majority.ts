@@ -9,7 +9,6 @@ import { type CallContext, Waits } from "../map/waits.ts";
 import { BEAT_MS } from "../member/pulse.ts";
 import type { PeerTable } from "../peers/peer_table.ts";
 import type { Post } from "../peers/post.ts";
-import { needsUpgrade } from "./capabilities.ts";
 import type { Membership } from "./membership.ts";
 import type { Roster } from "./roster.ts";
 
@@ -81,7 +80,7 @@ export class Majority {
     this.#isLost = isLost;
     const isDue = this.#pendingCalls > 0 || (isLost && roster.haveVotersGoneBack());
     const isWanted = missingMs >= Math.max(isDue ? 0 : recoverAfterMs, RECOVER_AFTER_MS_MIN);
-    if (isWanted && this.#oldHolders().length === 0 && this.#newerFile() === undefined) this.#ask();
+    if (isWanted && this.#newerFile() === undefined) this.#ask();
   }
 
   /** See `Cluster.recover()`. */
@@ -95,8 +94,6 @@ export class Majority {
     }
     const watch = async (): Promise<void> => {
       while (wait.open) {
-        const old = roster.lacksMajority() ? this.#oldHolders() : [];
-        if (old.length > 0) throw needsUpgrade("recover the cluster", old);
         if (roster.lacksMajority() && links.refusal !== undefined) {
           throw this.#waits.error("unauthorized", links.refusal);
         }
@@ -128,7 +125,7 @@ export class Majority {
     const { peers, post, membership } = this.#context;
     membership.allowRecovery();
     for (const { session, identity } of peers.values()) {
-      if (identity?.clusterId && session.capabilities.has("recover")) {
+      if (identity?.clusterId) {
         post.frame(session, { kind: "recover" });
       }
     }
@@ -148,13 +145,5 @@ export class Majority {
     const { peers, membership: { member } } = this.#context;
     const others = [...peers.identities().values()].map(({ clusterId }) => clusterId);
     return [member?.state.clusterId ?? null, ...others].filter((clusterId) => clusterId !== null);
-  }
-
-  /** The peers that have a copy of the state, but cannot take part in a recovery. */
-  #oldHolders(): string[] {
-    return [...this.#context.peers.values()]
-      .filter(({ identity }) => identity !== undefined && identity.clusterId !== null && !identity.inactive)
-      .filter(({ session }) => !session.capabilities.has("recover"))
-      .map(({ session }) => session.nodeId);
   }
 }

@@ -56,7 +56,7 @@ export interface LogEnd {
  * - `record`: the answer to a `record-request`. `content` is null if the witness has no such state.
  * - `part`: the next bytes of a frame that is too long to be sent at once. `total`: the length of that frame.
  * - `taken`: acknowledges parts. `bytes`: how much of the long frame has arrived.
- * - `recover`: lets the receiver re-form its cluster without a majority. Needs the capability `recover`.
+ * - `recover`: lets the receiver re-form its cluster without a majority.
  */
 export type RaftFrame =
   | { readonly kind: "identity"; readonly identity: Identity }

@@ -6,7 +6,7 @@ import type { Logger } from "../../lib/logger.ts";
 import type { Shelf } from "../annex.ts";
 import { idleFiles } from "./folder.ts";
 import { filesSetAside } from "./sqlite_file.ts";
-import { SHELF_FORMAT, TRIM_FORMAT, UPKEEP_FORMAT } from "./sqlite_tables.ts";
+import { SHELF_FORMAT, TRIM_FORMAT } from "./sqlite_tables.ts";
 import { isWipeable, makeWipeable, pragmaOf, SqliteWiper } from "./sqlite_wiper.ts";
 
 const TABLES = `
@@ -85,11 +85,10 @@ export class SqliteShelf implements Shelf {
     this.#transactions.outside(() => makeWipeable(this.#path, this.#db, this.#logger));
   }
 
-  raiseFormat(hasTrims = false): boolean {
-    const format = hasTrims ? TRIM_FORMAT : UPKEEP_FORMAT;
-    if (this.#format >= format) return false;
-    this.#change(`PRAGMA user_version = ${format}`);
-    this.#format = format;
+  raiseFormat(): boolean {
+    if (this.#format >= TRIM_FORMAT) return false;
+    this.#change(`PRAGMA user_version = ${TRIM_FORMAT}`);
+    this.#format = TRIM_FORMAT;
     return true;
   }
 

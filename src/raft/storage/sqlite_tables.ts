@@ -16,9 +16,7 @@ export const APPLICATION_ID = 0x466c6f74;
 export const FORMAT = 2;
 /** The format of a file that also has the tables of sqlite_shelf.ts, with the encodings of src/log/embedded. */
 export const SHELF_FORMAT = 3;
-/** The same tables, once the cluster has `UPKEEP` or marks. Their commands and fields only add to those of format 3. */
-export const UPKEEP_FORMAT = 4;
-/** The same tables, once a command has needed the capability `TRIM`. */
+/** The same tables, once a command for the logs was applied. Formats 4 and 5 only add commands and fields to format 3. */
 export const TRIM_FORMAT = 5;
 
 /** Only the file of a witness process has this table. */

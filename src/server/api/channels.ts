@@ -23,7 +23,7 @@ export async function publishInChannel(c: HttpContext, cluster: ServedCluster): 
   const channel = cluster.channel(nameOf(c));
   const data = await messageOf(c, cluster);
   if (data instanceof Response) return data;
-  return Response.json(await publishWithKey(c, cluster.serving.logger, channel, data, publishOptionsOf(c)));
+  return Response.json(await publishWithKey(c, channel, data, publishOptionsOf(c)));
 }
 
 /** `GET /api/channels/:name`: the members of a channel, and what its history keeps. */
@@ -90,7 +90,7 @@ export async function postToUser(c: HttpContext, cluster: ServedCluster): Promis
   const user = cluster.user(c.req.param("flotillaId") ?? "");
   const data = await messageOf(c, cluster);
   if (data instanceof Response) return data;
-  return Response.json(await publishWithKey(c, cluster.serving.logger, user, data, publishOptionsOf(c)));
+  return Response.json(await publishWithKey(c, user, data, publishOptionsOf(c)));
 }
 
 /** `DELETE /api/users/:id?code=&reason=`: closes all connections of a user. A user without any is no error. */

@@ -2,21 +2,15 @@
 import type { Channel, ChannelPublishOptions } from "../../channel/contract.ts";
 import { hex, utf8 } from "../../lib/bytes.ts";
 import { utf8Length } from "../../lib/codec/utf8_length.ts";
-import { hasCode, reasonOf } from "../../lib/errors.ts";
-import type { Logger } from "../../lib/logger.ts";
 import type { Published } from "../../protocol/values.ts";
 import type { HttpContext } from "../upgrade.ts";
 
 /** A longer key does not fit into a `messageId`, and is replaced by its digest. */
 const PLAIN_KEY_BYTES_MAX = 255;
 
-/**
- * Publishes with the request's key. Earlier releases ignored the header, so it never makes a request fail that they
- * accepted: while the cluster has nodes that cannot remember ids, the message is published without it.
- */
+/** Publishes with the request's key, if it has one. */
 export async function publishWithKey(
   c: HttpContext,
-  logger: Logger,
   target: Pick<Channel, "publish">,
   data: string | Uint8Array,
   options: ChannelPublishOptions,
@@ -24,14 +18,7 @@ export async function publishWithKey(
   const key = keyOf(c);
   if (key === undefined) return await target.publish(data, options);
   const messageId = utf8Length(key) <= PLAIN_KEY_BYTES_MAX ? key : await digestOf(key);
-  try {
-    return await target.publish(data, { ...options, messageId });
-  } catch (thrown) {
-    if (!hasCode(thrown, "unsupported")) throw thrown;
-    const published = await target.publish(data, options);
-    logger.warn("ignored an Idempotency-Key, so a retry would publish again", { reason: reasonOf(thrown) });
-    return published;
-  }
+  return await target.publish(data, { ...options, messageId });
 }
 
 /** Resolves with a function that gives each position in a batch its `messageId`, if the request has a key. */

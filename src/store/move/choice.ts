@@ -1,5 +1,4 @@
 /** Gathers the facts for rules.ts, and warns if its choice leaves embedded logs behind. */
-import { hasCode } from "../../lib/errors.ts";
 import { asWarning, type Warning } from "../../lib/warning.ts";
 import { ALL_PREFIXES } from "../../log/archive.ts";
 import { exists } from "../../log/embedded/head.ts";
@@ -114,16 +113,10 @@ export class Choice {
   async #hasEmbeddedLogs(): Promise<boolean> {
     const { hasLogs, archive } = this.#context.embedded;
     if (hasLogs) return true;
-    try {
-      const pages = await Promise.all(
-        ALL_PREFIXES.map((prefix) => archive.survey({ prefix, after: "", limit: 1 })),
-      );
-      return pages.flat().length > 0;
-    } catch (thrown) {
-      // A host of release 0.3 cannot tell.
-      if (hasCode(thrown, "unsupported")) return true;
-      throw thrown;
-    }
+    const pages = await Promise.all(
+      ALL_PREFIXES.map((prefix) => archive.survey({ prefix, after: "", limit: 1 })),
+    );
+    return pages.flat().length > 0;
   }
 
   /** Whether a cluster has used the logs in Redis at `time` or later. */

@@ -44,8 +44,6 @@ export function choose(facts: Facts): Place | { readonly needs: Question } {
 
   if (facts.isMoving) return "embedded";
   if (!facts.hasJoined) return facts.hasCopy ? "unsure" : "empty";
-  // Only a node of release 0.3 uses Redis without saying that it has one. It cannot use the embedded logs.
-  if (peersIn("redis", false)) return "redis";
   if (facts.hasNote && !hasLogs && onEmbedded.length === 0) return "redis";
   if (facts.hasNote && facts.redisHasLogs !== false) return redisIf("redisHasLogs");
   if (onEmbedded.some(({ hasRedis }) => hasRedis)) return "embedded";

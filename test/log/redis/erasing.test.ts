@@ -73,6 +73,18 @@ describe.skipIf(withoutBrokers)("in Redis", () => {
     expect(await client.pTTL((await client.keys("*entries:/channels/long"))[0])).toBeGreaterThan(600_000);
   }, 20_000);
 
+  test("only the first node searches for histories that are in no index, until Redis loses a record of that", async () => {
+    const scansOfNewNode = async () => {
+      await client.configResetStat();
+      await using all = await start({ clusterName: "indexed" });
+      await all.clusters[0].histories();
+      return (await client.info("commandstats")).includes("cmdstat_scan:");
+    };
+    expect([await scansOfNewNode(), await scansOfNewNode()]).toEqual([true, false]);
+    expect(await client.del("flotilla:indexed:logs:{7}:indexed:1")).toBe(1);
+    expect([await scansOfNewNode(), await scansOfNewNode()]).toEqual([true, false]);
+  });
+
   test("histories of format 1, which are in no index, are listed, erased and given another retention", async () => {
     await using all = await startFrom("format-1");
     const [cluster] = all.clusters,

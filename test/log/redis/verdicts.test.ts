@@ -8,7 +8,6 @@ import { Server } from "socket.io";
 import { io as connectIo } from "socket.io-client";
 import { createCluster, silentLogger } from "../../../mod.ts";
 import { systemClock } from "../../../src/lib/clock.ts";
-import { offsetOf } from "../../../src/lib/offset.ts";
 import { createAdapter } from "../../../src/socket_io/mod.ts";
 import { RIGHTS, sign, startSite } from "../../centrifuge/site.ts";
 import { runChild } from "../../support/child.ts";
@@ -192,13 +191,6 @@ describe.skipIf(withoutBrokers)("verdicts about Redis", () => {
     },
     60_000,
   );
-
-  test("a reader that has got nothing yet from release 0.3 or 0.4 recovers", async () => {
-    await using world = await start(2);
-    // These releases make the position from the server's id and the time.
-    const [, id] = /master_replid:(\w{12})/.exec(await world.ask("INFO", "replication"));
-    expect(await world.recovers(offsetOf(Number.parseInt(id, 16), Date.now()))).toBe(true);
-  }, 60_000);
 
   test("a consumer that is down while Redis is emptied gets a gap, and the later events", async () => {
     await using world = await start(1);

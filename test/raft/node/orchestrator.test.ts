@@ -135,18 +135,6 @@ describe("a lost majority", () => {
     await sim.stop();
   });
 
-  test("recover() names the surviving nodes of an older release", async () => {
-    const { sim, nodes: [a, b, ...others] } = await started(84, ["a", "b", "c", "d", "e"], { disk: true });
-    for (const node of [b, ...others]) await node.kill();
-    b.options = { ...b.options, capabilities: [] };
-    await b.start();
-    await expect(sim.settle(a.raft.recover())).rejects.toMatchObject({
-      code: "unsupported",
-      message: expect.stringMatching(/older release.*: b\b/),
-    });
-    await sim.stop();
-  });
-
   test("former members that return with their disks give way to the recovered cluster", async () => {
     const { sim, nodes: [a, b, c] } = await started(85, ["a", "b", "c"], { disk: true });
     await a.kill();
