@@ -5,7 +5,7 @@
  * This module has what applications need. Other modules of the package, with their npm names:
  * `src/client/mod.ts` (`flotilla/client`) is the client alone, for browsers; `transports/mod.ts`
  * (`flotilla/transports`) has the transports between nodes; `src/parts.ts` (`flotilla/parts`) has the parts
- * of a node, to wire them by hand; `src/socket_io/mod.ts` (`flotilla/socket.io`) connects Socket.IO servers;
+ * of a node, to wire them by hand; `src/addons/socket_io/mod.ts` (`flotilla/socket.io`) connects Socket.IO servers;
  * `src/testing.ts` (`flotilla/testing`) runs clusters in memory. `flotilla/events`, `flotilla/jwt`,
  * `flotilla/backend`, `flotilla/centrifuge`, `flotilla/react`, `flotilla/ai` and `flotilla/ai/react` are the `mod.ts` of the folders in
  * `src` with these names.
@@ -22,18 +22,24 @@
  * @module
  */
 export { createCluster } from "./src/create_reloadable.ts";
-export type { ClusterOptions } from "./src/cluster/options.ts";
+export type { ClusterOptions } from "./src/node/options.ts";
 export type { ServableCluster } from "./src/create.ts";
-export type * from "./src/cluster/contract.ts";
-export type { RankWeights } from "./src/cluster/rank_targets.ts";
-export type { DownReason, DropReason, LinkStats, PeerStatus, RefusalReason } from "./src/link/contract.ts";
-export type * from "./src/log/contract.ts";
-export type { ChannelMessage, MessagesOptions } from "./src/channel/reading/contract.ts";
+export type * from "./src/node/contract.ts";
+export type { RankWeights } from "./src/node/rank_targets.ts";
+export type {
+  DownReason,
+  DropReason,
+  LinkStats,
+  PeerStatus,
+  RefusalReason,
+} from "./src/peers/link/contract.ts";
+export type * from "./src/store/log/contract.ts";
+export type { ChannelMessage, MessagesOptions } from "./src/delivery/channel/reading/contract.ts";
 export { CompactedError } from "./src/lib/compacted.ts";
 export { arrived, type Outcome } from "./src/lib/outcome.ts";
-export { chunker } from "./src/stream/cutter.ts";
-export { OutgoingStream } from "./src/stream/outgoing.ts";
-export type { StreamsInFlight } from "./src/stream/streams.ts";
+export { chunker } from "./src/delivery/stream/cutter.ts";
+export { OutgoingStream } from "./src/delivery/stream/outgoing.ts";
+export type { StreamsInFlight } from "./src/delivery/stream/streams.ts";
 export type {
   CompareResult,
   Lease,
@@ -52,20 +58,20 @@ export type {
   WaitOptions,
   WatchOptions,
 } from "./src/raft/contract.ts";
-export type { ClusterTransport, TransportName } from "./src/transport.ts";
+export type { ClusterTransport, TransportName } from "./src/peers/transport.ts";
 
-export { DefaultConnectionProvider } from "./src/connection/provider.ts";
-export type * from "./src/connection/sink.ts";
+export { DefaultConnectionProvider } from "./src/delivery/connection/provider.ts";
+export type * from "./src/delivery/connection/sink.ts";
 export { type NodeModule, runOn } from "./src/server/run_on.ts";
 export { flotillaRoutes, type HostedOptions } from "./src/server/routes.ts";
 export { attach, type Attachment, type AttachOptions, type HttpServer } from "./src/server/attach.ts";
 export { acceptor, type AcceptorOptions, type Handshake } from "./src/server/acceptor.ts";
-export { type BunSocketHandlers, bunSockets, type BunWebSocket } from "./src/sockets/bun_sockets.ts";
-export type { ServerWebSocket } from "./src/sockets/standard_sockets.ts";
+export { type BunSocketHandlers, bunSockets, type BunWebSocket } from "./src/server/sockets/bun_sockets.ts";
+export type { ServerWebSocket } from "./src/server/sockets/standard_sockets.ts";
 export type { ServedProtocol } from "./src/server/protocols.ts";
 export { type NodeListener, serve, type ServeOptions } from "./src/server/serve.ts";
 export { type HttpContext, upgrade } from "./src/server/upgrade.ts";
-export { listen } from "./src/sockets/listen.ts";
+export { listen } from "./src/server/sockets/listen.ts";
 export type {
   Listener,
   ListenOptions,
@@ -75,8 +81,8 @@ export type {
   ServerBindings,
   ServerEnv,
   UpgradeOptions,
-} from "./src/sockets/contract.ts";
-export type { ServerLimits } from "./src/sockets/limits.ts";
+} from "./src/server/sockets/contract.ts";
+export type { ServerLimits } from "./src/server/sockets/limits.ts";
 export type {
   ApiRight,
   ChannelAccess,
@@ -85,7 +91,7 @@ export type {
   PublishVerdict,
   RouteOptions,
   ServedCluster,
-} from "./src/gateway/serving.ts";
+} from "./src/server/gateway/serving.ts";
 
 export type { Deletion } from "./src/protocol/values.ts";
 export { connect, createClient } from "./src/client/connect.ts";
@@ -112,15 +118,15 @@ export type {
   WebSocketConstructor,
 } from "./src/client/contract.ts";
 
-export { CLOSE } from "./src/net/close_codes.ts";
+export { CLOSE } from "./src/lib/net/close_codes.ts";
 export { type ErrorCode, FlotillaError } from "./src/lib/errors.ts";
 export type { Clock, Timer } from "./src/lib/clock.ts";
 export type { Unsubscribe } from "./src/lib/events.ts";
 export { type LogFields, type Logger, silentLogger } from "./src/lib/logger.ts";
 export type { Random } from "./src/lib/random.ts";
-export type { BrokerTls } from "./src/net/broker_tls.ts";
-export type { StandardWebSocket } from "./src/net/standard_socket.ts";
-export type { TlsFiles } from "./src/net/tls_files.ts";
-export type { Socket, SocketEvents } from "./src/net/socket.ts";
+export type { BrokerTls } from "./src/lib/net/broker_tls.ts";
+export type { StandardWebSocket } from "./src/lib/net/standard_socket.ts";
+export type { TlsFiles } from "./src/lib/net/tls_files.ts";
+export type { Socket, SocketEvents } from "./src/lib/net/socket.ts";
 
 export { VERSION } from "./src/lib/version.ts";

@@ -1,6 +1,6 @@
 /** How the console and the command show the backlog of a consumer, and its failing event. */
-import type { ConsumerInfo, EventSummary } from "../src/consumer/contract.ts";
-import { bytesText } from "../src/observe/rates.ts";
+import type { ConsumerInfo, EventSummary } from "../src/store/consumer/contract.ts";
+import { bytesText } from "../src/node/observe/rates.ts";
 
 type Backlog = ConsumerInfo["backlog"];
 

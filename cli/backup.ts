@@ -1,10 +1,10 @@
 /** The commands `backup` and `restore`. */
 import process from "node:process";
 import type { BackupSummary } from "../mod.ts";
-import { RecordReader } from "../src/backup/format.ts";
-import { BackupTally } from "../src/backup/tally.ts";
+import { RecordReader } from "../src/store/backup/format.ts";
+import { BackupTally } from "../src/store/backup/tally.ts";
 import { FlotillaError } from "../src/lib/errors.ts";
-import { bytesText } from "../src/observe/rates.ts";
+import { bytesText } from "../src/node/observe/rates.ts";
 import type { Api } from "./api.ts";
 import { ProgressBar } from "./progress.ts";
 import { EXIT, Failure, report } from "./terminal.ts";

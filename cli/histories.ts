@@ -2,8 +2,8 @@
 import type { Erased, EraseProgress, HistorySummary } from "../mod.ts";
 import type { MessageInfo } from "../src/protocol/values.ts";
 import { linesOf } from "../src/lib/codec/json_lines.ts";
-import { erasedLines, WHAT_STAYS } from "../src/observe/erased.ts";
-import { bytesText } from "../src/observe/rates.ts";
+import { erasedLines, WHAT_STAYS } from "../src/node/observe/erased.ts";
+import { bytesText } from "../src/node/observe/rates.ts";
 import { type Api, part } from "./api.ts";
 import { ProgressBar } from "./progress.ts";
 import { confirm, EXIT, Failure, report, say, table } from "./terminal.ts";

@@ -2,8 +2,8 @@
 import process from "node:process";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { ClusterView, ConnectionInfo } from "../mod.ts";
-import type { Overview } from "../src/observe/contract.ts";
-import { byNodeId, bytesText, NO_ANSWER, ratesOf, stateOf } from "../src/observe/rates.ts";
+import type { Overview } from "../src/node/observe/contract.ts";
+import { byNodeId, bytesText, NO_ANSWER, ratesOf, stateOf } from "../src/node/observe/rates.ts";
 import { type Api, part } from "./api.ts";
 import { EXIT, report, table, write } from "./terminal.ts";
 import { notReached } from "./channels.ts";

@@ -3,7 +3,7 @@ import { lookup } from "node:dns/promises";
 import { hostname, networkInterfaces } from "node:os";
 import { engineDefaults } from "../src/store/options.ts";
 import { FlotillaError } from "../src/lib/errors.ts";
-import { withoutBrackets } from "../src/net/loopback.ts";
+import { withoutBrackets } from "../src/lib/net/loopback.ts";
 import type { NodeOptions } from "./node_options.ts";
 import type { Warn } from "./node_values.ts";
 

@@ -1,6 +1,6 @@
 /** Connects the node of `flotilla serve` to the calls and the webhook of a backend. */
 import type { Cluster, RouteOptions } from "../mod.ts";
-import { backend, webhook } from "../src/backend/mod.ts";
+import { backend, webhook } from "../src/addons/backend/mod.ts";
 import { FlotillaError } from "../src/lib/errors.ts";
 import type { NodeOptions } from "./node_options.ts";
 

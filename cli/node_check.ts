@@ -1,13 +1,13 @@
 /** Checks the settings of a node by the library's own rules, without opening a port or the data folder. */
-import type { ClusterOptions } from "../src/cluster/options.ts";
+import type { ClusterOptions } from "../src/node/options.ts";
 import { createCluster } from "../src/create.ts";
 import { checkEngine } from "../src/store/options.ts";
-import { centrifuge } from "../src/centrifuge/mod.ts";
-import { jwt } from "../src/jwt/mod.ts";
+import { centrifuge } from "../src/addons/centrifuge/mod.ts";
+import { jwt } from "../src/addons/jwt/mod.ts";
 import { FlotillaError } from "../src/lib/errors.ts";
 import { silentLogger } from "../src/lib/logger.ts";
 import { text } from "../src/lib/option_rules.ts";
-import { readCertificate } from "../src/net/tls_node.ts";
+import { readCertificate } from "../src/lib/net/tls_node.ts";
 import { nodeRoutes } from "../src/server/routes.ts";
 import { checkServeOptions } from "../src/server/serve.ts";
 import { callsOf, startWebhook } from "./node_backend.ts";

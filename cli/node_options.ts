@@ -1,9 +1,9 @@
 /** Turns the flags of a node and its file into the options of the library. */
 import type { ClusterOptions, ServeOptions } from "../mod.ts";
-import type { BackendOptions, WebhookOptions } from "../src/backend/mod.ts";
-import type { CentrifugeOptions } from "../src/centrifuge/mod.ts";
-import type { ConsumeOptions } from "../src/consumer/contract.ts";
-import type { JwtOptions } from "../src/jwt/mod.ts";
+import type { BackendOptions, WebhookOptions } from "../src/addons/backend/mod.ts";
+import type { CentrifugeOptions } from "../src/addons/centrifuge/mod.ts";
+import type { ConsumeOptions } from "../src/store/consumer/contract.ts";
+import type { JwtOptions } from "../src/addons/jwt/mod.ts";
 import { matcherOf } from "../src/lib/pattern.ts";
 import type { NodeSettings } from "./node_flags.ts";
 

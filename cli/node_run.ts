@@ -58,16 +58,17 @@ async function configure(given: NodeSettings, isWitness: boolean, env: Environme
   if (!settings.check) return await run(options, settings.noticeMs, env);
   warnIfOpen(options);
   // Warns of keys and claims as a start would.
-  if (options.jwt) (await import("../src/jwt/mod.ts")).jwt({ ...options.jwt, logger: log });
+  if (options.jwt) (await import("../src/addons/jwt/mod.ts")).jwt({ ...options.jwt, logger: log });
   console.log(plain(withoutSecrets({ ...options, noticeMs: settings.noticeMs }), true));
 }
 
 async function run(options: NodeOptions, noticeMs: number | undefined, env: Environment): Promise<void> {
   const { createCluster, serve } = await import("../mod.ts");
-  const access = options.jwt && (await import("../src/jwt/mod.ts")).jwt({ ...options.jwt, logger: log });
+  const access = options.jwt &&
+    (await import("../src/addons/jwt/mod.ts")).jwt({ ...options.jwt, logger: log });
   const { callsOf, startWebhook } = await import("./node_backend.ts"), calls = callsOf(options);
   const protocols = options.centrifuge &&
-    [(await import("../src/centrifuge/mod.ts")).centrifuge(options.centrifuge)];
+    [(await import("../src/addons/centrifuge/mod.ts")).centrifuge(options.centrifuge)];
   const apiToken = options.serve.apiToken ?? (options.cluster.dev ? undefined : crypto.randomUUID());
   const cluster = createCluster({
     ...options.cluster,

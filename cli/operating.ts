@@ -1,7 +1,7 @@
 /** The commands `drain`, `recover` and `remove-node`. */
 import { setTimeout as sleep } from "node:timers/promises";
 import type { ClusterView } from "../mod.ts";
-import type { Overview } from "../src/observe/contract.ts";
+import type { Overview } from "../src/node/observe/contract.ts";
 import { type Api, part } from "./api.ts";
 import { confirm, EXIT, Failure, report } from "./terminal.ts";
 

@@ -1,5 +1,5 @@
 import process from "node:process";
-import { bytesText } from "../src/observe/rates.ts";
+import { bytesText } from "../src/node/observe/rates.ts";
 
 const WIDTH = 30;
 const DRAW_MS = 100;

@@ -1,7 +1,7 @@
 /** The running actors and their hosts. */
 import type { JSX } from "preact";
-import type { ActorPage, NodeReport, Overview } from "../src/observe/contract.ts";
-import { bytesText } from "../src/observe/rates.ts";
+import type { ActorPage, NodeReport, Overview } from "../src/node/observe/contract.ts";
+import { bytesText } from "../src/node/observe/rates.ts";
 import { Card, count, Figures, Listing } from "./parts.tsx";
 
 /** Adds up a counter of all nodes. */

@@ -1,6 +1,6 @@
 import { type JSX, render } from "preact";
 import { useEffect, useState } from "preact/hooks";
-import type { Overview } from "../src/observe/contract.ts";
+import type { Overview } from "../src/node/observe/contract.ts";
 import { actorCount, Actors } from "./actors.tsx";
 import { setToken, token, usePolled } from "./api.ts";
 import { Channel, Channels, Connection, Connections, User } from "./clients.tsx";

@@ -1,8 +1,8 @@
 import type { JSX } from "preact";
 import { useEffect, useRef } from "preact/hooks";
 import uPlot from "uplot";
-import type { NodeOverview } from "../src/observe/contract.ts";
-import type { Rates } from "../src/observe/rates.ts";
+import type { NodeOverview } from "../src/node/observe/contract.ts";
+import type { Rates } from "../src/node/observe/rates.ts";
 import type { Moment } from "./cluster.tsx";
 import { Card } from "./parts.tsx";
 

@@ -2,9 +2,9 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 import type { Member } from "../src/protocol/values.ts";
-import type { ConnectionInfo } from "../src/cluster/contract.ts";
-import type { Trace } from "../src/observe/contract.ts";
-import { bytesText } from "../src/observe/rates.ts";
+import type { ConnectionInfo } from "../src/node/contract.ts";
+import type { Trace } from "../src/node/observe/contract.ts";
+import { bytesText } from "../src/node/observe/rates.ts";
 import { part, usePolled } from "./api.ts";
 import { History, UserErasing } from "./histories.tsx";
 import {

@@ -1,7 +1,7 @@
 /** The view of the whole cluster. */
 import type { JSX } from "preact";
-import type { NodeOverview, Overview } from "../src/observe/contract.ts";
-import { byNodeId, bytesText, type Rates, ratesOf, stateOf } from "../src/observe/rates.ts";
+import type { NodeOverview, Overview } from "../src/node/observe/contract.ts";
+import { byNodeId, bytesText, type Rates, ratesOf, stateOf } from "../src/node/observe/rates.ts";
 import { actorCount } from "./actors.tsx";
 import { part } from "./api.ts";
 import { Chart, colourOf } from "./chart.tsx";

@@ -2,7 +2,7 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 import { ageText, backlogText, eventText } from "../cli/backlog_text.ts";
-import type { ConsumerInfo } from "../src/consumer/contract.ts";
+import type { ConsumerInfo } from "../src/store/consumer/contract.ts";
 import { ask, part, usePolled } from "./api.ts";
 import { Button, Card, Content, count, Problem, Table } from "./parts.tsx";
 

@@ -2,9 +2,9 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 import type { MessageInfo } from "../src/protocol/values.ts";
-import type { Erased, EraseProgress, HistorySummary } from "../src/cluster/contract.ts";
-import { erasedLines, WHAT_STAYS } from "../src/observe/erased.ts";
-import { bytesText } from "../src/observe/rates.ts";
+import type { Erased, EraseProgress, HistorySummary } from "../src/node/contract.ts";
+import { erasedLines, WHAT_STAYS } from "../src/node/observe/erased.ts";
+import { bytesText } from "../src/node/observe/rates.ts";
 import { ask, askWithProgress, part, usePolled } from "./api.ts";
 import { Button, Card, Content, count, Link, Listing, Problem, Table, timeText } from "./parts.tsx";
 

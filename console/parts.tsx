@@ -1,8 +1,8 @@
 /** What several views use. */
 import { type ComponentChildren, createContext, type JSX } from "preact";
 import { useContext, useEffect, useRef, useState } from "preact/hooks";
-import type { Overview } from "../src/observe/contract.ts";
-import { bytesText } from "../src/observe/rates.ts";
+import type { Overview } from "../src/node/observe/contract.ts";
+import { bytesText } from "../src/node/observe/rates.ts";
 import { ask, type Loaded, part, usePolled } from "./api.ts";
 
 export const Right = createContext<Overview["right"]>("read");

@@ -1,6 +1,6 @@
 /** The nodes in a ring. A link's colour shows its latency, and its moving dots its traffic. */
 import type { JSX } from "preact";
-import { bytesText, stateOf } from "../src/observe/rates.ts";
+import { bytesText, stateOf } from "../src/node/observe/rates.ts";
 import { colourOf } from "./chart.tsx";
 import type { Moment } from "./cluster.tsx";
 import { count } from "./parts.tsx";

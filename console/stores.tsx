@@ -1,7 +1,7 @@
 /** The views of logs and of the shared state. */
 import type { JSX } from "preact";
-import type { LogInfo } from "../src/log/contract.ts";
-import { bytesText } from "../src/observe/rates.ts";
+import type { LogInfo } from "../src/store/log/contract.ts";
+import { bytesText } from "../src/node/observe/rates.ts";
 import { part, usePolled } from "./api.ts";
 import { Card, Content, count, Link, Listing, Problem, Table, timeText } from "./parts.tsx";
 

@@ -1,1 +1,1 @@
-export * from "../src/actors/mod.ts";
+export * from "../src/addons/actors/mod.ts";

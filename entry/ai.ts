@@ -1,1 +1,1 @@
-export * from "../src/ai/mod.ts";
+export * from "../src/addons/ai/mod.ts";

@@ -1,1 +1,1 @@
-export * from "../src/ai/react/mod.ts";
+export * from "../src/addons/ai/react/mod.ts";

@@ -1,1 +1,1 @@
-export * from "../src/backend/mod.ts";
+export * from "../src/addons/backend/mod.ts";

@@ -1,1 +1,1 @@
-export * from "../src/centrifuge/mod.ts";
+export * from "../src/addons/centrifuge/mod.ts";

@@ -1,1 +1,1 @@
-export * from "../src/events/mod.ts";
+export * from "../src/addons/events/mod.ts";

@@ -1,1 +1,1 @@
-export * from "../src/hocuspocus/mod.ts";
+export * from "../src/addons/hocuspocus/mod.ts";

@@ -1,1 +1,1 @@
-export * from "../src/jwt/mod.ts";
+export * from "../src/addons/jwt/mod.ts";

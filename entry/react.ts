@@ -1,1 +1,1 @@
-export * from "../src/react/mod.ts";
+export * from "../src/addons/react/mod.ts";

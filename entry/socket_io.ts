@@ -1,1 +1,1 @@
-export * from "../src/socket_io/mod.ts";
+export * from "../src/addons/socket_io/mod.ts";

@@ -1,1 +1,1 @@
-export * from "../src/stores/mod.ts";
+export * from "../src/addons/stores/mod.ts";

@@ -1,1 +1,1 @@
-export * from "../src/vite/mod.ts";
+export * from "../src/addons/vite/mod.ts";

@@ -1,1 +1,1 @@
-export * from "../src/vue/mod.ts";
+export * from "../src/addons/vue/mod.ts";

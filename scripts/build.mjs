@@ -30,26 +30,26 @@ const EXPORTED = {
   index: "mod",
   parts: "src/parts",
   transports: "transports/mod",
-  socket_io: "src/socket_io/mod",
-  centrifuge: "src/centrifuge/mod",
-  hocuspocus: "src/hocuspocus/mod",
-  actors: "src/actors/mod",
-  vite: "src/vite/mod",
+  socket_io: "src/addons/socket_io/mod",
+  centrifuge: "src/addons/centrifuge/mod",
+  hocuspocus: "src/addons/hocuspocus/mod",
+  actors: "src/addons/actors/mod",
+  vite: "src/addons/vite/mod",
   testing: "src/testing",
 };
 /** The entry points that load no prelude, because they also run in browsers or on hosts that are not nodes. */
-const WITHOUT_PRELUDE = [
-  "client",
-  "client/http",
-  "events",
-  "jwt",
-  "backend",
-  "react",
-  "stores",
-  "vue",
-  "ai",
-  "ai/react",
-];
+const WITHOUT_PRELUDE = {
+  client: "src/client/mod",
+  client_http: "src/client/http/mod",
+  events: "src/addons/events/mod",
+  jwt: "src/addons/jwt/mod",
+  backend: "src/addons/backend/mod",
+  react: "src/addons/react/mod",
+  stores: "src/addons/stores/mod",
+  vue: "src/addons/vue/mod",
+  ai: "src/addons/ai/mod",
+  ai_react: "src/addons/ai/react/mod",
+};
 
 const options = {
   compilerOptions: {
@@ -64,7 +64,7 @@ const options = {
     outDir: "dist",
   },
   extends: "./tsconfig.json",
-  include: [...Object.values(EXPORTED), "cli/main", ...WITHOUT_PRELUDE.map((name) => `src/${name}/mod`)].map((
+  include: [...Object.values(EXPORTED), "cli/main", ...Object.values(WITHOUT_PRELUDE)].map((
     module,
   ) => `${module}.ts`),
 };
@@ -86,7 +86,7 @@ function compile() {
   for (
     const name of ["hono.js", "jose.js", "protobuf.js", "socket_io_adapter.js", "y_awareness.js", "yjs.js"]
   ) {
-    const file = join(dist, "src/runtime/packages", name);
+    const file = join(dist, "src/lib/runtime/packages", name);
     writeFileSync(file, withStaticImport(readFileSync(file, "utf8")));
   }
 }
@@ -100,23 +100,26 @@ function writeEntryPoints() {
   }
   const command = '#!/usr/bin/env node\nimport "./prelude.js";\nawait import("./cli/main.js");\n';
   writeFileSync(join(dist, "bin.js"), command, { mode: 0o755 });
-  for (const name of WITHOUT_PRELUDE) {
+  for (const [name, module] of Object.entries(WITHOUT_PRELUDE)) {
     writeFileSync(
-      join(root, "entry", `${name.replace("/", "_")}.js`),
-      `export * from "../dist/src/${name}/mod.js";\n`,
+      join(root, "entry", `${name}.js`),
+      `export * from "../dist/${module}.js";\n`,
     );
   }
 }
 
 /** Makes the modules for pages import the client as applications do, so that a page does not get two copies of it. */
 function shareClient() {
-  for (const folder of ["events", "react", "stores", "vue"].map((name) => join(dist, "src", name))) {
+  for (const folder of ["events", "react", "stores", "vue"].map((name) => join(dist, "src/addons", name))) {
     for (
       const file of readdirSync(folder).filter((name) => name.endsWith(".js")).map((name) =>
         join(folder, name)
       )
     ) {
-      writeFileSync(file, readFileSync(file, "utf8").replaceAll('"../client/mod.js"', '"flotilla/client"'));
+      writeFileSync(
+        file,
+        readFileSync(file, "utf8").replaceAll('"../../client/mod.js"', '"flotilla/client"'),
+      );
     }
   }
 }
@@ -142,8 +145,8 @@ async function copyAsCommonJs() {
   // Hono 5 is only an ES module. So the two files that load Hono get a copy of the packages.
   await build({
     ...settings,
-    entryPoints: ["hono.js", "node_server.js"].map((name) => join(dist, "src/runtime/packages", name)),
-    outdir: join(dist, "cjs/src/runtime/packages"),
+    entryPoints: ["hono.js", "node_server.js"].map((name) => join(dist, "src/lib/runtime/packages", name)),
+    outdir: join(dist, "cjs/src/lib/runtime/packages"),
     bundle: true,
     external: ["ws", "./npm_package.js"],
   });
@@ -159,7 +162,7 @@ function bundleModules() {
   const ofNode = Object.keys(browser).flatMap((file) => /^\.\/dist\/(.+)\.js$/.exec(file)?.[1] ?? []);
   return bundle(dist, {
     main: EXPORTED.index,
-    light: ["cli/main", ...WITHOUT_PRELUDE.map((name) => `src/${name}/mod`)],
+    light: ["cli/main", ...Object.values(WITHOUT_PRELUDE)],
     others: [...Object.values(EXPORTED).filter((module) => module !== EXPORTED.index), ...ofNode],
   });
 }

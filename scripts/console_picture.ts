@@ -4,7 +4,7 @@
  */
 import process from "node:process";
 import { setTimeout as sleep } from "node:timers/promises";
-import { startThree, TOKEN } from "../test/observe/three_nodes.ts";
+import { startThree, TOKEN } from "../test/node/observe/three_nodes.ts";
 import { openBrowser } from "../test/support/browser.ts";
 import { ROOT } from "../test/support/runtimes.ts";
 

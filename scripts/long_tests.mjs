@@ -13,9 +13,9 @@ export const LONG_TESTS = {
   "test/house/source.test.ts": [],
 
   // --- Documents and actors ---
-  "test/actors/formats.test.ts": ["later format"],
-  "test/actors/keeping.test.ts": ["engine > are created once", "embedded > keep values"],
-  "test/hocuspocus/database.test.ts": [
+  "test/addons/actors/formats.test.ts": ["later format"],
+  "test/addons/actors/keeping.test.ts": ["engine > are created once", "embedded > keep values"],
+  "test/addons/hocuspocus/database.test.ts": [
     "built from a row",
     "the log wins",
     "the digest",
@@ -23,7 +23,7 @@ export const LONG_TESTS = {
     "takes back no saved value",
     "tab is still open",
   ],
-  "test/hocuspocus/keeping.test.ts": ["engine > get their template once", "after FLUSHALL"],
+  "test/addons/hocuspocus/keeping.test.ts": ["engine > get their template once", "after FLUSHALL"],
 
   // --- Installing and starting ---
   "test/house/getting.mixed.test.ts": [],
@@ -38,7 +38,7 @@ export const LONG_TESTS = {
   "test/server/hot_reload.mixed.test.ts": [],
   "test/processes/ends_by_itself.mixed.test.ts": ["the process of a node on bun"],
   "test/rights/rights.mixed.test.ts": ["a ban holds although", "a ban reaches", "its place among"],
-  "test/stores/stores.test.ts": [
+  "test/addons/stores/stores.test.ts": [
     "calls its listener at once",
     "in random sequences",
     "before a loss",
@@ -46,22 +46,22 @@ export const LONG_TESTS = {
   ],
 
   // --- Browsers ---
-  "test/channel/chat_faults.mixed.test.ts": [],
-  "test/channel/chat_page.mixed.test.ts": [],
-  "test/react/example.mixed.test.ts": [],
-  "test/hocuspocus/editor.mixed.test.ts": [],
-  "test/actors/game.mixed.test.ts": [],
-  "test/observe/console.mixed.test.ts": [],
+  "test/delivery/channel/chat_faults.mixed.test.ts": [],
+  "test/delivery/channel/chat_page.mixed.test.ts": [],
+  "test/addons/react/example.mixed.test.ts": [],
+  "test/addons/hocuspocus/editor.mixed.test.ts": [],
+  "test/addons/actors/game.mixed.test.ts": [],
+  "test/node/observe/console.mixed.test.ts": [],
   "test/cli/commands.mixed.test.ts": ["status, top and connections", "send, publish and subscribe"],
   "test/cli/data.mixed.test.ts": ["on bun", "an operator finds"],
-  "test/socket_io/recovery.mixed.test.ts": [],
+  "test/addons/socket_io/recovery.mixed.test.ts": [],
   "test/client/browser.mixed.test.ts": ["a web page receives messages from another node"],
   "test/client/moving_page.mixed.test.ts": [],
   "test/client/stream_page.mixed.test.ts": [],
-  "test/http_clients/buffered_page.mixed.test.ts": [],
+  "test/server/http_clients/buffered_page.mixed.test.ts": [],
 
   // --- Memory and bad input ---
-  "test/cluster/memory.mixed.test.ts": ["a node frees the long replies"],
+  "test/node/memory.mixed.test.ts": ["a node frees the long replies"],
   "test/processes/bad_input.mixed.test.ts": ["on bun > a node keeps serving clients"],
   "test/processes/odd_names.mixed.test.ts": [],
   "test/processes/vanishing.mixed.test.ts": [],
@@ -69,8 +69,8 @@ export const LONG_TESTS = {
 
   // --- Nodes that fail or leave. `npm test` runs rolling.mixed.test.ts. ---
   "test/processes/faults.mixed.test.ts": ["a killed node on bun"],
-  "test/socket_io/chat.mixed.test.ts": [],
-  "test/hocuspocus/sequences.mixed.test.ts": [],
+  "test/addons/socket_io/chat.mixed.test.ts": [],
+  "test/addons/hocuspocus/sequences.mixed.test.ts": [],
   "test/processes/adversity.mixed.test.ts": [],
   "test/processes/leaving/at_once.mixed.test.ts": [],
   "test/processes/leaving/killed.mixed.test.ts": [],
@@ -83,42 +83,46 @@ export const LONG_TESTS = {
   "test/raft/storage/storage.mixed.test.ts": [],
 
   // --- Streams between processes ---
-  "test/stream/processes/across.mixed.test.ts": ["from a node on bun to a node on deno"],
-  "test/stream/processes/cuts.mixed.test.ts": [],
-  "test/stream/processes/examples.mixed.test.ts": [],
-  "test/stream/processes/upload.mixed.test.ts": [],
+  "test/delivery/stream/processes/across.mixed.test.ts": ["from a node on bun to a node on deno"],
+  "test/delivery/stream/processes/cuts.mixed.test.ts": [],
+  "test/delivery/stream/processes/examples.mixed.test.ts": [],
+  "test/delivery/stream/processes/upload.mixed.test.ts": [],
 
   // --- Consumers and backends ---
-  "test/consumer/consumers.test.ts": [
+  "test/store/consumer/consumers.test.ts": [
     "in the embedded store > a ",
     "in the embedded store > erasing",
     "in Redis > a visit is heard",
     "a messageId survives a restart",
     "a user with tabs on two nodes comes online once",
   ],
-  "test/consumer/failures.test.ts": ["every node names", "a gap is skipped", "skipAfterMs skips nothing"],
-  "test/consumer/model.test.ts": ["on the embedded store"],
-  "test/consumer/redis.test.ts": [],
-  "test/log/redis/owner.test.ts": ["a stranger neither reads nor writes"],
-  "test/backend/calls.test.ts": ["the backend signs in", "the backend decides", "each call fails"],
-  "test/backend/python.mixed.test.ts": [],
+  "test/store/consumer/failures.test.ts": [
+    "every node names",
+    "a gap is skipped",
+    "skipAfterMs skips nothing",
+  ],
+  "test/store/consumer/model.test.ts": ["on the embedded store"],
+  "test/store/consumer/redis.test.ts": [],
+  "test/store/redis/owner.test.ts": ["a stranger neither reads nor writes"],
+  "test/addons/backend/calls.test.ts": ["the backend signs in", "the backend decides", "each call fails"],
+  "test/addons/backend/python.mixed.test.ts": [],
 
   // --- Clients and sockets, in real time ---
-  "test/centrifuge/clients.test.ts": [
+  "test/addons/centrifuge/clients.test.ts": [
     "the application's handlers get",
     "its sender's info",
     "in json > each connection joins",
   ],
-  "test/centrifuge/hostile.test.ts": ["what is no command", "what the node lacks"],
-  "test/centrifuge/outage.test.ts": [],
-  "test/centrifuge/sequences.test.ts": ["json: a room that began empty", "json: history() pages"],
-  "test/centrifuge/tokens.test.ts": [
+  "test/addons/centrifuge/hostile.test.ts": ["what is no command", "what the node lacks"],
+  "test/addons/centrifuge/outage.test.ts": [],
+  "test/addons/centrifuge/sequences.test.ts": ["json: a room that began empty", "json: history() pages"],
+  "test/addons/centrifuge/tokens.test.ts": [
     "a subscription's token grants",
     "expired tokens",
     "a refresh takes",
     "several at a time",
   ],
-  "test/channel/bad_input.test.ts": ["a member's info > ", "a client that sends a name"],
+  "test/delivery/channel/bad_input.test.ts": ["a member's info > ", "a client that sends a name"],
   "test/client/lossless_move.test.ts": [
     "in a rolling restart",
     "behind a load balancer",
@@ -132,14 +136,14 @@ export const LONG_TESTS = {
     "what one user has",
     "ends the client of another user at once",
   ],
-  "test/cluster/truthful_health.test.ts": [
+  "test/node/truthful_health.test.ts": [
     "have another secret",
     "merely the first",
     "the view lists a node",
   ],
-  "test/http_clients/nginx.mixed.test.ts": [],
-  "test/http_clients/polls.test.ts": ["although answers are lost"],
-  "test/http_clients/sequences.mixed.test.ts": ["the SDK's messages reach bun", "is refused on deno"],
+  "test/server/http_clients/nginx.mixed.test.ts": [],
+  "test/server/http_clients/polls.test.ts": ["although answers are lost"],
+  "test/server/http_clients/sequences.mixed.test.ts": ["the SDK's messages reach bun", "is refused on deno"],
   "test/server/adapter_ends.test.ts": [
     "a socket reports",
     "the client receives the code",
@@ -153,7 +157,7 @@ export const LONG_TESTS = {
     "clients get the status",
     "a client has to wait if it sends",
   ],
-  "test/socket_io/adapter.test.ts": [
+  "test/addons/socket_io/adapter.test.ts": [
     "events for clients > ",
     "if a client does not acknowledge in time",
     "an acknowledgement does not wait for the events of a third server",
@@ -161,13 +165,24 @@ export const LONG_TESTS = {
   ],
 
   // --- Stored data ---
-  "test/backup/backup.test.ts": ["everything is restored", "a backup of version 1"],
+  "test/store/backup/backup.test.ts": ["everything is restored", "a backup of version 1"],
   "test/server/api_backup.test.ts": ["histories are listed", "only the right all", "a backup restores"],
-  "test/engine/contract.test.ts": ["the shared state in Raft", "the shared state in a single rented Redis"],
-  "test/log/embedded_faults.test.ts": ["a dataDir of format", "a damaged entry", "a node does not start"],
+  "test/store/redis/engine/contract.test.ts": [
+    "the shared state in Raft",
+    "the shared state in a single rented Redis",
+  ],
+  "test/store/log/embedded_faults.test.ts": [
+    "a dataDir of format",
+    "a damaged entry",
+    "a node does not start",
+  ],
   "test/store/move/rollout.test.ts": ["keeps its chat whole", "release 0.3 has switched"],
-  "test/log/redis/applications.test.ts": ["a reader on another node", "a producer that", "a rolling restart"],
-  "test/log/scrub.test.ts": ["erased texts leave all files"],
+  "test/store/redis/applications.test.ts": [
+    "a reader on another node",
+    "a producer that",
+    "a rolling restart",
+  ],
+  "test/store/log/scrub.test.ts": ["erased texts leave all files"],
 
   // --- Random faults in virtual time ---
   "test/operations/operations.test.ts": ["each kind of an operator's steps"],
@@ -175,27 +190,27 @@ export const LONG_TESTS = {
   "test/raft/node/witness_lost_log.test.ts": [],
 
   // --- Brokers that fail. `npm test` runs redis_faults.test.ts. ---
-  "test/log/redis/cluster_faults.test.ts": [],
-  "test/log/redis/new_master.test.ts": ["all leave the former master"],
-  "test/log/redis/planned_failover.test.ts": ["loses no message, key"],
-  "test/log/redis/replicas.test.ts": [
+  "test/store/redis/cluster_faults.test.ts": [],
+  "test/store/redis/new_master.test.ts": ["all leave the former master"],
+  "test/store/redis/planned_failover.test.ts": ["loses no message, key"],
+  "test/store/redis/replicas.test.ts": [
     "writes and their retries get timeout",
     "loses its connection gets timeout",
     "has a flag and a variable",
   ],
-  "test/log/redis/verdicts.test.ts": ["a loss is told once", "a backup of Redis"],
-  "test/log/redis/providers.test.ts": [],
-  "test/latest/latest.test.ts": [
+  "test/store/redis/verdicts.test.ts": ["a loss is told once", "a backup of Redis"],
+  "test/store/redis/providers.test.ts": [],
+  "test/delivery/latest/latest.test.ts": [
     "current value once",
     "has little on its way",
     "format 1",
     "are deleted by erase",
   ],
-  "test/latest/sequences.test.ts": ["with Redis"],
-  "test/log/redis/crowding.test.ts": ["leaves a large history alone", "the largest of 60 rooms"],
-  "test/log/redis/warnings.test.ts": [],
-  "test/log/redis/sentinel_faults.test.ts": [],
-  "test/log/redis/server_faults.test.ts": [],
+  "test/delivery/latest/sequences.test.ts": ["with Redis"],
+  "test/store/redis/crowding.test.ts": ["leaves a large history alone", "the largest of 60 rooms"],
+  "test/store/redis/warnings.test.ts": [],
+  "test/store/redis/sentinel_faults.test.ts": [],
+  "test/store/redis/server_faults.test.ts": [],
   "test/processes/brokers.mixed.test.ts": [],
   "test/processes/broker_refusals.mixed.test.ts": [],
   "test/processes/no_broker.mixed.test.ts": [],

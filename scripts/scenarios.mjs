@@ -41,17 +41,17 @@ export const scenarios = {
       "In Chromium, the example survives a reload, a stop, a rolling restart and a killed node.",
     files: [
       "test/house/subpaths.verify.ts",
-      "test/react/example.mixed.test.ts",
-      "test/socket_io/recovery.mixed.test.ts",
+      "test/addons/react/example.mixed.test.ts",
+      "test/addons/socket_io/recovery.mixed.test.ts",
     ],
   },
   together: {
     claim:
       "Chromium drives the example behind nginx through 200 random steps of users, networks and nodes, on disks and with Redis. " +
       "Whenever the tabs have settled, each shows exactly what its user should see.",
-    files: ["test/react/together/together.verify.ts"],
+    files: ["test/addons/react/together/together.verify.ts"],
     short: {
-      "test/react/together/together.verify.ts": {
+      "test/addons/react/together/together.verify.ts": {
         env: { TOGETHER_STORE: "disk,engine", TOGETHER_STEPS: "40" },
       },
     },
@@ -77,8 +77,8 @@ export const scenarios = {
     claim:
       "A real Prometheus counts what a run has done, Chromium drives the console, and the packed command is a complete server.",
     files: [
-      "test/observe/prometheus.verify.ts",
-      "test/observe/console.mixed.test.ts",
+      "test/node/observe/prometheus.verify.ts",
+      "test/node/observe/console.mixed.test.ts",
       "test/cli/serve.verify.ts",
       "test/cli/commands.mixed.test.ts",
     ],
@@ -95,53 +95,53 @@ export const scenarios = {
     claim:
       "Sessions deliver exactly once and in order over a faulty network; control messages never wait for data.",
     files: [
-      "test/link/session.test.ts",
-      "test/link/handshake.test.ts",
-      "test/link/crossing.test.ts",
-      "test/link/recovery.test.ts",
+      "test/peers/link/session.test.ts",
+      "test/peers/link/handshake.test.ts",
+      "test/peers/link/crossing.test.ts",
+      "test/peers/link/recovery.test.ts",
     ],
     short: {
-      "test/link/session.test.ts": { full: true },
+      "test/peers/link/session.test.ts": { full: true },
     },
   },
   quality: {
     claim:
       "Quality scores rank near, far, jittery and flapping links at least ten points apart, and recover.",
-    files: ["test/link/liveness.test.ts"],
+    files: ["test/peers/link/liveness.test.ts"],
   },
   "exactly-once": {
     claim:
       "Three nodes exchange 100,000 messages in each direction, exactly once and in order, despite packet loss, duplicates, reordering and 20 lost connections.",
-    files: ["test/cluster/exactly_once.test.ts"],
+    files: ["test/node/exactly_once.test.ts"],
     short: {
-      "test/cluster/exactly_once.test.ts": { full: true },
+      "test/node/exactly_once.test.ts": { full: true },
     },
   },
   claims: {
     claim:
       "When two nodes claim the same 1,000 connections at once, even across a partition, all nodes agree on one owner for each.",
-    files: ["test/cluster/double_claim.test.ts", "test/directory/races.test.ts"],
+    files: ["test/node/double_claim.test.ts", "test/delivery/directory/races.test.ts"],
     short: {
-      "test/cluster/double_claim.test.ts": { full: true },
+      "test/node/double_claim.test.ts": { full: true },
     },
   },
   size: {
     claim: "Fifty nodes in one process form one cluster.",
-    files: ["test/cluster/size.test.ts"],
+    files: ["test/node/size.test.ts"],
   },
   adversity: {
     claim: "An hour of faults, floods, forged packets and random schedules breaks no guarantee.",
     files: [
-      "test/link/model.test.ts",
-      "test/link/wire_fuzz.test.ts",
-      "test/link/mutated_packets.test.ts",
-      "test/link/handshake.test.ts",
-      "test/link/crossing.test.ts",
-      "test/link/paths.test.ts",
-      "test/link/outsider.test.ts",
-      "test/cluster/registering.test.ts",
-      "test/router/model.test.ts",
-      "test/router/frames.test.ts",
+      "test/peers/link/model.test.ts",
+      "test/peers/link/wire_fuzz.test.ts",
+      "test/peers/link/mutated_packets.test.ts",
+      "test/peers/link/handshake.test.ts",
+      "test/peers/link/crossing.test.ts",
+      "test/peers/link/paths.test.ts",
+      "test/peers/link/outsider.test.ts",
+      "test/node/registering.test.ts",
+      "test/delivery/router/model.test.ts",
+      "test/delivery/router/frames.test.ts",
       "test/server/adapter_ends.test.ts",
       "test/server/limits.test.ts",
       "test/transports/ws.test.ts",
@@ -173,9 +173,9 @@ export const scenarios = {
       "This also holds with engine while its Redis Cluster is resharded and, with direct links, a master is flushed or killed. " +
       "ROOMS_SECONDS=400 is the full length for each of the five ways.",
     files: [
-      "test/channel/model.test.ts",
-      "test/channel/presence_model.test.ts",
-      "test/channel/rights_model.test.ts",
+      "test/delivery/channel/model.test.ts",
+      "test/delivery/channel/presence_model.test.ts",
+      "test/delivery/channel/rights_model.test.ts",
       "test/processes/rooms/rooms.verify.ts",
     ],
     short: {
@@ -199,13 +199,13 @@ export const scenarios = {
   logs: {
     claim:
       "In simulation, the embedded store keeps the promises of logs through crashes, lost disks, partitions and changes of members, and three planted bugs are found.",
-    files: ["test/log/simulation.test.ts"],
+    files: ["test/store/log/simulation.test.ts"],
     onOneRuntime: true,
   },
   erasing: {
     claim:
       "Through random erasures, evictions and restarts, all copies stay equal, and no file keeps an erased text.",
-    files: ["test/log/scrub.test.ts"],
+    files: ["test/store/log/scrub.test.ts"],
     onOneRuntime: true,
   },
   history: {
@@ -226,17 +226,22 @@ export const scenarios = {
       "With an index that fails over, is flushed, fails and sweeps, while nodes crash and are cut off, nothing is missed in 500 runs. " +
       "The suites of channels, moves, streams and consumers also pass with an index.",
     files: [
-      "test/circle/model.test.ts",
-      "test/circle/circles.test.ts",
-      "test/circle/suites.mixed.test.ts",
-      "test/engine/index.test.ts",
+      "test/peers/circle/model.test.ts",
+      "test/peers/circle/circles.test.ts",
+      "test/peers/circle/suites.mixed.test.ts",
+      "test/store/redis/engine/index.test.ts",
     ],
     onOneRuntime: true,
     short: {
-      "test/circle/model.test.ts": { full: true, env: { FLOTILLA_SEEDS: "40" } },
-      "test/circle/suites.mixed.test.ts": {
+      "test/peers/circle/model.test.ts": { full: true, env: { FLOTILLA_SEEDS: "40" } },
+      "test/peers/circle/suites.mixed.test.ts": {
         full: true,
-        only: ["channel/history", "channel/clients", "cluster/drain", "stream/faults"],
+        only: [
+          "delivery/channel/history",
+          "delivery/channel/clients",
+          "node/drain",
+          "delivery/stream/faults",
+        ],
       },
     },
   },
@@ -245,9 +250,9 @@ export const scenarios = {
       "With one Redis and with a Redis Cluster, nameless nodes go from 1 to 5 to 0 to 2, and a master is killed. The Redis Cluster is also resharded. " +
       "Each acknowledged publication arrives once and in order, clients hear of a gap only after their room's master has changed, and tokens never go back. " +
       "After each step, every node reaches each connection, user and room without history.",
-    files: ["test/engine/processes.verify.ts"],
+    files: ["test/store/redis/engine/processes.verify.ts"],
     short: {
-      "test/engine/processes.verify.ts": {
+      "test/store/redis/engine/processes.verify.ts": {
         only: ["is killed, on one server", "clients chat over ws", "beside one of release 0.3"],
       },
     },
@@ -258,13 +263,13 @@ export const scenarios = {
       "PostgreSQL and a webhook then have each kept message exactly once and no other, and know who is online. " +
       "Each committed row of an outbox is published once.",
     files: [
-      "test/consumer/model.test.ts",
-      "test/consumer/redis.test.ts",
-      "test/backend/postgres/example.verify.ts",
-      "test/backend/postgres/faults.verify.ts",
+      "test/store/consumer/model.test.ts",
+      "test/store/consumer/redis.test.ts",
+      "test/addons/backend/postgres/example.verify.ts",
+      "test/addons/backend/postgres/faults.verify.ts",
     ],
     short: {
-      "test/backend/postgres/faults.verify.ts": { env: { BACKENDS_SECONDS: "20" } },
+      "test/addons/backend/postgres/faults.verify.ts": { env: { BACKENDS_SECONDS: "20" } },
     },
   },
   "move-to-redis": {
@@ -298,9 +303,9 @@ export const scenarios = {
     claim:
       "A stream of 1 GiB arrives complete between all pairs of runtimes, in every delivery mode, despite lost connections, as fast as the client reads.",
     files: [
-      "test/stream/processes/across.mixed.test.ts",
-      "test/stream/processes/cuts.mixed.test.ts",
-      "test/stream/processes/upload.mixed.test.ts",
+      "test/delivery/stream/processes/across.mixed.test.ts",
+      "test/delivery/stream/processes/cuts.mixed.test.ts",
+      "test/delivery/stream/processes/upload.mixed.test.ts",
       "test/client/stream_page.mixed.test.ts",
     ],
   },
@@ -345,17 +350,21 @@ export const scenarios = {
       "In 500 simulated sequences of crashes, freezes, cut links, drains and faults of the store, each actor has one history, " +
       "with each acknowledged message once. After 100,000 writes, a journal is below three times its storage plus 128 KiB. " +
       "20,000 actors are created, handed over, and recovered after a kill.",
-    files: ["test/actors/simulation.test.ts", "test/actors/keeping.test.ts", "test/actors/crowd.verify.ts"],
+    files: [
+      "test/addons/actors/simulation.test.ts",
+      "test/addons/actors/keeping.test.ts",
+      "test/addons/actors/crowd.verify.ts",
+    ],
     onOneRuntime: true,
-    short: { "test/actors/crowd.verify.ts": { env: { ACTORS_COUNT: "500" } } },
+    short: { "test/addons/actors/crowd.verify.ts": { env: { ACTORS_COUNT: "500" } } },
   },
   documents: {
     claim:
       "Through deploys, crashes, freezes and outages of the store and the database, all pages of a document, a new page and " +
       "the database agree, and have each edit that was shown as saved. It runs for ten minutes on each of two stores.",
-    files: ["test/hocuspocus/sequences.verify.ts", "test/hocuspocus/keeping.test.ts"],
+    files: ["test/addons/hocuspocus/sequences.verify.ts", "test/addons/hocuspocus/keeping.test.ts"],
     onOneRuntime: true,
-    short: { "test/hocuspocus/sequences.verify.ts": { env: { DOCUMENTS_SECONDS: "1" } } },
+    short: { "test/addons/hocuspocus/sequences.verify.ts": { env: { DOCUMENTS_SECONDS: "1" } } },
   },
   night: {
     claim:
@@ -370,23 +379,23 @@ export const scenarios = {
     claim:
       "In channels with latest, every kind of client ends with the newest value, and the SDK never goes back, through " +
       "stalls, deploys and crashes, also beside a node and an SDK of release 0.5.0.",
-    files: ["test/latest/sequences.test.ts", "test/latest/releases.verify.ts"],
+    files: ["test/delivery/latest/sequences.test.ts", "test/delivery/latest/releases.verify.ts"],
     onOneRuntime: true,
   },
   crowding: {
     claim:
       "With noeviction and with volatile-lru, a client that floods one room for two minutes costs no other room a message.",
-    files: ["test/log/redis/crowding.test.ts"],
+    files: ["test/store/redis/crowding.test.ts"],
     onOneRuntime: true,
   },
   "redis-replicas": {
     claim:
       "By default, twenty kills of a master whose replica lags lose no acknowledged message, move of an actor or edit of a document, and a frozen replica delays no write for two seconds. With redisReplicas: 0, the kills lose some.",
-    files: ["test/log/redis/master_kills.test.ts", "test/log/redis/master_kills.verify.ts"],
+    files: ["test/store/redis/master_kills.test.ts", "test/store/redis/master_kills.verify.ts"],
   },
   "socket.io": {
     claim: "The adapter for Socket.IO passes the tests that Socket.IO has for adapters, on three nodes.",
-    files: ["test/socket_io/upstream.verify.ts"],
+    files: ["test/addons/socket_io/upstream.verify.ts"],
     needs: "SOCKET_IO_TESTS",
   },
   "durable-streams": {
@@ -400,7 +409,7 @@ export const scenarios = {
   leaving: {
     claim: "No client and no message is lost when nodes shut down alone, together or one after another.",
     files: [
-      "test/cluster/drain.test.ts",
+      "test/node/drain.test.ts",
       "test/client/moving.test.ts",
       "test/client/moving_page.mixed.test.ts",
       "test/processes/leaving/rolling.mixed.test.ts",
@@ -416,7 +425,7 @@ export const scenarios = {
     files: [
       "test/processes/upgrade/upgrade.verify.ts",
       "test/processes/upgrade/histories.verify.ts",
-      "test/log/redis/owner_releases.verify.ts",
+      "test/store/redis/owner_releases.verify.ts",
     ],
     short: {
       "test/processes/upgrade/upgrade.verify.ts": {

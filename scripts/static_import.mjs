@@ -1,7 +1,7 @@
 /**
  * Replaces `await import(…).catch(orFromNpm(…))` in the source of a module by a static import. Returns the new
  * source.
- * The dynamic import is only needed on Deno without an import map (see src/runtime/packages/npm_package.ts). In the
+ * The dynamic import is only needed on Deno without an import map (see src/lib/runtime/packages/npm_package.ts). In the
  * published package, the bare name always resolves. A top-level `await` would be a problem there, because
  * `require` and some bundlers cannot load such a module.
  */

@@ -1,11 +1,11 @@
 /** Creates the parts of a node and connects them. `examples/by_hand.ts` does the same step by step. */
 import { createTransport } from "../transports/create.ts";
 import { parseNodeList } from "../transports/node_list.ts";
-import { Circles } from "./circle/circles.ts";
-import type { NameIndex } from "./circle/contract.ts";
-import { BackDoor } from "./cluster/back_door.ts";
-import { Guest } from "./cluster/guest.ts";
-import { ClusterManager } from "./cluster/manager.ts";
+import { Circles } from "./peers/circle/circles.ts";
+import type { NameIndex } from "./peers/circle/contract.ts";
+import { BackDoor } from "./node/back_door.ts";
+import { Guest } from "./node/guest.ts";
+import { ClusterManager } from "./node/manager.ts";
 import {
   type ClusterOptions,
   hostInUrl,
@@ -14,22 +14,22 @@ import {
   type ResolvedOptions,
   resolveOptions,
   routerOptionsOf,
-} from "./cluster/options.ts";
+} from "./node/options.ts";
 import {
   raftSlowdown,
   SLOW_HEARTBEATS,
   wantsSlowHeartbeats,
   withSlowHeartbeats,
-} from "./cluster/slow_heartbeats.ts";
-import { Outboxes } from "./connection/outboxes.ts";
-import { Directory } from "./directory/directory.ts";
-import { RedisIndex } from "./engine/index/redis_index.ts";
-import { checkBrokerTlsFiles } from "./net/broker_tls.ts";
-import { loadRedis } from "./net/redis/redis.ts";
-import { Observer } from "./observe/observer.ts";
-import { outdatedRuntime } from "./runtime/runtime.ts";
-import { QUIET_LINKS } from "./link/capabilities.ts";
-import { ClusterLinks } from "./link/links.ts";
+} from "./node/slow_heartbeats.ts";
+import { Outboxes } from "./delivery/connection/outboxes.ts";
+import { Directory } from "./delivery/directory/directory.ts";
+import { RedisIndex } from "./store/redis/index/redis_index.ts";
+import { checkBrokerTlsFiles } from "./lib/net/broker_tls.ts";
+import { loadRedis } from "./lib/net/redis/redis.ts";
+import { Observer } from "./node/observe/observer.ts";
+import { outdatedRuntime } from "./lib/runtime/runtime.ts";
+import { QUIET_LINKS } from "./peers/link/capabilities.ts";
+import { ClusterLinks } from "./peers/link/links.ts";
 import type { Expectation } from "./raft/peers/identity.ts";
 import { RaftNode } from "./raft/raft_node.ts";
 import { RecordTable } from "./raft/witness/record_table.ts";
@@ -37,12 +37,12 @@ import { RedisRecords } from "./raft/witness/redis_records.ts";
 import { claimFile, type FileClaim, newerFile } from "./raft/storage/folder.ts";
 import { MemoryRaftStorage, type RaftStorage } from "./raft/storage/storage.ts";
 import { WitnessNode } from "./raft/witness/witness_node.ts";
-import { ClusterRouter } from "./router/router.ts";
-import { Replies } from "./gateway/replies.ts";
-import type { Serving } from "./gateway/serving.ts";
+import { ClusterRouter } from "./delivery/router/router.ts";
+import { Replies } from "./server/gateway/replies.ts";
+import type { Serving } from "./server/gateway/serving.ts";
 import { demandStateStore } from "./store/in_memory.ts";
 import { openRedis } from "./store/open.ts";
-import type { ClusterTransport, ListedNode, NodeLister, SocketAcceptor } from "./transport.ts";
+import type { ClusterTransport, ListedNode, NodeLister, SocketAcceptor } from "./peers/transport.ts";
 
 /** A node that `serve` and `flotillaRoutes` accept. */
 export type ServableCluster = ClusterManager & { readonly serving: Serving };

@@ -1,5 +1,5 @@
 /** `createCluster()` as applications import it: after a hot reload, the new node replaces the old one. */
-import type { ClusterOptions } from "./cluster/options.ts";
+import type { ClusterOptions } from "./node/options.ts";
 import { createNode, type ServableCluster } from "./create.ts";
 import { checkObject } from "./lib/option_rules.ts";
 import { nodeIdBeforeReload, replaceAfterReload } from "./server/hot_reload.ts";

@@ -6,7 +6,7 @@
  * @module
  */
 export { expectedNodes, OwnAddress, servable, type ServableCluster } from "./create.ts";
-export { ClusterManager, type ClusterParts } from "./cluster/manager.ts";
+export { ClusterManager, type ClusterParts } from "./node/manager.ts";
 export {
   type ClusterOptions,
   linkOptionsOf,
@@ -14,18 +14,18 @@ export {
   type ResolvedOptions,
   resolveOptions,
   routerOptionsOf,
-} from "./cluster/options.ts";
-export type { OutboxOptions } from "./connection/outbox.ts";
-export { Outboxes } from "./connection/outboxes.ts";
-export type { DirectoryContext } from "./directory/contract.ts";
-export { Directory } from "./directory/directory.ts";
-export type { DirectoryOptions } from "./directory/options.ts";
-export { ClusterLinks } from "./link/links.ts";
-export type { LinkOptions } from "./link/options.ts";
+} from "./node/options.ts";
+export type { OutboxOptions } from "./delivery/connection/outbox.ts";
+export { Outboxes } from "./delivery/connection/outboxes.ts";
+export type { DirectoryContext } from "./delivery/directory/contract.ts";
+export { Directory } from "./delivery/directory/directory.ts";
+export type { DirectoryOptions } from "./delivery/directory/options.ts";
+export { ClusterLinks } from "./peers/link/links.ts";
+export type { LinkOptions } from "./peers/link/options.ts";
 export type { RaftNodeOptions } from "./raft/options.ts";
 export { RaftNode, type RaftNodeContext } from "./raft/raft_node.ts";
 export { MemoryRaftStorage, type RaftStorage } from "./raft/storage/storage.ts";
-export type { RouterOptions } from "./router/contract.ts";
-export { ClusterRouter, type RouterContext } from "./router/router.ts";
+export type { RouterOptions } from "./delivery/router/contract.ts";
+export { ClusterRouter, type RouterContext } from "./delivery/router/router.ts";
 export { type Clock, systemClock, type Timer } from "./lib/clock.ts";
 export { type Random, systemRandom } from "./lib/random.ts";

@@ -1,14 +1,14 @@
-import type { BrokerTls } from "../src/net/broker_tls.ts";
+import type { BrokerTls } from "../src/lib/net/broker_tls.ts";
 import { FlotillaError, shown } from "../src/lib/errors.ts";
 import type { Secret } from "../src/lib/secret.ts";
-import type { TlsFiles } from "../src/net/tls_files.ts";
+import type { TlsFiles } from "../src/lib/net/tls_files.ts";
 import {
   type ClusterTransport,
   TRANSPORT_NAMES,
   type TransportContext,
   type TransportName,
-} from "../src/transport.ts";
-import { redisRemedy } from "../src/net/redis/redis.ts";
+} from "../src/peers/transport.ts";
+import { redisRemedy } from "../src/lib/net/redis/redis.ts";
 import type { Broker } from "./brokers/contract.ts";
 import { type BrokerOptions, BrokerTransport } from "./brokers/transport.ts";
 import { hybridTransport } from "./brokers/hybrid.ts";

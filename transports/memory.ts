@@ -17,7 +17,7 @@ import type { Bytes } from "../src/lib/bytes.ts";
 import type { Clock } from "../src/lib/clock.ts";
 import type { Unsubscribe } from "../src/lib/events.ts";
 import type { Random } from "../src/lib/random.ts";
-import type { ClusterTransport, Path, TransportFeature, TransportSink } from "../src/transport.ts";
+import type { ClusterTransport, Path, TransportFeature, TransportSink } from "../src/peers/transport.ts";
 import { Inbox } from "./memory_inbox.ts";
 import { type FaultPlan, faultPlan, Wire } from "./memory_wire.ts";
 import { checkPacketSize } from "./packet_size.ts";

@@ -1,7 +1,7 @@
 /** Delivers packets and events to one transport of a MemoryHub when they are due. */
 import type { Clock, Timer } from "../src/lib/clock.ts";
 import { Heap } from "../src/lib/collections/heap.ts";
-import type { TransportSink } from "../src/transport.ts";
+import type { TransportSink } from "../src/peers/transport.ts";
 
 interface Arrival {
   readonly dueMs: number;

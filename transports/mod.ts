@@ -5,7 +5,7 @@
  *
  * @module
  */
-export type * from "../src/transport.ts";
+export type * from "../src/peers/transport.ts";
 export { createTransport, type TransportSettings } from "./create.ts";
 export { WsTransport, type WsTransportOptions } from "./ws.ts";
 export { hybridTransport, type HybridTransportOptions } from "./brokers/hybrid.ts";
@@ -13,4 +13,4 @@ export { rabbitMqTransport, type RabbitMqTransportOptions } from "./brokers/rabb
 export { redisTransport, type RedisTransportOptions } from "./brokers/redis.ts";
 export { type BrokerOptions, type Brokers, BrokerTransport } from "./brokers/transport.ts";
 export type { Broker, BrokerConnection, BrokerEvents } from "./brokers/contract.ts";
-export type { BrokerTls } from "../src/net/broker_tls.ts";
+export type { BrokerTls } from "../src/lib/net/broker_tls.ts";

@@ -10,14 +10,14 @@
  */
 import { type Bytes, equalBytes, hex, utf8 } from "../src/lib/bytes.ts";
 import type { Timer } from "../src/lib/clock.ts";
-import { CLOSE } from "../src/net/close_codes.ts";
-import { dial, type Dialer } from "../src/net/dial.ts";
-import { addressesOf } from "../src/net/dns.ts";
+import { CLOSE } from "../src/lib/net/close_codes.ts";
+import { dial, type Dialer } from "../src/lib/net/dial.ts";
+import { addressesOf } from "../src/lib/net/dns.ts";
 import { FlotillaError, shown } from "../src/lib/errors.ts";
 import type { Secret } from "../src/lib/secret.ts";
 import type { Warning } from "../src/lib/warning.ts";
-import type { Socket, SocketEvents } from "../src/net/socket.ts";
-import type { TlsFiles } from "../src/net/tls_files.ts";
+import type { Socket, SocketEvents } from "../src/lib/net/socket.ts";
+import type { TlsFiles } from "../src/lib/net/tls_files.ts";
 import {
   type ClusterTransport,
   type ListedNode,
@@ -29,7 +29,7 @@ import {
   type TransportContext,
   type TransportFeature,
   type TransportSink,
-} from "../src/transport.ts";
+} from "../src/peers/transport.ts";
 import { isLoopbackUrl, isPrivateUrl, type NodeAddress, socketOrigin } from "./node_list.ts";
 import { checkPacketSize } from "./packet_size.ts";
 import { AddressBook } from "./ws_addresses.ts";

@@ -3,7 +3,7 @@
  * learnt from peers.
  */
 import { JOIN_MS_MAX } from "../src/lib/limits.ts";
-import type { ListedNode } from "../src/transport.ts";
+import type { ListedNode } from "../src/peers/transport.ts";
 import type { NodeAddress } from "./node_list.ts";
 import { type DialledAddress, type Dialling, DialLoop, sharedAddresses } from "./ws_dial_loop.ts";
 import type { Hello } from "./ws_hello.ts";

@@ -8,11 +8,11 @@
  */
 import { Backoff } from "../src/lib/backoff.ts";
 import type { Timer } from "../src/lib/clock.ts";
-import type { Dial, Dialer } from "../src/net/dial.ts";
+import type { Dial, Dialer } from "../src/lib/net/dial.ts";
 import { jittered } from "../src/lib/random.ts";
-import type { Socket, SocketEvents } from "../src/net/socket.ts";
-import type { TlsFiles } from "../src/net/tls_files.ts";
-import type { TransportContext } from "../src/transport.ts";
+import type { Socket, SocketEvents } from "../src/lib/net/socket.ts";
+import type { TlsFiles } from "../src/lib/net/tls_files.ts";
+import type { TransportContext } from "../src/peers/transport.ts";
 import { isPrivateUrl } from "./node_list.ts";
 import type { Refusals } from "./ws_refusals.ts";
 

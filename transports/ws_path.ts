@@ -4,10 +4,10 @@
  */
 import { type Bytes, discard } from "../src/lib/bytes.ts";
 import type { Clock, Timer } from "../src/lib/clock.ts";
-import { CLOSE } from "../src/net/close_codes.ts";
+import { CLOSE } from "../src/lib/net/close_codes.ts";
 import { reasonOf } from "../src/lib/errors.ts";
-import type { Socket, SocketEvents } from "../src/net/socket.ts";
-import type { Path, RemoteEnd } from "../src/transport.ts";
+import type { Socket, SocketEvents } from "../src/lib/net/socket.ts";
+import type { Path, RemoteEnd } from "../src/peers/transport.ts";
 import { decodeHello, type Hello, HELLO_LENGTH_MAX } from "./ws_hello.ts";
 import { FREE_BUFFERS_MAX, type PacketPool } from "./ws_packet_pool.ts";
 

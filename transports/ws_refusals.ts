@@ -1,7 +1,7 @@
 /** Remembers whether the nodes at the configured addresses refuse this node, as opposed to not answering. */
 import type { Clock } from "../src/lib/clock.ts";
 import { asWarning, type Warning } from "../src/lib/warning.ts";
-import { CLOSE } from "../src/net/close_codes.ts";
+import { CLOSE } from "../src/lib/net/close_codes.ts";
 
 /** A refusal is forgotten after this many ms. That is longer than the pause between two attempts to dial. */
 const REMEMBERED_MS = 20_000;

@@ -1,7 +1,7 @@
 /** The server, which `trial.ts` starts as `node.ts ORDER`. ORDER is a `NodeOrder` as JSON. */
 import process from "node:process";
 import { createCluster, serve } from "../../mod.ts";
-import { Actor, type ActorConnection, actors } from "../../src/actors/mod.ts";
+import { Actor, type ActorConnection, actors } from "../../src/addons/actors/mod.ts";
 import { liveMemory } from "../support/live_memory.ts";
 import { cpuMs, serveCommands } from "../support/worker.ts";
 import { IDLE_ACTORS, type NodeOrder } from "./contract.ts";

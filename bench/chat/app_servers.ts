@@ -4,7 +4,7 @@ import { APP_HISTORY, HOST, JWT_SECRET, NODE_SECRET, roomOf, type ServerOrder } 
 /** Resolves with the port. */
 export async function startFlotillaApp({ port, urls, store = "embedded" }: ServerOrder): Promise<number> {
   const { createCluster, serve } = await import("../../mod.ts");
-  const { jwt } = await import("../../src/jwt/mod.ts");
+  const { jwt } = await import("../../src/addons/jwt/mod.ts");
   const cluster = createCluster({
     nodeId: `node-${port}`,
     secret: NODE_SECRET,

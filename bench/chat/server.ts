@@ -29,9 +29,9 @@ async function residentBytes(): Promise<number> {
 async function startFlotilla(): Promise<number> {
   const [main, protocol] = isBuilt === true
     ? ["../../dist/index.js", "../../dist/centrifuge.js"]
-    : ["../../mod.ts", "../../src/centrifuge/mod.ts"];
+    : ["../../mod.ts", "../../src/addons/centrifuge/mod.ts"];
   const { createCluster, serve } = await import(main) as typeof import("../../mod.ts");
-  const { centrifuge } = await import(protocol) as typeof import("../../src/centrifuge/mod.ts");
+  const { centrifuge } = await import(protocol) as typeof import("../../src/addons/centrifuge/mod.ts");
   const cluster = createCluster({
     nodeId: `node-${port}`,
     nodeAddress: HOST,

@@ -22,7 +22,7 @@ if (contender === "extension") {
   await serveCommands({}, { cpuMs, isReady: () => true }, () => Promise.resolve());
 } else {
   const { createCluster, serve } = await import("../../mod.ts");
-  const { documents } = await import("../../src/hocuspocus/mod.ts");
+  const { documents } = await import("../../src/addons/hocuspocus/mod.ts");
   const cluster = createCluster({
     nodeId: `node-${port}`,
     nodeAddress: "127.0.0.1",

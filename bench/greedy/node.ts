@@ -2,8 +2,8 @@
 import { Hocuspocus } from "@hocuspocus/server";
 import * as Y from "yjs";
 import { createCluster, serve } from "../../mod.ts";
-import { Actor, actors } from "../../src/actors/mod.ts";
-import { documents } from "../../src/hocuspocus/mod.ts";
+import { Actor, actors } from "../../src/addons/actors/mod.ts";
+import { documents } from "../../src/addons/hocuspocus/mod.ts";
 import { tableOf } from "../../test/support/thin_page.ts";
 import { cpuMs, serveCommands } from "../support/worker.ts";
 import { ROOM, TABLE } from "./contract.ts";

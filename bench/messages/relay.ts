@@ -4,7 +4,7 @@
  * The relay has no failure handling, queue limits or client lookup, so it shows the minimum cost of sending
  * and answering messages on a runtime.
  */
-import { type ClientWebSocket, openClientWebSocket } from "../../src/net/client_websocket.ts";
+import { type ClientWebSocket, openClientWebSocket } from "../../src/lib/net/client_websocket.ts";
 import type { Contender } from "./contract.ts";
 import { connectPlainClient } from "./plain_client.ts";
 import { sendTogether, serveBare, type ServerEnd } from "../support/bare_servers.ts";

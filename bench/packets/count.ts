@@ -1,5 +1,5 @@
 /** Counts what each kind of event costs a cluster in memory, in virtual time. */
-import { Replication } from "../../src/replica/replication.ts";
+import { Replication } from "../../src/peers/replica/replication.ts";
 import { MemoryIndex } from "../../test/support/memory_index.ts";
 import { SimCluster, type SimClusterNode } from "../../test/support/sim_cluster.ts";
 

@@ -8,7 +8,7 @@ import { loadavg } from "node:os";
 import process from "node:process";
 import { parseArgs } from "node:util";
 import { createCluster, type ServableCluster, silentLogger } from "../../mod.ts";
-import { replicate, startServer } from "../../test/log/redis/replicated.ts";
+import { replicate, startServer } from "../../test/store/redis/replicated.ts";
 import type { Redis } from "../../test/support/redis.ts";
 import { startRedisAddress } from "../../test/support/redis_address.ts";
 import { wholeNumber } from "../support/arguments.ts";

@@ -5,7 +5,7 @@
  * sent everything.
  */
 import type { Bytes } from "../../src/lib/bytes.ts";
-import { type ClientWebSocket, openClientWebSocket } from "../../src/net/client_websocket.ts";
+import { type ClientWebSocket, openClientWebSocket } from "../../src/lib/net/client_websocket.ts";
 import { bufferedBytes, serveBare, type ServerEnd } from "../support/bare_servers.ts";
 import { chunksOf, type Owner, type Source } from "./contract.ts";
 

@@ -1,7 +1,7 @@
 /** One node of a chat with PostgreSQL. All nodes run this file. README.md lists the environment variables. */
 import process from "node:process";
 import { createCluster, type ServableCluster, serve } from "../../mod.ts";
-import { jwt } from "../../src/jwt/mod.ts";
+import { jwt } from "../../src/addons/jwt/mod.ts";
 import { archive } from "./archive.ts";
 import { openPool } from "./database.ts";
 import { relay } from "./outbox.ts";

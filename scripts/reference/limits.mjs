@@ -1,7 +1,7 @@
 /** The table of all limits that a user can meet. It has no numbers of its own: each comes from the code. */
-import { resolveOptions } from "../../src/cluster/options.ts";
+import { resolveOptions } from "../../src/node/options.ts";
 import { CONNECT_DEFAULTS } from "../../src/client/contract.ts";
-import { ACCOUNTS } from "../../src/load/ledger.ts";
+import { ACCOUNTS } from "../../src/lib/load/ledger.ts";
 import {
   APPEND_BYTES_DEFAULT,
   APPEND_BYTES_LIMIT,
@@ -9,9 +9,9 @@ import {
   PAGE_BYTES_MAX,
   PAGE_ENTRIES_MAX,
   STORE_BYTES_DEFAULT,
-} from "../../src/log/options.ts";
-import { ROUTER_DEFAULTS } from "../../src/router/contract.ts";
-import { resolveLimits } from "../../src/sockets/limits.ts";
+} from "../../src/store/log/options.ts";
+import { ROUTER_DEFAULTS } from "../../src/delivery/router/contract.ts";
+import { resolveLimits } from "../../src/server/sockets/limits.ts";
 import { bytes, constant, count, numberAt, percent, table, time } from "./code.mjs";
 
 const cluster = resolveOptions({ nodeId: "a" }), server = resolveLimits();
@@ -261,7 +261,7 @@ export const LIMITS = {
     ["holding calls in a [planned failover](redis.md#failovers), after a sentinel's latest announcement", time(constant("FAILOVER_HOLD_MS_MAX")), "calls go to the former master again"],
     ["one `WAIT` for [a replica](redis.md#waiting-for-replicas); a write may first wait for the previous one", time(constant("REPLICAS_WAIT_MS_MAX")), "writes go on without; with a number in `redisReplicas`, `timeout`"],
     ["calls that wait for Redis", bytes(constant("REDIS_WAITING_BYTES_MAX")), "`backpressure`"],
-    ["new entries that reach the other nodes without a read", bytes(constant("NOTICE_BYTES_MAX", "redis/notice.ts")), "each node reads them from Redis"],
+    ["new entries that reach the other nodes without a read", bytes(constant("NOTICE_BYTES_MAX", "logs/notice.ts")), "each node reads them from Redis"],
     ["calls that wait for the end of a [move](redis.md#moving-to-redis)", `${bytes(constant("WAITING_BYTES_MAX", "store/front.ts"))}; \`proposalTimeoutMs\` and ${time(constant("JOIN_MS_MAX"))}`, "`backpressure`; `unavailable`"],
   ],
 };

@@ -1,5 +1,5 @@
 /** Makes docs/metrics.md from the table of metrics. */
-import { METRICS } from "../../src/observe/metrics.ts";
+import { METRICS } from "../../src/node/observe/metrics.ts";
 import { table } from "./code.mjs";
 
 export function metricsPage() {

@@ -1,8 +1,8 @@
 /** Makes the page of options from the doc comments of the public types, and checks the defaults that they name. */
 import { CONNECT_DEFAULTS } from "../../src/client/contract.ts";
-import { resolveOptions } from "../../src/cluster/options.ts";
-import { ACCOUNTS } from "../../src/load/ledger.ts";
-import { resolveLimits } from "../../src/sockets/limits.ts";
+import { resolveOptions } from "../../src/node/options.ts";
+import { ACCOUNTS } from "../../src/lib/load/ledger.ts";
+import { resolveLimits } from "../../src/server/sockets/limits.ts";
 import { beginsWith, bytes, constant, count, table, withLinks } from "./code.mjs";
 import { commentOf, nodesOf } from "./exports.mjs";
 import { SUBSCRIPTIONS_DEFAULT } from "./limits.mjs";

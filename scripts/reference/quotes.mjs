@@ -1,5 +1,5 @@
 /** Checks the numbers and codes that the written pages quote from the code and from the benchmarks. */
-import { CLOSE } from "../../src/net/close_codes.ts";
+import { CLOSE } from "../../src/lib/net/close_codes.ts";
 import { filesUnder, textOf } from "../../test/support/source.ts";
 import { beginsWith, bytes, constant, percent, time } from "./code.mjs";
 import { LEDGER_SHARE, LIMITS } from "./limits.mjs";

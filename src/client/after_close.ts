@@ -1,5 +1,5 @@
 /** Decides what a client does after its connection has closed. Pure functions. */
-import { CLOSE, EXPIRED } from "../net/close_codes.ts";
+import { CLOSE, EXPIRED } from "../lib/net/close_codes.ts";
 import type { ClientClose } from "./contract.ts";
 
 /**

@@ -3,7 +3,7 @@ import { replyOf } from "../protocol/values.ts";
 import type { FeedFrame } from "../protocol/sdk/logs.ts";
 import type { Bytes } from "../lib/bytes.ts";
 import { sleep, type Timer } from "../lib/clock.ts";
-import { ABNORMAL, CLOSE, EXPIRED, USER_CHANGED } from "../net/close_codes.ts";
+import { ABNORMAL, CLOSE, EXPIRED, USER_CHANGED } from "../lib/net/close_codes.ts";
 import { type ErrorCode, FlotillaError, reasonOf } from "../lib/errors.ts";
 import { Emitter, type Unsubscribe } from "../lib/events.ts";
 import { TIMER_MS_MAX } from "../lib/limits.ts";

@@ -21,10 +21,10 @@ import type { Bytes } from "../lib/bytes.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { ErrorCode, FlotillaError } from "../lib/errors.ts";
 import type { Unsubscribe } from "../lib/events.ts";
-import { HEARTBEAT_TIMEOUT_MS_DEFAULT } from "../net/heartbeat.ts";
+import { HEARTBEAT_TIMEOUT_MS_DEFAULT } from "../lib/net/heartbeat.ts";
 import { consoleLogger, type Logger } from "../lib/logger.ts";
 import type { Random } from "../lib/random.ts";
-import type { StandardWebSocket } from "../net/standard_socket.ts";
+import type { StandardWebSocket } from "../lib/net/standard_socket.ts";
 
 export const CONNECT_DEFAULTS: Pick<
   ClientSettings,

@@ -1,4 +1,4 @@
-import { ABNORMAL, CLOSE, USER_CHANGED } from "../net/close_codes.ts";
+import { ABNORMAL, CLOSE, USER_CHANGED } from "../lib/net/close_codes.ts";
 import { FlotillaError, hasCode, reasonOf } from "../lib/errors.ts";
 import { withParameters } from "../lib/query.ts";
 import { afterClose, socketUrl } from "./after_close.ts";

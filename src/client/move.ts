@@ -1,7 +1,7 @@
 import { encodeStay, encodeTicket, TOPIC } from "../protocol/sdk/frames.ts";
 import { personOf } from "../protocol/values.ts";
 import { TIMER_MS_MAX } from "../lib/limits.ts";
-import { CLOSE, USER_CHANGED } from "../net/close_codes.ts";
+import { CLOSE, USER_CHANGED } from "../lib/net/close_codes.ts";
 import { afterClose } from "./after_close.ts";
 import { closeOf, type Dialler } from "./dialler.ts";
 import type { Requests } from "./requests.ts";

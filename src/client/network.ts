@@ -3,7 +3,7 @@
  * is always assumed to be online.
  */
 import type { Unsubscribe } from "../lib/events.ts";
-import { isLoopback } from "../net/loopback.ts";
+import { isLoopback } from "../lib/net/loopback.ts";
 
 interface Target {
   addEventListener?(type: string, listener: () => void): void;

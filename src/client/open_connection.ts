@@ -8,11 +8,11 @@ import {
 } from "../protocol/sdk/frames.ts";
 import type { Bytes } from "../lib/bytes.ts";
 import type { Timer } from "../lib/clock.ts";
-import { CLOSE, NOWHERE } from "../net/close_codes.ts";
+import { CLOSE, NOWHERE } from "../lib/net/close_codes.ts";
 import { type ErrorCode, FlotillaError, reasonOf } from "../lib/errors.ts";
 import { withParameters } from "../lib/query.ts";
-import type { Socket, SocketEvents } from "../net/socket.ts";
-import { type SocketEvent, wrapWebSocket } from "../net/standard_socket.ts";
+import type { Socket, SocketEvents } from "../lib/net/socket.ts";
+import { type SocketEvent, wrapWebSocket } from "../lib/net/standard_socket.ts";
 import type { ClientClose, ClientSettings, WebSocketConstructor } from "./contract.ts";
 import { type Credentials, freshCredentials, parametersOf } from "./credentials.ts";
 import { ServerConnection } from "./server_connection.ts";

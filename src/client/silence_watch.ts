@@ -1,7 +1,7 @@
 import { encodePing } from "../protocol/sdk/frames.ts";
 import type { Clock, Timer } from "../lib/clock.ts";
-import { CLIENT_PING_SHARE } from "../net/heartbeat.ts";
-import type { Socket } from "../net/socket.ts";
+import { CLIENT_PING_SHARE } from "../lib/net/heartbeat.ts";
+import type { Socket } from "../lib/net/socket.ts";
 
 /**
  * How many times the client checks for a pong before it drops the connection. One check is not enough: when a

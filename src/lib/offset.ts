@@ -4,7 +4,7 @@
  * store may have lost writes, or could not tell. Eras grow and are never repeated, so no two entries get the same offset.
  *
  * An era is about the Unix time in milliseconds times `ERAS_PER_MS`. A position has the era of the entry before it,
- * and the position 0 has the log's first era. After a loss, readers get _raised_ positions: see ../log/losses.ts.
+ * and the position 0 has the log's first era. After a loss, readers get _raised_ positions: see ../store/log/losses.ts.
  */
 
 export const ERAS_PER_MS = 1_024;

@@ -4,7 +4,7 @@
  * the annex last changed. A member installs a snapshot together with the annex of that moment, or not at all.
  */
 import type { Bytes } from "../lib/bytes.ts";
-import type { Session } from "../link/contract.ts";
+import type { Session } from "../peers/link/contract.ts";
 
 /** Copies the shared state out of a cluster and into one. Calls reject like those of `ReplicatedMap`. */
 export interface StateArchive {

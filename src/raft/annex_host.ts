@@ -1,4 +1,4 @@
-import { TRIM, UPKEEP } from "../link/capabilities.ts";
+import { TRIM, UPKEEP } from "../peers/link/capabilities.ts";
 import type { AnnexHost } from "./annex.ts";
 import { stateArchive } from "./map/archive.ts";
 import type { Proposer } from "./map/proposer.ts";

@@ -10,8 +10,8 @@ import { JOIN_MS_MAX, TIMER_MS_MAX } from "../lib/limits.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { Random } from "../lib/random.ts";
 import { asWarning, type Warning } from "../lib/warning.ts";
-import type { Lane, Links, LinkService, Session } from "../link/contract.ts";
-import { RAFT_PORT } from "../link/ports.ts";
+import type { Lane, Links, LinkService, Session } from "../peers/link/contract.ts";
+import { RAFT_PORT } from "../peers/link/ports.ts";
 import type { Annex, AnnexDraft, AnnexHost } from "./annex.ts";
 import { annexHost } from "./annex_host.ts";
 import type {

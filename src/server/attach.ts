@@ -1,14 +1,14 @@
 import type { IncomingMessage } from "node:http";
 import type { Duplex } from "node:stream";
 import { describeThrown, FlotillaError, shown } from "../lib/errors.ts";
-import { Hono } from "../runtime/packages/hono.ts";
-import { isLoopback } from "../net/loopback.ts";
+import { Hono } from "../lib/runtime/packages/hono.ts";
+import { isLoopback } from "../lib/net/loopback.ts";
 import { checkOptions, having } from "../lib/option_rules.ts";
-import type { ExchangeSettings, ServerBindings } from "../sockets/contract.ts";
-import { thrownResponse } from "../sockets/errors.ts";
+import type { ExchangeSettings, ServerBindings } from "./sockets/contract.ts";
+import { thrownResponse } from "./sockets/errors.ts";
 import { countAttachment } from "./hosting.ts";
 import { refuseStrangers } from "./nodes.ts";
-import { clientSettings, SERVER_RULES } from "../sockets/listen.ts";
+import { clientSettings, SERVER_RULES } from "./sockets/listen.ts";
 import {
   CLIENT_PATH,
   clientRoutes,
@@ -20,10 +20,10 @@ import {
 } from "./routes.ts";
 import { isAmong, pathsOfProtocols } from "./protocols.ts";
 import { earlyCloseOf } from "./server_close.ts";
-import type { ServedCluster } from "../gateway/serving.ts";
-import { wantsWebSocket } from "../sockets/exchange.ts";
-import type { NodeHandlers } from "../sockets/node.ts";
-import { pathOf } from "../sockets/plain_path.ts";
+import type { ServedCluster } from "./gateway/serving.ts";
+import { wantsWebSocket } from "./sockets/exchange.ts";
+import type { NodeHandlers } from "./sockets/node.ts";
+import { pathOf } from "./sockets/plain_path.ts";
 
 /** The options of `attach()`. */
 export interface AttachOptions extends HostedOptions {
@@ -108,7 +108,7 @@ export function attach(cluster: ServedCluster, server: HttpServer, options: Atta
     if (address !== null && typeof address === "object") cluster.serving.listening(address.port, usesTls);
   };
   const open = async (): Promise<NodeHandlers> => {
-    const { handlersOn, isTlsServer } = await import("../sockets/node.ts");
+    const { handlersOn, isTlsServer } = await import("./sockets/node.ts");
     usesTls = isTlsServer(server);
     if (server.listening) listening();
     else server.on("listening", listening);

@@ -5,18 +5,18 @@ import {
   originAllowed,
   refusalOfUrl,
   remedyForOrigin,
-} from "../gateway/admission.ts";
-import type { ClientHooks } from "../gateway/client.ts";
-import { JOIN_STEPS } from "../gateway/client_channels.ts";
-import { type Arrival, opener, socketOptions } from "../gateway/opener.ts";
-import type { RouteOptions, ServedCluster, Serving } from "../gateway/serving.ts";
-import { SignIn, withToken } from "../gateway/sign_in.ts";
+} from "./gateway/admission.ts";
+import type { ClientHooks } from "./gateway/client.ts";
+import { JOIN_STEPS } from "./gateway/client_channels.ts";
+import { type Arrival, opener, socketOptions } from "./gateway/opener.ts";
+import type { RouteOptions, ServedCluster, Serving } from "./gateway/serving.ts";
+import { SignIn, withToken } from "./gateway/sign_in.ts";
 import { shown } from "../lib/errors.ts";
-import { Scheduler } from "../load/scheduler.ts";
-import { NO_EVENTS } from "../net/socket.ts";
-import { RETRY_AFTER } from "../sockets/connection_limiter.ts";
-import type { OpenSocket, RemoteAddress, RequestContext, UpgradeOptions } from "../sockets/contract.ts";
-import { errorResponse } from "../sockets/errors.ts";
+import { Scheduler } from "../lib/load/scheduler.ts";
+import { NO_EVENTS } from "../lib/net/socket.ts";
+import { RETRY_AFTER } from "./sockets/connection_limiter.ts";
+import type { OpenSocket, RemoteAddress, RequestContext, UpgradeOptions } from "./sockets/contract.ts";
+import { errorResponse } from "./sockets/errors.ts";
 import { negotiate } from "./negotiation.ts";
 import { type HttpContext, requestContext, upgrade, wantsWebSocket } from "./upgrade.ts";
 

@@ -2,8 +2,8 @@
  * A node with the option `dev` trusts every request. This module therefore refuses requests from other
  * machines.
  */
-import { errorResponse } from "../sockets/errors.ts";
-import type { Serving } from "../gateway/serving.ts";
+import { errorResponse } from "./sockets/errors.ts";
+import type { Serving } from "./gateway/serving.ts";
 import { type Middleware, requestContext } from "./upgrade.ts";
 
 /** Matches the headers that proxies add to forwarded requests. */

@@ -2,14 +2,14 @@
 import { type Clock, sleep } from "../lib/clock.ts";
 import { FlotillaError } from "../lib/errors.ts";
 import type { Logger } from "../lib/logger.ts";
-import { NODE_PING_SHARE } from "../net/heartbeat.ts";
-import { isLoopback } from "../net/loopback.ts";
-import type { StandardWebSocket } from "../net/standard_socket.ts";
-import type { ClientOptions, ClientSettings, ServerEnv } from "../sockets/contract.ts";
-import { clientSettings } from "../sockets/listen.ts";
-import type { ServedCluster } from "../gateway/serving.ts";
-import { type BunUpgrader, upgradeRequest } from "../sockets/bun_sockets.ts";
-import { ConnectionLimiter } from "../sockets/connection_limiter.ts";
+import { NODE_PING_SHARE } from "../lib/net/heartbeat.ts";
+import { isLoopback } from "../lib/net/loopback.ts";
+import type { StandardWebSocket } from "../lib/net/standard_socket.ts";
+import type { ClientOptions, ClientSettings, ServerEnv } from "./sockets/contract.ts";
+import { clientSettings } from "./sockets/listen.ts";
+import type { ServedCluster } from "./gateway/serving.ts";
+import { type BunUpgrader, upgradeRequest } from "./sockets/bun_sockets.ts";
+import { ConnectionLimiter } from "./sockets/connection_limiter.ts";
 import {
   exchange,
   invalidUrl,
@@ -17,10 +17,10 @@ import {
   notAHandshake,
   type TcpEnd,
   type WantedUpgrade,
-} from "../sockets/exchange.ts";
-import { OpenSockets } from "../sockets/open_sockets.ts";
-import { hasLongHost, pathOf } from "../sockets/plain_path.ts";
-import { openStandard } from "../sockets/standard_sockets.ts";
+} from "./sockets/exchange.ts";
+import { OpenSockets } from "./sockets/open_sockets.ts";
+import { hasLongHost, pathOf } from "./sockets/plain_path.ts";
+import { openStandard } from "./sockets/standard_sockets.ts";
 import { type HttpContext, requestContext, setRequestContext } from "./upgrade.ts";
 
 /** After a handshake has taken this long on Deno, the server checks whether its client is still there. */
@@ -94,7 +94,7 @@ export function hosting(
     host: Host,
   ): Promise<{ limiter: ConnectionLimiter; sockets: OpenSockets }> => {
     cluster.serving.listening(host.port, host.usesTls);
-    const { findRoom } = await import("../sockets/descriptors.ts");
+    const { findRoom } = await import("./sockets/descriptors.ts");
     const { connections = Infinity } = settings.limits;
     const limiter = new ConnectionLimiter(settings, Math.min(connections, findRoom().clients));
     return { limiter, sockets: new OpenSockets(settings, limiter) };

@@ -3,7 +3,7 @@
  * earlier run, so they would keep their clients, their nodeId and their `dataDir`. A restart of Vite does the same
  * to the application's modules.
  */
-import type { ServedCluster } from "../gateway/serving.ts";
+import type { ServedCluster } from "./gateway/serving.ts";
 
 /** One run of the application's modules. */
 interface Run {

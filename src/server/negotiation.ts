@@ -1,5 +1,5 @@
 /** Chooses a client's protocol by the subprotocols that its handshake offers. */
-import type { Arrival } from "../gateway/opener.ts";
+import type { Arrival } from "./gateway/opener.ts";
 import { PLAIN } from "../protocol/plain/protocol.ts";
 import { MOVE_SUBPROTOCOL, SUBPROTOCOL, TOKEN_SUBPROTOCOL } from "../protocol/sdk/frames.ts";
 import { SDK } from "../protocol/sdk/protocol.ts";

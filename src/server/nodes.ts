@@ -1,12 +1,12 @@
-import type { ServedCluster } from "../gateway/serving.ts";
-import { RateLimit } from "../load/rate_limit.ts";
-import { CLOSE } from "../net/close_codes.ts";
-import { isLoopback } from "../net/loopback.ts";
-import { NO_EVENTS } from "../net/socket.ts";
-import { hostAndPort } from "../sockets/address.ts";
-import type { ListenOptions } from "../sockets/contract.ts";
-import { errorResponse } from "../sockets/errors.ts";
-import { PACKET_BYTES_MAX, type SocketAcceptor } from "../transport.ts";
+import type { ServedCluster } from "./gateway/serving.ts";
+import { RateLimit } from "../lib/load/rate_limit.ts";
+import { CLOSE } from "../lib/net/close_codes.ts";
+import { isLoopback } from "../lib/net/loopback.ts";
+import { NO_EVENTS } from "../lib/net/socket.ts";
+import { hostAndPort } from "./sockets/address.ts";
+import type { ListenOptions } from "./sockets/contract.ts";
+import { errorResponse } from "./sockets/errors.ts";
+import { PACKET_BYTES_MAX, type SocketAcceptor } from "../peers/transport.ts";
 import { firstOffer, type HttpContext, requestContext, upgrade, wantsWebSocket } from "./upgrade.ts";
 
 /**

@@ -1,6 +1,6 @@
 /** The routes `/metrics` and `/console`. */
-import type { RouteOptions, ServedCluster } from "../gateway/serving.ts";
-import { Observer } from "../observe/observer.ts";
+import type { RouteOptions, ServedCluster } from "./gateway/serving.ts";
+import { Observer } from "../node/observe/observer.ts";
 import { accessCheck } from "./api/access.ts";
 import type { HttpContext } from "./upgrade.ts";
 

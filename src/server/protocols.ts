@@ -1,7 +1,7 @@
 /** How further protocols of clients get their routes. */
-import type { Identity, RouteOptions, ServedCluster } from "../gateway/serving.ts";
-import type { HonoApp } from "../runtime/packages/hono.ts";
-import type { ServerBindings } from "../sockets/contract.ts";
+import type { Identity, RouteOptions, ServedCluster } from "./gateway/serving.ts";
+import type { HonoApp } from "../lib/runtime/packages/hono.ts";
+import type { ServerBindings } from "./sockets/contract.ts";
 
 export const EVENTS_PATH = "/events";
 

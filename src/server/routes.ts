@@ -1,5 +1,5 @@
 import { FlotillaError, shown } from "../lib/errors.ts";
-import { Hono, type HonoApp } from "../runtime/packages/hono.ts";
+import { Hono, type HonoApp } from "../lib/runtime/packages/hono.ts";
 import {
   callable,
   checkOptions,
@@ -10,19 +10,19 @@ import {
   text,
   whole,
 } from "../lib/option_rules.ts";
-import { isOrigin } from "../gateway/admission.ts";
+import { isOrigin } from "./gateway/admission.ts";
 import { apiRoutes } from "./api/routes.ts";
 import { clientRoute } from "./client_route.ts";
-import type { ClientOptions, ServerBindings } from "../sockets/contract.ts";
+import type { ClientOptions, ServerBindings } from "./sockets/contract.ts";
 import { refuseOtherMachines } from "./dev.ts";
-import { errorResponse, thrownResponse } from "../sockets/errors.ts";
+import { errorResponse, thrownResponse } from "./sockets/errors.ts";
 import { hosting, hostingProblem } from "./hosting.ts";
 import { httpClientRoutes } from "./http_clients/routes.ts";
-import { CLIENT_RULES } from "../sockets/listen.ts";
+import { CLIENT_RULES } from "./sockets/listen.ts";
 import { LogRoute } from "./logs/route.ts";
 import { nodeRoute } from "./nodes.ts";
 import { type ClientRouteOptions, pathsOfProtocols, withProtocols } from "./protocols.ts";
-import type { ServedCluster } from "../gateway/serving.ts";
+import type { ServedCluster } from "./gateway/serving.ts";
 import { consolePage, metricsRoute } from "./operators.ts";
 import { type HttpContext, type Middleware, wantsWebSocket } from "./upgrade.ts";
 

@@ -1,5 +1,5 @@
 /** Ties the life of a node to that of a framework's HTTP server. */
-import type { ServedCluster } from "../gateway/serving.ts";
+import type { ServedCluster } from "./gateway/serving.ts";
 import { describeThrown, FlotillaError, shown } from "../lib/errors.ts";
 import { attach, type AttachOptions, type HttpServer } from "./attach.ts";
 
@@ -29,7 +29,7 @@ export async function runOn(
   const { cluster, ...options } = checkedModule(module);
   const { clock, dev, logger } = cluster.serving;
   attach(cluster, server, options);
-  const { exitAtSignal } = await import("../runtime/signals.ts");
+  const { exitAtSignal } = await import("../lib/runtime/signals.ts");
   exitAtSignal(async () => {
     await new Promise<void>((resolve) => {
       server.close(() => resolve());

@@ -1,6 +1,6 @@
 import { FlotillaError, shown } from "../lib/errors.ts";
-import { isLoopback } from "../net/loopback.ts";
-import type { Listener } from "../sockets/contract.ts";
+import { isLoopback } from "../lib/net/loopback.ts";
+import type { Listener } from "./sockets/contract.ts";
 import { checkOptions } from "../lib/option_rules.ts";
 import {
   HOSTNAME_DEFAULT,
@@ -8,12 +8,12 @@ import {
   listenForMessagesOf,
   SERVER_RULES,
   type ServerOptions,
-} from "../sockets/listen.ts";
-import { resolveLimits } from "../sockets/limits.ts";
+} from "./sockets/listen.ts";
+import { resolveLimits } from "./sockets/limits.ts";
 import { refuseStrangers } from "./nodes.ts";
 import { flotillaRoutes, nodeRoutes, publicRoutes, ROUTE_RULES, withAllRoutes } from "./routes.ts";
 import type { ClientRouteOptions } from "./protocols.ts";
-import type { ServedCluster } from "../gateway/serving.ts";
+import type { ServedCluster } from "./gateway/serving.ts";
 
 /** The options of `serve()`: where to listen, and the options of `flotillaRoutes()`. */
 export interface ServeOptions extends ClientRouteOptions, ServerOptions {

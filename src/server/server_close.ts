@@ -4,7 +4,7 @@
  * each would wait for the other.
  */
 import { every, type Timer } from "../lib/clock.ts";
-import type { ServedCluster } from "../gateway/serving.ts";
+import type { ServedCluster } from "./gateway/serving.ts";
 
 /** How often a closing server's connections are counted, in milliseconds. No event reports their number. */
 const COUNT_MS = 25;

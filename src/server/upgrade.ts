@@ -1,7 +1,7 @@
 import { FlotillaError } from "../lib/errors.ts";
-import type { HonoContext } from "../runtime/packages/hono.ts";
-import type { OpenSocket, RequestContext, ServerBindings, UpgradeOptions } from "../sockets/contract.ts";
-import { errorResponse } from "../sockets/errors.ts";
+import type { HonoContext } from "../lib/runtime/packages/hono.ts";
+import type { OpenSocket, RequestContext, ServerBindings, UpgradeOptions } from "./sockets/contract.ts";
+import { errorResponse } from "./sockets/errors.ts";
 
 /** The context that Hono passes to a route handler: the request, and methods to build the response. */
 export type HttpContext = HonoContext<ServerBindings>;

@@ -1,7 +1,7 @@
-import type { EngineContext } from "../engine/engine_node.ts";
-import type { ClusterLinks } from "../link/links.ts";
-import type { EmbeddedLogStore } from "../log/embedded/store.ts";
-import type { RedisLogStore, RedisLogStoreOptions } from "../log/redis/store.ts";
+import type { EngineContext } from "./redis/state/engine_node.ts";
+import type { ClusterLinks } from "../peers/link/links.ts";
+import type { EmbeddedLogStore } from "./embedded/store.ts";
+import type { RedisLogStore, RedisLogStoreOptions } from "./redis/logs/store.ts";
 import type { Front } from "./front.ts";
 import type { KeepingOptions } from "./in_memory.ts";
 import type { RedisNote } from "./move/redis_note.ts";

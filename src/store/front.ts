@@ -10,9 +10,9 @@ import { FlotillaError, hasCondition, notRunning } from "../lib/errors.ts";
 import type { Unsubscribe } from "../lib/events.ts";
 import type { Fence } from "../lib/fence.ts";
 import type { Logger } from "../lib/logger.ts";
-import type { LogArchive } from "../log/archive.ts";
-import { StoreHealth } from "../log/health.ts";
-import type { ListQuery, LogStore, Query, Slice, TimeBounds, Write, Written } from "../log/store.ts";
+import type { LogArchive } from "./log/archive.ts";
+import { StoreHealth } from "./log/health.ts";
+import type { ListQuery, LogStore, Query, Slice, TimeBounds, Write, Written } from "./log/store.ts";
 
 /** How many bytes of calls may wait. Each call counts with its entries and `CALL_BYTES`. The stores take twice as much. */
 const WAITING_BYTES_MAX = 32 * 1_048_576;

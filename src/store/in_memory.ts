@@ -1,8 +1,8 @@
 /** Refuses data that only the memory of the nodes would keep, unless the options allow that. */
 import { FlotillaError } from "../lib/errors.ts";
-import type { LogsOptions } from "../log/contract.ts";
-import { SOCKET_IO_PREFIX } from "../log/names.ts";
-import type { Write } from "../log/store.ts";
+import type { LogsOptions } from "./log/contract.ts";
+import { SOCKET_IO_PREFIX } from "./log/names.ts";
+import type { Write } from "./log/store.ts";
 
 const ALLOWING = "to lose such data when the nodes stop, set allowInMemory (--allow-in-memory)";
 

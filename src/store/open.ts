@@ -1,16 +1,16 @@
 /** Chooses where a node keeps its logs and its shared state, and connects the parts. */
-import { EngineNode } from "../engine/engine_node.ts";
-import { Placement, RAFT_PLACE } from "../engine/placement.ts";
+import { EngineNode } from "./redis/state/engine_node.ts";
+import { Placement, RAFT_PLACE } from "./redis/state/placement.ts";
 import { everyInStep, type Timer } from "../lib/clock.ts";
 import { relayedWarning } from "../lib/warning.ts";
 import type { Fence } from "../lib/fence.ts";
-import { ERA_FLOOR } from "../link/capabilities.ts";
-import type { ClusterLinks } from "../link/links.ts";
-import { RAFT_PORT } from "../link/ports.ts";
-import { HEAD_BYTES } from "../log/embedded/head.ts";
-import { EmbeddedLogStore } from "../log/embedded/store.ts";
-import { resolveLogsOptions } from "../log/options.ts";
-import { RedisLogStore } from "../log/redis/store.ts";
+import { ERA_FLOOR } from "../peers/link/capabilities.ts";
+import type { ClusterLinks } from "../peers/link/links.ts";
+import { RAFT_PORT } from "../peers/link/ports.ts";
+import { HEAD_BYTES } from "./embedded/head.ts";
+import { EmbeddedLogStore } from "./embedded/store.ts";
+import { resolveLogsOptions } from "./log/options.ts";
+import { RedisLogStore } from "./redis/logs/store.ts";
 import type { RaftPart } from "../raft/contract.ts";
 import type { StoreContext, StoreOptions } from "./context.ts";
 import type { Store } from "./contract.ts";

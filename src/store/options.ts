@@ -1,7 +1,7 @@
 /** What the options of the stores mean for the other options. */
 import { FlotillaError, shown } from "../lib/errors.ts";
-import type { LogsOptions } from "../log/contract.ts";
-import { parseRedisUrl, REDIS_FORMS } from "../net/redis/redis_url.ts";
+import type { LogsOptions } from "./log/contract.ts";
+import { parseRedisUrl, REDIS_FORMS } from "../lib/net/redis/redis_url.ts";
 import { hasNodeFile } from "../raft/storage/folder.ts";
 import { demandLogStore, type KeepingOptions } from "./in_memory.ts";
 

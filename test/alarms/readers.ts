@@ -4,8 +4,8 @@ import { Centrifuge } from "centrifuge";
 import { connect, silentLogger } from "../../mod.ts";
 import { overHttp } from "../../src/client/http/mod.ts";
 import { ZERO_OFFSET } from "../../src/lib/offset.ts";
-import { followChannel } from "../../src/stores/follow.ts";
-import { PageSource } from "../http_clients/page_source.ts";
+import { followChannel } from "../../src/addons/stores/follow.ts";
+import { PageSource } from "../server/http_clients/page_source.ts";
 import { until } from "../support/until.ts";
 import { Line } from "./line.ts";
 

@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createCluster, serve, silentLogger } from "../../mod.ts";
 import { systemClock } from "../../src/lib/clock.ts";
-import { LINK_DEFAULTS } from "../../src/link/options.ts";
+import { LINK_DEFAULTS } from "../../src/peers/link/options.ts";
 import { freePort } from "../support/free_port.ts";
 import { until } from "../support/until.ts";
 import { Network } from "./network.ts";

@@ -8,7 +8,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import process from "node:process";
 import { setTimeout as sleep } from "node:timers/promises";
-import { bucketOf, bucketPrefix } from "../../src/log/redis/keys.ts";
+import { bucketOf, bucketPrefix } from "../../src/store/redis/calls/keys.ts";
 import { runChild } from "../support/child.ts";
 import {
   askRedis,

@@ -1,8 +1,8 @@
 /** Nodes and web pages in a real browser. */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { type Cluster, createCluster, flotillaRoutes, listen, type Listener, serve } from "../../mod.ts";
-import { Hono, type HonoApp } from "../../src/runtime/packages/hono.ts";
-import type { ServerBindings } from "../../src/sockets/contract.ts";
+import { Hono, type HonoApp } from "../../src/lib/runtime/packages/hono.ts";
+import type { ServerBindings } from "../../src/server/sockets/contract.ts";
 import { openBrowser, type TestBrowser, withoutBrowser } from "../support/browser.ts";
 import { freePort } from "../support/free_port.ts";
 import { serveNode } from "../support/served_node.ts";

@@ -26,7 +26,7 @@ import type {
 } from "../../src/client/contract.ts";
 import type { Bytes } from "../../src/lib/bytes.ts";
 import { silentLogger } from "../../src/lib/logger.ts";
-import type { SocketEvent, StandardWebSocket } from "../../src/net/standard_socket.ts";
+import type { SocketEvent, StandardWebSocket } from "../../src/lib/net/standard_socket.ts";
 import { Checksum } from "../../src/lib/codec/checksum.ts";
 import { until } from "../support/until.ts";
 

@@ -1,6 +1,6 @@
 /** Several parts of an application read one inbox. */
 import { expect, test } from "bun:test";
-import { typed } from "../../src/events/mod.ts";
+import { typed } from "../../src/addons/events/mod.ts";
 import { randomBelow, seededRandom } from "../../src/lib/random.ts";
 import { LogNodes, numbers } from "../support/log_nodes.ts";
 import { firstSeed } from "../support/measure.ts";

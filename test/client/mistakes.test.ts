@@ -2,8 +2,8 @@
 import { expect, test } from "bun:test";
 import { z } from "zod";
 import { createClient, silentLogger } from "../../mod.ts";
-import { defineEvents, typed } from "../../src/events/mod.ts";
-import { channelStore, eventsStore } from "../../src/stores/mod.ts";
+import { defineEvents, typed } from "../../src/addons/events/mod.ts";
+import { channelStore, eventsStore } from "../../src/addons/stores/mod.ts";
 import { LogNodes } from "../support/log_nodes.ts";
 import { until } from "../support/until.ts";
 

@@ -13,9 +13,9 @@ import {
 } from "../../src/protocol/sdk/frames.ts";
 import type { StreamHead } from "../../src/protocol/values.ts";
 import type { Bytes } from "../../src/lib/bytes.ts";
-import type { Socket, SocketEvents } from "../../src/net/socket.ts";
-import type { Listener } from "../../src/sockets/contract.ts";
-import { listen } from "../../src/sockets/listen.ts";
+import type { Socket, SocketEvents } from "../../src/lib/net/socket.ts";
+import type { Listener } from "../../src/server/sockets/contract.ts";
+import { listen } from "../../src/server/sockets/listen.ts";
 import { HEAD, sumOf } from "./fake_node.ts";
 
 const WINDOW_BYTES = 1_048_576;

@@ -1,7 +1,7 @@
 /** Tests clients whose messages are in transit for a long time. */
 import { expect, test } from "bun:test";
 import { connect } from "../../src/client/connect.ts";
-import type { ConnectionSink } from "../../src/connection/sink.ts";
+import type { ConnectionSink } from "../../src/delivery/connection/sink.ts";
 import { KIND } from "../../src/protocol/sdk/frames.ts";
 import { serveNode } from "../support/served_node.ts";
 import { SimClock } from "../support/sim_clock.ts";

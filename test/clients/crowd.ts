@@ -1,7 +1,7 @@
 /** The guests of the room, in this process and in pages of Chromium. Each has a user of its own. */
 import { buildSync } from "esbuild";
 import { SignJWT } from "jose";
-import { PageSource } from "../http_clients/page_source.ts";
+import { PageSource } from "../server/http_clients/page_source.ts";
 import { ROOT } from "../support/runtimes.ts";
 import { until } from "../support/until.ts";
 import { SECRET, WAIT_MS } from "./fleet.ts";

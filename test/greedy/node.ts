@@ -6,8 +6,8 @@ const { Hocuspocus } = await import("@hocuspocus/server");
 const Y = await import("yjs");
 const { tableOf } = await import("../support/thin_page.ts");
 const { createCluster, serve, silentLogger } = await import("../../mod.ts");
-const { Actor, actors } = await import("../../src/actors/mod.ts");
-const { documents } = await import("../../src/hocuspocus/mod.ts");
+const { Actor, actors } = await import("../../src/addons/actors/mod.ts");
+const { documents } = await import("../../src/addons/hocuspocus/mod.ts");
 
 class Board extends Actor {
   onMessage(_connection, note) {

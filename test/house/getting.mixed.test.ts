@@ -205,7 +205,7 @@ for (const specifier of ${JSON.stringify(specifiers)}) {
 
   test('the hooks of the npm package begin with "use client"', () => {
     for (const name of ["react", "ai/react"]) {
-      const file = join(project.path, "node_modules/flotilla/dist/src", name, "mod.js");
+      const file = join(project.path, "node_modules/flotilla/dist/src/addons", name, "mod.js");
       expect(readFileSync(file, "utf8").split("\n")[0]).toBe('"use client";');
     }
   });
@@ -433,7 +433,7 @@ serve(cluster, { port: 0, protocols: [all] }).then(async ({ url }) => {
 
   test("wrong names and payloads of events and calls are compile errors, on both sides", async () => {
     share(project, APPLICATION_PACKAGES);
-    const source = textOf("test/events/compiled.ts");
+    const source = textOf("test/addons/events/compiled.ts");
     const output = await tscOutput(project, ["node"], [project.write("compiled.ts", source)]);
     const refused = new Set([...output.matchAll(/^compiled\.ts\((\d+),/gm)].map(([, line]) => Number(line)));
     expect([...refused]).toEqual(

@@ -14,6 +14,20 @@ interface Room {
   readonly because: string;
 }
 
+/** The folders of `src`, from low to high. Each imports only from those before it. The rooms below are finer rules. */
+const FOLDERS = [
+  "lib",
+  "protocol",
+  "client",
+  "peers",
+  "raft",
+  "store",
+  "delivery",
+  "node",
+  "server",
+  "addons",
+];
+
 /** The layers of src/raft, from low to high. Each may import from the layers before it. */
 const RAFT = [
   "raft core",
@@ -32,7 +46,7 @@ const RAFT = [
 const TOOLS = ["runtime", "net"];
 const PURE = ["runtime", "raft core", "raft state"];
 
-const BELOW_CLUSTER = [
+const BELOW_NODE = [
   "lib",
   "load",
   "transport",
@@ -46,8 +60,8 @@ const BELOW_CLUSTER = [
   "channel",
   "stream",
   "log",
-  "log embedded",
-  "log redis",
+  "embedded",
+  "redis",
   "backup",
   "consumer",
   "engine",
@@ -60,8 +74,8 @@ const BELOW_CLUSTER = [
 const BEHIND_THE_DOOR = [
   "store",
   "engine",
-  "log embedded",
-  "log redis",
+  "embedded",
+  "redis",
   ...RAFT.filter((room) => room !== "raft contract"),
 ];
 
@@ -121,14 +135,14 @@ const ROOMS: readonly Room[] = [
     because: "knows its stores only by their contract",
   },
   {
-    room: "log embedded",
+    room: "embedded",
     may: ["lib", "load", "link", "log", "raft contract"],
     because: "keeps logs in Raft, which it knows only by its contract",
   },
-  { room: "log redis", may: ["lib", "load", "link", "log"], because: "keeps logs in Redis" },
+  { room: "redis", may: ["lib", "load", "link", "log"], because: "keeps logs in Redis" },
   {
     room: "backup",
-    may: ["lib", "load", "log", "log embedded"],
+    may: ["lib", "load", "log", "embedded"],
     types: ["raft contract"],
     because: "copies the stores through their contracts, in the encoding of the embedded one",
   },
@@ -179,8 +193,8 @@ const ROOMS: readonly Room[] = [
       "link",
       "circle",
       "log",
-      "log embedded",
-      "log redis",
+      "embedded",
+      "redis",
       "raft state",
       "raft contract",
       "raft storage",
@@ -194,15 +208,15 @@ const ROOMS: readonly Room[] = [
     because: "chooses and combines the stores, without knowing channels or clients",
   })),
   {
-    room: "cluster contract",
+    room: "node contract",
     may: [],
-    types: BELOW_CLUSTER,
+    types: BELOW_NODE,
     because: "contains only types, so that every higher room can import it",
   },
   {
-    room: "cluster",
-    may: BELOW_CLUSTER.filter((room) => !BEHIND_THE_DOOR.includes(room)),
-    types: ["cluster contract"],
+    room: "node",
+    may: BELOW_NODE.filter((room) => !BEHIND_THE_DOOR.includes(room)),
+    types: ["node contract"],
     because: "combines the parts, and works with every transport and every store",
   },
   {
@@ -213,13 +227,13 @@ const ROOMS: readonly Room[] = [
   {
     room: "gateway",
     may: ["lib", "load", "sockets", "channel", "log", "protocol"],
-    types: ["cluster contract", "connection", "transport", "consumer", "store door"],
+    types: ["node contract", "connection", "transport", "consumer", "store door"],
     because: "serves one client, whatever has accepted its socket",
   },
   {
     room: "observe",
     may: ["lib", "load"],
-    types: ["cluster contract", "gateway"],
+    types: ["node contract", "gateway"],
     because: "only reads what the other rooms have counted",
   },
   {
@@ -233,7 +247,7 @@ const ROOMS: readonly Room[] = [
       "connection",
       "channel",
       "log",
-      "cluster",
+      "node",
       "link",
       "transport",
       "protocol",
@@ -241,7 +255,7 @@ const ROOMS: readonly Room[] = [
       "protocol sdk",
       "protocol events",
     ],
-    types: ["cluster contract", "router", "stream", "raft contract", "transports"],
+    types: ["node contract", "router", "stream", "raft contract", "transports"],
     because: "uses the cluster only through its contract",
   },
   {
@@ -251,15 +265,15 @@ const ROOMS: readonly Room[] = [
   },
   {
     room: "create",
-    may: [...BELOW_CLUSTER, "cluster", "gateway", "observe", "server", "transports"],
-    types: ["cluster contract"],
+    may: [...BELOW_NODE, "node", "gateway", "observe", "server", "transports"],
+    types: ["node contract"],
     because: "the composition root",
   },
   {
     room: "mod",
     may: [
-      ...BELOW_CLUSTER,
-      "cluster",
+      ...BELOW_NODE,
+      "node",
       "sockets",
       "gateway",
       "server",
@@ -267,19 +281,19 @@ const ROOMS: readonly Room[] = [
       "create",
       "transports",
     ],
-    types: ["cluster contract"],
+    types: ["node contract"],
     because: "the main module of the package",
   },
   {
     room: "parts",
-    may: [...BELOW_CLUSTER, "cluster", "create"],
+    may: [...BELOW_NODE, "node", "create"],
     types: ["gateway"],
     because: "exports the parts of a node, to wire them by hand",
   },
   {
     room: "socket_io",
     may: ["lib", "load"],
-    types: ["cluster contract", "log"],
+    types: ["node contract", "log"],
     because: "connects Socket.IO servers through the public methods of a cluster",
   },
   { room: "vite", may: ["lib", "server"], types: ["gateway"], because: "attaches a node to Vite's server" },
@@ -326,7 +340,7 @@ const ROOMS: readonly Room[] = [
   {
     room: "events",
     may: ["lib", "client"],
-    types: ["protocol", "cluster contract", "gateway"],
+    types: ["protocol", "node contract", "gateway"],
     because: "also runs in browsers, and uses a cluster only through its public methods",
   },
   { room: "stores", may: ["lib", "client", "events", "protocol"], because: "runs in browsers" },
@@ -346,7 +360,7 @@ const ROOMS: readonly Room[] = [
   {
     room: "ai",
     may: ["lib"],
-    types: ["cluster contract", "gateway", "log"],
+    types: ["node contract", "gateway", "log"],
     because: "also runs in serverless functions, and uses a cluster only through its public methods",
   },
   { room: "testing", may: ["lib", "transports"], because: "exports what runs clusters in memory" },
@@ -355,38 +369,38 @@ const ROOMS: readonly Room[] = [
 /** Files that use the API of one runtime. Other files must load them with `import()`. */
 const ADAPTERS: readonly { readonly files: RegExp; readonly because: string }[] = [
   {
-    files: /^src\/sockets\/(bun|bun_accept|certificate|node|node_accept|ws_\w+|descriptors)\.ts$/,
+    files: /^src\/server\/sockets\/(bun|bun_accept|certificate|node|node_accept|ws_\w+|descriptors)\.ts$/,
     because: "servers: Bun.serve and node:http, and how many connections the system allows",
   },
   { files: /^src\/raft\/(storage|witness)\/sqlite(_\w+)?\.ts$/, because: "storage that uses node:sqlite" },
-  { files: /^src\/runtime\/signals\.ts$/, because: "ends the process at a signal" },
-  { files: /^src\/net\/dns_node\.ts$/, because: "DNS queries through node:dns" },
+  { files: /^src\/lib\/runtime\/signals\.ts$/, because: "ends the process at a signal" },
+  { files: /^src\/lib\/net\/dns_node\.ts$/, because: "DNS queries through node:dns" },
   {
-    files: /^src\/net\/(broker_)?tls_node\.ts$/,
+    files: /^src\/lib\/net\/(broker_)?tls_node\.ts$/,
     because: "reads certificates with node:fs, and connects with node:net",
   },
   { files: /^transports\/brokers\/\w+_tcp\.ts$/, because: "connections to brokers over TCP" },
-  { files: /^src\/log\/redis\/call_tcp\.ts$/, because: "node-redis takes bytes only as a Buffer" },
-  { files: /^src\/engine\/index\/fields\.ts$/, because: "hashes each name without a promise" },
-  { files: /^src\/socket_io\//, because: "Socket.IO gives applications the Buffer of Node" },
+  { files: /^src\/store\/redis\/calls\/call_tcp\.ts$/, because: "node-redis takes bytes only as a Buffer" },
+  { files: /^src\/store\/redis\/index\/fields\.ts$/, because: "hashes each name without a promise" },
+  { files: /^src\/addons\/socket_io\//, because: "Socket.IO gives applications the Buffer of Node" },
 ];
 
 /** The only files that may import npm packages. Each tries the bare specifier first, and then `npm:`. */
 const DOORS: readonly { readonly file: string; readonly packages: readonly string[] }[] = [
-  { file: "src/runtime/packages/ai.ts", packages: ["ai"] },
-  { file: "src/runtime/packages/prometheus.ts", packages: ["@prometheus-io/client"] },
-  { file: "src/runtime/packages/jose.ts", packages: ["jose"] },
-  { file: "src/runtime/packages/protobuf.ts", packages: ["@bufbuild/protobuf"] },
-  { file: "src/runtime/packages/amqp.ts", packages: ["@cloudamqp/amqp-client"] },
+  { file: "src/lib/runtime/packages/ai.ts", packages: ["ai"] },
+  { file: "src/lib/runtime/packages/prometheus.ts", packages: ["@prometheus-io/client"] },
+  { file: "src/lib/runtime/packages/jose.ts", packages: ["jose"] },
+  { file: "src/lib/runtime/packages/protobuf.ts", packages: ["@bufbuild/protobuf"] },
+  { file: "src/lib/runtime/packages/amqp.ts", packages: ["@cloudamqp/amqp-client"] },
   { file: "src/lib/codec/cbor.ts", packages: ["cbor-x"] },
-  { file: "src/runtime/packages/hono.ts", packages: ["hono"] },
-  { file: "src/net/client_websocket.ts", packages: ["ws"] },
-  { file: "src/runtime/packages/node_server.ts", packages: ["@hono/node-server", "ws"] },
-  { file: "src/net/redis/redis.ts", packages: ["redis"] },
-  { file: "src/runtime/packages/socket_io_adapter.ts", packages: ["socket.io-adapter"] },
-  { file: "src/runtime/packages/upstash.ts", packages: ["@upstash/redis"] },
-  { file: "src/runtime/packages/y_awareness.ts", packages: ["y-protocols"] },
-  { file: "src/runtime/packages/yjs.ts", packages: ["yjs", "@hocuspocus/server"] },
+  { file: "src/lib/runtime/packages/hono.ts", packages: ["hono"] },
+  { file: "src/lib/net/client_websocket.ts", packages: ["ws"] },
+  { file: "src/lib/runtime/packages/node_server.ts", packages: ["@hono/node-server", "ws"] },
+  { file: "src/lib/net/redis/redis.ts", packages: ["redis"] },
+  { file: "src/lib/runtime/packages/socket_io_adapter.ts", packages: ["socket.io-adapter"] },
+  { file: "src/lib/runtime/packages/upstash.ts", packages: ["@upstash/redis"] },
+  { file: "src/lib/runtime/packages/y_awareness.ts", packages: ["y-protocols"] },
+  { file: "src/lib/runtime/packages/yjs.ts", packages: ["yjs", "@hocuspocus/server"] },
 ];
 
 /**
@@ -409,21 +423,28 @@ const importsByFile = new Map<string, Import[]>(ALL.map((file) => [file, imports
 const isAdapter = (file: string): boolean => ADAPTERS.some(({ files }) => files.test(file));
 const importsIn = (file: string): Import[] => importsByFile.get(file) ?? [];
 
+/** The first pattern that matches a path gives its room. */
+const ROOM_PATTERNS: readonly (readonly [RegExp, string])[] = [
+  [/^mod\.ts$/, "mod"],
+  [/^transports\/.*/, "transports"],
+  [/^src\/create\w*\.ts$/, "create"],
+  [/^src\/node\/contract\.ts$/, "node contract"],
+  [/^src\/raft\/(contract|options|annex)\.ts$/, "raft contract"],
+  [/^src\/store\/(contract|open|options)\.ts$/, "store door"],
+  [/^src\/store\/move\/.*/, "store"],
+  [/^src\/store\/leases\/.*/, "consumer"],
+  [/^src\/store\/redis\/(state|index)\/.*/, "engine"],
+  [/^src\/peers\/transport\.ts$/, "transport"],
+  [/^src\/(raft|protocol)\/(\w+)\/.*/, "$1 $2"],
+  [/^src\/lib\/(runtime|net|load)\/.*/, "$1"],
+  [/^src\/server\/(sockets|gateway)\/.*/, "$1"],
+  [/^src\/(?:peers|store|delivery|node|addons)\/(\w+)\/.*/, "$1"],
+  [/^src\/(\w+).*/, "$1"],
+];
+
 function roomOf(file: string): string {
-  if (file === "mod.ts") return "mod";
-  if (file === "src/cluster/contract.ts") return "cluster contract";
-  if (file === "src/create_reloadable.ts") return "create";
-  if (file.startsWith("transports/")) return "transports";
-  if (/^src\/raft\/(contract|options|annex)\.ts$/.test(file)) return "raft contract";
-  if (/^src\/store\/(contract|open|options)\.ts$/.test(file)) return "store door";
-  const raftRoom = /^src\/raft\/(\w+)\//.exec(file)?.[1];
-  if (raftRoom !== undefined) return `raft ${raftRoom}`;
-  const protocol = /^src\/protocol\/(\w+)\//.exec(file)?.[1];
-  if (protocol !== undefined) return `protocol ${protocol}`;
-  const logRoom = /^src\/log\/(\w+)\//.exec(file)?.[1];
-  if (logRoom !== undefined) return `log ${logRoom}`;
-  const [, first = "", second] = file.split("/");
-  return second === undefined ? first.replace(/\.ts$/, "") : first;
+  const [pattern, room] = ROOM_PATTERNS.find(([each]) => each.test(file)) ?? [file, "unknown"];
+  return file.replace(pattern, room);
 }
 
 /** Returns the files that `file` imports by relative paths, limited to the given `kinds` of imports. */
@@ -431,6 +452,24 @@ function importedFiles(file: string, kinds: readonly Import["kind"][]): string[]
   return importsIn(file).filter(({ kind }) => kinds.includes(kind))
     .map(({ specifier }) => resolved(file, specifier)).filter((target) => target !== undefined);
 }
+
+describe("the ten folders", () => {
+  const rankOf = (file: string): number => FOLDERS.indexOf(/^src\/(\w+)\//.exec(file)?.[1] ?? "");
+
+  test("are all that src has, and each has a README", () => {
+    expect(CORE.filter((file) => /^src\/\w+\//.test(file) && rankOf(file) < 0)).toEqual([]);
+    expect(FOLDERS.filter((folder) => !exists(`src/${folder}/README.md`))).toEqual([]);
+  });
+
+  test("import only from lower ones", () => {
+    const wrong = CORE.filter((file) => rankOf(file) >= 0).flatMap((file) =>
+      importedFiles(file, ["static", "type", "dynamic"])
+        .filter((target) => rankOf(target) > rankOf(file) || /^(src\/)?\w+\.ts$/.test(target))
+        .map((target) => `${file} imports ${target}`)
+    );
+    expect(wrong).toEqual([]);
+  });
+});
 
 describe("rooms (the layers of the library)", () => {
   test("every module of the library belongs to a known layer", () => {
@@ -487,7 +526,7 @@ describe("stored data", () => {
   });
 
   test("only the decoder of a peer's error reads a condition from a message", () => {
-    expect(filesWith(/endsWith\((MOVED|RESTORING)\)/)).toEqual(["src/log/embedded/calls.ts"]);
+    expect(filesWith(/endsWith\((MOVED|RESTORING)\)/)).toEqual(["src/store/embedded/calls.ts"]);
   });
 });
 
@@ -541,9 +580,9 @@ describe("the library without its runtime adapters", () => {
       for (const { specifier, kind } of importsIn(file)) {
         if (kind === "type" || specifier.startsWith(".")) continue;
         // Hooks must use the application's own copy of React, so a copy from `npm:` would not help.
-        if (file === "src/react/mod.ts" && specifier === "react") continue;
-        if (file === "src/vue/mod.ts" && specifier === "vue") continue;
-        if (file === "src/ai/react/mod.ts" && ["react", "@ai-sdk/react"].includes(specifier)) continue;
+        if (file === "src/addons/react/mod.ts" && specifier === "react") continue;
+        if (file === "src/addons/vue/mod.ts" && specifier === "vue") continue;
+        if (file === "src/addons/ai/react/mod.ts" && ["react", "@ai-sdk/react"].includes(specifier)) continue;
         const name = specifier.replace(/^npm:/, "").split("/").slice(0, specifier.includes("@") ? 2 : 1).join(
           "/",
         );

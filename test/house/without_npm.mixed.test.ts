@@ -61,7 +61,9 @@ describe("importing from a URL", () => {
     expect(ran.output).toContain(ALL_FUNCTIONS);
     expect(ran.output).not.toContain("build scripts");
     expect(ran.code).toBe(0);
-    const adapter = programImportingAll({ [`http://${web.host}/src/socket_io/mod.ts`]: "createAdapter" });
+    const adapter = programImportingAll({
+      [`http://${web.host}/src/addons/socket_io/mod.ts`]: "createAdapter",
+    });
     // `--allow-env` is needed because Socket.IO reads environment variables.
     expect((await run(adapter, "--allow-env")).output).toMatch(/^function$/m);
   }, TEST_TIMEOUT_MS);

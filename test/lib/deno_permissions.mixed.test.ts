@@ -25,7 +25,7 @@ test.each([
 ])(
   "with --allow-net=%s, addressesOf() needs no further permission and returns %s",
   async (hosts, expected) => {
-    const code = `import { addressesOf } from "src/net/dns.ts";
+    const code = `import { addressesOf } from "src/lib/net/dns.ts";
     console.log(JSON.stringify(await addressesOf("localhost", new AbortController().signal)));`;
     expect((await run([`--allow-net=${hosts}`], code)).trim()).toBe(expected);
   },
@@ -39,7 +39,7 @@ test.each([
   "if dial() gets %s but cannot load the ws package, it names the missing permission",
   async (_, options) => {
     const code = `import { systemClock as clock } from "src/lib/clock.ts";
-    import { dial } from "src/net/dial.ts";
+    import { dial } from "src/lib/net/dial.ts";
     dial("wss://127.0.0.1:1", { failed: console.log }, { clock, timeoutMs: 20_000, ${options} });`;
     expect(await run(["--allow-net"], code)).toContain("--allow-env=WS_NO_BUFFER_UTIL");
   },

@@ -2,7 +2,7 @@
 import { expect, test } from "bun:test";
 import { runInNewContext } from "node:vm";
 import { Emitter } from "../../src/lib/events.ts";
-import { InOrder } from "../../src/link/in_order.ts";
+import { InOrder } from "../../src/peers/link/in_order.ts";
 import { isPromise } from "../../src/lib/is_promise.ts";
 import { silentLogger } from "../../src/lib/logger.ts";
 

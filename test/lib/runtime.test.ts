@@ -1,6 +1,6 @@
 import { readFileSync } from "node:fs";
 import { expect, test } from "bun:test";
-import { outdatedRuntime } from "../../src/runtime/runtime.ts";
+import { outdatedRuntime } from "../../src/lib/runtime/runtime.ts";
 
 test("the version check and the README agree on the minimum versions of Bun and Deno", () => {
   const readme = readFileSync(new URL("../../README.md", import.meta.url), "utf8");

@@ -1,8 +1,12 @@
 import { describe, expect, test } from "bun:test";
 import { type Bytes, utf8 } from "../../src/lib/bytes.ts";
 import { silentLogger } from "../../src/lib/logger.ts";
-import type { SocketEvents } from "../../src/net/socket.ts";
-import { type SocketEvent, type StandardWebSocket, wrapWebSocket } from "../../src/net/standard_socket.ts";
+import type { SocketEvents } from "../../src/lib/net/socket.ts";
+import {
+  type SocketEvent,
+  type StandardWebSocket,
+  wrapWebSocket,
+} from "../../src/lib/net/standard_socket.ts";
 import { SimClock } from "../support/sim_clock.ts";
 
 /** A WebSocket without a connection. The test fires its events and sets its state. */

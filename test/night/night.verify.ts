@@ -1,7 +1,7 @@
 /** The night, for NIGHT_SECONDS on each store, or on NIGHT_STORE. */
 import { describe, expect, test } from "bun:test";
 import process from "node:process";
-import { STORES } from "../hocuspocus/fleet.ts";
+import { STORES } from "../addons/hocuspocus/fleet.ts";
 import { firstSeed, report } from "../support/measure.ts";
 import { withoutBrokers } from "../support/redis.ts";
 import { RUNTIMES } from "../support/runtimes.ts";

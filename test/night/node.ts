@@ -10,10 +10,10 @@ import { Hocuspocus } from "@hocuspocus/server";
 import { Server } from "socket.io";
 import * as Y from "yjs";
 import { createCluster, serve } from "../../mod.ts";
-import { Actor, actors } from "../../src/actors/mod.ts";
-import { centrifuge } from "../../src/centrifuge/mod.ts";
-import { documents } from "../../src/hocuspocus/mod.ts";
-import { createAdapter } from "../../src/socket_io/mod.ts";
+import { Actor, actors } from "../../src/addons/actors/mod.ts";
+import { centrifuge } from "../../src/addons/centrifuge/mod.ts";
+import { documents } from "../../src/addons/hocuspocus/mod.ts";
+import { createAdapter } from "../../src/addons/socket_io/mod.ts";
 
 const { port, controlPort, database, token, engine, nodeId, nodes, dataDir } = JSON.parse(process.argv[2]);
 /** How long the store keeps what belongs to a few visits only: an answer, or a document. */

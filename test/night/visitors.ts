@@ -11,8 +11,8 @@ import * as Y from "yjs";
 import { createClient, silentLogger } from "../../mod.ts";
 import { overHttp } from "../../src/client/http/mod.ts";
 import { ZERO_OFFSET } from "../../src/lib/offset.ts";
-import { TOKEN } from "../hocuspocus/fleet.ts";
-import { PageSource } from "../http_clients/page_source.ts";
+import { TOKEN } from "../addons/hocuspocus/fleet.ts";
+import { PageSource } from "../server/http_clients/page_source.ts";
 import { until } from "../support/until.ts";
 import { Reading, Violation, WAIT_MS, Watching } from "./judge.ts";
 

@@ -1,6 +1,6 @@
 import { afterEach, describe, expect, test } from "bun:test";
-import { Feed } from "../../src/channel/history/feed.ts";
-import { LogTable } from "../../src/log/embedded/table.ts";
+import { Feed } from "../../src/delivery/channel/history/feed.ts";
+import { LogTable } from "../../src/store/embedded/table.ts";
 import { longTest } from "../support/long_test.ts";
 import { firstSeed, report } from "../support/measure.ts";
 import { scale } from "../support/scale.ts";

@@ -1,6 +1,6 @@
 /** What operators do. A step that returns false does not apply to the cluster as it is. */
 
-import { LOAN_MS } from "../../src/log/embedded/loans.ts";
+import { LOAN_MS } from "../../src/store/embedded/loans.ts";
 
 const NODES_MAX = 5;
 export const STORE_BYTES = 2 * 1_048_576;

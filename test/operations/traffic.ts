@@ -1,9 +1,9 @@
 /** Users who write and read on whichever node is ready, and who notice each broken promise. */
-import { channelAudience } from "../../src/channel/audiences.ts";
-import { publicationOf } from "../../src/channel/history/page.ts";
+import { channelAudience } from "../../src/delivery/channel/audiences.ts";
+import { publicationOf } from "../../src/delivery/channel/history/page.ts";
 import { sleep } from "../../src/lib/clock.ts";
 import { ZERO_OFFSET } from "../../src/lib/offset.ts";
-import { dataOf } from "../../src/log/entry.ts";
+import { dataOf } from "../../src/store/log/entry.ts";
 
 const ROOMS = ["room:busy", "room:calm"];
 

@@ -1,7 +1,7 @@
 /** Outsiders and clients send invalid data to a real node. Another client must still get its messages. */
 import net from "node:net";
 import { afterEach, describe, expect, test } from "bun:test";
-import type { ClusterStats } from "../../src/cluster/contract.ts";
+import type { ClusterStats } from "../../src/node/contract.ts";
 import { type Child, startChild } from "../support/child.ts";
 import { CLEAN_ENV, portOf } from "../support/node_process.ts";
 import { nodeCommand, ROOT, type Runtime, RUNTIMES } from "../support/runtimes.ts";

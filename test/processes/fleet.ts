@@ -5,7 +5,7 @@
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import type { ClusterOptions } from "../../src/cluster/options.ts";
+import type { ClusterOptions } from "../../src/node/options.ts";
 import { freePort } from "../support/free_port.ts";
 import { scale } from "../support/scale.ts";
 import { TcpProxy } from "../support/tcp_proxy.ts";

@@ -3,8 +3,8 @@
  * the client receives.
  */
 import { readdirSync, readFileSync } from "node:fs";
-import type { ClusterOptions } from "../../src/cluster/options.ts";
-import type { ClusterView } from "../../src/cluster/contract.ts";
+import type { ClusterOptions } from "../../src/node/options.ts";
+import type { ClusterView } from "../../src/node/contract.ts";
 import { type Child, startChild } from "../support/child.ts";
 import { commandFor, ROOT, type Runtime } from "../support/runtimes.ts";
 import { until } from "../support/until.ts";

@@ -2,7 +2,7 @@
 import { readdirSync } from "node:fs";
 import net from "node:net";
 import { afterEach, describe, expect, test } from "bun:test";
-import type { ClusterStats } from "../../src/cluster/contract.ts";
+import type { ClusterStats } from "../../src/node/contract.ts";
 import { type Child, startChild } from "../support/child.ts";
 import { report } from "../support/measure.ts";
 import { CLEAN_ENV, portOf } from "../support/node_process.ts";

@@ -3,7 +3,7 @@ import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { cpSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { randomUUID } from "node:crypto";
-import { PROTOCOL_VERSION } from "../../src/link/packet.ts";
+import { PROTOCOL_VERSION } from "../../src/peers/link/packet.ts";
 import { startBrokers, WAYS } from "../support/broker_ways.ts";
 import { emptyFolder, type Folder, shareNodeModules } from "../support/getting.ts";
 import { withoutBrokers } from "../support/redis.ts";
@@ -25,7 +25,7 @@ describe.skipIf(withoutBrokers)("two nodes with different protocol versions", ()
     future = emptyFolder();
     for (const source of SOURCES) cpSync(join(ROOT, source), join(future.path, source), { recursive: true });
     shareNodeModules(future);
-    const file = join(future.path, "src/link/packet.ts"), text = readFileSync(file, "utf8");
+    const file = join(future.path, "src/peers/link/packet.ts"), text = readFileSync(file, "utf8");
     const line = (version: number): string => `export const PROTOCOL_VERSION = ${version};`;
     expect(text).toContain(line(PROTOCOL_VERSION));
     writeFileSync(file, text.replace(line(PROTOCOL_VERSION), line(NEXT_VERSION)));

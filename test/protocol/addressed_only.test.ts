@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { chatServer } from "../../src/ai/mod.ts";
+import { chatServer } from "../../src/addons/ai/mod.ts";
 import { LogNodes } from "../support/log_nodes.ts";
 import { until } from "../support/until.ts";
 

@@ -1,15 +1,15 @@
 /** A real client of each protocol, in the form that suite.ts describes. */
 import { Buffer } from "node:buffer";
 import { expect } from "bun:test";
-import { JSON_CODEC } from "../../src/centrifuge/json.ts";
-import { PROTOBUF_CODEC } from "../../src/centrifuge/protobuf.ts";
-import { protocolOf } from "../../src/centrifuge/pushes.ts";
+import { JSON_CODEC } from "../../src/addons/centrifuge/json.ts";
+import { PROTOBUF_CODEC } from "../../src/addons/centrifuge/protobuf.ts";
+import { protocolOf } from "../../src/addons/centrifuge/pushes.ts";
 import { utf8 } from "../../src/lib/bytes.ts";
 import { EVENT_PROTOCOLS } from "../../src/protocol/events/protocol.ts";
 import { PLAIN } from "../../src/protocol/plain/protocol.ts";
 import { SDK } from "../../src/protocol/sdk/protocol.ts";
-import { startSite } from "../centrifuge/site.ts";
-import { PageSource } from "../http_clients/page_source.ts";
+import { startSite } from "../addons/centrifuge/site.ts";
+import { PageSource } from "../server/http_clients/page_source.ts";
 import { until } from "../support/until.ts";
 
 const textOrBytes = (data) => typeof data === "string" ? data : new Uint8Array(data);

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "bun:test";
 import { silentLogger } from "../../src/lib/logger.ts";
 import { seededRandom } from "../../src/lib/random.ts";
-import type { Session } from "../../src/link/contract.ts";
+import type { Session } from "../../src/peers/link/contract.ts";
 import {
   judgeMember,
   judgeNewcomer,

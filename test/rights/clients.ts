@@ -5,7 +5,7 @@ import { WebsocketProvider } from "y-websocket";
 import * as Y from "yjs";
 import { connect, silentLogger } from "../../mod.ts";
 import { overHttp } from "../../src/client/http/mod.ts";
-import { PageSource } from "../http_clients/page_source.ts";
+import { PageSource } from "../server/http_clients/page_source.ts";
 import { until } from "../support/until.ts";
 import { WAIT_MS } from "./site.ts";
 import { ACTOR, DOCUMENT, LOG, OPEN, ROOMS } from "./topics.ts";

@@ -3,8 +3,8 @@ import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Centrifuge } from "centrifuge";
 import { createClient, createCluster, serve, silentLogger } from "../../mod.ts";
-import { Actor, actors } from "../../src/actors/mod.ts";
-import { centrifuge } from "../../src/centrifuge/mod.ts";
+import { Actor, actors } from "../../src/addons/actors/mod.ts";
+import { centrifuge } from "../../src/addons/centrifuge/mod.ts";
 import { until } from "../support/until.ts";
 
 const API_TOKEN = "t0ken-t0ken-t0ken-42", WAIT_MS = 10_000;

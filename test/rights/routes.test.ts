@@ -8,9 +8,9 @@ import { readdirSync, readFileSync } from "node:fs";
 import process from "node:process";
 import { setTimeout as sleep } from "node:timers/promises";
 import { createCluster, flotillaRoutes, listen, serve, silentLogger } from "../../mod.ts";
-import { Actor, actors } from "../../src/actors/mod.ts";
-import { centrifuge } from "../../src/centrifuge/mod.ts";
-import { documents } from "../../src/hocuspocus/mod.ts";
+import { Actor, actors } from "../../src/addons/actors/mod.ts";
+import { centrifuge } from "../../src/addons/centrifuge/mod.ts";
+import { documents } from "../../src/addons/hocuspocus/mod.ts";
 import { until } from "../support/until.ts";
 import { CLIENTS } from "./table_clients.ts";
 

@@ -8,7 +8,7 @@ import { WebsocketProvider } from "y-websocket";
 import * as Y from "yjs";
 import { createClient, silentLogger } from "../../mod.ts";
 import { overHttp } from "../../src/client/http/mod.ts";
-import { PageSource } from "../http_clients/page_source.ts";
+import { PageSource } from "../server/http_clients/page_source.ts";
 
 const ignore = () => {};
 const LOGS = "ALL /logs/:flotillaLog{.+}";

@@ -1,11 +1,16 @@
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
-import type { Listener, ListenOptions, OpenSocket, RemoteAddress } from "../../src/sockets/contract.ts";
-import type { ServerLimits } from "../../src/sockets/limits.ts";
-import { clientSettings, listen } from "../../src/sockets/listen.ts";
+import type {
+  Listener,
+  ListenOptions,
+  OpenSocket,
+  RemoteAddress,
+} from "../../src/server/sockets/contract.ts";
+import type { ServerLimits } from "../../src/server/sockets/limits.ts";
+import { clientSettings, listen } from "../../src/server/sockets/listen.ts";
 import { type Clock, systemClock } from "../../src/lib/clock.ts";
 import { silentLogger } from "../../src/lib/logger.ts";
-import type { Socket, SocketEvents } from "../../src/net/socket.ts";
+import type { Socket, SocketEvents } from "../../src/lib/net/socket.ts";
 import { RawClient } from "./raw_client.ts";
 import { until } from "../support/until.ts";
 
@@ -77,7 +82,7 @@ type Adapter = (typeof ADAPTERS)[number];
 
 /** Serves `options.fetch` with the handlers that `attach()` adds to a `node:http` server. */
 async function listenLikeAttach(options: ListenOptions): Promise<Listener> {
-  const { handlersOn } = await import("../../src/sockets/node.ts");
+  const { handlersOn } = await import("../../src/server/sockets/node.ts");
   const { fetch, refuse } = options;
   const settings = { ...clientSettings(options, options), fetch, refuse, usesTls: false, loopbackOnly: true };
   const handlers = await handlersOn(settings);

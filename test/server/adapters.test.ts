@@ -3,7 +3,7 @@ import net from "node:net";
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { systemClock } from "../../src/lib/clock.ts";
 import { silentLogger } from "../../src/lib/logger.ts";
-import { listen } from "../../src/sockets/listen.ts";
+import { listen } from "../../src/server/sockets/listen.ts";
 import {
   AdapterFixture,
   ADAPTERS,

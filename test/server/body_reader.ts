@@ -1,7 +1,7 @@
 /** A server that reads request bodies in different ways. */
-import { Hono } from "../../src/runtime/packages/hono.ts";
-import type { Listener, ServerBindings } from "../../src/sockets/contract.ts";
-import { listen } from "../../src/sockets/listen.ts";
+import { Hono } from "../../src/lib/runtime/packages/hono.ts";
+import type { Listener, ServerBindings } from "../../src/server/sockets/contract.ts";
+import { listen } from "../../src/server/sockets/listen.ts";
 
 /** A handler's progress in reading a request body. */
 export interface Reading {

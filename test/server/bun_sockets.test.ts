@@ -1,9 +1,9 @@
 /** Tests sending and batching on Bun's sockets. The sockets are fakes, so these tests run on all runtimes. */
 import { beforeEach, describe, expect, test } from "bun:test";
 import { systemClock } from "../../src/lib/clock.ts";
-import type { Socket } from "../../src/net/socket.ts";
-import { bunSockets, type BunWebSocket, upgradeRequest } from "../../src/sockets/bun_sockets.ts";
-import { BATCH_BYTES_MAX } from "../../src/sockets/corks.ts";
+import type { Socket } from "../../src/lib/net/socket.ts";
+import { bunSockets, type BunWebSocket, upgradeRequest } from "../../src/server/sockets/bun_sockets.ts";
+import { BATCH_BYTES_MAX } from "../../src/server/sockets/corks.ts";
 import { SimClock } from "../support/sim_clock.ts";
 import { until } from "../support/until.ts";
 import { simulatedSockets } from "./simulated_sockets.ts";

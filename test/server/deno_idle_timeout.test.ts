@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
 import { createCluster, flotillaRoutes, silentLogger } from "../../mod.ts";
 import { SUBPROTOCOL } from "../../src/protocol/sdk/frames.ts";
-import { CLIENT_PING_SHARE, HEARTBEAT_TIMEOUT_MS_DEFAULT } from "../../src/net/heartbeat.ts";
+import { CLIENT_PING_SHARE, HEARTBEAT_TIMEOUT_MS_DEFAULT } from "../../src/lib/net/heartbeat.ts";
 
 /** Returns the `idleTimeout` with which the routes ask Deno to upgrade a client that offers `protocol`. */
 async function idleTimeoutFor(protocol: string): Promise<number> {

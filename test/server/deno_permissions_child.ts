@@ -4,7 +4,7 @@
  */
 import { sleep } from "../../src/lib/clock.ts";
 import { silentLogger } from "../../src/lib/logger.ts";
-import { listen } from "../../src/sockets/listen.ts";
+import { listen } from "../../src/server/sockets/listen.ts";
 import { fasterClock } from "./adapter_fixture.ts";
 
 const clock = fasterClock(50);

@@ -2,8 +2,8 @@
 import { afterEach, describe, expect, test } from "bun:test";
 import { attach, bunSockets, createCluster, flotillaRoutes, listen, serve, silentLogger } from "../../mod.ts";
 import type { ClusterOptions, ServableCluster } from "../../mod.ts";
-import { Hono } from "../../src/runtime/packages/hono.ts";
-import type { ServerBindings } from "../../src/sockets/contract.ts";
+import { Hono } from "../../src/lib/runtime/packages/hono.ts";
+import type { ServerBindings } from "../../src/server/sockets/contract.ts";
 import { until } from "../support/until.ts";
 import { serveApp } from "./own_server.ts";
 import { RawClient } from "./raw_client.ts";

@@ -3,7 +3,7 @@ import net from "node:net";
 import { describe, expect, test } from "bun:test";
 import { listen } from "../../mod.ts";
 import { utf8 } from "../../src/lib/bytes.ts";
-import type { Listener, ListenOptions } from "../../src/sockets/contract.ts";
+import type { Listener, ListenOptions } from "../../src/server/sockets/contract.ts";
 import { until } from "../support/until.ts";
 
 /** The test caps all timeouts at this value. Bun's timer ticks every 4 s, so the value must be above 4. */

@@ -1,7 +1,7 @@
 /** Bun keeps the buffers of closed sockets for a while. `listen()` must leave memory for them. */
 import process from "node:process";
 import { afterEach, describe, expect, test } from "bun:test";
-import type { ServerLimits } from "../../src/sockets/limits.ts";
+import type { ServerLimits } from "../../src/server/sockets/limits.ts";
 import { SimClock } from "../support/sim_clock.ts";
 import { until } from "../support/until.ts";
 import { AdapterFixture, MESSAGE_BYTES_MAX, type Served } from "./adapter_fixture.ts";

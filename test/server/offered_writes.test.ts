@@ -1,6 +1,6 @@
 /** When a node writes publications, with sockets whose writes take virtual time. */
 import { expect, test } from "bun:test";
-import { OfferedWrites } from "../../src/sockets/offered_writes.ts";
+import { OfferedWrites } from "../../src/server/sockets/offered_writes.ts";
 import { SimClock } from "../support/sim_clock.ts";
 
 /** A room of 100, in which each round of writes takes 5 ms. */

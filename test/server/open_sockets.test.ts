@@ -1,6 +1,6 @@
 /** Tests heartbeat timeouts on WebSockets that the application accepted itself. Runs in virtual time. */
 import { expect, test } from "bun:test";
-import { openStandard } from "../../src/sockets/standard_sockets.ts";
+import { openStandard } from "../../src/server/sockets/standard_sockets.ts";
 import { FakeSocket } from "../client/fake_node.ts";
 import { SimClock } from "../support/sim_clock.ts";
 import { simulatedSockets } from "./simulated_sockets.ts";

@@ -4,7 +4,7 @@ import { once } from "node:events";
 import { createServer } from "node:http";
 import { validate } from "@readme/openapi-parser";
 import { attach, createCluster, listen, silentLogger } from "../../mod.ts";
-import { backend, webhook } from "../../src/backend/mod.ts";
+import { backend, webhook } from "../../src/addons/backend/mod.ts";
 import { apiRoutes } from "../../src/server/api/routes.ts";
 import { LogNodes } from "../support/log_nodes.ts";
 import { DOCUMENT, problemsOf } from "../support/openapi.ts";

@@ -1,8 +1,8 @@
 import type { AddressInfo } from "node:net";
 import type { Hono } from "hono";
-import type { ServerBindings } from "../../src/sockets/contract.ts";
+import type { ServerBindings } from "../../src/server/sockets/contract.ts";
 import type { HostedOptions } from "../../src/server/routes.ts";
-import type { ServedCluster } from "../../src/gateway/serving.ts";
+import type { ServedCluster } from "../../src/server/gateway/serving.ts";
 
 /** The functions under test, imported from either the source tree or the installed package. */
 type Library = Pick<typeof import("../../mod.ts"), "acceptor" | "attach" | "bunSockets">;

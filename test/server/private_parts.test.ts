@@ -3,8 +3,8 @@ import { expect, test } from "bun:test";
 import { once } from "node:events";
 import { connect } from "node:tls";
 import { silentLogger } from "../../src/lib/logger.ts";
-import { listen } from "../../src/sockets/listen.ts";
-import { ensureTlsBackpressure, guardTlsConnection } from "../../src/sockets/deno_tls.ts";
+import { listen } from "../../src/server/sockets/listen.ts";
+import { ensureTlsBackpressure, guardTlsConnection } from "../../src/server/sockets/deno_tls.ts";
 import { CERTIFICATE, PRIVATE_KEY } from "../support/certificates.ts";
 import { emptyFolder } from "../support/getting.ts";
 

@@ -1,9 +1,9 @@
 import { silentLogger } from "../../src/lib/logger.ts";
-import { Proxies } from "../../src/sockets/client_address.ts";
-import type { ClientSettings } from "../../src/sockets/contract.ts";
-import { resolveLimits } from "../../src/sockets/limits.ts";
-import { ConnectionLimiter } from "../../src/sockets/connection_limiter.ts";
-import { OpenSockets } from "../../src/sockets/open_sockets.ts";
+import { Proxies } from "../../src/server/sockets/client_address.ts";
+import type { ClientSettings } from "../../src/server/sockets/contract.ts";
+import { resolveLimits } from "../../src/server/sockets/limits.ts";
+import { ConnectionLimiter } from "../../src/server/sockets/connection_limiter.ts";
+import { OpenSockets } from "../../src/server/sockets/open_sockets.ts";
 import type { SimClock } from "../support/sim_clock.ts";
 
 /** Returns an empty `OpenSockets` and its settings, which use the default limits and virtual time. */

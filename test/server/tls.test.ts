@@ -13,7 +13,7 @@ import { afterAll, expect, test } from "bun:test";
 import { createCluster } from "../../src/create.ts";
 import { type Clock, sleep, systemClock } from "../../src/lib/clock.ts";
 import { attach } from "../../src/server/attach.ts";
-import { listen } from "../../src/sockets/listen.ts";
+import { listen } from "../../src/server/sockets/listen.ts";
 import { serve } from "../../src/server/serve.ts";
 import { CERTIFICATE, PRIVATE_KEY } from "../support/certificates.ts";
 import { codeOf } from "../support/code_of.ts";

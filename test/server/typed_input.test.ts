@@ -6,7 +6,7 @@ import { parseFlags } from "../../cli/node_flags.ts";
 import { connect, createCluster, serve, silentLogger } from "../../mod.ts";
 import { shown } from "../../src/lib/errors.ts";
 import { jsonFault } from "../../src/server/api/json_fault.ts";
-import { Proxies } from "../../src/sockets/client_address.ts";
+import { Proxies } from "../../src/server/sockets/client_address.ts";
 import { FakeCluster } from "../support/fake_cluster.ts";
 import { serveNode } from "../support/served_node.ts";
 import { ask, connected } from "./api_fixture.ts";

@@ -2,11 +2,11 @@
 import { expect, test } from "bun:test";
 import { encodeRequest, TOPIC } from "../../src/protocol/sdk/frames.ts";
 import { silentLogger } from "../../src/lib/logger.ts";
-import { copyIdentity } from "../../src/gateway/admission.ts";
-import { opener } from "../../src/gateway/opener.ts";
-import { resolveLimits } from "../../src/sockets/limits.ts";
-import { Pace } from "../../src/sockets/pace.ts";
-import { HEARTBEAT_CHECKS, ServerSocket } from "../../src/sockets/server_socket.ts";
+import { copyIdentity } from "../../src/server/gateway/admission.ts";
+import { opener } from "../../src/server/gateway/opener.ts";
+import { resolveLimits } from "../../src/server/sockets/limits.ts";
+import { Pace } from "../../src/server/sockets/pace.ts";
+import { HEARTBEAT_CHECKS, ServerSocket } from "../../src/server/sockets/server_socket.ts";
 import { SDK } from "../../src/protocol/sdk/protocol.ts";
 import { SimCluster } from "../support/sim_cluster.ts";
 import { longTest } from "../support/long_test.ts";

@@ -11,7 +11,7 @@ import {
   type ViteDevServer,
 } from "vite";
 import { connect, createCluster, type NodeModule, type ServableCluster, silentLogger } from "../../mod.ts";
-import { flotilla } from "../../src/vite/mod.ts";
+import { flotilla } from "../../src/addons/vite/mod.ts";
 import { freePort } from "../support/free_port.ts";
 import { emptyFolder, type Folder } from "../support/getting.ts";
 import { until } from "../support/until.ts";

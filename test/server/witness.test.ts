@@ -1,7 +1,7 @@
 /** The HTTP and WebSocket server of a witness process. */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { createCluster, type ServableCluster } from "../../src/create.ts";
-import type { Listener } from "../../src/sockets/contract.ts";
+import type { Listener } from "../../src/server/sockets/contract.ts";
 import { serve } from "../../src/server/serve.ts";
 import { until } from "../support/until.ts";
 import { RawClient } from "./raw_client.ts";

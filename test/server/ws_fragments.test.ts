@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
 import type { WebSocket } from "ws";
-import { FRAGMENT_BYTES, Fragments } from "../../src/sockets/ws_fragments.ts";
+import { FRAGMENT_BYTES, Fragments } from "../../src/server/sockets/ws_fragments.ts";
 
 /** Sends a long text to a new socket, and returns the buffer that holds the encoded text. */
 function bufferOf(letter: string): ArrayBufferLike | undefined {

@@ -1,8 +1,8 @@
 import type { Socket as TcpSocket } from "node:net";
 import { expect, test } from "bun:test";
 import type { WebSocket } from "ws";
-import { FRAGMENT_BYTES } from "../../src/sockets/ws_fragments.ts";
-import { tcpSockets } from "../../src/sockets/ws_tcp_socket.ts";
+import { FRAGMENT_BYTES } from "../../src/server/sockets/ws_fragments.ts";
+import { tcpSockets } from "../../src/server/sockets/ws_tcp_socket.ts";
 
 test("a publication is framed once for plain clients and once for SDK clients, even if they alternate", () => {
   const frames = new Set<Uint8Array>();

@@ -2,9 +2,9 @@
 import { describe, expect, test } from "bun:test";
 import { Hocuspocus } from "@hocuspocus/server";
 import { createCluster, serve } from "../../mod.ts";
-import { Actor, actors } from "../../src/actors/mod.ts";
-import { documents } from "../../src/hocuspocus/mod.ts";
-import { Site } from "../actors/site.ts";
+import { Actor, actors } from "../../src/addons/actors/mod.ts";
+import { documents } from "../../src/addons/hocuspocus/mod.ts";
+import { Site } from "../addons/actors/site.ts";
 import { failureOf } from "../support/log_nodes.ts";
 import { askRedis, startRedis, withoutBrokers } from "../support/redis.ts";
 import { until } from "../support/until.ts";

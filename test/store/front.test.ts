@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
 import { systemClock } from "../../src/lib/clock.ts";
 import { silentLogger } from "../../src/lib/logger.ts";
-import { movedAway } from "../../src/log/embedded/move.ts";
+import { movedAway } from "../../src/store/embedded/move.ts";
 import { Front } from "../../src/store/front.ts";
 
 const DONE = { outcome: "done", offset: "", isClosed: false };

@@ -1,8 +1,8 @@
 import { afterAll, describe, expect, test } from "bun:test";
 import { Hocuspocus } from "@hocuspocus/server";
 import { createCluster, silentLogger } from "../../mod.ts";
-import { Actor, actors } from "../../src/actors/mod.ts";
-import { documents } from "../../src/hocuspocus/mod.ts";
+import { Actor, actors } from "../../src/addons/actors/mod.ts";
+import { documents } from "../../src/addons/hocuspocus/mod.ts";
 import { MemoryHub, seededRandom, systemClock } from "../../src/testing.ts";
 import { emptyFolder, removeFolders } from "../raft/storage/folders.ts";
 import { failureOf } from "../support/log_nodes.ts";

@@ -1,6 +1,6 @@
 /** Checks `choose()` against the table in src/store/move/README.md. */
 import { describe, expect, test } from "bun:test";
-import type { Place } from "../../src/log/embedded/places.ts";
+import type { Place } from "../../src/store/embedded/places.ts";
 import { choose, type Facts, type Question } from "../../src/store/move/rules.ts";
 import { textOf } from "../support/source.ts";
 

@@ -1,6 +1,6 @@
 /** The supported broker configurations. They share one Redis and one RabbitMQ server. */
 import { startUpstashServer } from "../../examples/upstash_server.ts";
-import type { ClusterOptions } from "../../src/cluster/options.ts";
+import type { ClusterOptions } from "../../src/node/options.ts";
 import { someRabbitMq } from "./rabbitmq.ts";
 import { someRedis } from "./redis.ts";
 import { startAmqpRelay } from "./amqp_relay.ts";

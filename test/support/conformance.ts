@@ -8,7 +8,7 @@ import { type Bytes, equalBytes, utf8 } from "../../src/lib/bytes.ts";
 import { type Clock, every } from "../../src/lib/clock.ts";
 import { FlotillaError } from "../../src/lib/errors.ts";
 import { seededRandom } from "../../src/lib/random.ts";
-import type { ClusterTransport, Path, TransportFeature, TransportSink } from "../../src/transport.ts";
+import type { ClusterTransport, Path, TransportFeature, TransportSink } from "../../src/peers/transport.ts";
 
 /** An environment in which transports of one kind can reach each other. */
 export interface World extends AsyncDisposable {

@@ -1,6 +1,6 @@
 import { DISK_WARNING } from "../../src/raft/storage/reopening.ts";
-import { CHANNELS_DEFAULTS } from "../../src/channel/contract.ts";
-import { OrderBook } from "../../src/channel/orders/book.ts";
+import { CHANNELS_DEFAULTS } from "../../src/delivery/channel/contract.ts";
+import { OrderBook } from "../../src/delivery/channel/orders/book.ts";
 import type {
   BroadcastOptions,
   ClusterEvents,
@@ -14,24 +14,24 @@ import type {
   ListOptions,
   Published,
   RejectionKind,
-} from "../../src/cluster/contract.ts";
-import type { ConnectionDetails, ConnectionSink } from "../../src/connection/sink.ts";
+} from "../../src/node/contract.ts";
+import type { ConnectionDetails, ConnectionSink } from "../../src/delivery/connection/sink.ts";
 import { ByteBudget } from "../../src/lib/byte_budget.ts";
 import { type Clock, systemClock } from "../../src/lib/clock.ts";
-import { NOWHERE } from "../../src/net/close_codes.ts";
+import { NOWHERE } from "../../src/lib/net/close_codes.ts";
 import { Emitter, type Unsubscribe } from "../../src/lib/events.ts";
 import { type Logger, silentLogger } from "../../src/lib/logger.ts";
 import { systemRandom } from "../../src/lib/random.ts";
 import { arrived, type Outcome, OUTCOMES } from "../../src/lib/outcome.ts";
-import { Replies } from "../../src/gateway/replies.ts";
-import type { ServedCluster, Serving } from "../../src/gateway/serving.ts";
-import type { StreamOptions, StreamResult } from "../../src/stream/contract.ts";
-import type { StreamData } from "../../src/stream/cutter.ts";
-import type { OutgoingStream } from "../../src/stream/outgoing.ts";
+import { Replies } from "../../src/server/gateway/replies.ts";
+import type { ServedCluster, Serving } from "../../src/server/gateway/serving.ts";
+import type { StreamOptions, StreamResult } from "../../src/delivery/stream/contract.ts";
+import type { StreamData } from "../../src/delivery/stream/cutter.ts";
+import type { OutgoingStream } from "../../src/delivery/stream/outgoing.ts";
 import type { Bytes } from "../../src/lib/bytes.ts";
-import type { SocketAcceptor } from "../../src/transport.ts";
-import { Tally } from "../../src/load/tally.ts";
-import { emptyStats } from "../../src/link/contract.ts";
+import type { SocketAcceptor } from "../../src/peers/transport.ts";
+import { Tally } from "../../src/lib/load/tally.ts";
+import { emptyStats } from "../../src/peers/link/contract.ts";
 import { FakeState } from "./fake_state.ts";
 
 interface Registered {

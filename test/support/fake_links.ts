@@ -7,8 +7,15 @@
  */
 import { type Bytes, concatBytes } from "../../src/lib/bytes.ts";
 import type { Clock } from "../../src/lib/clock.ts";
-import type { DownReason, Lane, Links, LinkService, SendResult, Session } from "../../src/link/contract.ts";
-import { CONTROL, LANES } from "../../src/link/contract.ts";
+import type {
+  DownReason,
+  Lane,
+  Links,
+  LinkService,
+  SendResult,
+  Session,
+} from "../../src/peers/link/contract.ts";
+import { CONTROL, LANES } from "../../src/peers/link/contract.ts";
 
 interface LaneState {
   /** Frames in flight, oldest first. */

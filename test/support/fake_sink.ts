@@ -1,4 +1,4 @@
-import type { ConnectionSink } from "../../src/connection/sink.ts";
+import type { ConnectionSink } from "../../src/delivery/connection/sink.ts";
 import { type Bytes, utf8 } from "../../src/lib/bytes.ts";
 import type { Clock } from "../../src/lib/clock.ts";
 

@@ -1,7 +1,7 @@
 /** Records what the nodes send and receive in their sessions, and checks the guarantees of sessions. */
 import type { Bytes } from "../../src/lib/bytes.ts";
-import { type Lane, LANES, type SendResult, type Session } from "../../src/link/contract.ts";
-import type { LinkSession } from "../../src/link/session.ts";
+import { type Lane, LANES, type SendResult, type Session } from "../../src/peers/link/contract.ts";
+import type { LinkSession } from "../../src/peers/link/session.ts";
 import { type SimNode, TEST_PORT } from "./sim_links.ts";
 
 /** One end of a session, with the frames that it has sent and received. */

@@ -1,6 +1,6 @@
-/** The index of src/circle in memory. It can be slow, fail, fail over and be flushed, and it counts its steps. */
+/** The index of src/peers/circle in memory. It can be slow, fail, fail over and be flushed, and it counts its steps. */
 import process from "node:process";
-import { NODE_LEASE_MS } from "../../src/circle/contract.ts";
+import { NODE_LEASE_MS } from "../../src/peers/circle/contract.ts";
 import { systemClock } from "../../src/lib/clock.ts";
 
 /** Whether the nodes of the simulations, and those of `serveNode()`, use an index unless a test decides otherwise. */

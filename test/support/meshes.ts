@@ -1,5 +1,5 @@
 /** The transport setups (WebSockets, Redis), so that one test can run with each of them. */
-import type { ClusterOptions } from "../../src/cluster/options.ts";
+import type { ClusterOptions } from "../../src/node/options.ts";
 import { startRedis } from "./redis.ts";
 
 /** Another node of the cluster. */

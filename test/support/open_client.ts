@@ -1,8 +1,8 @@
-import type { Socket, SocketEvents } from "../../src/net/socket.ts";
-import { copyIdentity } from "../../src/gateway/admission.ts";
-import type { ClientHandlers } from "../../src/gateway/client.ts";
-import { opener } from "../../src/gateway/opener.ts";
-import type { Identity, ServedCluster } from "../../src/gateway/serving.ts";
+import type { Socket, SocketEvents } from "../../src/lib/net/socket.ts";
+import { copyIdentity } from "../../src/server/gateway/admission.ts";
+import type { ClientHandlers } from "../../src/server/gateway/client.ts";
+import { opener } from "../../src/server/gateway/opener.ts";
+import type { Identity, ServedCluster } from "../../src/server/gateway/serving.ts";
 import { PLAIN } from "../../src/protocol/plain/protocol.ts";
 import { SDK } from "../../src/protocol/sdk/protocol.ts";
 

@@ -3,7 +3,7 @@
  * Each end of a path can claim any nodeId, so the link layer has to verify it.
  */
 import type { Bytes } from "../../src/lib/bytes.ts";
-import type { ClusterTransport, Path, TransportFeature, TransportSink } from "../../src/transport.ts";
+import type { ClusterTransport, Path, TransportFeature, TransportSink } from "../../src/peers/transport.ts";
 import type { SimClock } from "./sim_clock.ts";
 
 /** One end of a path. */

@@ -4,7 +4,7 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import process from "node:process";
-import { loadRedis } from "../../src/net/redis/redis.ts";
+import { loadRedis } from "../../src/lib/net/redis/redis.ts";
 import { AUTHORITY, CERTIFICATE, PRIVATE_KEY } from "./certificates.ts";
 import { runChild } from "./child.ts";
 import { freePort } from "./free_port.ts";

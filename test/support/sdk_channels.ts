@@ -1,4 +1,4 @@
-import { ClientChannels } from "../../src/gateway/client_channels.ts";
+import { ClientChannels } from "../../src/server/gateway/client_channels.ts";
 import { PLAIN } from "../../src/protocol/plain/protocol.ts";
 import { decodeCall } from "../../src/protocol/sdk/commands.ts";
 import { payloadOf, SDK } from "../../src/protocol/sdk/protocol.ts";

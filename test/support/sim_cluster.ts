@@ -1,9 +1,9 @@
 /** A cluster of complete nodes in one process, in virtual time, with fake client sockets. */
 import { createNode, type ServableCluster } from "../../src/create.ts";
-import type { ClusterOptions } from "../../src/cluster/options.ts";
-import type { ConnectionDetails } from "../../src/connection/sink.ts";
+import type { ClusterOptions } from "../../src/node/options.ts";
+import type { ConnectionDetails } from "../../src/delivery/connection/sink.ts";
 import { seededRandom } from "../../src/lib/random.ts";
-import { CLOSE } from "../../src/net/close_codes.ts";
+import { CLOSE } from "../../src/lib/net/close_codes.ts";
 import { silentLogger } from "../../src/lib/logger.ts";
 import { decodeCommand } from "../../src/protocol/sdk/commands.ts";
 import { FakeSdk } from "./fake_sdk.ts";

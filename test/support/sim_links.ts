@@ -3,10 +3,10 @@ import type { Bytes } from "../../src/lib/bytes.ts";
 import type { FlotillaError } from "../../src/lib/errors.ts";
 import { type Logger, silentLogger } from "../../src/lib/logger.ts";
 import { seededRandom } from "../../src/lib/random.ts";
-import type { DownReason, Lane, Session } from "../../src/link/contract.ts";
-import { ClusterLinks } from "../../src/link/links.ts";
-import type { LinkOptions } from "../../src/link/options.ts";
-import type { ClusterTransport } from "../../src/transport.ts";
+import type { DownReason, Lane, Session } from "../../src/peers/link/contract.ts";
+import { ClusterLinks } from "../../src/peers/link/links.ts";
+import type { LinkOptions } from "../../src/peers/link/options.ts";
+import type { ClusterTransport } from "../../src/peers/transport.ts";
 import { SimBase } from "./sim_base.ts";
 import type { SimView } from "./sim_clock.ts";
 

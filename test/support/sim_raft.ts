@@ -5,8 +5,8 @@
 import { FlotillaError } from "../../src/lib/errors.ts";
 import type { Logger } from "../../src/lib/logger.ts";
 import { type Random, seededRandom } from "../../src/lib/random.ts";
-import { ORDERS } from "../../src/link/capabilities.ts";
-import { ClusterLinks } from "../../src/link/links.ts";
+import { ORDERS } from "../../src/peers/link/capabilities.ts";
+import { ClusterLinks } from "../../src/peers/link/links.ts";
 import type { ReplicatedMap } from "../../src/raft/contract.ts";
 import type { Expectation } from "../../src/raft/peers/identity.ts";
 import type { RaftNodeOptions } from "../../src/raft/options.ts";
@@ -21,7 +21,7 @@ import {
 } from "../../src/raft/storage/storage.ts";
 import { drawRaftId, memberWith } from "../../src/raft/storage/stored_member.ts";
 import { WitnessNode } from "../../src/raft/witness/witness_node.ts";
-import type { ClusterTransport } from "../../src/transport.ts";
+import type { ClusterTransport } from "../../src/peers/transport.ts";
 import { SimBase } from "./sim_base.ts";
 import type { SimView } from "./sim_clock.ts";
 import type { SimRedis } from "./sim_redis.ts";

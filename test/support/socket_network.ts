@@ -3,8 +3,8 @@
  * sockets.
  */
 import type { Clock } from "../../src/lib/clock.ts";
-import type { Dialer } from "../../src/net/dial.ts";
-import type { Socket, SocketEvents } from "../../src/net/socket.ts";
+import type { Dialer } from "../../src/lib/net/dial.ts";
+import type { Socket, SocketEvents } from "../../src/lib/net/socket.ts";
 
 /** `protocol` is the subprotocol that the other end offers. */
 export type AcceptSocket = (socket: Socket, protocol?: string) => SocketEvents;

@@ -4,11 +4,11 @@
  */
 import { Buffer } from "node:buffer";
 import { expect } from "bun:test";
-import type { ClusterOptions } from "../../src/cluster/options.ts";
+import type { ClusterOptions } from "../../src/node/options.ts";
 import { type Bytes, concatBytes, utf8 } from "../../src/lib/bytes.ts";
 import { FlotillaError, reasonOf } from "../../src/lib/errors.ts";
-import type { StreamResult } from "../../src/stream/contract.ts";
-import type { StreamData } from "../../src/stream/cutter.ts";
+import type { StreamResult } from "../../src/delivery/stream/contract.ts";
+import type { StreamData } from "../../src/delivery/stream/cutter.ts";
 import type { MemoryHubOptions } from "../../transports/memory.ts";
 import type { FakeSdk } from "./fake_sdk.ts";
 import { SimCluster, type SimClusterNode } from "./sim_cluster.ts";

@@ -2,7 +2,7 @@
 import * as Y from "yjs";
 import { concatBytes } from "../../src/lib/bytes.ts";
 import { ByteReader } from "../../src/lib/codec/varint.ts";
-import { frameOf } from "../../src/hocuspocus/frames.ts";
+import { frameOf } from "../../src/addons/hocuspocus/frames.ts";
 
 /** Returns the update that fills so many cells of a table. */
 export function tableOf(cells) {

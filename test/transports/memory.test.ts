@@ -2,7 +2,7 @@ import { describe, expect, test } from "bun:test";
 import { type Bytes, utf8 } from "../../src/lib/bytes.ts";
 import { type Clock, systemClock } from "../../src/lib/clock.ts";
 import { seededRandom } from "../../src/lib/random.ts";
-import type { TransportSink } from "../../src/transport.ts";
+import type { TransportSink } from "../../src/peers/transport.ts";
 import { MemoryHub, type MemoryHubOptions } from "../../transports/memory.ts";
 import { transportConformance } from "../support/conformance.ts";
 import { SimClock } from "../support/sim_clock.ts";

@@ -1,12 +1,12 @@
 /** Tests real nodes that have separate addresses for peers and for clients. */
 import { connect } from "node:tls";
 import { expect, test } from "bun:test";
-import type { ClusterOptions } from "../../src/cluster/options.ts";
+import type { ClusterOptions } from "../../src/node/options.ts";
 import { createCluster } from "../../src/create.ts";
 import { flotillaRoutes } from "../../mod.ts";
 import { silentLogger } from "../../src/lib/logger.ts";
 import { systemClock } from "../../src/lib/clock.ts";
-import { dial } from "../../src/net/dial.ts";
+import { dial } from "../../src/lib/net/dial.ts";
 import { serve, type ServeOptions } from "../../src/server/serve.ts";
 import { AUTHORITY, CERTIFICATE, PRIVATE_KEY } from "../support/certificates.ts";
 import { freePort } from "../support/free_port.ts";

@@ -1,6 +1,6 @@
 /** Tests which addresses WsTransport dials, and which nodes it finds there, in virtual time. */
 import { describe, expect, test } from "bun:test";
-import type { Dialer } from "../../src/net/dial.ts";
+import type { Dialer } from "../../src/lib/net/dial.ts";
 import type { WsTransport } from "../../transports/ws.ts";
 import { origin, WsCluster } from "./ws_cluster.ts";
 

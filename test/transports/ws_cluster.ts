@@ -5,8 +5,8 @@
 import { type Bytes, utf8 } from "../../src/lib/bytes.ts";
 import { type LogFields, silentLogger } from "../../src/lib/logger.ts";
 import { seededRandom } from "../../src/lib/random.ts";
-import type { Socket, SocketEvents } from "../../src/net/socket.ts";
-import type { Path, TransportSink } from "../../src/transport.ts";
+import type { Socket, SocketEvents } from "../../src/lib/net/socket.ts";
+import type { Path, TransportSink } from "../../src/peers/transport.ts";
 import type { NodeAddress } from "../../transports/node_list.ts";
 import { WsTransport, type WsTransportOptions } from "../../transports/ws.ts";
 import { SimClock } from "../support/sim_clock.ts";

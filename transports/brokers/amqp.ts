@@ -6,7 +6,7 @@
  * Publisher confirms are off, because the link layer retransmits lost packets. A message counts as sent when
  * its bytes have left this process.
  */
-import type { AmqpChannel } from "../../src/runtime/packages/amqp.ts";
+import type { AmqpChannel } from "../../src/lib/runtime/packages/amqp.ts";
 import type { Bytes } from "../../src/lib/bytes.ts";
 import { sleep, systemClock } from "../../src/lib/clock.ts";
 import { FlotillaError, reasonOf } from "../../src/lib/errors.ts";

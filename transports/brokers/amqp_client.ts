@@ -5,7 +5,7 @@
  */
 import { type Bytes, concatBytes, viewOf } from "../../src/lib/bytes.ts";
 import { FlotillaError, reasonOf } from "../../src/lib/errors.ts";
-import { type AmqpChannel, type AmqpView, loadAmqp } from "../../src/runtime/packages/amqp.ts";
+import { type AmqpChannel, type AmqpView, loadAmqp } from "../../src/lib/runtime/packages/amqp.ts";
 import type { OpenPipe, Pipe } from "./amqp_pipe.ts";
 
 /** The first bytes that a client sends (AMQP 0-9-1, section 4.2.2). */

@@ -2,7 +2,7 @@
  * Checks that the installed @cloudamqp/amqp-client still has the private parts that `amqp_client.ts` uses. A minor
  * release of the package may change them.
  */
-import type { AmqpModule } from "../../src/runtime/packages/amqp.ts";
+import type { AmqpModule } from "../../src/lib/runtime/packages/amqp.ts";
 import { FlotillaError, reasonOf } from "../../src/lib/errors.ts";
 
 const REMEDY = 'run npm install "@cloudamqp/amqp-client@4.1.1"';

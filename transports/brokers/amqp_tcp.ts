@@ -1,8 +1,8 @@
 /** Carries AMQP's bytes over TCP or TLS. */
 import { connect } from "node:net";
 import { connect as connectTls } from "node:tls";
-import type { BrokerTls } from "../../src/net/broker_tls.ts";
-import { prepareBrokerTls } from "../../src/net/broker_tls_node.ts";
+import type { BrokerTls } from "../../src/lib/net/broker_tls.ts";
+import { prepareBrokerTls } from "../../src/lib/net/broker_tls_node.ts";
 import type { Pipe, PipeEvents } from "./amqp_pipe.ts";
 
 export interface TcpEnd {

@@ -1,8 +1,8 @@
 /** Carries AMQP's bytes over a WebSocket to a relay, which has a TCP connection to the broker. */
 import { systemClock } from "../../src/lib/clock.ts";
-import { dial } from "../../src/net/dial.ts";
+import { dial } from "../../src/lib/net/dial.ts";
 import { FlotillaError } from "../../src/lib/errors.ts";
-import type { Socket, SocketEvents } from "../../src/net/socket.ts";
+import type { Socket, SocketEvents } from "../../src/lib/net/socket.ts";
 import type { Pipe, PipeEvents } from "./amqp_pipe.ts";
 
 const DIAL_MS_MAX = 5_000;

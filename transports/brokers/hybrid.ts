@@ -2,8 +2,8 @@
  * Redis and RabbitMQ together: nodes find each other through Redis and exchange packets through RabbitMQ.
  * While Redis is down, nodes that already know each other still exchange packets.
  */
-import type { BrokerTls } from "../../src/net/broker_tls.ts";
-import type { TransportContext } from "../../src/transport.ts";
+import type { BrokerTls } from "../../src/lib/net/broker_tls.ts";
+import type { TransportContext } from "../../src/peers/transport.ts";
 import { rabbitMqBroker } from "./rabbitmq.ts";
 import { redisBroker } from "./redis.ts";
 import { type BrokerOptions, BrokerTransport } from "./transport.ts";

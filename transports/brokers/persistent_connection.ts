@@ -7,7 +7,7 @@ import type { Bytes } from "../../src/lib/bytes.ts";
 import type { Timer } from "../../src/lib/clock.ts";
 import { reasonOf } from "../../src/lib/errors.ts";
 import { asWarning, type Warning } from "../../src/lib/warning.ts";
-import type { TransportContext } from "../../src/transport.ts";
+import type { TransportContext } from "../../src/peers/transport.ts";
 import type { Broker, BrokerConnection, BrokerEvents } from "./contract.ts";
 import { EchoCheck } from "./echo_check.ts";
 

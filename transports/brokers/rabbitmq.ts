@@ -1,16 +1,16 @@
 /** RabbitMQ as a broker: over TCP, or over a WebSocket for runtimes without TCP. */
-import { loadAmqp } from "../../src/runtime/packages/amqp.ts";
+import { loadAmqp } from "../../src/lib/runtime/packages/amqp.ts";
 import {
   type BrokerTls,
   checkBrokerTls,
   checkBrokerTlsFiles,
   runtimeTlsRemedy,
   tlsRemedy,
-} from "../../src/net/broker_tls.ts";
-import { decodedPart, invalidUrl, parseConnectionString } from "../../src/net/connection_string.ts";
-import { awaitDns } from "../../src/net/dns.ts";
-import { withoutBrackets } from "../../src/net/loopback.ts";
-import type { TransportContext } from "../../src/transport.ts";
+} from "../../src/lib/net/broker_tls.ts";
+import { decodedPart, invalidUrl, parseConnectionString } from "../../src/lib/net/connection_string.ts";
+import { awaitDns } from "../../src/lib/net/dns.ts";
+import { withoutBrackets } from "../../src/lib/net/loopback.ts";
+import type { TransportContext } from "../../src/peers/transport.ts";
 import { checkAmqpParts } from "./amqp_parts.ts";
 import type { OpenPipe } from "./amqp_pipe.ts";
 import { type Broker, DEFAULT_LIMITS } from "./contract.ts";

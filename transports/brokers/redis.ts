@@ -4,16 +4,16 @@ import {
   checkBrokerTls,
   checkBrokerTlsFiles,
   runtimeTlsRemedy,
-} from "../../src/net/broker_tls.ts";
+} from "../../src/lib/net/broker_tls.ts";
 import { systemClock } from "../../src/lib/clock.ts";
 import { systemRandom } from "../../src/lib/random.ts";
-import { invalidUrl, parseConnectionString } from "../../src/net/connection_string.ts";
-import { awaitDns } from "../../src/net/dns.ts";
-import { loadRedis, redisRemedy } from "../../src/net/redis/redis.ts";
-import { RedisConnector } from "../../src/net/redis/redis_connector.ts";
-import { parseRedisUrl, type RedisUrl } from "../../src/net/redis/redis_url.ts";
-import { loadUpstash } from "../../src/runtime/packages/upstash.ts";
-import type { TransportContext } from "../../src/transport.ts";
+import { invalidUrl, parseConnectionString } from "../../src/lib/net/connection_string.ts";
+import { awaitDns } from "../../src/lib/net/dns.ts";
+import { loadRedis, redisRemedy } from "../../src/lib/net/redis/redis.ts";
+import { RedisConnector } from "../../src/lib/net/redis/redis_connector.ts";
+import { parseRedisUrl, type RedisUrl } from "../../src/lib/net/redis/redis_url.ts";
+import { loadUpstash } from "../../src/lib/runtime/packages/upstash.ts";
+import type { TransportContext } from "../../src/peers/transport.ts";
 import { isLoopbackUrl } from "../node_list.ts";
 import { type Broker, DEFAULT_LIMITS } from "./contract.ts";
 import type { HttpEndpoint } from "./redis_http.ts";

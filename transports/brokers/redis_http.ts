@@ -6,7 +6,7 @@
 import { fromBase64, toBase64 } from "../../src/lib/codec/base64.ts";
 import type { Bytes } from "../../src/lib/bytes.ts";
 import { FlotillaError, reasonOf, shown } from "../../src/lib/errors.ts";
-import { loadUpstash, type UpstashModule } from "../../src/runtime/packages/upstash.ts";
+import { loadUpstash, type UpstashModule } from "../../src/lib/runtime/packages/upstash.ts";
 import type { BrokerConnection, BrokerEvents } from "./contract.ts";
 import { readEvents } from "./sse.ts";
 

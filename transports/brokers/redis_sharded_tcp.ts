@@ -6,14 +6,14 @@
  * pub/sub, and keeps all nodes connected while a master is being replaced.
  */
 import type { Buffer } from "node:buffer";
-import { AnswerWatch } from "../../src/net/answer_watch.ts";
+import { AnswerWatch } from "../../src/lib/net/answer_watch.ts";
 import { every, systemClock } from "../../src/lib/clock.ts";
 import { reasonOf } from "../../src/lib/errors.ts";
-import { childOf } from "../../src/net/first_success.ts";
+import { childOf } from "../../src/lib/net/first_success.ts";
 import { onAbort } from "../../src/lib/on_abort.ts";
-import { openRedisClient, type RedisServer } from "../../src/net/redis/redis.ts";
-import { FAILOVER_CHECK_MS } from "../../src/net/redis/redis_connector.ts";
-import type { RedisShards } from "../../src/net/redis/redis_shards.ts";
+import { openRedisClient, type RedisServer } from "../../src/lib/net/redis/redis.ts";
+import { FAILOVER_CHECK_MS } from "../../src/lib/net/redis/redis_connector.ts";
+import type { RedisShards } from "../../src/lib/net/redis/redis_shards.ts";
 import { type BrokerEvents, DEFAULT_LIMITS } from "./contract.ts";
 
 export type Publish = (channel: string, message: Buffer) => Promise<unknown>;

@@ -2,9 +2,9 @@
 import { Buffer } from "node:buffer";
 import type { Bytes } from "../../src/lib/bytes.ts";
 import { reasonOf } from "../../src/lib/errors.ts";
-import { childOf } from "../../src/net/first_success.ts";
-import type { RedisClient } from "../../src/net/redis/redis.ts";
-import type { RedisConnector } from "../../src/net/redis/redis_connector.ts";
+import { childOf } from "../../src/lib/net/first_success.ts";
+import type { RedisClient } from "../../src/lib/net/redis/redis.ts";
+import type { RedisConnector } from "../../src/lib/net/redis/redis_connector.ts";
 import type { BrokerConnection, BrokerEvents } from "./contract.ts";
 import { type Publish, ShardedChannels } from "./redis_sharded_tcp.ts";
 

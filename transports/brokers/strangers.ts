@@ -6,7 +6,7 @@
  * alone. A starting node _knocks_ there with a fingerprint of its secret, and nodes with another secret answer.
  */
 import { type Bytes, equalBytes } from "../../src/lib/bytes.ts";
-import type { TransportContext } from "../../src/transport.ts";
+import type { TransportContext } from "../../src/peers/transport.ts";
 import { BrokerKeys, HEADER_BYTES, headerOf, KIND } from "./keys.ts";
 import { RateLimitByKey } from "./rate_limit.ts";
 

@@ -19,7 +19,7 @@ import type {
   TransportContext,
   TransportFeature,
   TransportSink,
-} from "../../src/transport.ts";
+} from "../../src/peers/transport.ts";
 import { checkPacketSize } from "../packet_size.ts";
 import { type Broker, MESSAGE_OVERHEAD_BYTES_MAX } from "./contract.ts";
 import {

@@ -1,7 +1,7 @@
 import type { Bytes } from "../../lib/bytes.ts";
 import type { Timer } from "../../lib/clock.ts";
-import { ABNORMAL, CLOSE } from "../../net/close_codes.ts";
-import type { SocketEvent } from "../../net/standard_socket.ts";
+import { ABNORMAL, CLOSE } from "../../lib/net/close_codes.ts";
+import type { SocketEvent } from "../../lib/net/standard_socket.ts";
 import type { WebSocketConstructor } from "../contract.ts";
 import type { Choice } from "./choice.ts";
 import { Listeners } from "./listeners.ts";

@@ -2,7 +2,7 @@ import { type Bytes, utf8 } from "../../lib/bytes.ts";
 import type { Clock, Timer } from "../../lib/clock.ts";
 import { toBase64 } from "../../lib/codec/base64.ts";
 import { FlotillaError, reasonOf } from "../../lib/errors.ts";
-import { ABNORMAL, CLOSE } from "../../net/close_codes.ts";
+import { ABNORMAL, CLOSE } from "../../lib/net/close_codes.ts";
 import {
   closeRecord,
   POLL_HEADER,

@@ -1,4 +1,4 @@
-import type { SocketEvent } from "../../net/standard_socket.ts";
+import type { SocketEvent } from "../../lib/net/standard_socket.ts";
 
 export const CONNECTING = 0, OPEN = 1, CLOSING = 2, CLOSED = 3;
 

@@ -1,6 +1,6 @@
 /** Writes the frames of protocol.ts for one client, with its own ids. */
 import { type Bytes, sharedUtf8, utf8 } from "../../lib/bytes.ts";
-import { CLOSE, EXPIRED } from "../../net/close_codes.ts";
+import { CLOSE, EXPIRED } from "../../lib/net/close_codes.ts";
 import type { HttpFraming } from "../http.ts";
 import { type Cursor, FINAL_MARK } from "./cursor.ts";
 import { notice, SEPARATOR } from "./protocol.ts";

@@ -1,5 +1,5 @@
 import { FlotillaError, restoring } from "../../lib/errors.ts";
-import { UPKEEP } from "../../link/capabilities.ts";
+import { UPKEEP } from "../../peers/link/capabilities.ts";
 import type { AnnexHost, StateArchive } from "../annex.ts";
 import type { Command } from "../state/commands.ts";
 import { explainTooLarge } from "../state/results.ts";

@@ -3,7 +3,7 @@
  * aborts it.
  */
 import type { Clock } from "../../lib/clock.ts";
-import { type Deadline, Deadlines } from "../../load/deadlines.ts";
+import { type Deadline, Deadlines } from "../../lib/load/deadlines.ts";
 import { type ErrorCode, FlotillaError, shown } from "../../lib/errors.ts";
 import { TIMER_MS_MAX } from "../../lib/limits.ts";
 import { onAbort } from "../../lib/on_abort.ts";

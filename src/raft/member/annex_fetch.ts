@@ -1,6 +1,6 @@
 import { hasCode, reasonOf } from "../../lib/errors.ts";
 import type { Logger } from "../../lib/logger.ts";
-import type { Session } from "../../link/contract.ts";
+import type { Session } from "../../peers/link/contract.ts";
 import type { Annex, AnnexDraft } from "../annex.ts";
 
 /** Gets the draft, or undefined if there is none. Returns whether it has installed the draft. */

@@ -1,6 +1,6 @@
 import type { Clock } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
-import type { Session } from "../../link/contract.ts";
+import type { Session } from "../../peers/link/contract.ts";
 import type { Message } from "../core/types.ts";
 import type { MemberHolder } from "../member/member.ts";
 import type { Identity } from "../peers/identity.ts";

@@ -4,7 +4,7 @@
  */
 import type { Clock } from "../../lib/clock.ts";
 import { FlotillaError } from "../../lib/errors.ts";
-import type { Session } from "../../link/contract.ts";
+import type { Session } from "../../peers/link/contract.ts";
 import { configurationOf, memberIds } from "../core/configuration.ts";
 import type { RaftId, Snapshot } from "../core/types.ts";
 import { type MemberHolder, stateFault } from "../member/member.ts";

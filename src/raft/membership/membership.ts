@@ -6,7 +6,7 @@ import type { Clock } from "../../lib/clock.ts";
 import { FlotillaError, reasonOf } from "../../lib/errors.ts";
 import type { Logger } from "../../lib/logger.ts";
 import type { Random } from "../../lib/random.ts";
-import type { Session } from "../../link/contract.ts";
+import type { Session } from "../../peers/link/contract.ts";
 import type { Annex, AnnexDraft } from "../annex.ts";
 import type { RaftId, Snapshot } from "../core/types.ts";
 import { AnnexFetch } from "../member/annex_fetch.ts";

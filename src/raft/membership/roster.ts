@@ -2,7 +2,7 @@
  * Combines what this node knows about the cluster's nodes: from the replicated state, from its peers and from
  * `ClusterManager`.
  */
-import type { Links } from "../../link/contract.ts";
+import type { Links } from "../../peers/link/contract.ts";
 import { NO_KNOWLEDGE, type NodeKnowledge, type RaftMemberView } from "../contract.ts";
 import { jointVote } from "../core/quorum.ts";
 import type { RaftId } from "../core/types.ts";

@@ -1,6 +1,6 @@
 /** The connected peers with their identities, and the times at which other nodes were disconnected. */
 import type { Clock } from "../../lib/clock.ts";
-import type { Session } from "../../link/contract.ts";
+import type { Session } from "../../peers/link/contract.ts";
 import type { RaftId } from "../core/types.ts";
 import type { Identity } from "./identity.ts";
 

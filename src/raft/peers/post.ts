@@ -4,7 +4,7 @@
  */
 import { type Bytes, concatBytes, hex, unhex } from "../../lib/bytes.ts";
 import { FlotillaError, shown } from "../../lib/errors.ts";
-import { CONTROL, type Session, STREAMS } from "../../link/contract.ts";
+import { CONTROL, type Session, STREAMS } from "../../peers/link/contract.ts";
 import type { RawNode } from "../core/raw_node.ts";
 import type { AppendMessage, Message, RaftId } from "../core/types.ts";
 import { MARKS_CAPABILITY } from "../state/marks.ts";

@@ -4,7 +4,7 @@
  */
 import { type Bytes, joinBytes } from "../../lib/bytes.ts";
 import { FlotillaError } from "../../lib/errors.ts";
-import { CONTROL, type Session, STREAMS } from "../../link/contract.ts";
+import { CONTROL, type Session, STREAMS } from "../../peers/link/contract.ts";
 import { encodeFrame, type RaftFrame } from "./frames.ts";
 
 /** Bytes in one part. Shorter frames are sent whole. */

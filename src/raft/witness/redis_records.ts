@@ -10,7 +10,7 @@
  * - 1: the run is a `run_id`. Written wherever Redis tells its `run_id`, so that older nodes can share the record.
  * - 2: the run is `v2:` and the hash of a marker script.
  */
-import type { BrokerTls } from "../../net/broker_tls.ts";
+import type { BrokerTls } from "../../lib/net/broker_tls.ts";
 import { Backoff } from "../../lib/backoff.ts";
 import { hex, utf8 } from "../../lib/bytes.ts";
 import type { Clock } from "../../lib/clock.ts";
@@ -18,11 +18,11 @@ import { derivedNameKey } from "../../lib/derived_bits.ts";
 import { FlotillaError, reasonOf } from "../../lib/errors.ts";
 import type { Logger } from "../../lib/logger.ts";
 import { type Random, systemRandom } from "../../lib/random.ts";
-import type { Attempt } from "../../net/redis/reconnect.ts";
-import { type RedisClient, redisRemedy } from "../../net/redis/redis.ts";
-import { type RedisConnection, RedisConnector } from "../../net/redis/redis_connector.ts";
-import { currentRun, isCurrentRun } from "../../net/redis/redis_run.ts";
-import { parseRedisUrl } from "../../net/redis/redis_url.ts";
+import type { Attempt } from "../../lib/net/redis/reconnect.ts";
+import { type RedisClient, redisRemedy } from "../../lib/net/redis/redis.ts";
+import { type RedisConnection, RedisConnector } from "../../lib/net/redis/redis_connector.ts";
+import { currentRun, isCurrentRun } from "../../lib/net/redis/redis_run.ts";
+import { parseRedisUrl } from "../../lib/net/redis/redis_url.ts";
 import { type Secret, secretsOf } from "../../lib/secret.ts";
 import type { RaftId } from "../core/types.ts";
 import type { Records } from "./records.ts";

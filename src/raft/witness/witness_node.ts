@@ -7,8 +7,8 @@ import { FlotillaError, reasonOf, shown } from "../../lib/errors.ts";
 import { Emitter } from "../../lib/events.ts";
 import type { Logger } from "../../lib/logger.ts";
 import { asWarning, type Warning } from "../../lib/warning.ts";
-import { CONTROL, type Lane, type Links, type LinkService, type Session } from "../../link/contract.ts";
-import { RAFT_PORT } from "../../link/ports.ts";
+import { CONTROL, type Lane, type Links, type LinkService, type Session } from "../../peers/link/contract.ts";
+import { RAFT_PORT } from "../../peers/link/ports.ts";
 import {
   NO_KNOWLEDGE,
   type NodeKnowledge,

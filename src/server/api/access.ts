@@ -1,7 +1,7 @@
 import { hex, utf8 } from "../../lib/bytes.ts";
-import { isLoopbackHost } from "../../gateway/admission.ts";
-import { errorResponse } from "../../sockets/errors.ts";
-import type { ApiRight, RouteOptions, Serving } from "../../gateway/serving.ts";
+import { isLoopbackHost } from "../gateway/admission.ts";
+import { errorResponse } from "../sockets/errors.ts";
+import type { ApiRight, RouteOptions, Serving } from "../gateway/serving.ts";
 import type { HttpContext } from "../upgrade.ts";
 
 /** Returns an error response if the request is denied access to the API, otherwise undefined. */

@@ -1,6 +1,6 @@
 /** The routes that take and restore backups. Their bodies may have any length. */
-import type { RestoreOptions } from "../../cluster/contract.ts";
-import type { ServedCluster } from "../../gateway/serving.ts";
+import type { RestoreOptions } from "../../node/contract.ts";
+import type { ServedCluster } from "../gateway/serving.ts";
 import { reasonOf } from "../../lib/errors.ts";
 import { allowSilence } from "../hosting.ts";
 import type { HttpContext } from "../upgrade.ts";

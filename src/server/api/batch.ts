@@ -1,9 +1,9 @@
-import type { Channel, ChannelPublishOptions } from "../../channel/contract.ts";
-import type { ServedCluster } from "../../gateway/serving.ts";
+import type { Channel, ChannelPublishOptions } from "../../delivery/channel/contract.ts";
+import type { ServedCluster } from "../gateway/serving.ts";
 import type { Bytes } from "../../lib/bytes.ts";
 import { FlotillaError, shown } from "../../lib/errors.ts";
 import type { Published } from "../../protocol/values.ts";
-import { errorBody, errorResponse, thrownResponse } from "../../sockets/errors.ts";
+import { errorBody, errorResponse, thrownResponse } from "../sockets/errors.ts";
 import type { HttpContext } from "../upgrade.ts";
 import { rightOf } from "./access.ts";
 import { batchIdsOf } from "./idempotency.ts";

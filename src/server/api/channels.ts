@@ -1,7 +1,7 @@
-import type { ChannelPublishOptions } from "../../channel/contract.ts";
+import type { ChannelPublishOptions } from "../../delivery/channel/contract.ts";
 import { FlotillaError, shown } from "../../lib/errors.ts";
-import { errorResponse } from "../../sockets/errors.ts";
-import type { ServedCluster } from "../../gateway/serving.ts";
+import { errorResponse } from "../sockets/errors.ts";
+import type { ServedCluster } from "../gateway/serving.ts";
 import { allowSilence } from "../hosting.ts";
 import type { HttpContext } from "../upgrade.ts";
 import { closeOf, responseTo } from "./connections.ts";

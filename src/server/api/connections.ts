@@ -1,12 +1,12 @@
-import { type Attempt, doneOf } from "../../channel/orders/bans.ts";
-import type { ServedCluster } from "../../gateway/serving.ts";
+import { type Attempt, doneOf } from "../../delivery/channel/orders/bans.ts";
+import type { ServedCluster } from "../gateway/serving.ts";
 import { utf8 } from "../../lib/bytes.ts";
-import { CLOSE } from "../../net/close_codes.ts";
-import { sendableCode } from "../../net/close_frame.ts";
+import { CLOSE } from "../../lib/net/close_codes.ts";
+import { sendableCode } from "../../lib/net/close_frame.ts";
 import { FlotillaError, shown } from "../../lib/errors.ts";
 import { CLOSE_REASON_BYTES_MAX } from "../../lib/limits.ts";
-import type { Cluster, ConnectionInfo } from "../../cluster/contract.ts";
-import { errorResponse } from "../../sockets/errors.ts";
+import type { Cluster, ConnectionInfo } from "../../node/contract.ts";
+import { errorResponse } from "../sockets/errors.ts";
 import type { HttpContext } from "../upgrade.ts";
 import { requireConnectionId, wholeNumber } from "./input.ts";
 

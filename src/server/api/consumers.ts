@@ -1,6 +1,6 @@
-import type { Cluster } from "../../cluster/contract.ts";
+import type { Cluster } from "../../node/contract.ts";
 import { shown } from "../../lib/errors.ts";
-import { errorResponse } from "../../sockets/errors.ts";
+import { errorResponse } from "../sockets/errors.ts";
 import type { HttpContext } from "../upgrade.ts";
 import { rightOf } from "./access.ts";
 

@@ -1,9 +1,9 @@
 /** The routes that list and erase histories. */
-import type { HistoriesQuery } from "../../cluster/contract.ts";
-import type { ServedCluster } from "../../gateway/serving.ts";
+import type { HistoriesQuery } from "../../node/contract.ts";
+import type { ServedCluster } from "../gateway/serving.ts";
 import { utf8 } from "../../lib/bytes.ts";
 import { every } from "../../lib/clock.ts";
-import { thrownResponse } from "../../sockets/errors.ts";
+import { thrownResponse } from "../sockets/errors.ts";
 import { allowSilence } from "../hosting.ts";
 import type { HttpContext } from "../upgrade.ts";
 import { wholeNumber } from "./input.ts";

@@ -1,12 +1,12 @@
-import { channelAudience, userAudience } from "../../channel/audiences.ts";
-import { infoOf, type Positioned, positioned } from "../../channel/history/page.ts";
+import { channelAudience, userAudience } from "../../delivery/channel/audiences.ts";
+import { infoOf, type Positioned, positioned } from "../../delivery/channel/history/page.ts";
 import { HISTORY_LAST_DEFAULT, isForward } from "../../protocol/values.ts";
-import type { ServedCluster } from "../../gateway/serving.ts";
+import type { ServedCluster } from "../gateway/serving.ts";
 import type { Bytes } from "../../lib/bytes.ts";
 import { toBase64 } from "../../lib/codec/base64.ts";
-import { dataOf } from "../../log/entry.ts";
-import { PAGE_ENTRIES_MAX } from "../../log/options.ts";
-import { isPassing } from "../../log/refusals.ts";
+import { dataOf } from "../../store/log/entry.ts";
+import { PAGE_ENTRIES_MAX } from "../../store/log/options.ts";
+import { isPassing } from "../../store/log/refusals.ts";
 import type { HttpContext } from "../upgrade.ts";
 import { wholeNumber } from "./input.ts";
 

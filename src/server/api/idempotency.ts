@@ -1,5 +1,5 @@
 /** Turns the header `Idempotency-Key` into the `messageId` of publications. */
-import type { Channel, ChannelPublishOptions } from "../../channel/contract.ts";
+import type { Channel, ChannelPublishOptions } from "../../delivery/channel/contract.ts";
 import { hex, utf8 } from "../../lib/bytes.ts";
 import { utf8Length } from "../../lib/codec/utf8_length.ts";
 import type { Published } from "../../protocol/values.ts";

@@ -3,7 +3,7 @@ import { type Bytes, joinBytes } from "../../lib/bytes.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { FlotillaError, shown } from "../../lib/errors.ts";
 import { CONNECTION_ID_RULE, isConnectionId } from "../../lib/ids.ts";
-import { errorResponse } from "../../sockets/errors.ts";
+import { errorResponse } from "../sockets/errors.ts";
 import { decodeBody } from "./charset.ts";
 import { jsonFault } from "./json_fault.ts";
 

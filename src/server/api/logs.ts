@@ -1,4 +1,4 @@
-import type { ServedCluster } from "../../gateway/serving.ts";
+import type { ServedCluster } from "../gateway/serving.ts";
 import type { HttpContext } from "../upgrade.ts";
 import { wholeNumber } from "./input.ts";
 

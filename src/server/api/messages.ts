@@ -1,8 +1,8 @@
 import { fromBase64 } from "../../lib/codec/base64.ts";
 import { type Bytes, utf8 } from "../../lib/bytes.ts";
 import { FlotillaError, shown } from "../../lib/errors.ts";
-import { errorResponse, STATUS_OF_OUTCOME } from "../../sockets/errors.ts";
-import type { ServedCluster } from "../../gateway/serving.ts";
+import { errorResponse, STATUS_OF_OUTCOME } from "../sockets/errors.ts";
+import type { ServedCluster } from "../gateway/serving.ts";
 import type { HttpContext } from "../upgrade.ts";
 import {
   CONNECTION_IDS_BYTES_MAX,

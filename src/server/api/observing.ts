@@ -1,12 +1,12 @@
 /** The routes that the console and the command need to see into the cluster. */
-import type { ServedCluster } from "../../gateway/serving.ts";
+import type { ServedCluster } from "../gateway/serving.ts";
 import { utf8 } from "../../lib/bytes.ts";
 import { every } from "../../lib/clock.ts";
 import { FlotillaError, shown } from "../../lib/errors.ts";
-import { runningActors } from "../../observe/actors.ts";
-import type { Overview } from "../../observe/contract.ts";
-import { Observer } from "../../observe/observer.ts";
-import { errorResponse } from "../../sockets/errors.ts";
+import { runningActors } from "../../node/observe/actors.ts";
+import type { Overview } from "../../node/observe/contract.ts";
+import { Observer } from "../../node/observe/observer.ts";
+import { errorResponse } from "../sockets/errors.ts";
 import type { HttpContext } from "../upgrade.ts";
 import { rightOf } from "./access.ts";
 import { contentOf } from "./history.ts";

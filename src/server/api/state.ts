@@ -1,8 +1,8 @@
 import type { Bytes } from "../../lib/bytes.ts";
 import { FlotillaError, shown } from "../../lib/errors.ts";
 import type { CompareResult, ReplicatedMap } from "../../raft/contract.ts";
-import { errorResponse } from "../../sockets/errors.ts";
-import type { ServedCluster } from "../../gateway/serving.ts";
+import { errorResponse } from "../sockets/errors.ts";
+import type { ServedCluster } from "../gateway/serving.ts";
 import type { HttpContext } from "../upgrade.ts";
 import { readBody } from "./input.ts";
 

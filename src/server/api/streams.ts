@@ -1,7 +1,7 @@
 import { FlotillaError } from "../../lib/errors.ts";
-import type { StreamDelivery, StreamOptions, StreamResult } from "../../stream/contract.ts";
-import { STATUS_OF_OUTCOME } from "../../sockets/errors.ts";
-import type { ServedCluster } from "../../gateway/serving.ts";
+import type { StreamDelivery, StreamOptions, StreamResult } from "../../delivery/stream/contract.ts";
+import { STATUS_OF_OUTCOME } from "../sockets/errors.ts";
+import type { ServedCluster } from "../gateway/serving.ts";
 import type { HttpContext } from "../upgrade.ts";
 import { checkStreamCharset, decodeBody } from "./charset.ts";
 import {

@@ -1,13 +1,13 @@
 /** Places one `EventSource` in each of its histories, where its id says, and tells it of subscriptions and gaps. */
-import { isChannel } from "../../channel/audiences.ts";
-import type { Opened } from "../../channel/history/open.ts";
-import type { Subscriber } from "../../channel/history/subscriber.ts";
-import type { Outbox } from "../../connection/outbox.ts";
-import type { Client } from "../../gateway/client.ts";
-import { limitOf, mayReadPast } from "../../gateway/past.ts";
-import type { Serving } from "../../gateway/serving.ts";
+import { isChannel } from "../../delivery/channel/audiences.ts";
+import type { Opened } from "../../delivery/channel/history/open.ts";
+import type { Subscriber } from "../../delivery/channel/history/subscriber.ts";
+import type { Outbox } from "../../delivery/connection/outbox.ts";
+import type { Client } from "../gateway/client.ts";
+import { limitOf, mayReadPast } from "../gateway/past.ts";
+import type { Serving } from "../gateway/serving.ts";
 import { reasonOf } from "../../lib/errors.ts";
-import { CLOSE } from "../../net/close_codes.ts";
+import { CLOSE } from "../../lib/net/close_codes.ts";
 import type { SubscriptionGate } from "../../protocol/contract.ts";
 import { type Cursor, EVENT_HISTORIES_MAX, keyOf } from "../../protocol/events/cursor.ts";
 import { notice, sourceOf, withPositions } from "../../protocol/events/protocol.ts";

@@ -2,18 +2,18 @@
  * Serves a plain `EventSource`. It gives up for good on any status but 200, so only a refusal gets another. A node that
  * cannot take the client now sends a stream that ends at once.
  */
-import { refusalOfUrl } from "../../gateway/admission.ts";
-import { ClientEvents } from "../../gateway/client.ts";
-import { type Arrival, opener } from "../../gateway/opener.ts";
-import type { RouteOptions, ServedCluster } from "../../gateway/serving.ts";
+import { refusalOfUrl } from "../gateway/admission.ts";
+import { ClientEvents } from "../gateway/client.ts";
+import { type Arrival, opener } from "../gateway/opener.ts";
+import type { RouteOptions, ServedCluster } from "../gateway/serving.ts";
 import { FlotillaError, shown } from "../../lib/errors.ts";
-import { CLOSE } from "../../net/close_codes.ts";
+import { CLOSE } from "../../lib/net/close_codes.ts";
 import { Cursor, FINAL_MARK } from "../../protocol/events/cursor.ts";
 import { EVENT_STREAM, eventFraming, opening } from "../../protocol/events/framing.ts";
 import { EVENT_PROTOCOLS } from "../../protocol/events/protocol.ts";
-import { RETRY_AFTER } from "../../sockets/connection_limiter.ts";
-import { errorResponse } from "../../sockets/errors.ts";
-import { STREAM_HEADERS } from "../../sockets/http_socket.ts";
+import { RETRY_AFTER } from "../sockets/connection_limiter.ts";
+import { errorResponse } from "../sockets/errors.ts";
+import { STREAM_HEADERS } from "../sockets/http_socket.ts";
 import { pacedAdmission, refusalOfCrowd } from "../client_route.ts";
 import { EventsGate } from "./events_gate.ts";
 import type { PageRoute } from "./pages.ts";

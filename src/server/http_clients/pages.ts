@@ -1,10 +1,10 @@
 /** Lets the web pages that may open a WebSocket use a route over HTTP, and no others. */
-import { isLoopbackHost, remedyForOrigin } from "../../gateway/admission.ts";
-import type { RouteOptions, ServedCluster } from "../../gateway/serving.ts";
+import { isLoopbackHost, remedyForOrigin } from "../gateway/admission.ts";
+import type { RouteOptions, ServedCluster } from "../gateway/serving.ts";
 import { FlotillaError, shown } from "../../lib/errors.ts";
 import { POLL_HEADER, PROTOCOL_HEADER, SESSION_HEADER } from "../../protocol/sdk/records.ts";
-import type { RequestContext } from "../../sockets/contract.ts";
-import { errorResponse, thrownResponse } from "../../sockets/errors.ts";
+import type { RequestContext } from "../sockets/contract.ts";
+import { errorResponse, thrownResponse } from "../sockets/errors.ts";
 import { isPageAllowed, refusalOfPage } from "../client_route.ts";
 import { allowSilence } from "../hosting.ts";
 import { type HttpContext, requestContext } from "../upgrade.ts";

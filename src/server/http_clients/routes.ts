@@ -1,8 +1,8 @@
 /** The routes that the option `httpClients` adds. */
-import type { RouteOptions, ServedCluster } from "../../gateway/serving.ts";
+import type { RouteOptions, ServedCluster } from "../gateway/serving.ts";
 import { FlotillaError } from "../../lib/errors.ts";
-import { Hono, type HonoApp } from "../../runtime/packages/hono.ts";
-import type { ServerBindings } from "../../sockets/contract.ts";
+import { Hono, type HonoApp } from "../../lib/runtime/packages/hono.ts";
+import type { ServerBindings } from "../sockets/contract.ts";
 import { EVENTS_PATH } from "../protocols.ts";
 import { eventsRoute } from "./events_route.ts";
 import { forPages } from "./pages.ts";

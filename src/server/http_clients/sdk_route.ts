@@ -1,8 +1,8 @@
 /** Serves the SDK without a WebSocket, by POSTs to the path of its WebSocket: see docs/http-clients.md. */
-import type { RouteOptions, ServedCluster } from "../../gateway/serving.ts";
+import type { RouteOptions, ServedCluster } from "../gateway/serving.ts";
 import { sharedUtf8 } from "../../lib/bytes.ts";
 import { FlotillaError, shown } from "../../lib/errors.ts";
-import { ABNORMAL } from "../../net/close_codes.ts";
+import { ABNORMAL } from "../../lib/net/close_codes.ts";
 import type { HttpFraming } from "../../protocol/http.ts";
 import {
   closeRecord,
@@ -16,10 +16,10 @@ import {
   SEQUENCE_HEADER,
   SESSION_HEADER,
 } from "../../protocol/sdk/records.ts";
-import type { RequestContext } from "../../sockets/contract.ts";
-import { errorResponse } from "../../sockets/errors.ts";
-import { STREAM_HEADERS } from "../../sockets/http_socket.ts";
-import { decoded } from "../../sockets/plain_path.ts";
+import type { RequestContext } from "../sockets/contract.ts";
+import { errorResponse } from "../sockets/errors.ts";
+import { STREAM_HEADERS } from "../sockets/http_socket.ts";
+import { decoded } from "../sockets/plain_path.ts";
 import { acceptClient, refusalOfCrowd } from "../client_route.ts";
 import type { HttpContext } from "../upgrade.ts";
 import type { PageRoute } from "./pages.ts";

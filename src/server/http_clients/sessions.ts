@@ -1,11 +1,11 @@
 /** The HTTP sessions of one node, and the way to those of other nodes. */
-import type { ServedCluster } from "../../gateway/serving.ts";
+import type { ServedCluster } from "../gateway/serving.ts";
 import { type Bytes, hex } from "../../lib/bytes.ts";
 import { decode, encode, FLAG, nullable, record, REST, text, whole } from "../../lib/codec/codec.ts";
 import { FlotillaError, hasCode, shown } from "../../lib/errors.ts";
-import type { Socket, SocketEvents } from "../../net/socket.ts";
-import type { OpenHttpSocket, PollOutcome, PostOutcome, PostTaker } from "../../sockets/contract.ts";
-import { POST_WAIT_MS } from "../../sockets/inlet.ts";
+import type { Socket, SocketEvents } from "../../lib/net/socket.ts";
+import type { OpenHttpSocket, PollOutcome, PostOutcome, PostTaker } from "../sockets/contract.ts";
+import { POST_WAIT_MS } from "../sockets/inlet.ts";
 
 const POST_REQUEST = "flotilla.post", POLL_REQUEST = "flotilla.poll";
 const SECRET_BYTES = 16;

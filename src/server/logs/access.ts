@@ -1,12 +1,12 @@
 /** Decides who may use a log over HTTP: the holder of an API token, or a client that `authorize` allows. */
-import { identify, isLoopbackHost, remedyForOrigin } from "../../gateway/admission.ts";
-import { ClientRights } from "../../gateway/client_rights.ts";
-import type { ApiRight, RouteOptions, ServedCluster } from "../../gateway/serving.ts";
+import { identify, isLoopbackHost, remedyForOrigin } from "../gateway/admission.ts";
+import { ClientRights } from "../gateway/client_rights.ts";
+import type { ApiRight, RouteOptions, ServedCluster } from "../gateway/serving.ts";
 import { type FlotillaError, hasCode, shown } from "../../lib/errors.ts";
 import type { Unsubscribe } from "../../lib/events.ts";
 import { silentLogger } from "../../lib/logger.ts";
-import { errorResponse } from "../../sockets/errors.ts";
-import { remoteAddress } from "../../sockets/exchange.ts";
+import { errorResponse } from "../sockets/errors.ts";
+import { remoteAddress } from "../sockets/exchange.ts";
 import { type AccessCheck, accessCheck } from "../api/access.ts";
 import { isPageAllowed } from "../client_route.ts";
 import { type HttpContext, requestContext } from "../upgrade.ts";

@@ -1,8 +1,8 @@
 /** Sends a log as Server-Sent Events. */
 import { type Bytes, utf8 } from "../../lib/bytes.ts";
 import { toBase64 } from "../../lib/codec/base64.ts";
-import { decodeEntry } from "../../log/entry.ts";
-import { mediaTypeOf, type StoredEntry } from "../../log/store.ts";
+import { decodeEntry } from "../../store/log/entry.ts";
+import { mediaTypeOf, type StoredEntry } from "../../store/log/store.ts";
 import type { LiveRead } from "./live_reads.ts";
 import { bytesOf, isInCharacter, isJson, jsonOf, textOf } from "./messages.ts";
 import type { Page } from "./pages.ts";

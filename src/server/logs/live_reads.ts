@@ -1,8 +1,8 @@
 /** The long-polls and event streams of one set of routes. They end when the node sends its clients away. */
-import type { ServedCluster } from "../../gateway/serving.ts";
+import type { ServedCluster } from "../gateway/serving.ts";
 import { every, type Timer } from "../../lib/clock.ts";
 import { FlotillaError, shown } from "../../lib/errors.ts";
-import { Changes } from "../../log/changes.ts";
+import { Changes } from "../../store/log/changes.ts";
 
 const LIVE_READS_MAX = 20_000;
 /** How often to check whether the node is leaving, in milliseconds. No event tells that. */

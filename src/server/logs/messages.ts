@@ -1,10 +1,10 @@
 /** Turns the body of an append into entries, and entries into the body of a read. */
 import { type Bytes, fromUtf8, joinBytes } from "../../lib/bytes.ts";
 import { FlotillaError } from "../../lib/errors.ts";
-import { decodeEntry, encodeEntry } from "../../log/entry.ts";
-import { APPEND_BYTES_LIMIT } from "../../log/options.ts";
-import { checkAppendBytes } from "../../log/refusals.ts";
-import { mediaTypeOf, type StoredEntry } from "../../log/store.ts";
+import { decodeEntry, encodeEntry } from "../../store/log/entry.ts";
+import { APPEND_BYTES_LIMIT } from "../../store/log/options.ts";
+import { checkAppendBytes } from "../../store/log/refusals.ts";
+import { mediaTypeOf, type StoredEntry } from "../../store/log/store.ts";
 import { isText, parseJsonValue } from "../api/input.ts";
 
 /** How many messages one JSON array may append. */

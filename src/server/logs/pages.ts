@@ -1,12 +1,12 @@
 /** Reads a log in pages for the callers of the HTTP routes, and keeps it alive while they read. */
-import type { Serving } from "../../gateway/serving.ts";
+import type { Serving } from "../gateway/serving.ts";
 import { OrderedNameMap } from "../../lib/collections/name_map.ts";
 import { FlotillaError, shown } from "../../lib/errors.ts";
 import { eraOf, raised, ZERO_OFFSET } from "../../lib/offset.ts";
-import { Scheduler } from "../../load/scheduler.ts";
-import { floorOfLog, readAfter } from "../../log/losses.ts";
-import { endOf, SLICE_BYTES, SLICE_ENTRIES } from "../../log/reading.ts";
-import type { LogInfo, Query, Slice, StoredEntry } from "../../log/store.ts";
+import { Scheduler } from "../../lib/load/scheduler.ts";
+import { floorOfLog, readAfter } from "../../store/log/losses.ts";
+import { endOf, SLICE_BYTES, SLICE_ENTRIES } from "../../store/log/reading.ts";
+import type { LogInfo, Query, Slice, StoredEntry } from "../../store/log/store.ts";
 
 /** Reads no entries, at the end of a log. */
 export const TAIL: Query = { direction: "backward", limit: 0, bytesMax: 0, isFresh: true };

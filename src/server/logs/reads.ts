@@ -1,5 +1,5 @@
 /** The requests that read a log: its metadata, a page of it, a long-poll, or events. */
-import type { ServedCluster, Serving } from "../../gateway/serving.ts";
+import type { ServedCluster, Serving } from "../gateway/serving.ts";
 import { FlotillaError, shown } from "../../lib/errors.ts";
 import { isOffset, ZERO_OFFSET } from "../../lib/offset.ts";
 import { randomBelow } from "../../lib/random.ts";

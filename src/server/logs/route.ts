@@ -1,11 +1,11 @@
 /** Serves logs by the open Durable Streams protocol 1.0 (https://github.com/durable-streams/durable-streams), without forks. */
-import { refusalOfUrl } from "../../gateway/admission.ts";
-import type { RouteOptions, ServedCluster } from "../../gateway/serving.ts";
+import { refusalOfUrl } from "../gateway/admission.ts";
+import type { RouteOptions, ServedCluster } from "../gateway/serving.ts";
 import { ByteBudget } from "../../lib/byte_budget.ts";
 import { FlotillaError, shown } from "../../lib/errors.ts";
-import { checkLogName } from "../../log/names.ts";
-import { withoutDetails } from "../../log/refusals.ts";
-import { errorResponse, thrownResponse } from "../../sockets/errors.ts";
+import { checkLogName } from "../../store/log/names.ts";
+import { withoutDetails } from "../../store/log/refusals.ts";
+import { errorResponse, thrownResponse } from "../sockets/errors.ts";
 import { readBody } from "../api/input.ts";
 import { allowSilence } from "../hosting.ts";
 import type { HttpContext } from "../upgrade.ts";

@@ -4,9 +4,9 @@ import { cutText } from "../../lib/codec/cut_text.ts";
 import type { Bytes } from "../../lib/bytes.ts";
 import { type Clock, sleep } from "../../lib/clock.ts";
 import { FlotillaError, shown } from "../../lib/errors.ts";
-import { FAILURE_BYTES_MAX } from "../../log/logs.ts";
-import { BYTES_TYPE, checkProducer, settingsOf } from "../../log/options.ts";
-import { offsetOfAppend } from "../../log/refusals.ts";
+import { FAILURE_BYTES_MAX } from "../../store/log/logs.ts";
+import { BYTES_TYPE, checkProducer, settingsOf } from "../../store/log/options.ts";
+import { offsetOfAppend } from "../../store/log/refusals.ts";
 import {
   type Append,
   type Closing,
@@ -15,9 +15,9 @@ import {
   mediaTypeOf,
   type ProducerMark,
   type Written,
-} from "../../log/store.ts";
-import { errorResponse } from "../../sockets/errors.ts";
-import { decoded } from "../../sockets/plain_path.ts";
+} from "../../store/log/store.ts";
+import { errorResponse } from "../sockets/errors.ts";
+import { decoded } from "../sockets/plain_path.ts";
 import { wholeNumber } from "../api/input.ts";
 import { type BodyLimits, entriesOf } from "./messages.ts";
 import { TAIL } from "./pages.ts";

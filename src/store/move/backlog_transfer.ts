@@ -1,13 +1,13 @@
 /** Copies what the frozen embedded store has besides its logs: the consumers, and the `once` keys of the histories. */
-import { BOARD, QUIETLY, type StoredEvent } from "../../log/backlogs.ts";
-import { bucketOf, BUCKETS } from "../../log/buckets.ts";
-import { arrivalOf, claimsIn, consumerOf, holdersOf } from "../../log/embedded/backlog_heads.ts";
-import { boardOf, pendingOf } from "../../log/embedded/backlog_views.ts";
-import { type Head, ONCE_PREFIX } from "../../log/embedded/head.ts";
-import { decodeRemembered } from "../../log/embedded/once_index.ts";
-import { decodeEvent, encodeEvent, homeOf, KINDS } from "../../log/events.ts";
-import type { OnceKey } from "../../log/redis/move_target.ts";
-import type { RedisLogStore } from "../../log/redis/store.ts";
+import { BOARD, QUIETLY, type StoredEvent } from "../log/backlogs.ts";
+import { bucketOf, BUCKETS } from "../log/buckets.ts";
+import { arrivalOf, claimsIn, consumerOf, holdersOf } from "../embedded/backlog_heads.ts";
+import { boardOf, pendingOf } from "../embedded/backlog_views.ts";
+import { type Head, ONCE_PREFIX } from "../embedded/head.ts";
+import { decodeRemembered } from "../embedded/once_index.ts";
+import { decodeEvent, encodeEvent, homeOf, KINDS } from "../log/events.ts";
+import type { OnceKey } from "../redis/logs/move_target.ts";
+import type { RedisLogStore } from "../redis/logs/store.ts";
 import type { TransferContext } from "./transfer.ts";
 
 /** How many events, claims or keys are on their way at once, and about how many bytes. */

@@ -1,9 +1,9 @@
 /** Gathers the facts for rules.ts, and warns if its choice leaves embedded logs behind. */
 import { asWarning, type Warning } from "../../lib/warning.ts";
-import { ALL_PREFIXES } from "../../log/archive.ts";
-import { exists } from "../../log/embedded/head.ts";
-import { isFrozen } from "../../log/embedded/move.ts";
-import type { Place } from "../../log/embedded/places.ts";
+import { ALL_PREFIXES } from "../log/archive.ts";
+import { exists } from "../embedded/head.ts";
+import { isFrozen } from "../embedded/move.ts";
+import type { Place } from "../embedded/places.ts";
 import { MARKS_CAPABILITY } from "../../raft/state/marks.ts";
 import type { MoveContext } from "../context.ts";
 import { choose, type Facts, type Question } from "./rules.ts";

@@ -1,11 +1,11 @@
 /** The leader's part in a move: README.md explains its steps. */
 import { FlotillaError, hasCode, reasonOf, restoring } from "../../lib/errors.ts";
-import type { Stage } from "../../log/embedded/codecs.ts";
-import type { LogCopy } from "../../log/embedded/copy.ts";
-import { exists, type Head } from "../../log/embedded/head.ts";
-import { isFrozen, stageOf } from "../../log/embedded/move.ts";
-import { type LogTable, MOVE_NAME } from "../../log/embedded/table.ts";
-import { INTERNAL_PREFIX } from "../../log/store.ts";
+import type { Stage } from "../embedded/codecs.ts";
+import type { LogCopy } from "../embedded/copy.ts";
+import { exists, type Head } from "../embedded/head.ts";
+import { isFrozen, stageOf } from "../embedded/move.ts";
+import { type LogTable, MOVE_NAME } from "../embedded/table.ts";
+import { INTERNAL_PREFIX } from "../log/store.ts";
 import type { MoveContext } from "../context.ts";
 import { copyConsumers, copyOnceKeys } from "./backlog_transfer.ts";
 import type { SameRedis } from "./same_redis.ts";

@@ -1,5 +1,5 @@
 /** Decides which store has the logs when a node with a Redis starts. README.md has the same rules as a table. */
-import type { Place } from "../../log/embedded/places.ts";
+import type { Place } from "../embedded/places.ts";
 
 /** The facts that take a call to Redis or to a peer. They are undefined until `choose()` asks for them. */
 export type Question =

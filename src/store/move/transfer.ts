@@ -4,12 +4,12 @@ import { Checksum } from "../../lib/codec/checksum.ts";
 import { encode } from "../../lib/codec/codec.ts";
 import { FlotillaError } from "../../lib/errors.ts";
 import { countOf, eraOf } from "../../lib/offset.ts";
-import { Scheduler } from "../../load/scheduler.ts";
-import type { Exported } from "../../log/archive.ts";
-import { deletedAt, exists, HEAD, type Head, offsetAt } from "../../log/embedded/head.ts";
-import { exportOf } from "../../log/embedded/slices.ts";
-import type { LogTable } from "../../log/embedded/table.ts";
-import type { Copy, Extension, MoveTarget } from "../../log/redis/move_target.ts";
+import { Scheduler } from "../../lib/load/scheduler.ts";
+import type { Exported } from "../log/archive.ts";
+import { deletedAt, exists, HEAD, type Head, offsetAt } from "../embedded/head.ts";
+import { exportOf } from "../embedded/slices.ts";
+import type { LogTable } from "../embedded/table.ts";
+import type { Copy, Extension, MoveTarget } from "../redis/logs/move_target.ts";
 
 /** How many logs are copied at once, and how much of each at a time. */
 const ROUND_LOGS = 128;

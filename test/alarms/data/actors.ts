@@ -1,6 +1,6 @@
 /** Games with players, timers with alarms, and actors that sleep. */
-import { Actor, actors } from "../../../src/actors/mod.ts";
-import { ACTORS_TOPIC } from "../../../src/observe/actors.ts";
+import { Actor, actors } from "../../../src/addons/actors/mod.ts";
+import { ACTORS_TOPIC } from "../../../src/node/observe/actors.ts";
 import { until } from "../../support/until.ts";
 import { lineTo, sdkClient, SETTLE_MS } from "../readers.ts";
 

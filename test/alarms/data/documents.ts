@@ -2,9 +2,9 @@
 import process from "node:process";
 import { HocuspocusProvider, HocuspocusProviderWebsocket } from "@hocuspocus/provider";
 import { Hocuspocus } from "@hocuspocus/server";
-import { documents } from "../../../src/hocuspocus/mod.ts";
-import { tailOf } from "../../../src/hocuspocus/reader.ts";
-import { built, DATABASES } from "../../hocuspocus/hooks.ts";
+import { documents } from "../../../src/addons/hocuspocus/mod.ts";
+import { tailOf } from "../../../src/addons/hocuspocus/reader.ts";
+import { built, DATABASES } from "../../addons/hocuspocus/hooks.ts";
 import { until } from "../../support/until.ts";
 import { lineTo, SETTLE_MS } from "../readers.ts";
 

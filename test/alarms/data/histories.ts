@@ -1,7 +1,7 @@
 /** Histories, an inbox and a log, with each kind of reader and a consumer. Some readers go away or stall in each step. */
 import { setTimeout as sleep } from "node:timers/promises";
-import { centrifuge } from "../../../src/centrifuge/mod.ts";
-import { publicationOf } from "../../../src/channel/history/page.ts";
+import { centrifuge } from "../../../src/addons/centrifuge/mod.ts";
+import { publicationOf } from "../../../src/delivery/channel/history/page.ts";
 import { until } from "../../support/until.ts";
 import { idOf, Judge } from "../judge.ts";
 import { INBOX, KINDS, LIVE, LOG, ROOMS, SETTLE_MS, startVisitor, USER } from "../readers.ts";

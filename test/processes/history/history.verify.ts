@@ -10,7 +10,7 @@ import process from "node:process";
 import { setTimeout as sleep } from "node:timers/promises";
 import { connect, silentLogger } from "../../../mod.ts";
 import { randomBelow, seededRandom } from "../../../src/lib/random.ts";
-import { bucketOf, bucketPrefix } from "../../../src/log/redis/keys.ts";
+import { bucketOf, bucketPrefix } from "../../../src/store/redis/calls/keys.ts";
 import { startChild } from "../../support/child.ts";
 import { freePort } from "../../support/free_port.ts";
 import { firstSeed, report } from "../../support/measure.ts";

@@ -8,7 +8,7 @@ import { createCluster, serve } from "../../../mod.ts";
 import { systemClock } from "../../../src/lib/clock.ts";
 import { consoleLogger } from "../../../src/lib/logger.ts";
 import { systemRandom } from "../../../src/lib/random.ts";
-import type { ClusterTransport, TransportSink } from "../../../src/transport.ts";
+import type { ClusterTransport, TransportSink } from "../../../src/peers/transport.ts";
 import { createTransport } from "../../../transports/create.ts";
 import type { WaySettings } from "../../support/broker_ways.ts";
 

@@ -5,8 +5,8 @@
 import { describe, expect, test } from "bun:test";
 import { type Bytes, concatBytes, unhex, utf8 } from "../../../src/lib/bytes.ts";
 import { encodeCbor } from "../../../src/lib/codec/cbor.ts";
-import { CONTROL, type Lane, STREAMS } from "../../../src/link/contract.ts";
-import { RAFT_PORT } from "../../../src/link/ports.ts";
+import { CONTROL, type Lane, STREAMS } from "../../../src/peers/link/contract.ts";
+import { RAFT_PORT } from "../../../src/peers/link/ports.ts";
 import type { Message, Snapshot } from "../../../src/raft/core/types.ts";
 import { encodeFrame, type RaftFrame } from "../../../src/raft/peers/frames.ts";
 import { encodeMessage } from "../../../src/raft/peers/message_codec.ts";

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "bun:test";
-import type { Session } from "../../../src/link/contract.ts";
+import type { Session } from "../../../src/peers/link/contract.ts";
 import { configurationOf, EMPTY_CONF_STATE } from "../../../src/raft/core/configuration.ts";
 import { LeaderDuties, type LeaderDutiesContext } from "../../../src/raft/leader_duties.ts";
 import { LeaseKeeper } from "../../../src/raft/lease_keeper.ts";

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "bun:test";
 import { fromUtf8 } from "../../../src/lib/bytes.ts";
-import type { Session } from "../../../src/link/contract.ts";
+import type { Session } from "../../../src/peers/link/contract.ts";
 import type { StateChange } from "../../../src/raft/contract.ts";
 import { decodeMessage } from "../../../src/raft/peers/message_codec.ts";
 import { SimRaft, type SimRaftNode } from "../../support/sim_raft.ts";

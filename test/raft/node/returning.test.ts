@@ -2,8 +2,8 @@
 import { describe, expect, test } from "bun:test";
 import { fromUtf8 } from "../../../src/lib/bytes.ts";
 import { seededRandom } from "../../../src/lib/random.ts";
-import { STREAMS } from "../../../src/link/contract.ts";
-import { RAFT_PORT } from "../../../src/link/ports.ts";
+import { STREAMS } from "../../../src/peers/link/contract.ts";
+import { RAFT_PORT } from "../../../src/peers/link/ports.ts";
 import { encodeFrame } from "../../../src/raft/peers/frames.ts";
 import { encodeMessage } from "../../../src/raft/peers/message_codec.ts";
 import { MirroredStorage } from "../../../src/raft/storage/storage.ts";

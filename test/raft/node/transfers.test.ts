@@ -1,6 +1,6 @@
 import { describe, expect, test } from "bun:test";
 import { type Bytes, equalBytes } from "../../../src/lib/bytes.ts";
-import { CONTROL, type SendResult, type Session, STREAMS } from "../../../src/link/contract.ts";
+import { CONTROL, type SendResult, type Session, STREAMS } from "../../../src/peers/link/contract.ts";
 import { decodeFrame, encodeFrame, type RaftFrame } from "../../../src/raft/peers/frames.ts";
 import { PART_BYTES, Transfers } from "../../../src/raft/peers/transfers.ts";
 

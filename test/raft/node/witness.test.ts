@@ -1,7 +1,7 @@
 import { describe, expect, test } from "bun:test";
 import { type Random, randomBelow } from "../../../src/lib/random.ts";
-import { CONTROL } from "../../../src/link/contract.ts";
-import { RAFT_PORT } from "../../../src/link/ports.ts";
+import { CONTROL } from "../../../src/peers/link/contract.ts";
+import { RAFT_PORT } from "../../../src/peers/link/ports.ts";
 import { encodeFrame } from "../../../src/raft/peers/frames.ts";
 import { Leaders, written } from "../../support/leaders.ts";
 import { report } from "../../support/measure.ts";

@@ -1,5 +1,5 @@
 /** Finds out which leader several nodes agree on. */
-import type { ClusterView } from "../../../src/cluster/contract.ts";
+import type { ClusterView } from "../../../src/node/contract.ts";
 
 type RaftView = Pick<ClusterView, "nodeId" | "role" | "leaderId" | "term" | "commitIndex">;
 

@@ -5,7 +5,7 @@
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import type { ClusterView } from "../../../src/cluster/contract.ts";
+import type { ClusterView } from "../../../src/node/contract.ts";
 import { reasonOf } from "../../../src/lib/errors.ts";
 import { type Child, startChild } from "../../support/child.ts";
 import { freePort } from "../../support/free_port.ts";

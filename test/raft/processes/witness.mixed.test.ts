@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, describe, expect, test } from "bun:test";
-import type { ClusterView } from "../../../src/cluster/contract.ts";
+import type { ClusterView } from "../../../src/node/contract.ts";
 import { type Child, startChild } from "../../support/child.ts";
 import { freePort } from "../../support/free_port.ts";
 import { commandFor, ROOT, type Runtime, RUNTIMES } from "../../support/runtimes.ts";

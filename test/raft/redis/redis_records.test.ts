@@ -1,6 +1,6 @@
 import { type AddressInfo, connect, createServer } from "node:net";
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
-import { loadRedis } from "../../../src/net/redis/redis.ts";
+import { loadRedis } from "../../../src/lib/net/redis/redis.ts";
 import { type Clock, systemClock } from "../../../src/lib/clock.ts";
 import { silentLogger } from "../../../src/lib/logger.ts";
 import { RedisRecords } from "../../../src/raft/witness/redis_records.ts";

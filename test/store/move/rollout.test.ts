@@ -4,8 +4,8 @@ import { cpSync, readdirSync, readFileSync, renameSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
-import { expectSample, SAMPLE_OPTIONS } from "../../backup/sample.ts";
-import { append, read } from "../../log/store_suite.ts";
+import { expectSample, SAMPLE_OPTIONS } from "../backup/sample.ts";
+import { append, read } from "../log/store_suite.ts";
 import { emptyFolder, removeFolders } from "../../raft/storage/folders.ts";
 import { failureOf, numbers, record } from "../../support/log_nodes.ts";
 import { longTest } from "../../support/long_test.ts";
@@ -25,7 +25,7 @@ async function openFixtures(folder, keys) {
   const source = fileURLToPath(new URL(`../../raft/storage/fixtures/${folder}`, import.meta.url));
   cpSync(source, dataDir, { recursive: true });
   const redis = await startRedis();
-  const dumps = readFileSync(new URL(`../../log/redis/fixtures/${keys}.json`, import.meta.url), "utf8");
+  const dumps = readFileSync(new URL(`../redis/fixtures/${keys}.json`, import.meta.url), "utf8");
   for (const [key, dump] of Object.entries(JSON.parse(dumps))) {
     await askRedis(redis.url, "RESTORE", key, "0", Buffer.from(dump, "base64"));
   }

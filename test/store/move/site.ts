@@ -2,7 +2,7 @@
 import { expect } from "bun:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { silentLogger } from "../../../mod.ts";
-import { MoveTarget } from "../../../src/log/redis/move_target.ts";
+import { MoveTarget } from "../../../src/store/redis/logs/move_target.ts";
 import { emptyFolder } from "../../raft/storage/folders.ts";
 import { LogNodes, numbers, record } from "../../support/log_nodes.ts";
 import { startRedis } from "../../support/redis.ts";

@@ -6,7 +6,7 @@ import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { hex, utf8 } from "../../../src/lib/bytes.ts";
 import { sleep, systemClock } from "../../../src/lib/clock.ts";
 import { randomBelow, seededRandom } from "../../../src/lib/random.ts";
-import { DATA_HEADER_BYTES, PACKET } from "../../../src/link/packet.ts";
+import { DATA_HEADER_BYTES, PACKET } from "../../../src/peers/link/packet.ts";
 import { HEADER_BYTES } from "../../../transports/brokers/keys.ts";
 import type { WaySettings } from "../../support/broker_ways.ts";
 import type { RabbitMq } from "../../support/rabbitmq.ts";

@@ -3,10 +3,10 @@
  * clients, so that a test can detect lost, repeated and reordered ones.
  */
 import { createCluster, type ServableCluster } from "../../../src/create.ts";
-import type { ClusterOptions } from "../../../src/cluster/options.ts";
+import type { ClusterOptions } from "../../../src/node/options.ts";
 import { type Bytes, equalBytes, viewOf } from "../../../src/lib/bytes.ts";
 import { every, sleep, systemClock } from "../../../src/lib/clock.ts";
-import type { StreamResult } from "../../../src/stream/contract.ts";
+import type { StreamResult } from "../../../src/delivery/stream/contract.ts";
 import { FakeSink } from "../../support/fake_sink.ts";
 import { scale } from "../../support/scale.ts";
 import { until, within } from "../../support/until.ts";

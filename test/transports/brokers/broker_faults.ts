@@ -1,6 +1,6 @@
 /** Shared tests for all broker transports. They check that a cluster recovers from faults of its brokers. */
 import { describe, expect, test } from "bun:test";
-import type { ClusterOptions } from "../../../src/cluster/options.ts";
+import type { ClusterOptions } from "../../../src/node/options.ts";
 import { systemClock } from "../../../src/lib/clock.ts";
 import { BrokerCluster } from "./broker_cluster.ts";
 import { report } from "../../support/measure.ts";

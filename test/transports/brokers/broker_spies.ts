@@ -1,5 +1,5 @@
 /** Attackers with full access to a broker: they read all its messages and can publish on every channel. */
-import { loadRedis } from "../../../src/net/redis/redis.ts";
+import { loadRedis } from "../../../src/lib/net/redis/redis.ts";
 import { openTcpPipe } from "../../../transports/brokers/amqp_tcp.ts";
 import { openAmqpClient } from "../../../transports/brokers/amqp_client.ts";
 import type { RabbitMq } from "../../support/rabbitmq.ts";

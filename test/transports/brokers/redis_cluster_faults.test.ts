@@ -1,7 +1,7 @@
 /** The transport and the witness on a Redis Cluster of six processes. */
 import { describe, expect, test } from "bun:test";
 import { utf8 } from "../../../src/lib/bytes.ts";
-import { slotOf } from "../../../src/net/redis/redis_shards.ts";
+import { slotOf } from "../../../src/lib/net/redis/redis_shards.ts";
 import { redisBroker } from "../../../transports/brokers/redis.ts";
 import { askRedis, type RedisGroup, startRedisCluster, withoutBrokers } from "../../support/redis.ts";
 import { until } from "../../support/until.ts";

@@ -1,6 +1,6 @@
 /** Tests how clusters recover from failures of Redis, in real time. */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
-import { loadRedis } from "../../../src/net/redis/redis.ts";
+import { loadRedis } from "../../../src/lib/net/redis/redis.ts";
 import { BrokerCluster } from "./broker_cluster.ts";
 import { type Fault, survivesElections, survivesFaults } from "./broker_faults.ts";
 import { freePort } from "../../support/free_port.ts";

@@ -1,7 +1,7 @@
 /** Leader elections over Redis, in real time. */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { utf8 } from "../../../src/lib/bytes.ts";
-import type { ClusterOptions } from "../../../src/cluster/options.ts";
+import type { ClusterOptions } from "../../../src/node/options.ts";
 import { BrokerCluster } from "./broker_cluster.ts";
 import { type SomeBroker, someRedis, startRedis, withoutBrokers } from "../../support/redis.ts";
 import { until } from "../../support/until.ts";

@@ -1,7 +1,7 @@
 /** Tests the errors that a node reports when Redis is reachable but refuses the connection. */
 import { type AddressInfo, createServer } from "node:net";
 import { describe, expect, test } from "bun:test";
-import { loadRedis } from "../../../src/net/redis/redis.ts";
+import { loadRedis } from "../../../src/lib/net/redis/redis.ts";
 import { redisBroker } from "../../../transports/brokers/redis.ts";
 import { startRedis, withoutBrokers } from "../../support/redis.ts";
 import { until, within } from "../../support/until.ts";

@@ -2,8 +2,8 @@
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { startUpstashServer } from "../../../examples/upstash_server.ts";
 import { createCluster } from "../../../src/create.ts";
-import { loadAmqp } from "../../../src/runtime/packages/amqp.ts";
-import { parseRedisUrl } from "../../../src/net/redis/redis_url.ts";
+import { loadAmqp } from "../../../src/lib/runtime/packages/amqp.ts";
+import { parseRedisUrl } from "../../../src/lib/net/redis/redis_url.ts";
 import { checkAmqpParts } from "../../../transports/brokers/amqp_parts.ts";
 import { rabbitMqBroker } from "../../../transports/brokers/rabbitmq.ts";
 import { someRabbitMq } from "../../support/rabbitmq.ts";

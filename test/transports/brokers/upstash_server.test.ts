@@ -2,7 +2,7 @@
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { startUpstashServer } from "../../../examples/upstash_server.ts";
 import type { Listener } from "../../../mod.ts";
-import { loadUpstash } from "../../../src/runtime/packages/upstash.ts";
+import { loadUpstash } from "../../../src/lib/runtime/packages/upstash.ts";
 import { type Redis, startRedis, withoutBrokers } from "../../support/redis.ts";
 import { until } from "../../support/until.ts";
 

@@ -1,5 +1,5 @@
 /** The named schemas of the API's bodies. */
-import { STATUS_OF_OUTCOME } from "../../../sockets/errors.ts";
+import { STATUS_OF_OUTCOME } from "../../sockets/errors.ts";
 import {
   about,
   anyObject,

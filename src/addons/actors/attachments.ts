@@ -1,0 +1,246 @@
+import type { ClientSink } from "../../server/gateway/channel_uses.ts";
+import { NOT_HANDLED } from "../../server/gateway/client.ts";
+import { Backoff } from "../../lib/backoff.ts";
+import { hex } from "../../lib/bytes.ts";
+import { sleep } from "../../lib/clock.ts";
+import { hasCode, reasonOf, shown } from "../../lib/errors.ts";
+import { CLOSE } from "../../lib/net/close_codes.ts";
+import { HOLDS_TOO_MUCH } from "./budget.ts";
+import { type Context, HOST_MS } from "./context.ts";
+import type { Claimant, Locator } from "./locator.ts";
+import type { Batch, Closing, Data, Hello, Receipt } from "./peers.ts";
+
+/** How many messages of a client are at the host at once, and about how many bytes. */
+export const AT_HOST_MAX = 256;
+const BATCH_BYTES = 1_048_576;
+/** After its client has moved away, a node speaks for it this long, in ms. By then, the new node has reached the host. */
+const MOVED_MS = 10_000;
+const PAUSE_MS = { first: 10, max: 1_000 } as const;
+const NO_SUCH_KIND = 4404;
+
+/** A client of an actor that has connected to this node. */
+export interface Arrival
+  extends Claimant, Pick<Hello, "connectionId" | "userId" | "info" | "url" | "headers" | "hasMoved"> {
+  readonly key: string;
+  readonly sink: Pick<ClientSink, "close" | "standing">;
+}
+
+interface Waiting {
+  readonly data: Data;
+  resolve(): void;
+  reject(thrown: unknown): void;
+}
+
+/** Numbers the messages of one connection, and keeps each until the host has committed it. One batch is under way at a time. */
+export class Attachment {
+  readonly id: string;
+  readonly arrival: Arrival;
+  /** The node that has last answered. Undefined if the next batch must bring the hello. */
+  host: string | undefined;
+  readonly #context: Context;
+  readonly #locator: Locator;
+  readonly #over: () => void;
+  readonly #waiting: Waiting[] = [];
+  /** The number of the first waiting message. */
+  #first = 1;
+  #wasAdmitted = false;
+  #end: Closing | undefined;
+  #state: "open" | "moved" | "over" = "open";
+  /** Whether a poke has come since the latest batch left. */
+  #isPoked = false;
+  #isSending = false;
+
+  constructor(context: Context, locator: Locator, arrival: Arrival, over: () => void) {
+    this.#context = context;
+    this.#locator = locator;
+    this.arrival = arrival;
+    this.#over = over;
+    this.id = hex(context.cluster.serving.random.bytes(10));
+  }
+
+  /** Undefined while this node has no card. */
+  get hello(): Hello | undefined {
+    const { connectionId, userId, holder, info, url, headers, hasMoved } = this.arrival,
+      run = this.#context.cluster.serving.consumers.runs.own;
+    if (run === undefined) return undefined;
+    return {
+      id: this.id,
+      connectionId,
+      userId,
+      holder,
+      info,
+      run,
+      url,
+      headers,
+      hasMoved,
+      wasAdmitted: this.#wasAdmitted,
+    };
+  }
+
+  /** Resolves when the actor has taken the message, and its writes are kept. */
+  send(data: Data): Promise<void> {
+    if (this.#state === "over") return Promise.reject(NOT_HANDLED);
+    return new Promise((resolve, reject) => {
+      this.#waiting.push({ data, resolve, reject });
+      this.#call();
+    });
+  }
+
+  /** Makes sure that the actor has a host, and that the host knows this connection. */
+  poke(): void {
+    [this.host, this.#isPoked] = [undefined, true];
+    this.#call();
+  }
+
+  closed(closing: Closing): void {
+    if (this.#state !== "open") return;
+    this.#end = closing;
+    this.#call();
+  }
+
+  movedAway(): void {
+    if (this.#state !== "open") return;
+    this.#state = "moved";
+    this.#context.clock.timer(MOVED_MS, () => {
+      this.#end = [CLOSE.leaving, "the client has moved"];
+      if (this.#wasAdmitted) this.#call();
+      else this.#giveUp(this.#end);
+    }).unref?.();
+  }
+
+  #call(): void {
+    if (this.#isSending || !this.#hasWork) return;
+    this.#isSending = true;
+    this.#context.cluster.serving.handling(this.#sendAll());
+  }
+
+  /** A late hello for a client that has moved away would replace that of its new node. */
+  get #hasWork(): boolean {
+    if (this.#state === "over") return false;
+    return this.#waiting.length > 0 || this.#end !== undefined ||
+      (this.host === undefined && this.#state === "open");
+  }
+
+  async #sendAll(): Promise<void> {
+    const { clock, peers, cluster: { serving } } = this.#context, { key } = this.arrival;
+    for (let heardAt = clock.now(), pauses: Backoff | undefined; this.#hasWork;) {
+      let why = "this node has lost touch with the store";
+      try {
+        const found = this.#locator.hostOf(key, this.arrival),
+          host = typeof found === "string" ? found : await found;
+        const { standing } = this.arrival.sink;
+        if (standing?.decision !== undefined) await standing.decision;
+        if (standing?.hasLostRights === true) this.#dropWaiting();
+        if (!this.#hasWork) break;
+        const batch = this.#batchFor(host);
+        this.#isPoked = false;
+        const receipt = batch && await peers.ask(host, "batch", batch);
+        if (batch && receipt) {
+          [heardAt, pauses, this.host] = [clock.now(), undefined, this.#isPoked ? undefined : host];
+          this.#take(receipt, batch);
+          continue;
+        }
+        if (receipt === null) why = "its host keeps changing";
+      } catch (thrown) {
+        why = reasonOf(thrown);
+        if (hasCode(thrown, "not-found")) {
+          return this.#giveUp([NO_SUCH_KIND, "no node has this kind of actor"]);
+        }
+        if (hasCode(thrown, "unauthorized")) return this.#giveUp([CLOSE.tryAgainLater, why]);
+        if (hasCode(thrown, "too-large")) return this.#giveUp(HOLDS_TOO_MUCH);
+        if (hasCode(thrown, "not-running")) return this.#giveUp([CLOSE.leaving, "the node has stopped"]);
+      }
+      this.#locator.forget(key);
+      this.host = undefined;
+      if (clock.now() >= heardAt + HOST_MS) {
+        serving.logger.warn("closing a client whose actor has no host", { actor: shown(key), reason: why });
+        return this.#giveUp([CLOSE.tryAgainLater, "the actor has no host"]);
+      }
+      await sleep(clock, (pauses ??= new Backoff(serving.random, PAUSE_MS.first, PAUSE_MS.max)).next());
+    }
+    this.#isSending = false;
+  }
+
+  #batchFor(host: string): Batch | undefined {
+    const { id, arrival: { key } } = this, first = this.#first, messages: Data[] = [];
+    if (this.#wasAdmitted && this.#waiting.length === 0 && this.#end !== undefined) {
+      return { key, id, first, messages, end: this.#end };
+    }
+    const hello = this.host === host ? undefined : this.hello;
+    if (hello === undefined && this.host !== host) return undefined;
+    // Messages follow only when the journal has the attachment. Otherwise a host could not tell a new one from a forgotten one.
+    for (let bytes = 0; this.#wasAdmitted && bytes < BATCH_BYTES && messages.length < AT_HOST_MAX;) {
+      const data = this.#waiting[messages.length]?.data;
+      if (data === undefined) break;
+      bytes += data.length;
+      messages.push(data);
+    }
+    return { key, id, hello, first, messages };
+  }
+
+  #take({ handled, needsHello, close, isFinal }: Receipt, { end }: Batch): void {
+    this.#wasAdmitted = true;
+    for (const { resolve } of this.#waiting.splice(0, Math.max(handled + 1 - this.#first, 0))) resolve();
+    this.#first = Math.max(this.#first, handled + 1);
+    if (end !== undefined) return this.#giveUp(end);
+    if (needsHello === true) this.poke();
+    if (close === undefined) return;
+    if (this.#state === "open") this.arrival.sink.close(...close);
+    if (isFinal === true) this.#dropWaiting();
+  }
+
+  #dropWaiting(): void {
+    for (const { reject } of this.#waiting.splice(0)) reject(NOT_HANDLED);
+  }
+
+  #giveUp(closing: Closing): void {
+    if (this.#state === "open" && this.#end === undefined) this.arrival.sink.close(...closing);
+    this.#state = "over";
+    this.#dropWaiting();
+    this.#over();
+  }
+}
+
+/** The clients of actors that are connected to this node. */
+export class Attachments {
+  readonly #context: Context;
+  readonly #locator: Locator;
+  readonly #byId = new Map<string, Attachment>();
+  readonly #byConnection = new Map<string, Attachment>();
+
+  constructor(context: Context, locator: Locator) {
+    this.#context = context;
+    this.#locator = locator;
+  }
+
+  open(arrival: Arrival): Attachment {
+    const { connectionId } = arrival;
+    const attachment: Attachment = new Attachment(this.#context, this.#locator, arrival, () => {
+      this.#byId.delete(attachment.id);
+      if (this.#byConnection.get(connectionId) === attachment) this.#byConnection.delete(connectionId);
+    });
+    this.#byId.set(attachment.id, attachment);
+    this.#byConnection.set(connectionId, attachment);
+    attachment.poke();
+    return attachment;
+  }
+
+  /** See `Calls.fetch`. */
+  fetch(key: string, connectionIds: readonly string[]): Hello[] {
+    return connectionIds.flatMap((connectionId) => {
+      const attachment = this.#byConnection.get(connectionId);
+      return attachment?.arrival.key === key ? attachment.hello ?? [] : [];
+    });
+  }
+
+  poke(ids: readonly string[]): void {
+    for (const id of ids) this.#byId.get(id)?.poke();
+  }
+
+  /** Pokes those whose host is on a node, or all. */
+  pokeAll(nodeId?: string): void {
+    for (const attachment of this.#byId.values()) {
+      if (attachment.host === (nodeId ?? attachment.host)) attachment.poke();
+    }
+  }
+}

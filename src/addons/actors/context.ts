@@ -1,0 +1,56 @@
+import type { ServedCluster } from "../../server/gateway/serving.ts";
+import type { ByteBudget } from "../../lib/byte_budget.ts";
+import type { Clock } from "../../lib/clock.ts";
+import { FlotillaError, shown } from "../../lib/errors.ts";
+import { isName } from "../../lib/ids.ts";
+import { within } from "../../lib/within.ts";
+import type { Actor } from "./actor.ts";
+import type { Budget } from "./budget.ts";
+import type { Peers } from "./peers.ts";
+
+/** How long a client or a request waits for a host, in ms. */
+export const HOST_MS = 30_000;
+
+export const ACTOR_NAME_BYTES_MAX = 256;
+
+export type ActorClass = new () => Actor;
+
+/** An actor's _key_ is its kind, a slash and its name. */
+export interface Context {
+  readonly cluster: ServedCluster;
+  readonly clock: Clock;
+  readonly peers: Peers;
+  readonly kinds: ReadonlyMap<string, ActorClass>;
+  readonly idleMs: number;
+  /** Counts the storage and the held output of this node's instances. */
+  readonly memory: ByteBudget;
+  readonly budget: Budget;
+}
+
+export function isKind(kind: unknown): boolean {
+  return typeof kind === "string" && /^[\w-]{1,64}$/.test(kind);
+}
+
+/** Throws `invalid-option`. */
+export function keyOf(kind: string, name: string): string {
+  const rule = !isKind(kind)
+    ? `the kind ${shown(kind)}: use up to 64 letters, digits and the characters _ -`
+    : !isName(name, ACTOR_NAME_BYTES_MAX)
+    ? `the name ${shown(name)}: use text of 1 to ${ACTOR_NAME_BYTES_MAX} bytes, without control characters`
+    : undefined;
+  if (rule === undefined) return `${kind}/${name}`;
+  throw new FlotillaError("invalid-option", `cannot use an actor with ${rule}`);
+}
+
+export function kindOf(key: string): string {
+  return key.slice(0, key.indexOf("/"));
+}
+
+export function lost(key: string, why: string): FlotillaError {
+  return new FlotillaError("node-lost", `cannot reach the actor ${shown(key)}: ${why}`);
+}
+
+/** Resolves with whether `work` has settled within `timeoutMs`. */
+export function settlesWithin(clock: Clock, timeoutMs: number, work: Promise<unknown>): Promise<boolean> {
+  return within(clock, timeoutMs, work.then(() => true, () => true), () => false);
+}

@@ -1,0 +1,122 @@
+import { Backoff } from "../../lib/backoff.ts";
+import { every, type Timer } from "../../lib/clock.ts";
+import { type FlotillaError, hasCode } from "../../lib/errors.ts";
+import { RETRY_MS } from "../../store/log/reading.ts";
+import { type Context, kindOf, lost } from "./context.ts";
+import type { Need } from "./holding.ts";
+import { type Host, Instance } from "./instance.ts";
+
+/** The pause before an actor that has failed starts again, in ms. It doubles with each further failure. */
+export const RESTART_PAUSE_MS = { first: 500, max: 30_000 } as const;
+const REVIEW_MS = 1_000;
+/** How many instances stop at once when the node leaves. */
+const STOPPING_MAX = 2_000;
+
+interface Failure {
+  readonly pauses: Backoff;
+  readonly fault: FlotillaError;
+  /** By `Clock.now()`. */
+  readonly until: number;
+}
+
+/** The actors that this node hosts. */
+export class Instances implements Host {
+  /** By key. */
+  readonly all: Map<string, Instance> = new Map();
+  readonly #context: Context;
+  /** By key. Meanwhile, this node stays the host, so that the actor does not fail on one node after the other. */
+  readonly #failures = new Map<string, Failure>();
+  /** The ids of attachments, by nodeId. */
+  readonly #pokes = new Map<string, Set<string>>();
+  #review: Timer | undefined;
+  #isClosed = false;
+
+  constructor(context: Context) {
+    this.#context = context;
+  }
+
+  /** Whether this node could claim an actor now, even if it is leaving. */
+  canHost(key: string): boolean {
+    const { kinds, memory, budget, cluster: { serving: { consumers: { runs } } } } = this.#context;
+    if (!kinds.has(kindOf(key)) || runs.isGuest || runs.own === undefined || this.#isClosed) return false;
+    if (!memory.fits(0)) budget.noteFull(key);
+    return memory.fits(0);
+  }
+
+  /** Throws the fault of an actor that pauses after a failure. */
+  get(key: string): Instance | undefined {
+    const failure = this.#failures.get(key);
+    if (failure !== undefined && this.#context.clock.now() < failure.until) throw failure.fault;
+    return this.all.get(key);
+  }
+
+  /** Resolves with whether this node hosts the actor now. `canHost()` must be true. */
+  claim(key: string, epoch: number, need: Need): Promise<boolean> {
+    const { clock, idleMs, cluster: { serving: { consumers: { runs }, tally } } } = this.#context;
+    const instance = this.get(key) ??
+      new Instance(this.#context, this, key, { epoch, run: runs.own as string }, need);
+    tally.actors.running = this.all.set(key, instance).size;
+    this.#review ??= every(clock, Math.min(idleMs, REVIEW_MS), () => this.#reviewAll());
+    return instance.isPresent();
+  }
+
+  ended({ key }: Instance, fault: FlotillaError | undefined): void {
+    const { clock, cluster: { serving: { random, tally } } } = this.#context;
+    this.all.delete(key);
+    tally.actors.running = this.all.size;
+    if (fault === undefined) return;
+    const pauses = this.#failures.get(key)?.pauses ??
+      new Backoff(random, RESTART_PAUSE_MS.first, RESTART_PAUSE_MS.max);
+    this.#failures.set(key, { pauses, fault, until: clock.now() + pauses.next() });
+  }
+
+  #reviewAll(): void {
+    const now = this.#context.clock.now();
+    for (const instance of this.all.values()) instance.review(now);
+    for (const [key, { until }] of this.#failures) {
+      if (now > until + 2 * RESTART_PAUSE_MS.max) this.#failures.delete(key);
+    }
+    if (this.all.size + this.#failures.size === 0) this.#stopReviewing();
+  }
+
+  #stopReviewing(): void {
+    this.#review?.cancel();
+    this.#review = undefined;
+  }
+
+  /** Must be called when this node's run has changed, or is in doubt. */
+  discardAllBut(run: string | undefined): void {
+    for (const instance of this.all.values()) {
+      if (instance.journal.run !== run) {
+        instance.end(lost(instance.key, "its host has lost touch with the store"));
+      }
+    }
+    if (this.all.size === 0) this.#stopReviewing();
+  }
+
+  /** Stops all instances in good order. With `isFinal`, no further one is claimed. */
+  async stop(isFinal: boolean): Promise<void> {
+    this.#isClosed ||= isFinal;
+    const instances = [...this.all.values()].values();
+    const work = async (): Promise<void> => {
+      for (const instance of instances) await instance.stop();
+    };
+    await Promise.all(Array.from({ length: Math.min(this.all.size, STOPPING_MAX) }, work));
+  }
+
+  /** The pokes of a turn share one request. A node that is down calls its hosts by itself. */
+  poke(nodeId: string, id: string): void {
+    const { clock, peers, cluster: { serving } } = this.#context, waiting = this.#pokes.get(nodeId);
+    if (waiting !== undefined) return void waiting.add(id);
+    const ids = new Set([id]);
+    this.#pokes.set(nodeId, ids);
+    const send = async (): Promise<void> => {
+      this.#pokes.delete(nodeId);
+      await peers.ask(nodeId, "poke", { ids: [...ids] }).catch((thrown: unknown) => {
+        if (!hasCode(thrown, "timeout") && !hasCode(thrown, "backpressure")) return;
+        clock.timer(RETRY_MS, () => ids.forEach((each) => this.poke(nodeId, each)));
+      });
+    };
+    serving.handling(Promise.resolve().then(send));
+  }
+}

@@ -1,0 +1,174 @@
+import { Backoff } from "../../lib/backoff.ts";
+import { sleep } from "../../lib/clock.ts";
+import { FlotillaError, hasCode, reasonOf, shown } from "../../lib/errors.ts";
+import { randomBelow } from "../../lib/random.ts";
+import { isPassing } from "../../store/log/refusals.ts";
+import { type Context, HOST_MS, kindOf } from "./context.ts";
+import type { Instances } from "./instances.ts";
+import { latestTenure } from "./journal.ts";
+import { STORAGE_BYTES_MAX } from "./state.ts";
+
+/** How many hosts of actors this node remembers. */
+const KNOWN_MAX = 100_000;
+const PAUSE_MS = { first: 20, max: 1_000 } as const;
+
+/** The client for which an actor is looked for. */
+export interface Claimant {
+  readonly holder?: string | undefined;
+  /** Throws `unauthorized` if the client may not create another actor. */
+  readonly beforeCreating?: (() => void) | undefined;
+}
+
+interface Search {
+  readonly holder: string | undefined;
+  readonly host: Promise<string>;
+}
+
+/** Finds the host of an actor, and claims the actor if it has none. */
+export class Locator {
+  readonly #context: Context;
+  readonly #instances: Instances;
+  /** The nodeIds, by key. */
+  readonly #known = new Map<string, string>();
+  readonly #searches = new Map<string, Search>();
+
+  constructor(context: Context, instances: Instances) {
+    this.#context = context;
+    this.#instances = instances;
+  }
+
+  /**
+   * Returns the nodeId of the probable host. Rejects with `timeout` after `HOST_MS`, with `not-found` if no node has the
+   * kind, with `too-large` if the claimant holds too much, or with the fault of an actor that pauses.
+   */
+  hostOf(key: string, claimant: Claimant = {}): string | Promise<string> {
+    if (this.#instances.all.has(key)) return this.#context.cluster.nodeId;
+    const known = this.#known.get(key);
+    if (known !== undefined) return known;
+    const shared = this.#searches.get(key);
+    if (shared === undefined) {
+      const host = this.#search(key, claimant).finally(() => this.#searches.delete(key));
+      this.#searches.set(key, { holder: claimant.holder, host });
+      return host;
+    }
+    if (shared.holder === claimant.holder) return shared.host;
+    return shared.host.catch((thrown: unknown) => {
+      // Such a refusal is meant for the other claimant.
+      if (hasCode(thrown, "too-large") || hasCode(thrown, "unauthorized")) return this.hostOf(key, claimant);
+      throw thrown;
+    });
+  }
+
+  /** Must be called when a host does not run the actor, or does not answer. */
+  forget(key: string): void {
+    this.#known.delete(key);
+  }
+
+  forgetNode(nodeId: string): void {
+    for (const [key, host] of this.#known) if (host === nodeId) this.#known.delete(key);
+  }
+
+  /** Resolves with whether an actor runs on a node that reaches the store, but not this node. */
+  async isOutOfReach(key: string): Promise<boolean> {
+    const { cluster, peers } = this.#context;
+    const { listed } = cluster.serving.consumers.runs;
+    const reached = new Set([cluster, ...peers.list()].map(({ nodeId }) => nodeId));
+    const cutOff = [...listed].filter(([, { nodeId }]) => !reached.has(nodeId));
+    if (cutOff.length === 0) return false;
+    const tenure = await latestTenure(this.#context, key);
+    return cutOff.some(([run]) => run === tenure?.run);
+  }
+
+  /** See `Calls.place`. It does not share a search, which might be waiting for the caller. */
+  async place(key: string, holder: string | undefined): Promise<string | boolean> {
+    const { cluster, kinds, clock } = this.#context;
+    if (!cluster.ready || !this.#instances.canHost(key)) {
+      return kinds.has(kindOf(key)) && !cluster.serving.consumers.runs.isGuest;
+    }
+    return await this.#attempt(key, clock.now() + HOST_MS, false, { holder }) ?? true;
+  }
+
+  async #search(key: string, { holder, beforeCreating }: Claimant): Promise<string> {
+    const { clock, cluster: { nodeId, serving } } = this.#context, deadline = clock.now() + HOST_MS;
+    const pauses = new Backoff(serving.random, PAUSE_MS.first, PAUSE_MS.max);
+    let why = "no node can host it now", mayCreate = beforeCreating;
+    const once = (): void => (mayCreate?.(), mayCreate = undefined);
+    const claimant = { holder, beforeCreating: once };
+    for (; clock.now() < deadline; await sleep(clock, pauses.next())) {
+      const host = await this.#attempt(key, deadline, true, claimant).catch((thrown: unknown) => {
+        if (!isPassing(thrown)) throw thrown;
+        why = reasonOf(thrown);
+      });
+      if (host === undefined) continue;
+      if (this.#known.size >= KNOWN_MAX) this.#known.clear();
+      if (host !== nodeId) this.#known.set(key, host);
+      return host;
+    }
+    throw new FlotillaError("timeout", `cannot reach the actor ${shown(key)}: ${why}`);
+  }
+
+  /** Resolves with undefined if it is worth another attempt. */
+  async #attempt(
+    key: string,
+    deadline: number,
+    mayAskPeers: boolean,
+    { holder, beforeCreating }: Claimant,
+  ): Promise<string | undefined> {
+    const { cluster, budget } = this.#context,
+      instances = this.#instances,
+      tenure = await latestTenure(this.#context, key);
+    if (tenure === undefined) beforeCreating?.();
+    const host = tenure && await this.#runner(key, tenure.run, deadline);
+    if (host !== undefined) return host;
+    const bytes = Math.min(tenure?.bytes ?? 0, STORAGE_BYTES_MAX);
+    const isWelcome = cluster.ready && instances.canHost(key) && budget.mayLoad(holder, bytes);
+    const placed = mayAskPeers && !isWelcome ? await this.#askPeers(key, holder) : undefined;
+    if (placed !== undefined) return placed;
+    budget.demandLoad(key, holder, bytes);
+    // A leaving node is the last resort.
+    if (!instances.canHost(key)) return undefined;
+    const isHost = await instances.claim(key, (tenure?.epoch ?? -1) + 1, { holder, bytes });
+    return isHost ? cluster.nodeId : undefined;
+  }
+
+  /** Resolves with the node of a run if that runs the actor. Waits for a silent node until it has left the board. */
+  async #runner(key: string, run: string, deadline: number): Promise<string | undefined> {
+    const { clock, peers, cluster: { serving: { consumers: { runs } } } } = this.#context;
+    for (; clock.now() < deadline; await runs.nextLook()) {
+      const nodeId = await runs.nodeOf(run);
+      try {
+        return nodeId !== undefined && await peers.ask(nodeId, "probe", { key }) ? nodeId : undefined;
+      } catch (thrown) {
+        if (!isPassing(thrown) && !hasCode(thrown, "node-lost") && !hasCode(thrown, "unsupported")) {
+          throw thrown;
+        }
+      }
+    }
+    throw new FlotillaError("timeout", "its host reaches the store, but does not answer this node");
+  }
+
+  async #askPeers(key: string, holder: string | undefined): Promise<string | undefined> {
+    const { peers, kinds, cluster: { serving } } = this.#context, others = peers.list();
+    let hasKind = kinds.has(kindOf(key));
+    let refusal: unknown;
+    while (others.length > 0) {
+      const [{ nodeId }] = others.splice(randomBelow(serving.random, others.length), 1) as [
+        { nodeId: string; draining: boolean },
+      ];
+      const answer = await peers.ask(nodeId, "place", { key, holder }).catch((thrown: unknown) => {
+        if (hasCode(thrown, "handler-failed")) throw thrown;
+        if (hasCode(thrown, "too-large")) refusal = thrown;
+        return !hasCode(thrown, "unsupported");
+      });
+      if (typeof answer === "string") return answer;
+      hasKind ||= answer;
+    }
+    if (refusal !== undefined && !this.#instances.canHost(key)) throw refusal;
+    if (hasKind) return undefined;
+    const known = [...kinds.keys()].map(shown).join(", ") || "none";
+    throw new FlotillaError(
+      "not-found",
+      `cannot reach the actor ${shown(key)}: no node has this kind; this one has ${known}`,
+    );
+  }
+}

@@ -1,0 +1,125 @@
+import type { ServedCluster } from "../../server/gateway/serving.ts";
+import { sleep } from "../../lib/clock.ts";
+import { FlotillaError, shown } from "../../lib/errors.ts";
+import { onAbort } from "../../lib/on_abort.ts";
+import { ACTORS_TOPIC } from "../../node/observe/actors.ts";
+import { Attachments } from "./attachments.ts";
+import { Budget, type Limits } from "./budget.ts";
+import type { ActorClass, Context } from "./context.ts";
+import { Instances } from "./instances.ts";
+import { runningOn } from "./listing.ts";
+import { Locator } from "./locator.ts";
+import { type HostCalls, Peers } from "./peers.ts";
+import { LEASE, ROUND_MS, WakeUps } from "./wake_ups.ts";
+
+/** The pause before a call follows an actor that keeps changing its host, in ms. */
+const FOLLOW_MS = 20;
+
+/** A node's part in all actors: see README.md. */
+export class ActorNode {
+  readonly attachments: Attachments;
+  readonly instances: Instances;
+  readonly #context: Context;
+  readonly #locator: Locator;
+  readonly #wakeUps: WakeUps;
+  /** This node's run, and the runs on the board, at the latest look. */
+  #run: string | undefined;
+  #listed: ReadonlyMap<string, unknown> = new Map();
+
+  constructor(
+    cluster: ServedCluster,
+    kinds: ReadonlyMap<string, ActorClass>,
+    idleMs: number,
+    limits: Limits,
+  ) {
+    const { serving } = cluster;
+    const budget = new Budget(serving, limits);
+    const peers = new Peers(cluster, {
+      probe: async ({ key }) => await instances.get(key)?.isPresent() || null,
+      batch: (batch, from) => instances.get(batch.key)?.batch(batch, from) ?? null,
+      request: ({ key, data }) => instances.get(key)?.request(data) ?? null,
+      wake: ({ key, wakeUp }) => instances.get(key)?.wake(wakeUp) ?? null,
+      place: ({ key, holder }) => locator.place(key, holder),
+      fetch: ({ key, connectionIds }) => this.attachments.fetch(key, connectionIds),
+      poke: ({ ids }) => (this.attachments.poke(ids), true),
+    });
+    const context = this.#context = {
+      cluster,
+      clock: serving.clock,
+      peers,
+      kinds,
+      idleMs,
+      memory: budget.memory,
+      budget,
+    };
+    const instances: Instances = this.instances = new Instances(context);
+    const locator: Locator = this.#locator = new Locator(context, instances);
+    this.attachments = new Attachments(context, locator);
+    this.#wakeUps = new WakeUps(context, async (key, wakeUp) => {
+      // Such a host rings the alarm by itself, or releases the actor.
+      if (await locator.isOutOfReach(key)) return false;
+      return await this.call("wake", { key, wakeUp }, ROUND_MS);
+    });
+    cluster.onNodeRequest(
+      ACTORS_TOPIC,
+      (query) => JSON.stringify(runningOn(cluster.nodeId, instances, JSON.parse(query as string))),
+    );
+    serving.consumers.runs.join(LEASE, () => this.#review());
+    // Without another node, the actors serve their clients until these have left.
+    serving.beforeDrain(async () =>
+      peers.list().some(({ draining }) => !draining) && await instances.stop(false)
+    );
+    serving.beforeStop(() => instances.stop(true));
+    cluster.on("nodedown", ({ nodeId, reason }) => {
+      if (reason === "stopping") return;
+      locator.forgetNode(nodeId);
+      this.attachments.pokeAll(nodeId);
+    });
+  }
+
+  /** Calls an actor wherever it is, at most once. */
+  call<Name extends "request" | "wake">(
+    name: Name,
+    call: HostCalls[Name][0],
+    timeoutMs: number,
+    signal?: AbortSignal,
+  ): Promise<NonNullable<HostCalls[Name][1]>> {
+    const { clock, peers } = this.#context, { key } = call, deadline = clock.now() + timeoutMs;
+    const { promise, resolve, reject } = Promise.withResolvers<NonNullable<HostCalls[Name][1]>>();
+    let isOver = false;
+    const giveUp = (code: "timeout" | "aborted", why: string): void => {
+      isOver = true;
+      reject(new FlotillaError(code, `cannot get a reply from the actor ${shown(key)}: ${why}`));
+    };
+    const abort = (): void => giveUp("aborted", "the caller's signal has fired");
+    if (signal?.aborted === true) return abort(), promise;
+    const timer = clock.timer(timeoutMs, () => giveUp("timeout", `none has come within ${timeoutMs} ms`));
+    const stopListening = onAbort(signal, abort);
+    const follow = async (): Promise<void> => {
+      for (let pauseMs = 0; !isOver; pauseMs = FOLLOW_MS) {
+        const found = this.#locator.hostOf(key), host = typeof found === "string" ? found : await found;
+        const answer = isOver ? null : await peers.ask(host, name, call as never, deadline - clock.now());
+        if (answer !== null) return resolve(answer as NonNullable<HostCalls[Name][1]>);
+        this.#locator.forget(key);
+        if (pauseMs > 0) await sleep(clock, pauseMs);
+      }
+    };
+    follow().catch((thrown: unknown) => (this.#locator.forget(key), reject(thrown)));
+    return promise.finally(() => (timer.cancel(), stopListening()));
+  }
+
+  #review(): void {
+    const { own, listed } = this.#context.cluster.serving.consumers.runs;
+    if (own !== this.#run) {
+      this.instances.discardAllBut(own);
+      // The hosts may have dropped the connections of the earlier run.
+      if (own !== undefined) this.attachments.pokeAll();
+    }
+    if (this.#listed.keys().some((run) => !listed.has(run))) {
+      for (const instance of this.instances.all.values()) void instance.dropEndedRuns();
+      this.#wakeUps.bell.ring();
+    }
+    [this.#run, this.#listed] = [own, listed];
+    this.#wakeUps.review();
+  }
+}

@@ -1,0 +1,118 @@
+/** What nodes ask each other about actors, in node requests. A node of an older release has no handler, and so never hosts. */
+import type { ServedCluster } from "../../server/gateway/serving.ts";
+import type { Bytes } from "../../lib/bytes.ts";
+import { decodeCbor, encodeCbor } from "../../lib/codec/cbor.ts";
+import { FlotillaError, knownErrorCode } from "../../lib/errors.ts";
+
+const TOPIC = "flotilla.actors.1";
+
+export type Data = string | Bytes;
+export type Closing = readonly [code: number, reason: string];
+
+/** Introduces an _attachment_: one connection on one node. */
+export interface Hello {
+  readonly id: string;
+  readonly connectionId: string;
+  readonly userId: string | null;
+  /** Who is charged for what the connection adds: see ../../lib/load/growth.ts. */
+  readonly holder?: string | undefined;
+  /** As JSON. */
+  readonly info?: string | undefined;
+  /** That of the attachment's node. */
+  readonly run: string;
+  readonly url: string;
+  readonly headers: [string, string][];
+  readonly hasMoved: boolean;
+  /** Whether a host has confirmed the attachment. If the journal lacks it then, it has lost its numbers. */
+  readonly wasAdmitted: boolean;
+}
+
+export interface Batch {
+  readonly key: string;
+  readonly id: string;
+  readonly hello?: Hello | undefined;
+  /** The number of the first of `messages`. An attachment counts from 1. */
+  readonly first: number;
+  readonly messages: readonly Data[];
+  readonly end?: Closing | undefined;
+}
+
+export interface Receipt {
+  /** The number of the latest message that the actor has taken. */
+  readonly handled: number;
+  readonly needsHello?: boolean;
+  /** The connection must be closed. With `isFinal`, its later messages are refused. */
+  readonly close?: Closing | undefined;
+  readonly isFinal?: boolean;
+}
+
+/** The calls to a host. It answers null, and does nothing, if it does not run the actor. */
+export interface HostCalls {
+  probe: [{ readonly key: string }, true | null];
+  batch: [Batch, Receipt | null];
+  request: [{ readonly key: string; readonly data: Data }, Data | null];
+  /** Answers whether the wake-up can be deleted. */
+  wake: [{ readonly key: string; readonly wakeUp: string }, boolean | null];
+}
+
+export interface Calls extends HostCalls {
+  /** Asks a node to find or to become the host. It answers with the host, or says whether it could do that later. */
+  place: [{ readonly key: string; readonly holder?: string | undefined }, string | boolean];
+  /** Asks for these connections of an actor. */
+  fetch: [{ readonly key: string; readonly connectionIds: readonly string[] }, Hello[]];
+  /** Asks these attachments to call their host. */
+  poke: [{ readonly ids: readonly string[] }, true];
+}
+
+export type Handlers = {
+  readonly [Name in keyof Calls]: (
+    call: Calls[Name][0],
+    from: string,
+  ) => Calls[Name][1] | Promise<Calls[Name][1]>;
+};
+
+type Answer = { readonly result: unknown } | { readonly code: string; readonly message: string };
+
+export class Peers {
+  readonly #cluster: ServedCluster;
+  readonly #handlers: Handlers;
+
+  constructor(cluster: ServedCluster, handlers: Handlers) {
+    this.#cluster = cluster;
+    this.#handlers = handlers;
+    cluster.onNodeRequest(TOPIC, async (data, { nodeId }) => {
+      const [name, call] = decodeCbor(data as Bytes) as [keyof Calls, never];
+      try {
+        return encodeCbor({ result: await handlers[name](call, nodeId) } satisfies Answer);
+      } catch (thrown) {
+        if (!(thrown instanceof FlotillaError)) throw thrown;
+        return encodeCbor({ code: thrown.code, message: thrown.message } satisfies Answer);
+      }
+    });
+  }
+
+  /** The other nodes that are connected, and those of them that take clients. */
+  list(): { readonly nodeId: string; readonly draining: boolean }[] {
+    return this.#cluster.view().nodes.slice(1).filter(({ status }) => status !== "down");
+  }
+
+  /** `nodeId` may be this node, to which `timeoutMs` does not apply. Rejects like `requestNode()`, or as the handler does. */
+  async ask<Name extends keyof Calls>(
+    nodeId: string,
+    name: Name,
+    call: Calls[Name][0],
+    timeoutMs?: number,
+  ): Promise<Calls[Name][1]> {
+    if (nodeId === this.#cluster.nodeId) return await this.#handlers[name](call, nodeId);
+    const options = timeoutMs === undefined ? {} : { timeoutMs: Math.max(Math.ceil(timeoutMs), 1) };
+    const reply = await this.#cluster.requestNode(nodeId, TOPIC, encodeCbor([name, call]), options);
+    const answer = decodeCbor(reply as Bytes) as Answer;
+    if ("result" in answer) return answer.result as Calls[Name][1];
+    throw new FlotillaError(knownErrorCode(answer.code), answer.message);
+  }
+}
+
+/** Returns data that the application may keep and change. */
+export function ownData(data: string | Uint8Array): Data {
+  return typeof data === "string" ? data : new Uint8Array(data);
+}

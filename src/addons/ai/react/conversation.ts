@@ -1,0 +1,137 @@
+/** The state behind `useAssistant()`: one `Chat`, which is replaced when the token turns out to be another user's. */
+import type { Chat } from "@ai-sdk/react";
+import type { ChatInit, UIMessage } from "ai";
+import { FlotillaError, shown } from "../../../lib/errors.ts";
+import type { AssistantOptions } from "./contract.ts";
+import { AssistantTransport, type Progress } from "./transport.ts";
+
+export interface ConversationState<Message extends UIMessage> {
+  readonly chat: Chat<Message>;
+  readonly progress: Progress;
+}
+
+type Page = Partial<Record<"window" | "document", EventTarget & { readonly visibilityState?: string }>>;
+
+export class Conversation<Message extends UIMessage> {
+  /** Those of the latest render. */
+  options: AssistantOptions<Message>;
+  state: ConversationState<Message>;
+  /** What a server renders, which knows no open answer. */
+  readonly firstState: ConversationState<Message>;
+  readonly #makeChat: (init: ChatInit<Message>) => Chat<Message>;
+  readonly #listeners = new Set<() => void>();
+  #transport!: AssistantTransport<Message>;
+  #holds = 0;
+  #hasLeft = false;
+
+  /** Has no effects, because React may discard it. Throws `invalid-option`. */
+  constructor(options: AssistantOptions<Message>, makeChat: (init: ChatInit<Message>) => Chat<Message>) {
+    const { id, token } = options;
+    if (typeof id !== "string" || id === "") {
+      throw new FlotillaError(
+        "invalid-option",
+        `useAssistant() needs the chat's id as text, not ${shown(id)}`,
+      );
+    }
+    if (typeof (token ?? makeChat) !== "function") {
+      const rule = "pass a function that returns it, such as () => token";
+      throw new FlotillaError("invalid-option", `useAssistant() cannot take the token itself: ${rule}`);
+    }
+    this.options = options;
+    this.#makeChat = makeChat;
+    const chat = this.#begin(options.messages ?? [], options.userId);
+    this.firstState = { chat, progress: "idle" };
+    this.state = this.#transport.hasOpenAnswer ? { chat, progress: "following" } : this.firstState;
+  }
+
+  readonly subscribe = (listener: () => void): () => void => {
+    this.#listeners.add(listener);
+    return () => void this.#listeners.delete(listener);
+  };
+
+  /** Keeps the conversation going until the returned function is called. */
+  hold(): () => void {
+    const { window, document } = globalThis as Page;
+    const wake = (): void => this.#wake();
+    const wakeIfVisible = (): void => void (document?.visibilityState === "hidden" || wake());
+    const events = [
+      [window, "online", wake],
+      [window, "offline", wake],
+      [document, "visibilitychange", wakeIfVisible],
+    ] as const;
+    // React Native has a `window` without events.
+    for (const [target, name, listener] of events) target?.addEventListener?.(name, listener);
+    if (this.#holds++ === 0) {
+      this.#hasLeft = false;
+      this.#wake(this.options.resume);
+    }
+    return () => {
+      for (const [target, name, listener] of events) target?.removeEventListener?.(name, listener);
+      // StrictMode holds again at once.
+      queueMicrotask(() => {
+        if (--this.#holds > 0) return;
+        this.#hasLeft = true;
+        this.#transport.leave();
+      });
+    };
+  }
+
+  #wake(wantsLatest = false): void {
+    this.#transport.wake();
+    if (this.#transport.hasOpenAnswer || (wantsLatest && this.options.token !== null)) {
+      void this.state.chat.resumeStream();
+    }
+    this.#publish(this.state.chat);
+  }
+
+  #begin(messages: Message[], userId?: AssistantOptions<Message>["userId"]): Chat<Message> {
+    const transport: AssistantTransport<Message> = new AssistantTransport<Message>(
+      () => this.options,
+      userId,
+      {
+        progressed: () => this.#publish(this.state.chat),
+        otherUser: (asked) => {
+          transport.leave();
+          this.#publish(this.#begin([]));
+          this.#transport.wake();
+          this.options.onUserChange?.();
+          // A queued question may be the earlier user's.
+          if (this.options.experimental_queue) return;
+          const question = asked?.messages.at(-1);
+          if (
+            asked?.trigger !== "submit-message" || asked.messageId !== undefined || question?.role !== "user"
+          ) return;
+          const { headers = {}, body = {}, metadata } = asked;
+          this.state.chat.messages = [question];
+          void this.state.chat.sendMessage(undefined, { headers, body, metadata });
+        },
+      },
+    );
+    this.#transport = transport;
+    // The callbacks of the page must not hear of a chat that it no longer shows.
+    const current = (): AssistantOptions<Message> | undefined =>
+      this.#transport === transport && !this.#hasLeft ? this.options : undefined;
+    const chat = this.#makeChat({
+      ...this.options,
+      messages,
+      transport,
+      onToolCall: (call) => current()?.onToolCall?.(call),
+      onData: (part) => current()?.onData?.(part),
+      onFinish: (result) => current()?.onFinish?.(result),
+      onError: (error) => current()?.onError?.(error),
+      sendAutomaticallyWhen: (state) => current()?.sendAutomaticallyWhen?.(state) ?? false,
+    });
+    const { resumeStream } = chat;
+    // The `Chat` would abort the request that is under way, which means a stop.
+    chat.resumeStream = async (options) =>
+      transport.progress === "idle" ? await resumeStream(options) : undefined;
+    return chat;
+  }
+
+  #publish(chat: Chat<Message>): void {
+    const { progress } = this.#transport;
+    if (chat === this.state.chat && progress === this.state.progress) return;
+    this.state = { chat, progress };
+    for (const listener of this.#listeners) listener();
+  }
+}

@@ -1,0 +1,67 @@
+/** Compares documents by their text and structure. Yjs's bytes also say who has typed what, and what was deleted. */
+import { type Bytes, hex, isBytes, utf8 } from "../../lib/bytes.ts";
+import { isPlainObject } from "../../lib/plain_object.ts";
+import { type Doc, Y } from "../../lib/runtime/packages/yjs.ts";
+
+type SharedType = Doc["share"] extends Map<string, infer Type> ? Type : never;
+type Content = NonNullable<SharedType["_start"]>["content"];
+
+/** Characters with the same formats, or one other element of a sequence. */
+type Run = { text: string; readonly formats: string } | { readonly value: unknown; readonly formats: string };
+
+/** Returns a SHA-256 in hex. It is stored, so a change of this function makes all closed documents seem changed. */
+export function digestOf(doc: Doc): Promise<string> {
+  // A root does not know its class until somebody asks for it, and exists from then on, also if it is empty.
+  const roots = Array.from(doc.share, ([name, root]) => [name, describe(root)] as const)
+    .filter(([, { keys, runs }]) => Object.keys(keys).length > 0 || runs.length > 0);
+  return sha256(utf8(canonical(Object.fromEntries(roots))));
+}
+
+async function sha256(bytes: Bytes): Promise<string> {
+  return hex(new Uint8Array(await crypto.subtle.digest("SHA-256", bytes)));
+}
+
+function describe(type: SharedType): { keys: Record<string, unknown>; runs: Run[] } {
+  const entries = [...type._map].filter(([, item]) => !item.deleted);
+  const keys = Object.fromEntries(entries.map(([key, item]) => [key, valuesIn(item.content).at(-1)]));
+  return { keys, runs: runsOf(type) };
+}
+
+function runsOf(type: SharedType): Run[] {
+  const runs: Run[] = [];
+  const active = new Map<string, unknown>();
+  let formats = canonical({});
+  for (let item = type._start; item !== null; item = item.right) {
+    const { content } = item;
+    if (item.deleted) continue;
+    if (content instanceof Y.ContentFormat) {
+      if (content.value === null) active.delete(content.key);
+      else active.set(content.key, content.value);
+      formats = canonical(Object.fromEntries(active));
+    } else if (content instanceof Y.ContentString) {
+      const last = runs.at(-1);
+      if (last !== undefined && "text" in last && last.formats === formats) last.text += content.str;
+      else runs.push({ text: content.str, formats });
+    } else {
+      for (const value of valuesIn(content)) runs.push({ value, formats });
+    }
+  }
+  return runs;
+}
+
+function valuesIn(content: Content): unknown[] {
+  if (content instanceof Y.ContentDoc) return [{ guid: content.doc.guid }];
+  if (!(content instanceof Y.ContentType)) return content.getContent().map((plain: unknown) => ({ plain }));
+  const { type } = content;
+  return [{ tag: type instanceof Y.XmlElement ? type.nodeName : null, ...describe(type) }];
+}
+
+/** Returns JSON with sorted keys. */
+function canonical(root: unknown): string {
+  return JSON.stringify(root, (_key, value: unknown) => {
+    if (typeof value === "bigint") return { bigint: String(value) };
+    if (isBytes(value)) return { bytes: hex(value) };
+    if (!isPlainObject(value)) return value;
+    return Object.fromEntries(Object.entries(value).sort(([one], [other]) => one < other ? -1 : 1));
+  });
+}

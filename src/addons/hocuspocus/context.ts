@@ -1,0 +1,38 @@
+import type { ServedCluster } from "../../server/gateway/serving.ts";
+import type { Clock } from "../../lib/clock.ts";
+import { within } from "../../lib/within.ts";
+import type { Hocuspocus } from "../../lib/runtime/packages/yjs.ts";
+import type { Budget } from "./budget.ts";
+import { refusal } from "./reasons.ts";
+
+/** What the hooks of Hocuspocus have returned for one client of one document. */
+export type HookContext = Readonly<Record<string, unknown>>;
+
+export interface Context {
+  readonly cluster: ServedCluster;
+  readonly hocuspocus: Hocuspocus;
+  readonly budget: Budget;
+  readonly keepMs: number | undefined;
+  readonly documentBytesMax: number;
+  readonly hookTimeoutMs: number;
+  /** Finds the user in what `onAuthenticate` has returned. */
+  readonly userIdOf: (context: HookContext) => unknown;
+}
+
+/** Like `work`, but rejects with `timeout` after `timeoutMs`. `action` completes "cannot …". */
+export function inTime<Result>(
+  clock: Clock,
+  timeoutMs: number,
+  action: string,
+  work: Promise<Result>,
+): Promise<Result> {
+  return within(
+    clock,
+    timeoutMs,
+    work,
+    () =>
+      Promise.reject(
+        refusal("try-again-later", "timeout", `cannot ${action}: it takes more than ${timeoutMs} ms`),
+      ),
+  );
+}

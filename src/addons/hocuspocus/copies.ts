@@ -1,0 +1,300 @@
+import { sleep } from "../../lib/clock.ts";
+import { FlotillaError, hasCode, reasonOf, shown } from "../../lib/errors.ts";
+import { isName } from "../../lib/ids.ts";
+import { within } from "../../lib/within.ts";
+import {
+  type Connection,
+  type Document,
+  type Hocuspocus,
+  type HookName,
+  type HookPayloadByName,
+  Y,
+} from "../../lib/runtime/packages/yjs.ts";
+import { type Context, inTime } from "./context.ts";
+import { type Reason, refusal } from "./reasons.ts";
+import { Copy, DOUBLED } from "./copy.ts";
+import { Database, type Probe } from "./database.ts";
+import { eraseLog } from "./erase.ts";
+import { SYNC } from "./frames.ts";
+import { type LoadPayload, probeOf } from "./probe.ts";
+import { tailOf } from "./reader.ts";
+import { PREFIX } from "./records.ts";
+import { type Relay, relay } from "./relay.ts";
+import { Saves } from "./saves.ts";
+import { stepsFor } from "./weight.ts";
+
+export const NAME_BYTES_MAX = 480;
+/** How long a load waits until the peers relay to it, in ms. Clients return when a node has died, which takes seconds to notice. */
+const PEERS_MS = 250;
+const IDLE_CHECK_MS = 20;
+/** How long a shutdown waits to note that documents are closed, in ms. Another node makes up for the rest. */
+const CLOSE_MS = 2_000;
+
+/** Keeps Hocuspocus from unloading a document. Without a message, it is not printed. */
+const KEEP = new FlotillaError("conflict", "");
+
+type Payloads = HookPayloadByName<unknown>;
+type Fetching = { configuration?: { fetch?: (payload: object, ...rest: unknown[]) => unknown } };
+type RunHooks = () => Promise<unknown>;
+
+/** What Hocuspocus gets in place of a socket. */
+export interface Watcher {
+  connected(connection: Connection, copy: Copy): void;
+  /** The client has sent all that the document lacked. */
+  answered(connection: Connection): void;
+}
+
+/**
+ * Gives each document of a Hocuspocus a `Copy`. It wraps the method that runs the hooks, because an extension would not
+ * hear that a later hook has failed, and could not release a lease then.
+ */
+export class Copies {
+  readonly watchers: WeakMap<object, Watcher> = new WeakMap();
+  readonly #context: Context;
+  /** Runs only those of the application. */
+  readonly #hooks: Hocuspocus["hooks"];
+  readonly #database: Database;
+  readonly #saves: Saves;
+  /** The names whose load is being repeated without the application's hook. */
+  readonly #doubled = new Set<string>();
+  readonly #copies = new WeakMap<Document, Copy>();
+  /** Those that have not ended. */
+  readonly #open = new Set<Copy>();
+  readonly #relays = new WeakMap<Document, Relay>();
+
+  constructor(context: Context) {
+    const { hocuspocus, cluster } = context;
+    const hooks = hocuspocus.hooks.bind(hocuspocus), open = hocuspocus.openDirectConnection.bind(hocuspocus);
+    this.#context = context;
+    this.#hooks = hooks;
+    this.#database = new Database(context);
+    this.#saves = new Saves(context, this.#database);
+    hocuspocus.hooks = (name, payload, callback) => {
+      const take = name === "onLoadDocument"
+        ? (loaded: unknown) => callback?.(this.#screened(payload, loaded))
+        : callback;
+      const run: RunHooks = () => hooks(name, payload, take);
+      return this.#around[name]?.(payload, run) ?? run();
+    };
+    const load = hocuspocus.loadDocument.bind(hocuspocus);
+    hocuspocus.loadDocument = (name, ...rest) =>
+      load(name, ...rest).catch((thrown: unknown) => {
+        if (thrown !== DOUBLED) throw thrown;
+        this.#doubled.add(name);
+        return load(name, ...rest).finally(() => this.#doubled.delete(name));
+      });
+    // The extension `Database`, and those that extend it, apply what they fetch by themselves.
+    for (const { configuration } of hocuspocus.configuration.extensions as Fetching[]) {
+      const fetch = configuration?.fetch?.bind?.(configuration);
+      if (configuration && fetch) {
+        configuration.fetch = async (payload, ...rest) =>
+          this.#screened(payload, await fetch(payload, ...rest));
+      }
+    }
+    hocuspocus.openDirectConnection = async (name, given) => {
+      const loaded = hocuspocus.documents.get(name);
+      // A server expects to read what another one has written. If the copy ends by that, a new one is loaded.
+      await this.#copies.get(loaded as Document)?.catchUp().catch((thrown: unknown) => {
+        if (!hasCode(thrown, "closed")) throw thrown;
+      });
+      return await open(name, given);
+    };
+    cluster.serving.beforeStop(() => this.#flush());
+  }
+
+  readonly #around: {
+    readonly [Name in HookName]?: (payload: Payloads[Name], run: RunHooks) => Promise<unknown>;
+  } = {
+    onLoadDocument: (payload, run) =>
+      this.#load(payload, this.#doubled.has(payload.documentName) ? () => Promise.resolve() : run),
+    // Hocuspocus would neither use nor destroy the document.
+    afterLoadDocument: ({ document }, run) =>
+      run().catch((thrown) => (document.destroy(), Promise.reject(thrown))),
+    connected: ({ connection }, run) => {
+      const copy = this.#copies.get(connection.document) as Copy;
+      const holder = this.#context.budget.holders.get(connection);
+      if (holder !== undefined) copy.footprint.holders.add(holder);
+      this.watchers.get(connection.webSocket)?.connected(connection, copy);
+      return run();
+    },
+    beforeSync: async ({ document, connection, type, payload }, run) => {
+      await run();
+      const copy = this.#copies.get(document) as Copy;
+      const { budget } = this.#context;
+      const holder = budget.holders.get(connection);
+      if (type === SYNC.request) return await copy.encoding.turnFor(payload, holder);
+      // Hocuspocus compares a reader's answer with the whole document.
+      if (connection.readOnly) {
+        await budget.turn(holder, stepsFor(0, copy.footprint.bytes + 20 * payload.length));
+      } else await copy.footprint.admitEdit(payload, holder);
+      copy.signal.throwIfAborted();
+      if (type === SYNC.answer) this.watchers.get(connection.webSocket)?.answered(connection);
+    },
+    onStoreDocument: async ({ document, lastContext, lastTransactionOrigin: origin }, run) => {
+      // Hocuspocus queues a save for each debounce, also behind a slow one. The first of them has all edits.
+      const isOfEdit = (origin as { source?: string } | null)?.source === "connection";
+      if (!isOfEdit || this.#copies.get(document)?.isEdited === true) {
+        await this.#save(document, lastContext, run);
+      }
+    },
+    afterStoreDocument: async ({ document }, run) => document.isDestroyed ? undefined : await run(),
+    beforeUnloadDocument: async ({ document }, run) => {
+      await run();
+      await this.#copies.get(document)?.writer.kept;
+      await this.#copies.get(document)?.close();
+      // Hocuspocus unloads by name, and the name may belong to a newer document.
+      if (this.#context.hocuspocus.documents.get(document.name) !== document) throw KEEP;
+    },
+    beforeBroadcastStateless: (
+      { document, payload },
+      run,
+    ) => (this.#relays.get(document)?.broadcast(payload), logged(run)),
+    beforeHandleAwareness: async ({ document, connection, states }, run) => {
+      await run();
+      if (connection === undefined) return;
+      this.#copies.get(document)?.footprint.admitCursors(
+        states,
+        this.#context.budget.holders.get(connection),
+      );
+      this.#relays.get(document)?.heardFrom(connection, states.keys());
+    },
+    onChange: (_, run) => logged(run),
+    onAwarenessUpdate: (_, run) => logged(run),
+    onStateless: (_, run) => logged(run),
+    onDisconnect: (payload, run) => {
+      // The credentials of the first client may have expired by the time that the document is closed.
+      const copy = this.#copies.get(payload.document);
+      const connectionConfig = { isAuthenticated: true, readOnly: false };
+      if (copy !== undefined) {
+        copy.probe = probeOf(this.#context, this.#hooks, { ...payload, connectionConfig });
+      }
+      return logged(run);
+    },
+    afterUnloadDocument: (_, run) => logged(run),
+  };
+
+  #screened(payload: object, loaded: unknown): unknown {
+    const copy = this.#copies.get((payload as { document?: Document } | undefined)?.document as Document);
+    return copy === undefined ? loaded : copy.unlessRebuilt(loaded);
+  }
+
+  async #load(payload: LoadPayload, run: RunHooks): Promise<void> {
+    const { clock, consumers, logs, tally } = this.#context.cluster.serving;
+    const { document, documentName: name } = payload;
+    checkName(name);
+    if (!(document as unknown instanceof Y.Doc)) {
+      const why =
+        "Hocuspocus and Flotilla have two copies of yjs; install one, and load both by import or both by require";
+      throw this.#explained(new FlotillaError("unsupported", `cannot load a document: ${why}`), name);
+    }
+    // The application's own errors reach the client as they are.
+    const passing = new Set<unknown>([DOUBLED]);
+    const pass = (thrown: unknown): never => {
+      passing.add(thrown);
+      throw thrown;
+    };
+    const hooks: Hocuspocus["hooks"] = (...args) => this.#hooks(...args).catch(pass);
+    const probe: Probe = probeOf(this.#context, hooks, payload);
+    const { budget } = this.#context;
+    const holder = budget.holders.get(payload.connectionConfig);
+    const copy = new Copy(this.#context, this.#database, document, probe, holder);
+    const relaying = relay(this.#context, copy);
+    this.#copies.set(document, copy);
+    const load = async (): Promise<void> => {
+      try {
+        await copy.load(() => run().catch(pass));
+      } finally {
+        // The document is also compared with the database.
+        budget.spend(holder, 3 * copy.footprint.steps);
+      }
+    };
+    const tail = await tailOf(logs.store, PREFIX + name).catch(() => undefined);
+    await budget.load(holder, tail?.bytes, load).catch((thrown: unknown) => {
+      throw passing.has(thrown) ? thrown : this.#explained(thrown, name);
+    });
+    await inTime(clock, PEERS_MS, "reach the other nodes", relaying.confirmed).catch(() => {});
+    copy.signal.throwIfAborted();
+    const release = consumers.claim(name);
+    this.#relays.set(document, relaying);
+    tally.documents = this.#open.add(copy).size;
+    copy.signal.addEventListener("abort", () => {
+      this.#open.delete(copy);
+      tally.documents = this.#open.size;
+      release();
+    });
+  }
+
+  /** Logs why a document cannot be loaded. Its clients only learn that they should come back. */
+  #explained(thrown: unknown, name: string): unknown {
+    const { logger } = this.#context.cluster.serving;
+    // The budget has logged that.
+    if (
+      hasCode(thrown, "too-large") || (thrown as { reason?: Reason } | undefined)?.reason === "memory-limit"
+    ) return thrown;
+    logger.warn("cannot load a document", { document: shown(name), reason: reasonOf(thrown) });
+    return thrown instanceof FlotillaError ? refusal("try-again-later", thrown.code, thrown.message) : thrown;
+  }
+
+  async #save(document: Document, lastContext: unknown, run: RunHooks): Promise<void> {
+    const copy = this.#copies.get(document) as Copy, { name } = document;
+    let running: Promise<unknown> | undefined, skip: unknown;
+    const repeat = (): void => this.#saves.repeat(name, lastContext), saved = this.#saves.begin(name);
+    const mayHaveOverwritten = (): void => (copy.writer.markUnsaved(), repeat());
+    // With this error, a hook says that it has stored the document, and that no other needs to.
+    const runHooks: RunHooks = () =>
+      running = run().catch((thrown) =>
+        thrown?.name === "SkipFurtherHooksError" ? skip = thrown : Promise.reject(thrown)
+      );
+    try {
+      if (await copy.save(runHooks)) saved();
+      else mayHaveOverwritten();
+    } catch (thrown) {
+      if (copy.fate === "document-erased") return;
+      repeat();
+      // A hook that has taken too long may still write, and overwrite a later save.
+      running?.then(mayHaveOverwritten, () => {});
+      throw thrown;
+    }
+    if (skip !== undefined) throw skip;
+  }
+
+  /** See `Documents.erase`. */
+  async erase(name: string): Promise<void> {
+    checkName(name);
+    await eraseLog(this.#context, name);
+    this.#copies.get(this.#context.hocuspocus.documents.get(name) as Document)?.end("document-erased");
+  }
+
+  /** See `Documents.replaced`. */
+  async replaced(name: string): Promise<Uint8Array | undefined> {
+    checkName(name);
+    return await this.#database.replaced(name);
+  }
+
+  /** Saves what the clients have left behind. The shutdown waits for that until its deadline. */
+  async #flush(): Promise<void> {
+    const { hocuspocus, cluster: { serving: { clock, hasStopped } } } = this.#context;
+    const isSaving = ({ document, name }: Copy): boolean =>
+      document.saveMutex.isLocked() || hocuspocus.debouncer.isDebounced(`onStoreDocument-${name}`);
+    do {
+      hocuspocus.flushPendingStores();
+      await Promise.allSettled(Array.from(this.#open.values(), ({ writer }) => writer.kept));
+      await sleep(clock, IDLE_CHECK_MS);
+    } while (!hasStopped() && this.#open.values().some(isSaving));
+    await Promise.all(Array.from(this.#open, async (copy) => {
+      await within(clock, CLOSE_MS, copy.close(), () => {});
+      copy.end("try-again-later");
+    }));
+  }
+}
+
+/** Hocuspocus logs the error of such a hook, and then leaves a rejection unhandled, which would end the process. */
+function logged(run: RunHooks): Promise<unknown> {
+  return run().catch(() => {});
+}
+
+function checkName(name: string): void {
+  if (isName(name, NAME_BYTES_MAX)) return;
+  const rule = `its name must be 1 to ${NAME_BYTES_MAX} bytes of text without control characters`;
+  throw refusal("invalid-name", "invalid-option", `cannot use the document ${shown(name)}: ${rule}`);
+}

@@ -1,0 +1,168 @@
+/** Lets a change in the application's database win over a closed document: see "The database" in README.md. */
+import { hex } from "../../lib/bytes.ts";
+import { shown } from "../../lib/errors.ts";
+import { countOf } from "../../lib/offset.ts";
+import { DOCUMENT_DIGESTS } from "../../peers/link/capabilities.ts";
+import { offsetOfAppend } from "../../store/log/refusals.ts";
+import type { LogSettings, LogStore } from "../../store/log/store.ts";
+import { type Doc, Y } from "../../lib/runtime/packages/yjs.ts";
+import { isOpenElsewhere } from "./audience.ts";
+import { digestOf } from "./content.ts";
+import type { Context } from "./context.ts";
+import { underLease } from "./lease.ts";
+import { inspectLog, type Tail, tailOf } from "./reader.ts";
+import {
+  bodyOf,
+  CONTENT_TYPE,
+  KINDS,
+  piecesOf,
+  PREFIX,
+  REPLACED_PREFIX,
+  type Saved,
+  savedUpTo,
+  typeAfterReplacement,
+} from "./records.ts";
+
+/** How long the content of a replaced document is kept, in ms: a day. */
+export const REPLACED_MS = 86_400_000;
+
+/** Runs the application's `onLoadDocument` on a new, empty document. `inspect` must read that before its first `await`. */
+export type Probe = <Result>(inspect: (loaded: Doc) => Result | Promise<Result>) => Promise<Result>;
+
+export class Database {
+  readonly #context: Context;
+
+  constructor(context: Context) {
+    this.#context = context;
+  }
+
+  get #store(): LogStore {
+    return this.#context.cluster.serving.logs.store;
+  }
+
+  /** False without a hook that loads, and beside a node that would keep a sealed document open without saying so. */
+  get isComparable(): boolean {
+    const { cluster, hocuspocus } = this.#context;
+    const hasHook = hocuspocus.configuration.extensions.some(({ onLoadDocument }) =>
+      onLoadDocument !== undefined
+    );
+    return hasHook && cluster.serving.allPeersHave(DOCUMENT_DIGESTS);
+  }
+
+  /**
+   * Notes in a saved log whether the document is closed, and whether the database has its content. `digestOfLog` is only
+   * called if that is not known yet. Rejects if the hook or the store fails.
+   */
+  async note(
+    name: string,
+    isClosed: boolean,
+    probe: Probe,
+    digestOfLog: () => Promise<string>,
+  ): Promise<void> {
+    if (!this.isComparable) return;
+    await underLease(this.#context, name, async () => {
+      const tail = await tailOf(this.#store, PREFIX + name);
+      if (tail?.saved === undefined) return;
+      const digest = tail.saved.digest ?? await commonDigest(probe, digestOfLog);
+      const isNews = isClosed !== tail.saved.isClosed || digest !== tail.saved.digest;
+      if (isNews) await this.#append(name, tail, { isClosed, digest });
+    });
+  }
+
+  /** Empties a log if the database has changed behind its back. Resolves with the log's content type afterwards. */
+  async yieldToChange(
+    name: string,
+    probe: Probe,
+  ): Promise<string | undefined> {
+    const seen = this.isComparable ? await tailOf(this.#store, PREFIX + name) : undefined;
+    if (seen === undefined) return undefined;
+    const digest = await this.#outdatedDigest(name, seen, probe);
+    if (digest === undefined) return seen.contentType;
+    let contentType: string | undefined;
+    await underLease(this.#context, name, async () => {
+      const tail = await tailOf(this.#store, PREFIX + name);
+      const isUntouched = tail !== undefined && tail.offset === seen.offset;
+      contentType = isUntouched ? await this.#empty(name, tail, digest) : tail?.contentType;
+    });
+    return contentType;
+  }
+
+  /** Resolves with what the database had by the log, if it has something else now that must win. */
+  async #outdatedDigest(
+    name: string,
+    { saved, mayBeCut }: Tail,
+    probe: Probe,
+  ): Promise<string | undefined> {
+    if (saved?.isClosed === true) {
+      return saved.digest !== undefined && await probe(digestOf) !== saved.digest ? saved.digest : undefined;
+    }
+    // A backup has caught the document open. Its later edits have reached only the database.
+    if (!mayBeCut || await isOpenElsewhere(this.#context, name)) return undefined;
+    return await inspectLog(
+      this.#store,
+      PREFIX + name,
+      (logged, latestDigest) =>
+        latestDigest && probe(async (loaded) => {
+          const merges = loaded.store.clients.keys().some((client) => logged.store.clients.has(client));
+          const digest = await digestOf(loaded);
+          const isKnown = digest === latestDigest || digest === await digestOf(logged);
+          return merges || isKnown ? undefined : latestDigest;
+        }),
+    );
+  }
+
+  /** See `Documents.replaced`. */
+  async replaced(name: string): Promise<Uint8Array | undefined> {
+    if (await tailOf(this.#store, REPLACED_PREFIX + name) === undefined) return undefined;
+    return await inspectLog(this.#store, REPLACED_PREFIX + name, (doc) => Y.encodeStateAsUpdate(doc));
+  }
+
+  async #empty(name: string, tail: Tail, digest: string): Promise<string> {
+    const { cluster: { serving: { logger, random } }, keepMs } = this.#context;
+    await this.#setAside(name);
+    // From here on, the store refuses the appends of a copy that a frozen node may still have.
+    const contentType = typeAfterReplacement(tail.contentType, hex(random.bytes(8)));
+    const offset = await this.#append(name, tail, { isClosed: true, digest }, { contentType, ttlMs: keepMs });
+    const hasNewEdit = countOf(offset) !== countOf(tail.offset) + 1;
+    if (hasNewEdit) return contentType;
+    await this.#store.write(PREFIX + name, { kind: "trim", offset });
+    logger.info(
+      "the database has replaced a document; for a day, replaced() returns its earlier content",
+      {
+        document: shown(name),
+      },
+    );
+    return contentType;
+  }
+
+  async #setAside(name: string): Promise<void> {
+    const { appendBytesMax } = this.#context.cluster.serving.logs;
+    const state = await inspectLog(this.#store, PREFIX + name, (doc) => Y.encodeStateAsUpdate(doc));
+    const settings = { contentType: CONTENT_TYPE, ttlMs: REPLACED_MS };
+    await this.#store.write(REPLACED_PREFIX + name, { kind: "delete" });
+    for (const piece of piecesOf(KINDS.snapshot, 0, bodyOf([state]), appendBytesMax)) {
+      const written = await this.#store.write(REPLACED_PREFIX + name, {
+        kind: "append",
+        entries: [piece],
+        settings,
+      });
+      offsetOfAppend(written, `keep the earlier content of the document ${shown(name)}`);
+    }
+  }
+
+  async #append(name: string, tail: Tail, saved: Saved, settings?: LogSettings): Promise<string> {
+    const written = await this.#store.write(PREFIX + name, {
+      kind: "append",
+      entries: piecesOf(KINDS.saved, 0, savedUpTo(tail.offset, saved), Infinity),
+      mediaType: tail.contentType,
+      settings,
+      replacesSettings: settings !== undefined,
+    });
+    return offsetOfAppend(written, `note the state of the document ${shown(name)}`) as string;
+  }
+}
+
+async function commonDigest(probe: Probe, digestOfLog: () => Promise<string>): Promise<string | undefined> {
+  const loaded = await probe(digestOf);
+  return loaded === await digestOfLog() ? loaded : undefined;
+}

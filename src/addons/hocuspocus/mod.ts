@@ -1,0 +1,132 @@
+/**
+ * Runs an application's Hocuspocus on several nodes, so that shared documents keep what they show as saved: see
+ * docs/documents.md.
+ *
+ * @example
+ * ```ts
+ * import { Hocuspocus } from "@hocuspocus/server";
+ * import { documents } from "flotilla/hocuspocus";
+ *
+ * await serve(cluster, { port: 8080, authenticate, authorize, protocols: [documents(cluster, new Hocuspocus())] });
+ * ```
+ * @module
+ */
+import type { ServedCluster } from "../../server/gateway/serving.ts";
+import { FlotillaError, shown } from "../../lib/errors.ts";
+import { TIMER_MS_MAX } from "../../lib/limits.ts";
+import { callable, checkOptions, having, whole } from "../../lib/option_rules.ts";
+import { USER_BYTES_PER_HOUR_DEFAULT } from "../../lib/load/growth.ts";
+import type { Hocuspocus } from "../../lib/runtime/packages/yjs.ts";
+import type { ServedProtocol } from "../../server/protocols.ts";
+import { PLAIN_PATH } from "../../server/routes.ts";
+import { Budget } from "./budget.ts";
+import type { HookContext } from "./context.ts";
+import { Copies } from "./copies.ts";
+import { ADDRESS_BYTES_MAX } from "./frames.ts";
+import { Gate } from "./gate.ts";
+import { routesOf } from "./routes.ts";
+
+const DOCUMENT_BYTES_DEFAULT = 16 * 1_048_576;
+/** No runtime's socket takes more than 64 MiB. */
+const DOCUMENT_BYTES_LIMIT = 63 * 1_048_576;
+const HOOK_TIMEOUT_MS_DEFAULT = 30_000;
+
+const served = new WeakSet<ServedCluster>();
+
+/** The options of `documents()`. Use the same values on all nodes. */
+export interface DocumentsOptions<Context = HookContext> {
+  /** Where Hocuspocus's providers connect. Those of y-websocket add the document's name, which is not possible below `/`. Default `/collab`. */
+  readonly path?: string | undefined;
+  /**
+   * Deletes the log of a document that nobody has had open for this many milliseconds. Set it only if `onStoreDocument`
+   * keeps the documents. At least 1,000. Default: logs stay.
+   */
+  readonly keepMs?: number | undefined;
+  /** The size up to which clients may fill a document, in bytes. At most 63 MiB; default 16 MiB. */
+  readonly documentBytesMax?: number | undefined;
+  /**
+   * The heap that the open documents of a node may take, in bytes, by an estimate. A table takes twenty times its encoded
+   * size. Default: an eighth of the process's memory, and at most 1 GiB.
+   */
+  readonly memoryBytesMax?: number | undefined;
+  /** How many bytes one user, or one address without a user, may add to documents in an hour, through each node. Default 32 MiB, or twice `documentBytesMax` if that is more. */
+  readonly userBytesPerHour?: number | undefined;
+  /** A call of `onLoadDocument` or `onStoreDocument` that takes longer than this many milliseconds counts as failed. Default 30,000. */
+  readonly hookTimeoutMs?: number | undefined;
+  /**
+   * Finds the user in the context that `onAuthenticate` has returned, so that `user().close()` and `reauthorize()` reach
+   * her documents. Default: `context.userId ?? context.user?.id`.
+   */
+  readonly userId?: ((context: Context) => string | number | null | undefined) | undefined;
+}
+
+/** The shared documents of a cluster. Pass this object in the option `protocols`. */
+export interface Documents extends ServedProtocol {
+  /**
+   * Closes a document on all nodes, and deletes its content from the store. No save of it begins after this has
+   * resolved. Rejects with `invalid-option`, or with the errors of a log.
+   */
+  erase(name: string): Promise<void>;
+  /**
+   * Resolves with what a closed document had before a change in the database replaced it, as an update of Yjs. That is
+   * kept for a day; otherwise resolves with undefined. Rejects like `erase()`.
+   */
+  replaced(name: string): Promise<Uint8Array | undefined>;
+}
+
+/**
+ * Joins a Hocuspocus 4 to those of the other nodes. Call it once for each node, before any document is opened. If it has
+ * the hook `onAuthenticate`, that decides who may open a document. Otherwise `authenticate` and `authorize` do.
+ *
+ * @throws FlotillaError `invalid-option`, or `conflict` if the node has documents already
+ */
+export function documents<Context>(
+  cluster: ServedCluster,
+  hocuspocus: Hocuspocus<Context>,
+  options: DocumentsOptions<Context> = {},
+): Documents {
+  checkOptions<DocumentsOptions<Context>>(options, {
+    path: [
+      (value) => value === "/" || (typeof value === "string" && PLAIN_PATH.test(value)),
+      'a path like "/collab", without a slash at the end',
+    ],
+    keepMs: [whole(1_000, Number.MAX_SAFE_INTEGER), "whole milliseconds from 1000"],
+    documentBytesMax: [whole(1, DOCUMENT_BYTES_LIMIT), `bytes from 1 to ${DOCUMENT_BYTES_LIMIT}`],
+    memoryBytesMax: [whole(1, Number.MAX_SAFE_INTEGER), "whole bytes above 0"],
+    userBytesPerHour: [whole(1, Number.MAX_SAFE_INTEGER), "whole bytes above 0"],
+    hookTimeoutMs: [whole(1, TIMER_MS_MAX), "whole milliseconds above 0"],
+    userId: [callable, "a function"],
+  });
+  if (!having("handleConnection", "flushPendingStores")(hocuspocus) || hocuspocus.documents.size > 0) {
+    const rule =
+      "pass a new Hocuspocus() of @hocuspocus/server 4 that has no document open, and not a Server";
+    throw new FlotillaError("invalid-option", `cannot share the documents of ${shown(hocuspocus)}: ${rule}`);
+  }
+  if (served.has(cluster)) {
+    const rule = "call documents() once for each node, and tell kinds of documents apart by their names";
+    throw new FlotillaError("conflict", `cannot share the documents of a second Hocuspocus: ${rule}`);
+  }
+  cluster.serving.logs.demandStore("share documents");
+  served.add(cluster);
+  const { path = "/collab", keepMs, documentBytesMax = DOCUMENT_BYTES_DEFAULT } = options;
+  const { hookTimeoutMs = HOOK_TIMEOUT_MS_DEFAULT } = options;
+  const userIdOf = (options.userId ?? usualUserId) as (context: HookContext) => unknown;
+  const { userBytesPerHour = Math.max(USER_BYTES_PER_HOUR_DEFAULT, 2 * documentBytesMax) } = options;
+  const budget = new Budget(cluster.serving, options.memoryBytesMax, userBytesPerHour);
+  const context = { cluster, hocuspocus, budget, keepMs, documentBytesMax, hookTimeoutMs, userIdOf };
+  const copies = new Copies(context);
+  const gate = new Gate(context);
+  return {
+    paths: path === "/" ? [path] : [path, `${path}/*`],
+    onlyUpgrades: true,
+    messageBytesMax: documentBytesMax + ADDRESS_BYTES_MAX,
+    routes: (_cluster, given) => routesOf(context, copies, gate, path, given),
+    signedIn: (identity) => identity,
+    erase: (name) => copies.erase(name),
+    replaced: (name) => copies.replaced(name),
+  };
+}
+
+function usualUserId({ userId, user }: HookContext): unknown {
+  return userId ?? (user as { readonly id?: unknown } | null | undefined)?.id;
+}

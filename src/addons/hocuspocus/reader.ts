@@ -1,0 +1,130 @@
+import { FlotillaError, shown } from "../../lib/errors.ts";
+import { eraOf } from "../../lib/offset.ts";
+import type { LogInfo, LogStore, Query, Slice } from "../../store/log/store.ts";
+import { type Doc, Y } from "../../lib/runtime/packages/yjs.ts";
+import { Assembler, CONTENT_TYPE, KINDS, type LogRecord, type Saved, savedIn, updatesIn } from "./records.ts";
+
+const SLICE = { limit: 1_000, bytesMax: 262_144 } as const;
+const LAST_ENTRY: Query = { direction: "backward", limit: 1, bytesMax: 1, isFresh: true };
+
+/** What the last entry of a log says. */
+export interface Tail {
+  readonly offset: string;
+  readonly contentType: string;
+  /** The size of the whole log. */
+  readonly bytes: number;
+  /** Whether the document was erased, or was emptied for a row that is gone. */
+  readonly isEmpty: boolean;
+  /** Whether later entries may be lost, as after a restore. */
+  readonly mayBeCut: boolean;
+  readonly saved: Saved | undefined;
+}
+
+/** Resolves with undefined if there is no log. */
+export async function tailOf(store: Pick<LogStore, "read">, name: string): Promise<Tail | undefined> {
+  const { info, entries: [entry], eraFloor = 0 } = await store.read(name, LAST_ENTRY);
+  if (info === undefined) return undefined;
+  demandKnownFormat(name, info);
+  const record = entry && new Assembler().take(entry, "");
+  const isEmpty = entry === undefined || record?.kind === KINDS.erased;
+  return {
+    offset: info.lastOffset,
+    contentType: info.contentType,
+    bytes: info.bytes,
+    isEmpty,
+    mayBeCut: eraOf(info.lastOffset) < eraFloor,
+    saved: record && savedIn(record),
+  };
+}
+
+/** Resolves with what `inspect` says of a document that has all of a log. */
+export async function inspectLog<Result>(
+  store: Pick<LogStore, "read" | "peek">,
+  name: string,
+  inspect: (doc: Doc, latestDigest: string | undefined) => Result | Promise<Result>,
+): Promise<Result> {
+  // Keeps what the application's own options have kept.
+  const doc = new Y.Doc({ gc: false });
+  let latestDigest: string | undefined;
+  const take = (records: readonly LogRecord[]): void => {
+    for (const record of records) latestDigest = savedIn(record)?.digest ?? latestDigest;
+    doc.transact(() => records.flatMap(updatesIn).forEach((update) => Y.applyUpdate(doc, update)));
+  };
+  try {
+    const isWhole = await new Reader(store, name).read(true, take);
+    return await (isWhole ? inspect(doc, latestDigest) : inspectLog(store, name, inspect));
+  } finally {
+    doc.destroy();
+  }
+}
+
+function demandKnownFormat(name: string, { contentType }: LogInfo): void {
+  if (`${contentType}.`.startsWith(`${CONTENT_TYPE}.`)) return;
+  const why = `its format ${shown(contentType)} is of a later release; upgrade this node`;
+  throw new FlotillaError("unsupported", `cannot read the log ${shown(name)}: ${why}`);
+}
+
+/** Reads the records of a document's log from its start, once. */
+export class Reader {
+  /** The position after the latest entry. Undefined while the log does not exist. */
+  offset: string | undefined;
+  info: LogInfo | undefined;
+  /** Whether the log has all that the application had when it began. */
+  isFilled = false;
+  /** What the latest entry says. */
+  saved: Saved | undefined;
+  readonly assembler: Assembler = new Assembler();
+  readonly #store: Pick<LogStore, "read" | "peek">;
+  readonly #name: string;
+  #generation: number | undefined;
+  #eraFloor: number | undefined;
+
+  constructor(store: Pick<LogStore, "read" | "peek">, name: string) {
+    this.#store = store;
+    this.#name = name;
+  }
+
+  /**
+   * Passes on the records up to the end of the log. Resolves with false if this reader cannot go on, because the log
+   * was trimmed beyond it, was erased, or may have lost entries.
+   */
+  async read(isFresh: boolean, take: (records: readonly LogRecord[]) => void): Promise<boolean> {
+    for (;; isFresh = false) {
+      const { offset } = this;
+      const query: Query = {
+        direction: "forward",
+        offset,
+        ...SLICE,
+        isFresh,
+        isLive: true,
+        mayLag: !isFresh,
+      };
+      const slice = (isFresh ? undefined : this.#store.peek?.(this.#name, query)) ??
+        await this.#store.read(this.#name, query);
+      if (!this.#continuesWith(slice)) return false;
+      const { info, entries } = slice, records: LogRecord[] = [];
+      [this.info, this.#generation] = [info, slice.generation];
+      if (info === undefined) return true;
+      demandKnownFormat(this.#name, info);
+      this.#eraFloor = slice.eraFloor;
+      this.offset = slice.start;
+      for (const entry of entries) {
+        const record = this.assembler.take(entry, this.offset);
+        if (record !== undefined) records.push(record);
+        this.saved = record && savedIn(record);
+        // Release 0.5 has written no `filled` for a document that began empty.
+        this.isFilled ||= record?.kind === KINDS.filled || record?.kind === KINDS.snapshot ||
+          this.saved !== undefined;
+        this.offset = entry.offset;
+      }
+      if (records.length > 0) take(records);
+      if (entries.length === 0 || this.offset >= info.lastOffset) return true;
+    }
+  }
+
+  #continuesWith({ info, generation, eraFloor, isCompacted }: Slice): boolean {
+    if (generation !== (this.#generation ?? generation)) return false;
+    return this.info === undefined ||
+      (!isCompacted && info?.contentType === this.info.contentType && eraFloor === this.#eraFloor);
+  }
+}

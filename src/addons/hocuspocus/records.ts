@@ -1,0 +1,150 @@
+/**
+ * The stored form of a document's log. A _record_ takes one entry, or several _pieces_ if it is longer than an append
+ * may be. Records of other writers may lie between its pieces. Numbers are varints.
+ *
+ *   entry = kind: 1 byte | writer | index | number of pieces | piece of the body
+ *
+ * The content type of the log names the version of this format.
+ */
+import type { Bytes } from "../../lib/bytes.ts";
+import { hex, joinBytes, unhex } from "../../lib/bytes.ts";
+import { ByteReader, ByteWriter } from "../../lib/codec/varint.ts";
+import { countOf } from "../../lib/offset.ts";
+import type { StoredEntry } from "../../store/log/store.ts";
+
+export const PREFIX = "./documents/";
+/** Such a log has one snapshot: what a document had before the database replaced it. */
+export const REPLACED_PREFIX = "./replaced/";
+/**
+ * Each erasure gives the log a new type, with a random suffix. So the store refuses the appends of earlier copies. A
+ * replacement does the same with a further suffix, which begins with `r`.
+ */
+export const CONTENT_TYPE = "application/x-flotilla-document.1";
+
+export const KINDS = {
+  /** Updates of Yjs, each behind its length. */
+  updates: 1,
+  /** Like `updates`, with the whole document. It cancels the records whose last piece is still missing. */
+  snapshot: 2,
+  /**
+   * The count of the offset up to which the application has stored the log. `SAVED_VERSION` may follow, with a byte that
+   * is 1 for a closed document, and perhaps a digest. Release 0.5 reads only the count.
+   */
+  saved: 3,
+  /** Nothing. The only entry of an erased document. */
+  erased: 4,
+  /** Like `updates`, with what `onLoadDocument` has put into an empty log, which may be nothing. */
+  filled: 5,
+} as const;
+
+const HEAD_BYTES_MAX = 24;
+const SAVED_VERSION = 2;
+const REPLACEMENT = /\.r\w+$/;
+const WHAT = "an entry of a document";
+
+export interface LogRecord {
+  readonly kind: number;
+  readonly writer: number;
+  readonly body: Uint8Array;
+  /** That of its last piece. */
+  readonly offset: string;
+}
+
+/** The state of a log whose content the application has stored. */
+export interface Saved {
+  /** Whether the node that has written this was closing the document. */
+  readonly isClosed: boolean;
+  /** That of the content, if `onLoadDocument` is known to have given the same. */
+  readonly digest: string | undefined;
+}
+
+/** Whether a change in the database wins over a log that ends like this. */
+export function isSealed(saved: Saved | undefined): boolean {
+  return saved?.isClosed === true && saved.digest !== undefined;
+}
+
+export function typeAfterReplacement(contentType: string, id: string): string {
+  return `${contentType.replace(REPLACEMENT, "")}.r${id}`;
+}
+
+/** Whether the document was erased between two types of its log. */
+export function wasErasedBetween(earlier: string, later: string): boolean {
+  const erasure = later.replace(REPLACEMENT, "");
+  return erasure !== CONTENT_TYPE && erasure !== earlier.replace(REPLACEMENT, "");
+}
+
+export function piecesOf(kind: number, writer: number, body: Uint8Array, entryBytesMax: number): Bytes[] {
+  const size = Math.max(entryBytesMax - HEAD_BYTES_MAX, 1), count = Math.ceil(body.length / size) || 1;
+  const entry = new ByteWriter();
+  return Array.from({ length: count }, (_, index) => {
+    entry.byte(kind);
+    for (const number of [writer, index, count]) entry.varint(number);
+    entry.rest(body.subarray(index * size, (index + 1) * size));
+    return entry.take();
+  });
+}
+
+export function bodyOf(updates: readonly Uint8Array[]): Bytes {
+  const body = new ByteWriter();
+  for (const update of updates) body.bytes(update);
+  return body.take();
+}
+
+export function updatesIn({ kind, body }: LogRecord): Uint8Array[] {
+  const updates: Uint8Array[] = [], reader = new ByteReader(body, WHAT);
+  if (kind === KINDS.saved || kind === KINDS.erased) return updates;
+  while (!reader.done) updates.push(reader.bytes(Infinity));
+  return updates;
+}
+
+export function savedUpTo(offset: string, saved?: Saved): Bytes {
+  const body = new ByteWriter();
+  body.varint(countOf(offset));
+  if (saved !== undefined) {
+    body.byte(SAVED_VERSION);
+    body.byte(saved.isClosed ? 1 : 0);
+    body.rest(unhex(saved.digest ?? ""));
+  }
+  return body.take();
+}
+
+/** Returns undefined unless the application has stored all entries before this record. */
+export function savedIn({ kind, body, offset }: LogRecord): Saved | undefined {
+  const reader = new ByteReader(body, WHAT);
+  if (kind !== KINDS.saved || reader.varint() !== countOf(offset) - 1) return undefined;
+  if (reader.done || reader.byte() !== SAVED_VERSION) return { isClosed: false, digest: undefined };
+  const isClosed = reader.byte() === 1;
+  return { isClosed, digest: reader.done ? undefined : hex(reader.rest()) };
+}
+
+/** Joins the pieces of one log. */
+export class Assembler {
+  /** By writer, oldest first. */
+  readonly #unfinished = new Map<number, { readonly after: string; readonly pieces: Uint8Array[] }>();
+
+  /** The position before the oldest record whose last piece is missing. The log must not be trimmed beyond it. */
+  get unfinishedAfter(): string | undefined {
+    return this.#unfinished.values().next().value?.after;
+  }
+
+  /** Takes the entry after the position `after`. Returns the record that it completes. Throws `malformed`. */
+  take({ bytes, offset }: StoredEntry, after: string): LogRecord | undefined {
+    const reader = new ByteReader(bytes, WHAT), kind = reader.byte(), writer = reader.varint();
+    const index = reader.varint(),
+      count = reader.varint(),
+      piece = reader.rest(),
+      isLast = index === count - 1;
+    const begun = index === 0 ? { after, pieces: [] } : this.#unfinished.get(writer);
+    if (index === 0 || isLast) this.#unfinished.delete(writer);
+    // Otherwise a writer that has crashed between two pieces would hold back every trim.
+    if (isLast && kind === KINDS.snapshot) this.#unfinished.clear();
+    // A piece is repeated if its first append had no answer.
+    if (begun?.pieces.length !== index) return undefined;
+    if (isLast) {
+      return { kind, writer, body: index === 0 ? piece : joinBytes([...begun.pieces, piece]), offset };
+    }
+    begun.pieces.push(piece);
+    this.#unfinished.set(writer, begun);
+    return undefined;
+  }
+}

@@ -1,0 +1,158 @@
+/** Decides whether a client may open a document: by the hook `onAuthenticate`, or else by `authenticate` and `authorize`. */
+import { authenticated, carriesRights } from "../../server/gateway/admission.ts";
+import { withConnectionId } from "../../server/gateway/client_rights.ts";
+import { permissionFor } from "../../server/gateway/permission.ts";
+import type { RouteOptions } from "../../server/gateway/serving.ts";
+import { withToken } from "../../server/gateway/sign_in.ts";
+import { DECISION_MS_MAX } from "../../server/gateway/with_deadline.ts";
+import { describeThrown, FlotillaError, shown } from "../../lib/errors.ts";
+import { CONNECTION_ID_RULE, isConnectionId } from "../../lib/ids.ts";
+import { within } from "../../lib/within.ts";
+import { EXPIRED } from "../../lib/net/close_codes.ts";
+import type { Hocuspocus, HookPayloadByName } from "../../lib/runtime/packages/yjs.ts";
+import type { RemoteAddress } from "../../server/sockets/contract.ts";
+import type { Context, HookContext } from "./context.ts";
+import { refusal } from "./reasons.ts";
+
+/** Hocuspocus tells the client this reason if an error has none. */
+const DENIED = "permission-denied";
+const NO_RULE = "documents need the option authorize, or the hook onAuthenticate";
+
+export type SignInPayload = HookPayloadByName<HookContext>["onAuthenticate"];
+
+/** The socket of a client, as far as signing in needs it. */
+export interface Applicant {
+  readonly id: string;
+  readonly remote: RemoteAddress;
+  readonly options: Pick<RouteOptions, "authenticate" | "authorize">;
+}
+
+/** What a client may do in one document. */
+export interface Access {
+  readonly userId: string | null;
+  readonly isReadOnly: boolean;
+  /** In milliseconds since the Unix epoch. */
+  readonly expiresAt: number;
+  /** Whether the same token would bring the same rights, whatever the application has changed. */
+  readonly isFromToken: boolean;
+  /** What the application's further hooks get. */
+  readonly context: HookContext;
+}
+
+export class SignIn {
+  readonly #context: Context;
+  readonly #hooks: Hocuspocus["hooks"];
+  #hasWarnedOfUser = false;
+  #hasWarnedOfRule = false;
+
+  /** `hooks` runs those of the application. */
+  constructor(context: Context, hooks: Hocuspocus["hooks"]) {
+    this.#context = context;
+    this.#hooks = hooks;
+  }
+
+  /** Does not change `payload`. Rejects with an error whose `reason` is for the client. */
+  ask(applicant: Applicant, payload: SignInPayload): Promise<Access> {
+    const { extensions } = this.#context.hocuspocus.configuration;
+    const hasHook = extensions.some(({ onAuthenticate }) => typeof onAuthenticate === "function");
+    return hasHook ? this.#askHook(payload) : this.#askServer(applicant, payload);
+  }
+
+  /** Like `ask()`, for a client whose deliveries wait meanwhile. So even the hook has only so much time. */
+  askAgain(applicant: Applicant, payload: SignInPayload): Promise<Access> {
+    const late = (): never => {
+      throw refusal(
+        "try-again-later",
+        "timeout",
+        "cannot check a client of a document: onAuthenticate takes too long",
+      );
+    };
+    return within(this.#context.cluster.serving.clock, DECISION_MS_MAX, this.ask(applicant, payload), late, {
+      unref: true,
+    });
+  }
+
+  async #askHook(payload: SignInPayload): Promise<Access> {
+    const connectionConfig = { ...payload.connectionConfig };
+    const given = { ...payload.context };
+    const added = {};
+    await this.#hooks(
+      "onAuthenticate",
+      { ...payload, connectionConfig, context: given },
+      (additions: unknown) => Object.assign(added, additions),
+    );
+    const context = { ...given, ...added };
+    const userId = this.#userIn(context, payload.documentName);
+    return {
+      userId,
+      isReadOnly: connectionConfig.readOnly,
+      expiresAt: Infinity,
+      isFromToken: false,
+      context,
+    };
+  }
+
+  #userIn(context: HookContext, name: string): string | null {
+    const { cluster: { serving: { logger } }, userIdOf } = this.#context;
+    const found = userIdOf(context) ?? null;
+    const userId = typeof found === "number" || typeof found === "bigint" ? String(found) : found;
+    if (isConnectionId(userId)) return userId;
+    if (!this.#hasWarnedOfUser) {
+      this.#hasWarnedOfUser = true;
+      logger.warn(
+        "onAuthenticate names no user, so bans miss this document's client: return { userId }, or set the option userId of documents()",
+        { document: shown(name), ...userId !== null && { userId: shown(userId), rule: CONNECTION_ID_RULE } },
+      );
+    }
+    return null;
+  }
+
+  async #askServer({ id, remote, options }: Applicant, payload: SignInPayload): Promise<Access> {
+    const { serving } = this.#context.cluster;
+    const { authenticate, authorize } = options;
+    const { documentName: name, request, token, connectionConfig } = payload;
+    if (authorize === undefined && !serving.dev) throw this.#lacksRule(name);
+    const identify = (): ReturnType<NonNullable<typeof authenticate>> =>
+      authenticate === undefined ? {} : authenticate(withToken(request, token.trim() || undefined), remote);
+    const admission = await authenticated(identify, null, serving);
+    if (!admission.admitted) {
+      if (admission.kind === "handler-failed") throw this.#failure(name);
+      throw Object.assign(this.#denial(name, DENIED), { hasExpired: admission.reason === EXPIRED });
+    }
+
+    const { original, userId = null, expiresAt = Infinity } = admission.identity;
+    const may = async (action: "read" | "write"): Promise<boolean> => {
+      try {
+        const identity = withConnectionId(original, id);
+        return await permissionFor(serving, authorize, { identity, kind: "document", name, action }) !==
+          undefined;
+      } catch (thrown) {
+        serving.logger.error("authorize failed", { document: shown(name), ...describeThrown(thrown) });
+        throw this.#failure(name);
+      }
+    };
+    if (!await may("read")) throw this.#denial(name, DENIED);
+    const isReadOnly = connectionConfig.readOnly || !await may("write");
+    const context = { ...payload.context, userId, identity: original };
+    return { userId, isReadOnly, expiresAt, isFromToken: carriesRights(admission.identity), context };
+  }
+
+  #lacksRule(name: string): FlotillaError {
+    if (!this.#hasWarnedOfRule) this.#context.cluster.serving.logger.warn(`refused a client: ${NO_RULE}`);
+    this.#hasWarnedOfRule = true;
+    return this.#denial(name, NO_RULE);
+  }
+
+  #denial(name: string, reason: string): FlotillaError {
+    this.#context.cluster.serving.countRejection("unauthorized");
+    return Object.assign(new FlotillaError("unauthorized", `cannot open the document ${shown(name)}`), {
+      reason,
+    });
+  }
+
+  #failure(name: string): FlotillaError {
+    this.#context.cluster.serving.countRejection("handler-failed");
+    const why = "the server could not decide whether the client may";
+    return refusal("try-again-later", "handler-failed", `cannot open the document ${shown(name)}: ${why}`);
+  }
+}

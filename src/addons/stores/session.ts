@@ -1,0 +1,166 @@
+/** What a provider gives to the hooks below it. Knows no framework, and does nothing until a listener uses it. */
+import { createClient, type FlotillaClient, FlotillaError, type Unsubscribe } from "../../client/mod.ts";
+import { warnOfOptions } from "../../client/mistakes.ts";
+import { USER_CHANGED } from "../../lib/net/close_codes.ts";
+import { Batch, nextFrame, nextTurn } from "./batch.ts";
+import type { ProviderOptions } from "./contract.ts";
+import { OwnMessages } from "./own_messages.ts";
+
+/** Follows something on the client, and calls `changed` after each change, with the error if it has failed. `stop` ends that. */
+export type Follow<State> = (
+  client: FlotillaClient,
+  changed: (error?: FlotillaError) => void,
+) => { readonly state: () => State; readonly stop: () => void };
+
+/** What all stores with the same key follow together. */
+export interface Source<State> {
+  readonly key: string;
+  readonly follow: Follow<State>;
+  /** Whether its changes wait for the browser's next frame. */
+  readonly isPaced?: boolean;
+}
+
+const PROPS = ["url", "token", "tokenIn", "userId", "user", "onUserChange", "options", "client", "children"];
+
+interface Shared {
+  /** Undefined until the first change. */
+  state?: unknown;
+  readonly listeners: Set<() => void>;
+  readonly use: () => Unsubscribe;
+}
+
+/** The provider needs a new session when one of these values changes. */
+export function identityOf(props: ProviderOptions): unknown[] {
+  const { url, token, tokenIn, user, userId = props.options?.userId ?? null, client } = props;
+  return [tokenIn, String(url), typeof token === "function" || token, user, userId, client];
+}
+
+/** Counts users. An effect that runs again in the same commit, as under StrictMode, does not stop what it had started. */
+function counted(start: () => Unsubscribe): () => Unsubscribe {
+  let users = 0, stop: Unsubscribe | undefined;
+  return () => {
+    stop ??= start();
+    users++;
+    return () => {
+      users--;
+      queueMicrotask(() => {
+        if (users > 0) return;
+        stop?.();
+        stop = undefined;
+      });
+    };
+  };
+}
+
+/** Makes the provider use another session. */
+type Replace = (session: Session, isOtherUser: boolean) => void;
+
+/** One user's client, and what the components share. */
+export class Session {
+  /** The latest ones for this user. */
+  props: ProviderOptions;
+  readonly #userId: ProviderOptions["userId"];
+  readonly #replace: Replace;
+  /** The client that has ended before this session's, and may have left unsent messages. */
+  #earlier: FlotillaClient | undefined;
+  #hasEnded = false;
+  #own: FlotillaClient | undefined;
+  #isClosed = false;
+  readonly #shared = new Map<string, Shared>();
+  readonly #eachTurn = new Batch(nextTurn);
+  readonly #eachFrame = new Batch(nextFrame);
+
+  /** Keeps the client open until the returned function is called. */
+  readonly hold: () => Unsubscribe = counted(() => {
+    if (this.#isClosed) [this.#own, this.#isClosed] = [undefined, false];
+    if (!this.isSignedOut) warnOfOptions(this.client.logger, "the provider", this.props, PROPS);
+    return () => {
+      this.#isClosed = true;
+      this.#own?.close();
+    };
+  });
+
+  readonly reconnect = (): void => {
+    if (this.isSignedOut) return;
+    if (!this.#hasEnded) return this.client.reconnect();
+    const next = new Session(this.props, this.client.userId, this.#replace);
+    next.#earlier = this.client;
+    this.#replace(next, false);
+  };
+
+  /** With a `userId`, the session serves nobody else. */
+  constructor(props: ProviderOptions, userId: ProviderOptions["userId"], replace: Replace) {
+    this.#userId = userId;
+    this.#replace = replace;
+    this.props = props;
+  }
+
+  get isSignedOut(): boolean {
+    return this.props.client === null || this.props.token === null;
+  }
+
+  /** Throws `unauthorized` while nobody is signed in. */
+  get client(): FlotillaClient {
+    if (this.isSignedOut) {
+      throw new FlotillaError("unauthorized", "there is no connection, because nobody is signed in");
+    }
+    return this.props.client ?? (this.#own ??= this.#connect());
+  }
+
+  #connect(): FlotillaClient {
+    const { url = "/ws", options, token, tokenIn = options?.tokenIn } = this.props;
+    const latestToken = async (): Promise<string | null | undefined> => {
+      const { token } = this.props;
+      return typeof token === "function" ? await token() : token;
+    };
+    const client = createClient(url, {
+      ...options,
+      userId: this.#userId,
+      ...options?.query && { query: async () => await this.props.options?.query?.() ?? {} },
+      ...token && { token: typeof token === "function" ? latestToken : token, tokenIn },
+    });
+    this.#hasEnded = false;
+    client.on("close", ({ reason }) => {
+      if (client !== this.#own || this.#isClosed) return;
+      if (reason === USER_CHANGED) this.#replace(new Session(this.props, null, this.#replace), true);
+      else this.#hasEnded = true;
+    });
+    if (this.#earlier !== undefined) OwnMessages.handOver(this.#earlier, client);
+    this.#earlier = undefined;
+    return client;
+  }
+
+  /** Returns undefined while nobody watches the source, and until its first change. */
+  stateOf<State>({ key }: Source<State>): State | undefined {
+    return this.#shared.get(key)?.state as State | undefined;
+  }
+
+  /** Follows the source, unless that is done already. A listener of several sources is called once for all that change together. */
+  watch(source: Source<unknown>, listener: () => void): Unsubscribe {
+    const shared = this.#shared.get(source.key) ?? this.#share(source), release = shared.use();
+    shared.listeners.add(listener);
+    return () => (shared.listeners.delete(listener), release());
+  }
+
+  #share({ key, follow, isPaced }: Source<unknown>): Shared {
+    const use = counted(() => {
+      if (this.isSignedOut) return () => {};
+      const release = this.hold();
+      let isStopped = false;
+      const update = (): Iterable<() => void> => {
+        if (!isStopped) shared.state = followed.state();
+        return shared.listeners;
+      };
+      const followed = follow(this.client, () => (isPaced ? this.#eachFrame : this.#eachTurn).add(update));
+      this.#shared.set(key, shared);
+      return () => {
+        isStopped = true;
+        this.#shared.delete(key);
+        followed.stop();
+        release();
+      };
+    });
+    const shared: Shared = { listeners: new Set(), use };
+    return shared;
+  }
+}

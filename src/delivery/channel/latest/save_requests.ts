@@ -1,0 +1,25 @@
+/** Asks all nodes to store the values of a user that they hold back. */
+import { SAVE_VALUES } from "../../../peers/link/capabilities.ts";
+import type { Links, Session } from "../../../peers/link/contract.ts";
+import type { ListRequests } from "../member_queries.ts";
+import { type Hosts, PASSED_MS_MAX } from "../orders/contract.ts";
+
+interface Context {
+  readonly links: Pick<Links, "nodeId" | "sessions">;
+  readonly hosts: Pick<Hosts, "unreached">;
+}
+
+/** Resolves with false if a node has not done that in time, cannot be asked, or may be cut off. */
+export async function saveEverywhere(
+  { links, hosts }: Context,
+  requests: ListRequests,
+  userId: string,
+  timeoutMs: number,
+): Promise<boolean> {
+  const ask = (nodeId: string): Promise<boolean> =>
+    requests.call(nodeId, "saveValues", userId, { timeoutMs }).catch(() => false);
+  const askPeer = ({ nodeId, capabilities }: Session): Promise<boolean> | boolean =>
+    capabilities.has(SAVE_VALUES) && ask(nodeId);
+  const answers = await Promise.all([ask(links.nodeId), ...Array.from(links.sessions(), askPeer)]);
+  return answers.every((isSaved) => isSaved) && hosts.unreached(PASSED_MS_MAX).length === 0;
+}

@@ -1,0 +1,41 @@
+/** Turns a `BrokerTls` into options for `tls.connect()`. Uses Node's built-in modules. */
+import { X509Certificate } from "node:crypto";
+import { readFileSync } from "node:fs";
+import type { BrokerTls } from "./broker_tls.ts";
+import { FlotillaError, reasonOf } from "../errors.ts";
+import { type Certificate, prepareTls, readCertificate } from "./tls_node.ts";
+
+type ConnectOptions =
+  & Partial<Certificate>
+  & Awaited<ReturnType<typeof prepareTls>>
+  & { readonly rejectUnauthorized?: boolean };
+
+/** Reads the files that `tls` names. Throws like `readCertificate()`. */
+export function readBrokerTls({ caFile, certFile, keyFile }: BrokerTls): Partial<Certificate> {
+  const own = certFile === undefined || keyFile === undefined ? {} : readCertificate({ certFile, keyFile });
+  if (caFile === undefined) return own;
+  try {
+    const ca = readFileSync(caFile, "utf8");
+    // `tls.connect()` would silently ignore a file that is no certificate.
+    new X509Certificate(ca);
+    return { ...own, ca };
+  } catch (cause) {
+    const message = `cannot use TLS with ${JSON.stringify(caFile)}: ${reasonOf(cause)}`;
+    throw new FlotillaError("invalid-option", message, { cause });
+  }
+}
+
+/** Like `prepareTls()`, for a broker. The result also has the certificates and the checks that `tls` asks for. */
+export async function prepareBrokerTls(
+  host: string,
+  port: number,
+  tls: BrokerTls,
+  signal: AbortSignal,
+): Promise<ConnectOptions> {
+  const { serverName, rejectUnauthorized } = tls;
+  return {
+    ...readBrokerTls(tls),
+    ...rejectUnauthorized === undefined ? {} : { rejectUnauthorized },
+    ...await prepareTls(host, port, signal, serverName),
+  };
+}

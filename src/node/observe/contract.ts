@@ -1,0 +1,77 @@
+/** What the HTTP API tells the console and the command about the whole cluster. */
+import type { DrainReport, NodeView } from "../contract.ts";
+import type { ApiRight } from "../../server/gateway/serving.ts";
+import type { Tally } from "../../lib/load/tally.ts";
+import type { TraceEvent } from "../../lib/load/traces.ts";
+import type { Usage } from "../../lib/runtime/usage.ts";
+
+/** What a node says about itself. Rates follow from two reports of one incarnation. */
+export interface NodeReport extends Usage {
+  /** The release of Flotilla. */
+  readonly version: string;
+  readonly incarnation: string;
+  /** The node's monotonic clock, in ms. */
+  readonly at: number;
+  readonly ready: boolean;
+  readonly warnings: readonly string[];
+  readonly subscriptions: number;
+  /** The shared documents that are open. */
+  readonly documents: number;
+  /** The counters of actors, once this node has started one. */
+  readonly actors?: Readonly<Tally["actors"]>;
+  readonly messagesIn: number;
+  readonly messagesOut: number;
+  readonly bytesOut: number;
+  readonly refusals: number;
+  /** The longest delay of the event loop in the last two seconds. */
+  readonly loopDelayMs: number;
+  /** The result of the latest drain through `/api/nodes`. Null until it has ended. */
+  readonly drained: Pick<DrainReport, "moved" | "refused" | "timedOut"> | null;
+  /** `bytesSent` counts from the first report. */
+  readonly links:
+    readonly (Pick<NodeView, "nodeId" | "status" | "latencyMs"> & { readonly bytesSent: number })[];
+}
+
+export interface NodeOverview extends NodeView {
+  readonly report: NodeReport | null;
+  /** Why there is no report. */
+  readonly problem: string | null;
+}
+
+/** `GET /api/overview` */
+export interface Overview {
+  /** The node that has answered. */
+  readonly nodeId: string;
+  readonly leaderId: string | null;
+  /** What the caller's token may do. */
+  readonly right: ApiRight;
+  readonly nodes: readonly NodeOverview[];
+}
+
+/** `GET /api/trace`: what has happened since the last request with the same `watch`. */
+export interface Trace {
+  readonly events: readonly (TraceEvent & { readonly nodeId: string })[];
+  /** How many more events there were. */
+  readonly skipped: number;
+  /** The nodes whose events are missing. */
+  readonly silent: readonly string[];
+}
+
+export interface RunningActor {
+  /** Its kind, a slash and its name. */
+  readonly name: string;
+  readonly nodeId: string;
+  readonly connections: number;
+  /** About the size of its storage, with the records of its connections. */
+  readonly bytes: number;
+  /** In milliseconds since the Unix epoch. */
+  readonly alarm: number | null;
+}
+
+/** `GET /api/actors` */
+export interface ActorPage {
+  readonly actors: readonly RunningActor[];
+  readonly next: string | null;
+  /** How many nodes have not answered. */
+  readonly unknown: number;
+}

@@ -1,0 +1,399 @@
+import type { Channels } from "../../delivery/channel/channels.ts";
+import type { RedeemedConnection } from "../../delivery/channel/transfers.ts";
+import type { Cluster, DrainOptions, RejectionKind } from "../../node/contract.ts";
+import type { MemberOptions } from "../../delivery/channel/contract.ts";
+import type { ReplyPace } from "../../delivery/connection/outbox.ts";
+import type { ConnectionDetails, ConnectionSink } from "../../delivery/connection/sink.ts";
+import type { Consumers } from "../../store/consumer/consumers.ts";
+import type { Bytes } from "../../lib/bytes.ts";
+import type { Clock } from "../../lib/clock.ts";
+import type { Logger } from "../../lib/logger.ts";
+import type { Random } from "../../lib/random.ts";
+import type { Shortages } from "../../lib/load/shortages.ts";
+import type { Tally } from "../../lib/load/tally.ts";
+import type { Store } from "../../store/contract.ts";
+import type { TlsFiles } from "../../lib/net/tls_files.ts";
+import type { Report } from "../../protocol/commands.ts";
+import type { Frame } from "../../protocol/contract.ts";
+import type { SocketAcceptor } from "../../peers/transport.ts";
+import type { RemoteAddress } from "../sockets/contract.ts";
+import type { Replies } from "./replies.ts";
+
+/**
+ * The internal node interface that `serve()` and `flotillaRoutes()` use in addition to the public `Cluster`.
+ */
+export interface Serving {
+  /**
+   * Whether the cluster has a secret. Without a secret, other nodes can connect only if the option `dev` is
+   * set.
+   */
+  readonly secured: boolean;
+  /** See `ClusterOptions.dev`. */
+  readonly dev: boolean;
+  /** Returns `cluster.publicUrl` if the application has set it, and null if it is a default. */
+  givenUrl?(): string | null;
+  /** See `ClusterOptions.nodeTls`. */
+  readonly nodeTls?: TlsFiles | undefined;
+  /**
+   * The transport that accepts the sockets of other nodes (`GET <channelName>`). Null if the nodes
+   * communicate through a broker.
+   */
+  readonly acceptor: SocketAcceptor | null;
+  /** The longest message to and from clients, in bytes. */
+  readonly messageBytesMax: number;
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly logger: Logger;
+  /**
+   * Call this once the server has started listening on `port`. `usesTls` says whether clients must use
+   * `wss:`. If other nodes connect at a separate port, `forNodes` describes that port.
+   */
+  listening(port: number, usesTls?: boolean, forNodes?: { port: number; usesTls: boolean }): void;
+  /**
+   * Returns null while this node accepts clients. Otherwise, returns the close reason for a client that
+   * connects to `endpoint`, for example `{"redirect":"ws://…"}`. `ownId` is the id that the client has asked
+   * for, or null. For `requestUrl` see `ConnectionSink`.
+   */
+  turnAway(endpoint: string, ownId: string | null, requestUrl?: string): string | null;
+  /**
+   * Returns whether another client fits within `clientBytesMax`. May disconnect slow clients to make room.
+   */
+  makeRoomForClient(): boolean;
+  /**
+   * Handles a ping, a reply or a report about a stream or a move. Ignores it if `sink` is no longer the
+   * connection's socket.
+   *
+   * @throws FlotillaError `malformed`
+   */
+  reported(connectionId: string, sink: ConnectionSink, report: Report): void;
+  /**
+   * Sends the reply to an SDK client's request once `frame` resolves. While the reply is pending, the client
+   * is not moved to another node. Resolves when the reply is queued or the client has disconnected. If the
+   * client's queue is full, a short reply waits for room, and a long reply is replaced by an error.
+   */
+  reply(
+    connectionId: string,
+    sink: ConnectionSink,
+    frame: Promise<Frame>,
+    pace?: ReplyPace,
+  ): Promise<void>;
+  /**
+   * The cache of replies. A node has only one, because a client may retry a request on another port or path.
+   */
+  readonly replies: Replies;
+  /**
+   * Makes shutdown wait until `handled` settles. Must be called for each client message or request that is
+   * handled asynchronously. Also called for sockets that are closing.
+   */
+  handling(handled: Promise<unknown>): void;
+  /**
+   * Makes shutdown call `flush` once, after the clients have left, and wait for the result until its deadline.
+   * The Socket.IO adapter uses this to deliver its queued events.
+   */
+  beforeStop(flush: () => Promise<unknown>): void;
+  /** Makes each drain and shutdown call `handOver` before it moves the clients, and wait for the result until its deadline. */
+  beforeDrain(handOver: () => Promise<unknown>): void;
+  /**
+   * Gives node-to-node requests named `name` their own queue limit. Does the same for their replies. The Socket.IO
+   * adapter uses this, so that long requests of the application cannot make it drop events.
+   */
+  isolateRequests(name: string): void;
+  /** The channel operations performed on behalf of this node's clients. */
+  readonly channels: Pick<
+    Channels,
+    | "subscribe"
+    | "watchSteps"
+    | "presenceSteps"
+    | "paceClose"
+    | "unsubscribe"
+    | "revoke"
+    | "demand"
+    | "stateChange"
+    | "setState"
+    | "addressedOnly"
+    | "publish"
+    | "membersForClient"
+    | "membersForHttp"
+    | "list"
+    | "handles"
+    | "orders"
+    | "bans"
+    | "connectionChannelsMax"
+    | "requestBudget"
+    | "rightsBudget"
+    | "isFull"
+    | "isSubscribed"
+    | "histories"
+    | "outboxOf"
+    | "makeRoom"
+    | "channelsOf"
+    | "expect"
+    | "hasPresence"
+    | "memberOf"
+    | "presentMember"
+    | "connectedMembers"
+  >;
+  /** Takes over the SDK clients that move here from other nodes: see `Arrivals`. */
+  readonly arrivals: {
+    redeem(
+      ticket: string,
+      bearer: { userId: string | null; givenId: string | null },
+    ): Promise<RedeemedConnection>;
+    takeOver(
+      ticket: string,
+      redeemed: RedeemedConnection,
+      details: ConnectionDetails,
+      sink: ConnectionSink,
+      registered: () => void,
+    ): Promise<void>;
+    closed(connectionId: string, sink: ConnectionSink): void;
+  };
+  readonly logs: Pick<
+    Store["logs"],
+    | "store"
+    | "demandStore"
+    | "clients"
+    | "appendBytesMax"
+    | "log"
+    | "list"
+    | "page"
+    | "writes"
+    | "fill"
+    | "fullness"
+    | "boundaries"
+    | "roundTripMs"
+  >;
+  readonly consumers: Pick<Consumers, "known" | "counts" | "claim" | "runs">;
+  readonly tally: Tally;
+  readonly shortages: Pick<Shortages, "refused">;
+  /** See `ClusterLinks.traffic`. */
+  traffic(): ReadonlyMap<string, number>;
+  hasStopped(): boolean;
+  /** Whether each connected peer has named a capability. */
+  allPeersHave(capability: string): boolean;
+  /** Adds one rejection to `cluster.stats()`. */
+  countRejection(kind: RejectionKind): void;
+}
+
+/**
+ * A cluster that can be served. `createCluster()` returns one. For a node whose parts were wired by hand,
+ * `servable()` returns one.
+ */
+export type ServedCluster = Cluster & { readonly serving: Serving };
+
+/** The identity of a client, as `authenticate` returns it. */
+export interface Identity {
+  /** The id of the client's connection. Default: a random id. */
+  readonly connectionId?: string;
+  /**
+   * The id of the connection's user, in the same format as a connectionId. `cluster.user()` reaches all
+   * connections of a user. Default: none.
+   */
+  readonly userId?: string;
+  /**
+   * Channels to which the connection is subscribed as soon as it is open, by name, for example
+   * `{ "room:42": { info: { name: "Ann" } } }`. These subscriptions need no permission from `authorize`, but
+   * the actions `publish` and `presence` still do. An identity with more channels than `connectionChannelsMax` is
+   * invalid: the node logs an error, and refuses the client or its renewal.
+   *
+   * Other nodes learn of the subscriptions after a short delay, usually a few milliseconds. The client may miss
+   * messages that they publish before then. To be sure that all nodes know, the client can await `subscribe()`.
+   */
+  readonly channels?: Readonly<Record<string, MemberOptions>>;
+  /**
+   * Key-value pairs that describe the client. They are stored on the node that owns the connection. They keep their
+   * first values when the client renews its credentials, so do not use them for rights that can change.
+   */
+  readonly tags?: Readonly<Record<string, string>>;
+  /**
+   * The time at which the client's credentials expire, in milliseconds since the Unix epoch, for example
+   * `1_000 * exp` of a JSON Web Token. The connection is closed with 4001 at this time. Default: the
+   * credentials do not expire.
+   *
+   * An SDK client can stay connected by sending new credentials before the old ones expire. The server then
+   * calls `authenticate` again, with the original handshake request and the updated query. If the new
+   * identity has the same `connectionId` and `userId`, its `expiresAt` applies from then on. With another `userId`, the
+   * connection closes at once. Proxies and
+   * middleware do not see the updated query, so `authenticate` must verify the credentials itself.
+   *
+   * The server asks for new credentials at most a minute before the expiry. They wait behind the client's
+   * earlier messages, so a throttled client may still be closed, and then loses its unread messages. If the new
+   * credentials do not extend the expiry, the server asks again, up to five times in all. So refresh credentials
+   * at least 5 seconds before they expire. After each renewal, the server checks all of the client's subscriptions
+   * again. In the last 5 seconds, it ignores renewals that do not change the expiry.
+   *
+   * `acceptor()` has no `authenticate` and cannot renew credentials. There, the SDK reconnects instead.
+   */
+  readonly expiresAt?: number;
+}
+
+/** What a client wants to do in a channel or a log: see `RouteOptions.authorize`. */
+export interface ChannelAccess {
+  /**
+   * A shallow copy of the identity that `authenticate` returned, plus the client's connectionId. If the
+   * identity is a class instance, `this` in its getters and methods is the original object.
+   */
+  readonly identity: Identity & { readonly connectionId: string };
+  /**
+   * `log` occurs only with the option `logs: { clients: true }`, `actor` only with `actors()`, and `document` only with
+   * `documents()`.
+   */
+  readonly kind: "channel" | "log" | "actor" | "document";
+  /** The name of the channel, the log or the document, or the actor's kind and name, as in `game/42`. */
+  readonly name: string;
+  /**
+   * In a channel: `subscribe`, `publish`, `presence` (to know the members, and who joins and leaves), or `history` (to
+   * page through earlier messages). In a log: `read`, `append` or `stop`. In an actor: `connect`. In a document:
+   * `read`, and then `write`.
+   */
+  readonly action:
+    | "subscribe"
+    | "publish"
+    | "presence"
+    | "history"
+    | "read"
+    | "append"
+    | "stop"
+    | "connect"
+    | "write";
+}
+
+/** What a client wants to publish: see `RouteOptions.onPublish`. */
+export interface ClientPublication {
+  /** As in `ChannelAccess`. */
+  readonly identity: Identity & { readonly connectionId: string };
+  /**
+   * The same if the SDK repeats the publication, through any node, and different for each other one. At most 64 ASCII
+   * characters. A hostile client can reuse its own ids for other data, but cannot get those of another user.
+   */
+  readonly id: string;
+  readonly channel: string;
+  readonly data: string | Bytes;
+  /** Set if no history will keep the message. Only in channels with the option `ephemeral`. */
+  readonly ephemeral?: true;
+}
+
+/** True lets a publication pass, and text or bytes replace its data. False refuses it. So does `refuse`, with a reason. */
+export type PublishVerdict = boolean | string | Uint8Array | { readonly refuse: string };
+
+/**
+ * The scope of an HTTP API token. `monitor` allows only the metrics and the state of the nodes. `read` allows reading
+ * content too, including inboxes. `send` allows only sending messages and streams, and `all` allows every request.
+ */
+export type ApiRight = "monitor" | "read" | "send" | "all";
+
+/** The options of `flotillaRoutes()`. */
+export interface RouteOptions {
+  /** The path at which clients connect. It must be the same on all nodes. Default `/ws`. */
+  readonly path?: string | undefined;
+  /**
+   * The path below which logs are served by the Durable Streams protocol, or false for none. Default: `/logs` for
+   * `serve()` and below the `apiPath` of `attach()`, and none for `flotillaRoutes()`.
+   */
+  readonly logsPath?: string | false | undefined;
+  /**
+   * Whether to serve `/metrics` for Prometheus, which needs a token with the right `monitor`. Default: true for `serve()` and
+   * below the `apiPath` of `attach()`, and false for `flotillaRoutes()`.
+   */
+  readonly metrics?: boolean | undefined;
+  /** Whether to serve the page `/console`, whose data need a token. Default: as for `metrics`. */
+  readonly console?: boolean | undefined;
+  /**
+   * Returns the identity of the client that sent a handshake, or null to refuse the client. The client is
+   * also refused if this function throws or takes more than 10 s, or if the URL has an `?id=` that differs
+   * from the returned connectionId. `remote` is the client's address. Behind a proxy, `remote` is the proxy's
+   * address unless you set `trustProxy`. A token that the client sends after the handshake is in the request, too: as
+   * `?token=`, and as a bearer header.
+   *
+   * Without `authenticate`, anybody may connect, and `?id=` works only if the cluster has the option `dev`.
+   * This restriction keeps a client from taking over another client's connection by choosing the same id.
+   */
+  readonly authenticate?: (
+    request: Request,
+    remote: RemoteAddress,
+  ) => Identity | null | Promise<Identity | null>;
+  /**
+   * Decides whether a client may subscribe to a channel, publish in it, list its members, page through its
+   * history, or use a log, an actor or a shared document. Returns true or
+   * false. `{ info }` allows any action, like true. For `subscribe`, other clients see it as the member's info.
+   * The client is refused if the function returns anything else, throws, or takes more than 10 s.
+   *
+   * The server caches granted permissions until the client renews its credentials, until `user().reauthorize()`, or until
+   * `channel.remove()` removes the client from the channel. After a renewal, the client's subscriptions are
+   * checked again. If the function then throws or times out, the connection closes with 1011, and the SDK
+   * reconnects.
+   *
+   * If `remove()` or a renewal happens while the function is deciding, the server calls it again for the same
+   * request. So the function should not call `remove()` itself. If the answers are still outdated 10 s after the
+   * first outdated one, the request fails as if the function had timed out. This can happen if the function takes
+   * several seconds, because a client renews its credentials repeatedly before they expire.
+   *
+   * If a turn of the event loop or the client has used up its time, further calls wait for later turns, and the
+   * clients take turns. The wait does not count towards the 10 s. The server cannot spread the work after an `await`.
+   *
+   * Default: clients may do nothing in channels, unless the cluster has the option `dev`.
+   */
+  readonly authorize?: (
+    access: ChannelAccess,
+  ) => boolean | Required<MemberOptions> | Promise<boolean | Required<MemberOptions>>;
+  /**
+   * Checks, changes or refuses what a client publishes, after `authorize` has allowed the client to publish. Called for
+   * one publication of a client at a time, in order. Not called for what servers and the HTTP API publish.
+   *
+   * After a refusal, the client's `publish()` rejects with `unauthorized` and the reason. It rejects with
+   * `handler-failed` if the function returns anything else, throws, or takes more than 10 s. In a channel with `history`,
+   * the SDK repeats publications, so the function may see one twice, with the same `id`. Default: all publications pass.
+   */
+  readonly onPublish?: (
+    publication: ClientPublication,
+    cluster: ServedCluster,
+  ) => PublishVerdict | Promise<PublishVerdict>;
+  /**
+   * The origins of web pages and apps that may connect, for example `["https://example.com", "file://"]`, or "*"
+   * for all. Pages served from this node's host or from the public URL of a running node need not be listed.
+   * Pages from loopback hosts such as `localhost` must be listed, unless the cluster has the option `dev`, or
+   * you have set this node's `publicUrl` to their origin.
+   */
+  readonly origins?: "*" | readonly string[];
+  /**
+   * Called for each message of a connection, in order. `identity` is what `authenticate` has returned for the
+   * client. The next message waits until the returned promise has settled. If too many messages are waiting,
+   * the server pauses reading from the client. Default: messages are ignored, and one with `acknowledge` gets
+   * the error `unsupported`.
+   *
+   * If this function throws or rejects, the connection closes with 1011. But if the client sent the message
+   * with `acknowledge`, the client gets an error and stays connected.
+   */
+  readonly onMessage?: (
+    connectionId: string,
+    data: string | Uint8Array<ArrayBuffer>,
+    cluster: ServedCluster,
+    identity: Identity,
+  ) => unknown;
+  /**
+   * The maximum number of concurrent `onMessage` calls per client. The calls still begin in the order of the
+   * messages. Default 1.
+   */
+  readonly concurrency?: number | undefined;
+  /**
+   * Answers the requests of SDK clients (`client.request()`). The function returns text, bytes or a promise
+   * of them. If it throws, the error is logged, and the client only gets the code `handler-failed`. Default:
+   * requests are answered with the error `unsupported`. `method` is that of an `rpc()` of Centrifugo's SDKs.
+   */
+  readonly onRequest?: (
+    connectionId: string,
+    data: string | Uint8Array<ArrayBuffer>,
+    cluster: ServedCluster,
+    identity: Identity,
+    method?: string,
+  ) => unknown;
+  /**
+   * A bearer token that grants full access to the HTTP API. If no token is configured, the API refuses all
+   * requests, unless the cluster has the option `dev`.
+   */
+  readonly apiToken?: string;
+  /** Additional API tokens, each mapped to its scope, for example `{ [token]: "send" }`. */
+  readonly apiTokens?: Readonly<Record<string, ApiRight>>;
+  /** Called for `POST /api/shutdown`, with the posted options. Default: `cluster.shutdown()`. */
+  readonly shutdown?: (options: DrainOptions) => Promise<unknown>;
+}

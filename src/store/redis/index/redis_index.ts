@@ -1,0 +1,135 @@
+/** The index of ../../../peers/circle in Redis, on the connections of the log store. */
+import type {
+  ConnectionCount,
+  IndexAnswer,
+  IndexShard,
+  IndexStep,
+  NameIndex,
+  NodeLease,
+  SweepCursor,
+} from "../../../peers/circle/contract.ts";
+import type { Secret } from "../../../lib/secret.ts";
+import type { RedisAccess, RunStep } from "../calls/access.ts";
+import { clusterPrefix } from "../calls/keys.ts";
+import { plainStep, type Step } from "../logs/steps.ts";
+import { slotOf } from "../../../lib/net/redis/redis_shards.ts";
+import type { FieldsOf } from "./fields.ts";
+import { INDEX_KEYS, INDEX_LUA } from "./script.ts";
+
+/** In a Redis Cluster. A single server has one shard, so that a turn takes one call. */
+export const INDEX_SHARDS = 64;
+const SLOTS_OF_SHARD = 16_384 / INDEX_SHARDS;
+
+export interface RedisIndexOptions {
+  readonly clusterName: string;
+  readonly secret?: Secret | undefined;
+}
+
+export class RedisIndex implements NameIndex {
+  readonly #options: RedisIndexOptions;
+  readonly #open: (shard: number) => RunStep;
+  /** Also has the leases. */
+  readonly #first: RunStep;
+  #node = "";
+
+  constructor(access: Pick<RedisAccess, "open">, options: RedisIndexOptions) {
+    const tags: string[] = [];
+    this.#options = options;
+    this.#open = (shard) => {
+      const prefix = `${clusterPrefix(options.clusterName)}index:{${tagOf(shard, tags)}}:`;
+      return access.open({ prefix, keys: INDEX_KEYS, lua: INDEX_LUA });
+    };
+    this.#first = this.#open(0);
+  }
+
+  async open(incarnation: string): Promise<IndexShard[]> {
+    const { clusterName, secret } = this.#options;
+    const [isCluster, fieldsOf] = await Promise.all([
+      this.#first(indexStep({ kind: "layout" }, (answer) => answer === 1)),
+      import("./fields.ts").then(({ fieldsUnder }) => fieldsUnder(clusterName, secret)),
+    ]);
+    this.#node = incarnation;
+    return Array.from(
+      { length: isCluster ? INDEX_SHARDS : 1 },
+      (_, shard) => new RedisShard(shard === 0 ? this.#first : this.#open(shard), incarnation, fieldsOf),
+    );
+  }
+
+  attend({ connections, change }: ConnectionCount, ageMs: number): Promise<NodeLease[]> {
+    return this.#first(
+      indexStep({ kind: "attend", node: this.#node, count: `${connections},${change}`, ageMs }, leasesIn),
+    );
+  }
+}
+
+class RedisShard implements IndexShard {
+  readonly #run: RunStep;
+  readonly #node: string;
+  readonly #fieldsOf: FieldsOf;
+
+  constructor(run: RunStep, node: string, fieldsOf: FieldsOf) {
+    this.#run = run;
+    this.#node = node;
+    this.#fieldsOf = fieldsOf;
+  }
+
+  run(steps: readonly IndexStep[]): Promise<IndexAnswer> {
+    const orders = steps.flatMap(({ kind, name }) => this.#fieldsOf(name).map((field) => kind[0] + field));
+    // A step that only reads is repeated if its answer is lost, so it must not make the node known.
+    const isWrite = steps.length === 0 || steps.some(({ kind }) => kind !== "read");
+    const fields = { kind: "names", node: this.#node, orders: orders.join(""), joins: isWrite || undefined };
+    const step = indexStep(fields, (answer, { generation }): IndexAnswer => {
+      const [isStranger, sweeps, text] = answer as [number, number, string];
+      const found = text.split(";"), each = orders.length / steps.length;
+      const nodes = each > 1 ? steps.map((_, at) => found.slice(at * each, (at + 1) * each).join("")) : found;
+      return { generation, sweeps, isStranger: isStranger === 1, nodes };
+    });
+    return this.#run({ ...step, isWrite });
+  }
+
+  async sweep(alive: readonly string[], from?: SweepCursor): Promise<SweepCursor | undefined> {
+    if (from === undefined) {
+      const doomed = await this.#run({
+        ...indexStep({ kind: "doom", alive: alive.join() }, String),
+        isWrite: true,
+      });
+      return doomed === "" ? undefined : { incarnations: doomed.split(","), at: "0" };
+    }
+    const at = await this.#run(
+      indexStep({ kind: "sweep", doomed: from.incarnations.join(), cursor: from.at }, String),
+    );
+    return at === "0" ? undefined : { ...from, at };
+  }
+
+  quit(): Promise<void> {
+    return this.#run(indexStep({ kind: "quit", node: this.#node }, () => {}));
+  }
+}
+
+function indexStep<Result>(fields: object, decode: Step<Result>["decode"]): Step<Result> {
+  return { ...plainStep(undefined, fields, decode), action: "use the index" };
+}
+
+function leasesIn(answer: unknown): NodeLease[] {
+  const [now, ...leases] = String(answer).split(";");
+  return leases.map((lease) => {
+    const [incarnation = "", time, connections, change] = lease.split(",");
+    return {
+      incarnation,
+      ageMs: Number(now) - Number(time),
+      connections: Number(connections),
+      change: Number(change),
+    };
+  });
+}
+
+/**
+ * Returns the lowest number whose hash slot is in a shard's equal share of the slots. So masters get equally many
+ * shards. `known` keeps the tags that were found on the way.
+ */
+function tagOf(shard: number, known: string[]): string {
+  for (let tag = 0; known[shard] === undefined; tag++) {
+    known[Math.floor(slotOf(`${tag}`) / SLOTS_OF_SHARD)] ??= `${tag}`;
+  }
+  return known[shard] as string;
+}

@@ -1,0 +1,87 @@
+/**
+ * How a head is stored: as a MessagePack map. Decoding and encoding that would be a third of the short script's work. So
+ * the head of an open history or internal log begins with its counters as doubles, which that script changes in place,
+ * and then has a `digest1` of what else it needs. An older release reads such a head like any other. When it writes
+ * the head, the counters are whole numbers in another order, so the short script leaves the next append to the full one.
+ */
+import { INTERNAL_PREFIX } from "../../log/store.ts";
+
+/** The version of a head. A history gets the second with its first deletion, so that older nodes refuse to read it. */
+export const FORMAT = 1;
+export const EDITED_FORMAT = 2;
+
+/** A head without producers has the key `noProducerYet_` in place of the last one, which is as long. */
+const COUNTERS = ["count", "kept", "bytes", "longest", "lastTime", "oldestTime", "producerWrites"];
+const NO_PRODUCER = "noProducerYet_";
+/** The digest's doubles. The id `first` follows them. */
+const DIGEST = {
+  generation: "head.generation",
+  era: "head.era",
+  createdAt: "head.createdAt",
+  evicted: "head.evicted or 0",
+  notices: "head.notices or 0",
+  tombstones: "head.tombstones or 0",
+  expiry: "head.expiry or math.huge",
+  ttlMs: "settings.ttlMs or 0",
+  entriesMax: "retain.entries or math.huge",
+  bytesMax: "retain.bytes or math.huge",
+  ageMs: "retain.ageMs or math.huge",
+  retains: "settings.retain and 1 or 0",
+};
+const DIGEST_KEY = "digest1";
+/** The first bytes of a map with a count of 16 bits, of a double, and of a text with a length of 8 bits. */
+const MAP_16 = 0xde, DOUBLE = 0xcb, TEXT_8 = 0xd9;
+const MAP_BYTES = 3;
+
+/** Returns a Lua literal of a short text as MessagePack, and the first byte of its value. */
+const keyOf = (name: string, type: number): string => `'\\${0xa0 + name.length}${name}\\${type}'`;
+const [FIRST, ...FURTHER] = COUNTERS as [string, ...string[]];
+const LAST = FURTHER.pop() as string;
+const NAMES = [...COUNTERS, ...Object.keys(DIGEST), "first"];
+const DOUBLES = "d".repeat(Object.keys(DIGEST).length);
+const skipping = (name: string): string => "x".repeat(name.length + 2);
+
+export const HEADS: string = `
+-- Only histories and internal logs get a digest, and notices with entries. A history has no log.name.
+local function isPublic(log) return log.name and log.name:sub(1, ${INTERNAL_PREFIX.length}) ~= '${INTERNAL_PREFIX}' end
+
+local function packCounters(head)
+  return struct.pack('>${"c0d".repeat(COUNTERS.length)}',
+    ${[FIRST, ...FURTHER].map((name) => `${keyOf(name, DOUBLE)}, head.${name} or 0`).join(", ")},
+    head.${LAST} and ${keyOf(LAST, DOUBLE)} or ${keyOf(NO_PRODUCER, DOUBLE)}, head.${LAST} or 0)
+end
+
+-- Keeps the expiry of the key.
+local function saveHead(log)
+  local head, rest = log.head, {}
+  local settings = head.settings
+  head.format, head.${DIGEST_KEY}, head.${NO_PRODUCER} = head.notices and ${EDITED_FORMAT} or ${FORMAT}, nil, nil
+  if isPublic(log) or not head.generation or head.isClosed or head.holdMs or head.isStopRequested or settings.idleMs or
+    settings.expiresAt then return redis.call('SET', log.key, cmsgpack.pack(head), 'KEEPTTL') end
+  for field, value in pairs(head) do rest[field] = value end
+  ${COUNTERS.map((name) => `rest.${name}`).join(", ")} = nil
+  local retain, packed, count = settings.retain or {}, cmsgpack.pack(rest), ${COUNTERS.length + 1}
+  for _ in pairs(rest) do count = count + 1 end
+  local digest = struct.pack('>${DOUBLES}s', ${Object.values(DIGEST).join(", ")}, head.first)
+  redis.call('SET', log.key, struct.pack('>BI2c0c0Bc0', ${MAP_16}, count, packCounters(head), ${
+  keyOf(DIGEST_KEY, TEXT_8)
+},
+    #digest, digest) .. packed:sub(packed:byte() == ${MAP_16} and ${MAP_BYTES + 1} or 2), 'KEEPTTL')
+end
+`;
+
+/** For the short script, after `HEADS`. */
+export const DIGESTS: string = `
+-- Returns the counters and the digest as one table, or nothing if the head does not begin with them.
+local function unpackDigest(packed)
+  if packed:sub(${MAP_BYTES + 1}, ${MAP_BYTES + FIRST.length + 2}) ~= ${keyOf(FIRST, DOUBLE)} then return end
+  local ${NAMES.join(", ")} = struct.unpack(
+    '>${COUNTERS.map((name) => `${skipping(name)}d`).join("")}${skipping(DIGEST_KEY)}x${DOUBLES}s', packed, ${
+  MAP_BYTES + 1
+})
+  ${LAST} = ${LAST} > 0 and ${LAST}
+  return { ${NAMES.map((name) => `${name} = ${name}`).join(", ")} }
+end
+
+local function saveCounters(log) redis.call('SETRANGE', log.key, '${MAP_BYTES}', packCounters(log.head)) end
+`;

@@ -1,0 +1,93 @@
+/** What one node knows about a bucket's stamp. From that, the script tells whether Redis has lost writes. */
+import type { ScriptResult } from "../calls/call_tcp.ts";
+import type { Master } from "../calls/masters.ts";
+import { READ_STAMP } from "../calls/script_start.ts";
+
+/** What a call tells the script. */
+export interface Expectation extends Partial<Pick<Master, "serverId" | "runId" | "isOriginal">> {
+  /** Epochs, each followed by the highest count of writes that was seen in it. */
+  readonly seen: readonly number[];
+  /** The script ends this epoch and any earlier one. */
+  readonly doubted?: number | undefined;
+  /** Replaces the stamp's marker. */
+  readonly marker?: string;
+  /** For a stamp that has none, because Redis was emptied. */
+  readonly knownMarker?: string | undefined;
+}
+
+export type BucketState = Pick<ScriptResult, "epoch" | "verdict">;
+
+/** What the short script compares with a stamp and its heads. */
+export interface Settled {
+  readonly epoch: number;
+  readonly writes: number;
+  readonly eraFloor: number;
+}
+
+export class Continuity {
+  /** As of the latest answer. */
+  state: BucketState | undefined;
+  /** Called when the epoch or the verdict has changed, before the steps of that call are settled. */
+  changed: (state: BucketState, before: BucketState | undefined) => void = () => {};
+  readonly #stampKey: string;
+  /** The connection of the latest answer. */
+  #master: Master | undefined;
+  #knownMarker: string | undefined;
+  /** By epoch: the counts of writes that this node has seen or inherited. The script compares each earlier one once. */
+  readonly #seen = new Map<number, number>();
+
+  constructor(stampKey: string) {
+    this.#stampKey = stampKey;
+  }
+
+  /** See `Expectation.seen`. */
+  get seen(): number[] {
+    const seen: number[] = [];
+    for (const [epoch, writes] of this.#seen) seen.push(epoch, writes);
+    return seen;
+  }
+
+  note(epoch: number, writes: number): void {
+    this.#seen.set(epoch, Math.max(writes, this.#seen.get(epoch) ?? 0));
+  }
+
+  /** Returns undefined while the full script has something to compare or to learn on this connection. */
+  settledOn(master: Master): Settled | undefined {
+    const { state } = this, writes = state && this.#seen.get(state.epoch);
+    if (state === undefined || writes === undefined || this.#seen.size > 1) return undefined;
+    if (master !== this.#master || state.verdict.isInDoubt) return undefined;
+    return { epoch: state.epoch, writes, eraFloor: state.verdict.eraFloor };
+  }
+
+  /** Returns undefined if `inquire()` must find it out. */
+  expectation(master: Master): Expectation | undefined {
+    const { serverId, runId, isOriginal } = master;
+    const { seen } = this;
+    if (serverId !== undefined) return { serverId, runId, isOriginal, seen };
+    return master === this.#master ? { seen, knownMarker: this.#knownMarker } : undefined;
+  }
+
+  /** For the first call on a connection to a server without an id. Changes no key. */
+  async inquire({ client, markers }: Master): Promise<Expectation> {
+    const [stored, marker] = await client
+      .sendCommand<[number, string]>(["EVAL", READ_STAMP, "1", this.#stampKey]);
+    // A lost connection is a doubt even if the marker is there: some providers keep their scripts through a failover.
+    const doubted = this.state?.epoch, { seen } = this;
+    if (await markers.has(marker)) return { seen, doubted, knownMarker: marker };
+    return { seen, doubted: Math.max(Number(stored), doubted ?? 0), marker: await markers.own() };
+  }
+
+  answered(master: Master, expected: Expectation, { epoch, writes, verdict }: ScriptResult): void {
+    const { seen } = expected, before = this.state;
+    this.#master = master;
+    this.#knownMarker = expected.knownMarker ?? expected.marker;
+    for (let at = 0; at < seen.length; at += 2) {
+      const compared = seen[at] as number;
+      if (compared !== epoch && this.#seen.get(compared) === seen[at + 1]) this.#seen.delete(compared);
+    }
+    this.note(epoch, writes);
+    const isSame = before?.epoch === epoch && before.verdict.generation === verdict.generation &&
+      before.verdict.isInDoubt === verdict.isInDoubt;
+    if (!isSame) this.changed(this.state = { epoch, verdict }, before);
+  }
+}

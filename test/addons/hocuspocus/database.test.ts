@@ -1,0 +1,373 @@
+import { describe, expect, test } from "bun:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import * as Y from "yjs";
+import { digestOf } from "../../../src/addons/hocuspocus/content.ts";
+import { tailOf } from "../../../src/addons/hocuspocus/reader.ts";
+import { DOCUMENT_DIGESTS } from "../../../src/peers/link/capabilities.ts";
+import { someRedis, withoutBrokers } from "../../support/redis.ts";
+import { until } from "../../support/until.ts";
+import { built, DATABASES } from "./hooks.ts";
+import { Site, textOf } from "./site.ts";
+
+/** Opens "plan", types, and waits until all nodes have closed it. Resolves with what the page showed at first. */
+async function visit(site, words = "", node = site.nodes[0]) {
+  const page = site.page(node, "plan");
+  await page.saved();
+  const shown = page.text.toString();
+  page.type(words);
+  await page.saved();
+  page.leave();
+  await site.unloaded();
+  return shown;
+}
+
+async function siteWith(kind, count = 1, more = {}) {
+  const rows = new Map(), { hooks, ...database } = DATABASES[kind](rows);
+  const site = await Site.start(count, {
+    hooks: () => ({ ...hooks(), ...more }),
+    userId: ({ token }) => token,
+  });
+  return Object.assign(site, database, { rows });
+}
+
+const savedOf = async (site, name = "plan") => (await tailOf(site.store, `./documents/${name}`))?.saved;
+const FROM_ROW = "returns a document built from a row";
+
+describe.each(Object.keys(DATABASES))("with a hook that %s", (kind) => {
+  test.each([true, false])(
+    "and gc %p, a text stays single, and a changed or deleted row wins",
+    async (gc) => {
+      await using site = await siteWith(kind, 1, { yDocOptions: { gc, gcFilter: () => true } });
+      const shown = [await visit(site, "milk;"), await visit(site, "eggs;"), await visit(site)];
+      site.change("plan", "tea;");
+      shown.push(await visit(site, "jam;"));
+      expect(site.read("plan")).toBe("tea;jam;");
+      expect(textOf(await site.nodes[0].all.replaced("plan"))).toBe("milk;eggs;");
+      site.rows.delete("plan");
+      shown.push(await visit(site, "new;"), await visit(site));
+      expect(shown).toEqual(["", "milk;", "milk;eggs;", "tea;", "", "new;"]);
+      expect(site.warnings).toEqual([]);
+    },
+    30_000,
+  );
+});
+
+describe("a change in the database", () => {
+  test(
+    "does not reach a document that another node has open, and wins once that is closed unedited",
+    async () => {
+      await using site = await siteWith(FROM_ROW, 2);
+      const [a, b] = site.nodes;
+      site.change("plan", "old");
+      const reader = site.page(b, "plan"), visitor = site.page(a, "plan");
+      await Promise.all([reader.shows("old"), visitor.shows("old")]);
+      visitor.leave();
+      await until("the first node to close it", () => a.hocuspocus.documents.size === 0, 10_000);
+      await until("the second to say that it is open", async () => !(await savedOf(site)).isClosed, 10_000);
+      site.change("plan", "new");
+      const late = site.page(a, "plan");
+      await late.saved();
+      expect([late.text.toString(), reader.ends]).toEqual(["old", []]);
+      [reader, late].forEach(({ leave }) => leave());
+      await site.unloaded();
+      expect(await visit(site)).toBe("new");
+    },
+    30_000,
+  );
+
+  test("wins if it is made after the last save, while a tab is still open", async () => {
+    await using site = await siteWith(FROM_ROW);
+    const ann = site.page(site.nodes[0], "plan");
+    ann.type("old");
+    await until("the comparison", async () => (await savedOf(site))?.digest !== undefined);
+    site.change("plan", "new");
+    ann.leave();
+    await site.unloaded();
+    expect(await visit(site)).toBe("new");
+  });
+
+  test("is loaded once by nodes that open the document at the same time", async () => {
+    await using site = await siteWith(FROM_ROW, 3);
+    await visit(site, "old");
+    site.change("plan", "new");
+    const pages = site.nodes.map((node) => site.page(node, "plan"));
+    await Promise.all(pages.map(({ saved }) => saved()));
+    pages[0].type("!");
+    await Promise.all(pages.map(({ shows }) => shows("new!")));
+    expect(pages.flatMap(({ ends }) => ends)).toEqual([]);
+  }, 30_000);
+
+  test.each([["stopped", {}], ["crashed", { force: true }]])(
+    "wins after the node of a document has %s",
+    async (_, how) => {
+      await using site = await siteWith(FROM_ROW, 3);
+      const [a, b] = site.nodes, direct = await a.hocuspocus.openDirectConnection("plan");
+      await direct.transact((doc) => doc.getText("text").insert(0, "old"));
+      await until("the save", async () => await savedOf(site) !== undefined, 10_000);
+      await until("the claim", async () => (await b.cluster.consumers())[0].nodeId !== null, 10_000);
+      await a.cluster.shutdown(how);
+      await until("the close", async () => (await savedOf(site).catch(() => {}))?.isClosed === true, 40_000);
+      await until(
+        "the unloading",
+        () => site.nodes.slice(1).every(({ hocuspocus }) => hocuspocus.documents.size === 0),
+      );
+      site.change("plan", "new");
+      const bob = site.page(b, "plan");
+      await bob.saved();
+      expect(bob.text.toString()).toBe("new");
+    },
+    60_000,
+  );
+
+  test("loses against a node of the last release, which does not say what it has open", async () => {
+    await using site = await siteWith(FROM_ROW);
+    await visit(site, "old");
+    site.nodes[0].cluster.serving.allPeersHave = (capability) => capability !== DOCUMENT_DIGESTS;
+    site.change("plan", "new");
+    expect(await visit(site)).toBe("old");
+  });
+
+  test("that deletes a row is not undone by a visit", async () => {
+    await using site = await siteWith(FROM_ROW);
+    const [{ cluster }] = site.nodes;
+    await until("the consumer", async () => (await cluster.consumers())[0].nodeId !== null, 10_000);
+    await visit(site, "old");
+    site.rows.clear();
+    const page = site.page(site.nodes[0], "plan");
+    await page.saved();
+    await sleep(300);
+    page.leave();
+    await site.unloaded();
+    await sleep(300);
+    await until("the consumer to rest", async () => (await cluster.consumers())[0].backlog.events === 0);
+    expect([...site.rows]).toEqual([]);
+  }, 30_000);
+
+  test("wins after a client has come, edited and gone while its node was closing the document", async () => {
+    await using site = await siteWith(FROM_ROW);
+    const [a] = site.nodes;
+    const ann = site.page(a, "plan"), closing = Promise.withResolvers(), gate = Promise.withResolvers();
+    ann.type("one");
+    await until("the comparison", async () => (await savedOf(site))?.digest !== undefined);
+    const acquire = a.cluster.state.acquireLease.bind(a.cluster.state);
+    a.cluster.state.acquireLease = async (...args) => {
+      a.cluster.state.acquireLease = acquire;
+      closing.resolve();
+      await gate.promise;
+      return await acquire(...args);
+    };
+    ann.leave();
+    await closing.promise;
+    const bob = site.page(a, "plan");
+    await bob.shows("one");
+    bob.type(" two");
+    await until("the row", () => site.read("plan") === "one two");
+    await sleep(50);
+    bob.leave();
+    await until("him to go", () => a.hocuspocus.documents.get("plan").getConnectionsCount() === 0);
+    gate.resolve();
+    await site.unloaded();
+    await sleep(50);
+    site.change("plan", "new");
+    expect(await visit(site)).toBe("new");
+  }, 30_000);
+
+  test("leaves nothing of the replaced content after erase()", async () => {
+    await using site = await siteWith(FROM_ROW);
+    await visit(site, "secret");
+    site.rows.clear();
+    await visit(site);
+    await site.nodes[0].all.erase("plan");
+    expect(await site.nodes[0].all.replaced("plan")).toBe(undefined);
+    expect(await site.logs()).toEqual(["./documents/plan"]);
+  });
+});
+
+describe("the log wins", () => {
+  test("over a template that has changed", async () => {
+    let template = "Hi";
+    const hooks = { onLoadDocument: async () => built(template), onStoreDocument: undefined };
+    await using site = await Site.start(1, { hooks });
+    await visit(site, " Ann");
+    template = "Hello";
+    expect(await visit(site)).toBe("Hi Ann");
+  });
+
+  test("over a template that differs each time", async () => {
+    let loads = 0;
+    await using site = await Site.start(1, {
+      hooks: { onLoadDocument: async () => built(`No. ${++loads}`) },
+    });
+    expect([await visit(site), await visit(site)]).toEqual(["No. 1", "No. 1"]);
+  });
+
+  test("over a load that throws", async () => {
+    await using site = await Site.start(1);
+    await visit(site, "kept");
+    site.before.load = () => Promise.reject(Object.assign(new Error(""), { reason: "the database is away" }));
+    const refused = site.page(site.nodes[0], "plan");
+    await until("the refusal", () => refused.ends.length > 0);
+    delete site.before.load;
+    expect([refused.ends, await visit(site)]).toEqual([["the database is away"], "kept"]);
+    expect(await site.nodes[0].all.replaced("plan")).toBe(undefined);
+  });
+});
+
+describe("a hook that writes its row into any document", () => {
+  const NEVER_SAVES = { debounce: 60_000, maxDebounce: 60_000 };
+
+  test("takes back no saved value of a map", async () => {
+    const onLoadDocument = async ({ document }) => {
+      document.getMap("form").set("title", "old");
+      document.getMap("form").set("notes", new Y.Text("old"));
+    };
+    await using site = await Site.start(2, { hooks: { onLoadDocument, ...NEVER_SAVES } });
+    const ann = site.page(site.nodes[0], "plan");
+    await ann.saved();
+    ann.doc.getMap("form").set("title", "new");
+    ann.doc.getMap("form").get("notes").insert(0, "not ");
+    await ann.saved();
+    const bob = site.page(site.nodes[1], "plan");
+    await bob.saved();
+    expect(bob.doc.getMap("form").toJSON()).toEqual({ title: "new", notes: "not old" });
+  });
+
+  test("doubles no text if it also sets a default", async () => {
+    const onLoadDocument = async ({ document }) => {
+      document.getText("text").insert(0, "hello");
+      if (!document.getMap("meta").has("title")) document.getMap("meta").set("title", "Untitled");
+    };
+    await using site = await Site.start(1, { hooks: { onLoadDocument } });
+    expect([await visit(site), await visit(site), await visit(site)]).toEqual(["hello", "hello", "hello"]);
+  });
+});
+
+describe.each(withoutBrokers ? ["embedded"] : ["embedded", "engine"])(
+  "a restore into the store %s",
+  (store) => {
+    test(
+      "keeps the newer rows of documents that were open in the backup, and saves an edit that no row has",
+      async () => {
+        const rows = new Map(),
+          { hooks } = DATABASES[FROM_ROW](rows),
+          names = ["idle", "typing", "unchanged"];
+        const slow = () => ({ ...hooks(), debounce: 60_000, maxDebounce: 60_000 });
+        for (const name of names) rows.set(name, "monday");
+        await using source = await Site.start(1, { hooks: slow });
+        for (const name of names) {
+          const page = source.page(source.nodes[0], name);
+          await until("the digest", async () => (await savedOf(source, name))?.digest !== undefined);
+          if (name !== "idle") page.type("!");
+          await page.saved();
+        }
+        const backup = await new Response(source.nodes[0].cluster.backup()).blob();
+        for (const name of ["idle", "typing"]) rows.set(name, "tuesday");
+        await using redis = store === "engine" ? await someRedis() : undefined;
+        await using target = await Site.start(1, { hooks, cluster: redis && { engine: redis.url } });
+        await target.nodes[0].cluster.restore(backup.stream());
+        for (const name of names) {
+          await until(
+            "the close",
+            async () => (await savedOf(target, name))?.isClosed,
+            20_000,
+          );
+        }
+        expect([...rows.values()]).toEqual(["tuesday", "tuesday", "monday!"]);
+        await Promise.all(names.map((name) => target.page(target.nodes[0], name).shows(rows.get(name))));
+      },
+      60_000,
+    );
+  },
+);
+
+test("a page that returns with its copy doubles nothing while the row is unchanged", async () => {
+  await using site = await siteWith(FROM_ROW);
+  const ann = site.page(site.nodes[0], "plan");
+  ann.type("one");
+  await ann.saved();
+  ann.provider.destroy();
+  await site.unloaded();
+  const again = site.page(site.nodes[0], "plan", { doc: ann.doc });
+  again.type(" two");
+  await until("the row", () => site.read("plan").endsWith("two"));
+  expect([again.text.toString(), site.read("plan")]).toEqual(["one two", "one two"]);
+});
+
+test("a hook may still add something to a document that exists", async () => {
+  let hasTitles = false;
+  const onLoadDocument = async ({ document }) => {
+    if (document.isEmpty("text")) document.getText("text").insert(0, "Hi");
+    if (hasTitles && document.isEmpty("title")) document.getText("title").insert(0, "Untitled");
+  };
+  await using site = await Site.start(1, { hooks: { onLoadDocument } });
+  await visit(site, " Ann");
+  hasTitles = true;
+  const page = site.page(site.nodes[0], "plan");
+  await page.saved();
+  expect([page.text.toString(), page.doc.getText("title").toString()]).toEqual(["Hi Ann", "Untitled"]);
+});
+
+test("with gc off, a copy that reads its log again keeps what others have deleted", async () => {
+  await using site = await Site.start(2, { hooks: { yDocOptions: { gc: false, gcFilter: () => true } } });
+  const [a, b] = site.nodes, ann = site.page(a, "plan", { doc: new Y.Doc({ gc: false }) });
+  const { document } = await b.hocuspocus.openDirectConnection("plan");
+  const { store } = b.cluster.serving.logs, read = store.read.bind(store), gate = Promise.withResolvers();
+  Object.assign(store, {
+    peek: undefined,
+    read: async (name, query) => {
+      await gate.promise;
+      // As after a failover of Redis.
+      return { ...await read(name, query), generation: 7 };
+    },
+  });
+  ann.type("draft");
+  const version = Y.snapshot(ann.doc);
+  ann.text.delete(0, 5);
+  ann.type("final");
+  await ann.saved();
+  gate.resolve();
+  await until("the edits", () => document.getText("text").toString() === "final");
+  expect(Y.createDocFromSnapshot(document, version).getText("text").toString()).toBe("draft");
+});
+
+describe("the digest of a document", () => {
+  function article(edit = () => {}) {
+    const doc = new Y.Doc(), paragraph = new Y.XmlElement("p"), text = new Y.XmlText();
+    doc.getXmlFragment("body").push([paragraph]);
+    paragraph.push([text]);
+    paragraph.setAttribute("align", "left");
+    text.insert(0, "plain bold");
+    text.format(6, 4, { bold: {} });
+    doc.getMap("meta").set("size", { width: 1, height: 2 });
+    doc.getArray("tags").push(["a", Uint8Array.of(1)]);
+    edit({ doc, paragraph, text });
+    const loaded = new Y.Doc();
+    Y.applyUpdate(loaded, Y.encodeStateAsUpdate(doc));
+    return digestOf(loaded);
+  }
+
+  test("does not depend on authors, deleted text, the order of keys or empty roots", async () => {
+    const roundabout = await article(({ doc, text }) => {
+      text.insert(2, "typo", { italic: {} });
+      text.delete(2, 4);
+      doc.getMap("meta").set("size", { height: 2, width: 1 });
+      doc.getText("notes").insert(0, "x");
+      doc.getText("notes").delete(0, 1);
+    });
+    expect(roundabout).toBe(await article());
+  });
+
+  test("changes with text, formats, attributes, elements and values", async () => {
+    const digests = await Promise.all([
+      article(),
+      article(({ text }) => text.insert(0, "x")),
+      article(({ text }) => text.format(0, 1, { bold: {} })),
+      article(({ paragraph }) => paragraph.setAttribute("align", "right")),
+      article(({ paragraph }) => paragraph.push([new Y.XmlElement("br")])),
+      article(({ paragraph }) => paragraph.push([new Y.XmlElement("hr")])),
+      article(({ doc }) => doc.getMap("meta").set("size", { width: 1, height: 3 })),
+      article(({ doc }) => doc.getArray("tags").push([Uint8Array.of(2)])),
+    ]);
+    expect(new Set(digests).size).toBe(digests.length);
+  });
+});

@@ -1,0 +1,59 @@
+import { expect, test } from "bun:test";
+import { readFileSync } from "node:fs";
+import { until } from "../../support/until.ts";
+import { DATABASES } from "./hooks.ts";
+import { Site, textOf } from "./site.ts";
+
+/**
+ * "plan" has a snapshot in pieces, an edit and the record `saved`. "gone" was erased. "torn" has an edit that the database
+ * lacks, and then only the first piece of a paste.
+ */
+const BACKUP = new URL("./fixtures/documents-1.backup", import.meta.url);
+
+test(
+  "documents of the first format open whole, and an unsaved one reaches the database after a visit",
+  async () => {
+    await using site = await Site.start(1, { template: "New" });
+    const [a] = site.nodes, expected = { plan: `Hi ${"ü".repeat(300)}!`, gone: "New", torn: "Hi unsaved" };
+    await a.cluster.restore(new Blob([readFileSync(BACKUP)]).stream());
+    for (const [name, words] of Object.entries(expected)) {
+      const page = site.page(a, name);
+      await page.shows(words);
+      await until(
+        "the claim",
+        async () => (await a.cluster.consumers())[0]?.nodeId === a.cluster.nodeId,
+        10_000,
+      );
+      page.leave();
+    }
+    await site.stored("torn", "Hi unsaved");
+    expect([...site.database.keys()]).toEqual(["torn"]);
+  },
+  30_000,
+);
+
+/** "sealed" was closed with the text that its row had. "replaced" had "old" before its row was changed to "new". */
+const WITH_DIGESTS = new URL("./fixtures/documents-2.backup", import.meta.url);
+
+test("a stored digest still matches its row, and still gives way to another", async () => {
+  const rows = new Map([["sealed", "Hi ü"], ["replaced", "newer"]]);
+  const { hooks } = DATABASES["returns a document built from a row"](rows);
+  await using site = await Site.start(1, { hooks });
+  const [a] = site.nodes;
+  await a.cluster.restore(new Blob([readFileSync(WITH_DIGESTS)]).stream());
+  await Promise.all([site.page(a, "sealed").shows("Hi ü"), site.page(a, "replaced").shows("newer")]);
+  expect([await a.all.replaced("sealed"), textOf(await a.all.replaced("replaced"))]).toEqual([
+    undefined,
+    "new",
+  ]);
+});
+
+test("a document of a later format stays as it is, and the log names the remedy", async () => {
+  await using site = await Site.start(1, { template: "New" });
+  const settings = { contentType: "application/x-flotilla-document.2" };
+  await site.store.write("./documents/plan", { kind: "append", entries: [Uint8Array.of(9)], settings });
+  const page = site.page(site.nodes[0], "plan");
+  await until("the close", () => page.socket.closes.length > 0);
+  expect([page.socket.closes[0], (await site.log("plan")).entries.length]).toEqual([1013, 1]);
+  expect(site.warnings.join()).toContain("upgrade this node");
+});

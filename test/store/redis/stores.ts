@@ -1,0 +1,28 @@
+import { systemClock } from "../../../src/lib/clock.ts";
+import { silentLogger } from "../../../src/lib/logger.ts";
+import { systemRandom } from "../../../src/lib/random.ts";
+import { RedisLogStore, type RedisLogStoreOptions } from "../../../src/store/redis/logs/store.ts";
+import type { StorePair } from "../log/store_suite.ts";
+
+/** Appends to a log take the full script, and plain ones to a history the short one. */
+export const OF_BOTH_SCRIPTS = ["log", "/channels/room"];
+
+/** Starts two stores of a new cluster on the Redis at `url`. */
+export async function openRedisStores(
+  url: string,
+  options: Partial<RedisLogStoreOptions> = {},
+): Promise<StorePair & AsyncDisposable> {
+  const surroundings = { clock: systemClock, random: systemRandom, logger: silentLogger };
+  const all = {
+    url,
+    clusterName: `{${crypto.randomUUID()}`,
+    bytesMax: Infinity,
+    ...surroundings,
+    ...options,
+  };
+  const a = new RedisLogStore(all), b = new RedisLogStore(all);
+  await Promise.all([a.start(), b.start()]);
+  const close = async (): Promise<void> =>
+    void await Promise.all([a, b].map((store) => store.leave().then(() => store.stop())));
+  return { a, b, close, [Symbol.asyncDispose]: close };
+}
