@@ -23,7 +23,7 @@
  */
 export { createCluster } from "./src/create_reloadable.ts";
 export type { ClusterOptions } from "./src/node/options.ts";
-export type { ServableCluster } from "./src/create.ts";
+export type { ServableCluster, ServableCluster as ServedCluster } from "./src/create.ts";
 export type * from "./src/node/contract.ts";
 export type { RankWeights } from "./src/node/rank_targets.ts";
 export type {
@@ -90,8 +90,7 @@ export type {
   Identity,
   PublishVerdict,
   RouteOptions,
-  ServedCluster,
-} from "./src/server/gateway/serving.ts";
+} from "./src/server/gateway/options.ts";
 
 export type { Deletion } from "./src/protocol/values.ts";
 export { connect, createClient } from "./src/client/connect.ts";

@@ -42,7 +42,7 @@ const app = new Hono<ServerBindings>()
   })
   .route("/", flotillaRoutes(cluster));
 const listener = await listen({ port: Number(values.port), fetch: app.fetch });
-cluster.serving.listening(listener.port);
+cluster.node.endpoint.listening(listener.port);
 await cluster.start();
 console.log(`open ${listener.url}`);
 for (const signal of ["SIGINT", "SIGTERM"] as const) {

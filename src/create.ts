@@ -3,12 +3,11 @@ import { createTransport } from "../transports/create.ts";
 import { parseNodeList } from "../transports/node_list.ts";
 import { Circles } from "./peers/circle/circles.ts";
 import type { NameIndex } from "./peers/circle/contract.ts";
-import { BackDoor } from "./node/back_door.ts";
+import { OwnAddress } from "./node/endpoint.ts";
 import { Guest } from "./node/guest.ts";
 import { ClusterManager } from "./node/manager.ts";
 import {
   type ClusterOptions,
-  hostInUrl,
   linkOptionsOf,
   raftOptionsOf,
   type ResolvedOptions,
@@ -38,14 +37,12 @@ import { claimFile, type FileClaim, newerFile } from "./raft/storage/folder.ts";
 import { MemoryRaftStorage, type RaftStorage } from "./raft/storage/storage.ts";
 import { WitnessNode } from "./raft/witness/witness_node.ts";
 import { ClusterRouter } from "./delivery/router/router.ts";
-import { Replies } from "./server/gateway/replies.ts";
-import type { Serving } from "./server/gateway/serving.ts";
 import { demandStateStore } from "./store/in_memory.ts";
 import { openRedis } from "./store/open.ts";
-import type { ClusterTransport, ListedNode, NodeLister, SocketAcceptor } from "./peers/transport.ts";
+import type { ClusterTransport, ListedNode, NodeLister } from "./peers/transport.ts";
 
 /** A node that `serve` and `flotillaRoutes` accept. */
-export type ServableCluster = ClusterManager & { readonly serving: Serving };
+export type ServableCluster = ClusterManager;
 
 /** Like `createCluster()` of create_reloadable.ts, but without hot reloading. */
 export function createCluster(options: ClusterOptions): ServableCluster {
@@ -209,70 +206,7 @@ export function servable(
   options: ResolvedOptions,
   address: OwnAddress = new OwnAddress(options),
 ): ServableCluster {
-  const { secret, nodeTls, dev, messageBytesMax, clock, random, logger } = options;
-  const serving: Serving = {
-    ...BackDoor.of(cluster),
-    secured: secret !== undefined,
-    dev,
-    nodeTls,
-    acceptor: isAcceptor(transport) ? transport : null,
-    messageBytesMax,
-    clock,
-    random,
-    logger,
-    replies: new Replies(clock),
-    listening(port, usesTls = false, forNodes = { port, usesTls }) {
-      // If the option `nodePort` is 0 or equals the client port, advertises the port on which this node
-      // listens for peers. Any other `nodePort` is advertised unchanged, because it may be a proxy's port.
-      if (address.port === 0 || address.port === port) address.port = forNodes.port;
-      // A node may be attached to several servers, of which only some use TLS.
-      if (address.port === forNodes.port) address.usesTls = forNodes.usesTls;
-      else address.usesTls ??= forNodes.usesTls;
-      serving.acceptor?.listening?.();
-      if (options.publicUrl === null || cluster.publicUrl !== null) return;
-      const url = port === forNodes.port ? address.url : address.at(port, usesTls);
-      BackDoor.of(cluster).announceDefaultUrl(url ?? null);
-    },
-  };
-  const served = Object.assign(cluster, { serving });
-  Observer.of(served);
-  return served;
-}
-
-/**
- * The URL at which other nodes reach this one. If `nodePort` is 0, the port is unknown until the node
- * listens.
- */
-export class OwnAddress {
-  readonly #host: string;
-  readonly #given: string | undefined;
-  port: number;
-  /** Undefined until the node listens. */
-  usesTls: boolean | undefined;
-
-  constructor(
-    { nodeAddress, nodePort, nodeUrl }: Pick<ResolvedOptions, "nodeAddress" | "nodePort" | "nodeUrl">,
-  ) {
-    this.#host = hostInUrl(nodeAddress);
-    this.#given = nodeUrl;
-    this.port = nodePort;
-  }
-
-  /**
-   * The option `nodeUrl` if it is set, otherwise `ws://host:port` or `wss://host:port`. Undefined while the
-   * port is unknown.
-   */
-  get url(): string | undefined {
-    if (this.#given !== undefined) return this.#given;
-    return this.port === 0 ? undefined : this.at(this.port, this.usesTls ?? false);
-  }
-
-  /** Returns the URL of this node with the given port. */
-  at(port: number, usesTls: boolean): string {
-    return `${usesTls ? "wss" : "ws"}://${this.#host}:${port}`;
-  }
-}
-
-function isAcceptor(transport: ClusterTransport): transport is ClusterTransport & SocketAcceptor {
-  return "accept" in transport && typeof transport.accept === "function";
+  cluster.node.endpoint.use(transport, address);
+  Observer.of(cluster);
+  return cluster;
 }

@@ -5,8 +5,10 @@
  *
  * @module
  */
-export { expectedNodes, OwnAddress, servable, type ServableCluster } from "./create.ts";
-export { ClusterManager, type ClusterParts } from "./node/manager.ts";
+export { expectedNodes, servable, type ServableCluster } from "./create.ts";
+export { OwnAddress } from "./node/endpoint.ts";
+export { ClusterManager } from "./node/manager.ts";
+export type { ClusterParts } from "./node/node.ts";
 export {
   type ClusterOptions,
   linkOptionsOf,

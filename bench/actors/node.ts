@@ -51,7 +51,7 @@ await cluster.start();
 
 /** Starts the idle actors, and returns the heap that each has added. */
 async function startIdle(): Promise<number> {
-  const { tally } = cluster.serving, running = tally.actors.running, before = await liveMemory();
+  const { tally } = cluster.node, running = tally.actors.running, before = await liveMemory();
   let started = 0;
   await Promise.all(Array.from({ length: STARTING_MAX }, async () => {
     while (started < IDLE_ACTORS) await all.get("idle", `${started++}`).request("");

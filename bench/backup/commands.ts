@@ -47,7 +47,7 @@ export function backupCommands(cluster: ServableCluster): Commands {
       const publish = (name: string, number: number): Promise<unknown> => {
         const userId = number === 3 && /[:0]0$/.test(name) ? "ann" : "bob";
         const text = `${userId === "ann" ? SECRET : ""} ${name} ${number}`.padEnd(MESSAGE_BYTES, name);
-        return cluster.serving.channels.handles.publish(name, text, {}, { connectionId: "c", userId });
+        return cluster.node.channels.handles.publish(name, text, {}, { connectionId: "c", userId });
       };
       await Array.fromAsync(inRooms(rooms, async (name) => {
         await Promise.all(Array.from({ length: MESSAGES }, (_, number) => publish(name, number)));

@@ -90,7 +90,8 @@ export function nodesOf(symbol) {
   return overloads.length > 0 ? overloads : nodes;
 }
 
-export function isPublic({ name, modifierFlags }) {
+export function isPublic({ name, modifierFlags, jsDoc }) {
+  if (jsDoc?.at(-1)?.getText().includes("@internal")) return false;
   return name?.kind !== SyntaxKind.PrivateIdentifier &&
     !(modifierFlags & (ModifierFlags.Private | ModifierFlags.Protected));
 }

@@ -1,4 +1,5 @@
 /** The interface of a node for servers and applications. `ClusterManager` implements it. */
+import type { RejectionKind } from "../lib/load/tally.ts";
 import type { BackupOptions, BackupSummary, RestoreOptions } from "../store/backup/contract.ts";
 import type {
   ConsumeOptions,
@@ -233,18 +234,7 @@ export interface IndexStats {
   readonly isFilled: boolean;
 }
 
-/** Why this node refused a request or closed a client's socket. */
-export type RejectionKind =
-  | "unauthorized"
-  | "origin"
-  | "bad-request"
-  | "too-large"
-  | "slow-consumer"
-  | "replaced"
-  | "too-many"
-  | "unfinished"
-  | "vanished"
-  | "handler-failed";
+export type { RejectionKind };
 
 export interface BroadcastOptions extends PublishOptions {
   /** Restricts the broadcast to the connections of the given node. Default: all nodes. */

@@ -46,17 +46,15 @@ interface Batch {
   readonly isCostly: boolean;
 }
 
-/** The node components that a drain uses. */
-export interface DrainParts {
-  /**
-   * Counts the unfinished work that shutdown waits for, such as client messages that are still being handled.
-   * See `Serving.handling`.
-   */
-  readonly unhandled: { messages: number };
-  /** See `Serving.beforeDrain`. */
+/** What a drain or a shutdown waits for, beside the clients: see `Lifecycle`. */
+export interface PendingWork {
+  /** How many messages of clients are still being handled, and how many sockets are closing. */
+  unhandled: number;
   readonly handOvers: (() => Promise<unknown>)[];
-  /** See `Serving.beforeStop`. */
   readonly flushes: (() => Promise<unknown>)[];
+}
+
+interface Parts {
   readonly clock: Clock;
   readonly links: Pick<Links, "nodeId" | "sessions">;
   readonly directory: Pick<
@@ -78,7 +76,8 @@ export interface DrainParts {
  * clients reconnect. After `cancel()`, the instance cannot be reused.
  */
 export class Drain {
-  readonly #parts: DrainParts;
+  readonly #parts: Parts;
+  readonly #work: PendingWork;
   readonly #spread = new Spread();
   readonly #batches: DrainBatch[] = [];
   readonly #targets = new Map<string, { sent: number; arrived: number }>();
@@ -112,7 +111,8 @@ export class Drain {
   #redirectAt = Infinity;
   #running: Promise<DrainReport> | undefined;
 
-  constructor(parts: DrainParts) {
+  constructor(parts: Parts, work: PendingWork) {
+    this.#work = work;
     this.#parts = parts;
   }
 
@@ -197,7 +197,7 @@ export class Drain {
     void counts?.ready.then(() => hasCounts = true);
     await this.#until(startedAt + ANNOUNCE_MS_MAX, () => isAcknowledged() && hasCounts);
     if (!this.#isOver) await this.#handOver(Math.min(HAND_OVER_MS_MAX, this.#deadline - clock.now()));
-    if (!this.#isOver && this.#parts.handOvers.length > 0) await this.#awaitAll(this.#parts.handOvers);
+    if (!this.#isOver && this.#work.handOvers.length > 0) await this.#awaitAll(this.#work.handOvers);
     // A later call may bring the deadline forward. The notice must then leave some time to move the clients.
     const reservedMs = Math.min(deadlineMs, LAST_CALL_MS);
     await this.#until(startedAt + noticeMs, () => clock.now() >= this.#deadline - reservedMs);
@@ -214,7 +214,7 @@ export class Drain {
       } else break;
     }
     await this.#awaitOthers();
-    if (this.#isShutdown && this.#parts.flushes.length > 0) await this.#awaitAll(this.#parts.flushes);
+    if (this.#isShutdown && this.#work.flushes.length > 0) await this.#awaitAll(this.#work.flushes);
     unsubscribe();
     this.#unfollows = undefined;
     for (const unfollow of unfollows) unfollow?.();
@@ -508,8 +508,8 @@ export class Drain {
 
   /** Whether data would be lost if this node stopped now. */
   #isBusy(): boolean {
-    const { directory, unhandled } = this.#parts;
-    if (this.#hasStreams() || unhandled.messages > 0) return true;
+    const { directory } = this.#parts;
+    if (this.#hasStreams() || this.#work.unhandled > 0) return true;
     for (const { outbox } of directory.localConnections()) {
       // Also waits for a client whose messages are held back, even if that client has disconnected.
       if (outbox.departing || outbox.sink.isPaused === true) return true;

@@ -1,6 +1,6 @@
 import { sleep } from "../lib/clock.ts";
 import { FlotillaError, notRunning, shown } from "../lib/errors.ts";
-import { ClusterManager, type ClusterParts } from "./manager.ts";
+import { ClusterManager } from "./manager.ts";
 
 /** How long a guest waits for the first answer of any node, in milliseconds. */
 const FIRST_NODE_MS_MAX = 5_000;
@@ -14,13 +14,7 @@ const POLL_MS = 5;
  * nodes cannot connect to it.
  */
 export class Guest extends ClusterManager {
-  readonly #parts: ClusterParts;
   #hasStarted = false;
-
-  constructor(parts: ClusterParts) {
-    super(parts);
-    this.#parts = parts;
-  }
 
   /**
    * Resolves when this node is connected to the other nodes, so that it can reach every client of the
@@ -36,7 +30,10 @@ export class Guest extends ClusterManager {
       if (this.running) await this.shutdown({ force: true });
       throw thrown;
     }
-    await this.#until(OTHER_NODES_MS_MAX, () => !this.#parts.links.isDiscovering && this.hasMetAll);
+    await this.#until(
+      OTHER_NODES_MS_MAX,
+      () => !this.node.links.isDiscovering && this.node.statuses.hasMetAll,
+    );
     this.#hasStarted = true;
   }
 
@@ -49,7 +46,7 @@ export class Guest extends ClusterManager {
    * leave before their handshake has finished.
    */
   protected override get isDiscovering(): boolean {
-    return !this.#hasStarted || (this.#parts.links.isDiscovering && !this.hasMetAll);
+    return !this.#hasStarted || (this.node.links.isDiscovering && !this.node.statuses.hasMetAll);
   }
 
   /** Always throws `unsupported`, because a guest has no clients of its own. */
@@ -61,27 +58,29 @@ export class Guest extends ClusterManager {
   }
 
   async #meetHost(): Promise<void> {
-    const { links, options: { logger } } = this.#parts, { engine } = this;
+    const { links, logger, store: { engine } } = this.node;
     const isDone = async (): Promise<boolean> => {
-      if (this.hasMetHost || engine === undefined || await engine.hasLeader()) return this.hasMetHost;
+      if (this.node.statuses.hasMetHost || engine === undefined || await engine.hasLeader()) {
+        return this.node.statuses.hasMetHost;
+      }
       logger.warn("no node of the cluster runs, so this guest reaches only the data in Redis");
       return true;
     };
     if (engine !== undefined) {
       await this.#until(
         OTHER_NODES_MS_MAX,
-        () => this.hasMetHost || (!links.isDiscovering && this.hasMetAll),
+        () => this.node.statuses.hasMetHost || (!links.isDiscovering && this.node.statuses.hasMetAll),
       );
       if (await isDone()) return;
     }
-    await this.#until(FIRST_NODE_MS_MAX, () => this.hasMetHost);
+    await this.#until(FIRST_NODE_MS_MAX, () => this.node.statuses.hasMetHost);
     if (await isDone()) return;
     const why = `no node of the cluster answered within ${FIRST_NODE_MS_MAX} ms`;
     throw new FlotillaError("timeout", `cannot start the guest ${shown(this.nodeId)}: ${why}`);
   }
 
   async #until(timeoutMs: number, condition: () => boolean): Promise<void> {
-    const { clock } = this.#parts.options;
+    const { clock } = this.node;
     const deadline = clock.now() + timeoutMs;
     while (this.running && !condition() && clock.now() < deadline) await sleep(clock, POLL_MS);
     if (!this.running) throw notRunning(`start the guest ${shown(this.nodeId)}`, false);

@@ -670,3 +670,8 @@ function isSocketUrl(value: unknown): value is string {
   return (protocol === "ws:" || protocol === "wss:") && username === "" && password === "" &&
     !/[?#]/.test(value);
 }
+
+/** Neither a guest nor a witness accepts clients. */
+export function takesClients({ guest, witness, nodeId }: ResolvedOptions): boolean {
+  return !guest && witness !== nodeId;
+}

@@ -1,25 +1,20 @@
-import type { Channels } from "../delivery/channel/channels.ts";
 import type { LocalConnection } from "../delivery/connection/local_connection.ts";
 import type { Outboxes } from "../delivery/connection/outboxes.ts";
 import type { ConnectionDetails, ConnectionProvider, ConnectionSink } from "../delivery/connection/sink.ts";
-import type { Directory } from "../delivery/directory/directory.ts";
 import { CLOSE } from "../lib/net/close_codes.ts";
 import { describeThrown, FlotillaError, shown } from "../lib/errors.ts";
 import type { Emitter } from "../lib/events.ts";
+import { Connection, type ConnectionParts } from "./connection.ts";
 import type { ClusterEvents } from "./contract.ts";
-import type { Departures } from "./departures.ts";
 import { ConnectionHealth } from "./health.ts";
 import type { ResolvedOptions } from "./options.ts";
 
 /** An empty tags object, shared by all untagged connections to save memory. */
 const NO_TAGS: Readonly<Record<string, string>> = Object.freeze({});
 
-interface Parts {
-  readonly directory: Directory;
+interface Parts extends ConnectionParts {
   readonly outboxes: Outboxes;
-  readonly channels: Channels;
   readonly events: Emitter<ClusterEvents>;
-  readonly departures: Pick<Departures, "handOver">;
   readonly options: Pick<ResolvedOptions, "clock" | "logger">;
 }
 
@@ -39,6 +34,16 @@ export class OwnConnections {
     parts.directory.onLost((connection) =>
       parts.departures.handOver(connection) ? this.#movedAway(connection) : this.#replaced(connection)
     );
+  }
+
+  /** Returns what the client with this socket can do, once it is registered or has moved here. */
+  of(connectionId: string, sink: ConnectionSink): Connection {
+    return new Connection(this.#parts, connectionId, sink);
+  }
+
+  /** Returns whether another client fits within `clientBytesMax`. May disconnect slow clients to make room. */
+  makeRoom(): boolean {
+    return this.#parts.outboxes.memory.makeRoom(0, false);
   }
 
   /** See `ClusterManager.registerConnection`. */

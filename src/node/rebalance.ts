@@ -1,7 +1,11 @@
 import type { Directory } from "../delivery/directory/directory.ts";
-import { every, type Timer } from "../lib/clock.ts";
-import type { DrainParts } from "./drain.ts";
+import type { ClusterStreams } from "../delivery/stream/streams.ts";
+import { type Clock, every, type Timer } from "../lib/clock.ts";
+import type { Links } from "../peers/link/contract.ts";
+import type { Departures } from "./departures.ts";
 import type { NodeStatuses } from "./node_status.ts";
+import type { Overview } from "./overview.ts";
+import type { Redirects } from "./redirects.ts";
 import { Spread } from "./spread.ts";
 
 const STEP_MS = 1_000;
@@ -25,8 +29,13 @@ const STEP_CONSIDERED_MAX = 10_000;
 /** How often an SDK client tries to move. A load balancer may lead it back to this node each time. */
 const ATTEMPTS_MAX = 4;
 
-export interface RebalanceParts
-  extends Pick<DrainParts, "clock" | "links" | "overview" | "redirects" | "departures" | "streams"> {
+export interface RebalanceParts {
+  readonly clock: Clock;
+  readonly links: Pick<Links, "nodeId">;
+  readonly overview: Pick<Overview, "nodes">;
+  readonly redirects: Redirects;
+  readonly departures: Departures;
+  readonly streams: Pick<ClusterStreams, "isBusy">;
   readonly directory: Pick<Directory, "localConnections" | "lastHandle">;
   readonly statuses: Pick<NodeStatuses, "onTarget">;
 }

@@ -7,7 +7,8 @@ import { type Arrival, opener, socketOptions } from "./gateway/opener.ts";
 import type { ClientOptions } from "./sockets/contract.ts";
 import { CLIENT_RULES, clientSettings } from "./sockets/listen.ts";
 import { ROUTE_RULES } from "./routes.ts";
-import type { Identity, ServedCluster } from "./gateway/serving.ts";
+import type { ClusterManager } from "../node/manager.ts";
+import type { Identity } from "./gateway/options.ts";
 import { type BunWebSocket, openGiven } from "./sockets/bun_sockets.ts";
 import { ConnectionLimiter } from "./sockets/connection_limiter.ts";
 import { ensureTlsBackpressure } from "./sockets/deno_tls.ts";
@@ -57,7 +58,7 @@ export interface Handshake {
  * ```
  */
 export function acceptor(
-  cluster: ServedCluster,
+  cluster: ClusterManager,
   options: AcceptorOptions = {},
 ): (
   webSocket: ServerWebSocket | BunWebSocket,
@@ -67,11 +68,11 @@ export function acceptor(
   const { onMessage, onRequest, onPublish, concurrency, authorize } = ROUTE_RULES;
   const rules = { ...CLIENT_RULES, onMessage, onRequest, onPublish, concurrency, authorize };
   checkOptions<AcceptorOptions>(options, rules);
-  const { serving } = cluster;
-  const settings = clientSettings(options, serving);
+  const { node } = cluster;
+  const settings = clientSettings(options, node);
   const limiter = new ConnectionLimiter(settings, Infinity);
   const sockets = new OpenSockets(settings, limiter);
-  const messageBytesMax = Math.min(settings.limits.messageBytes, serving.messageBytesMax);
+  const messageBytesMax = Math.min(settings.limits.messageBytes, node.options.messageBytesMax);
   const take = (
     webSocket: ServerWebSocket | BunWebSocket,
     { url, remote, offers }: ReadHandshake,
@@ -91,7 +92,7 @@ export function acceptor(
       startedAt,
     };
     const wanted: WantedUpgrade = {
-      open: opener(cluster, options, identifyAccepted(url, identity, serving, limiter.pace), arrival),
+      open: opener(cluster, options, identifyAccepted(url, identity, node, limiter.pace), arrival),
       ...socketOptions(arrival),
       visit: undefined,
     };
@@ -106,7 +107,7 @@ export function acceptor(
     }
     const read = readHandshake(handshake, settings.proxies);
     ensureTlsBackpressure(handshake.socket, settings.logger);
-    const startedAt = serving.channels.orders.now();
+    const startedAt = node.channels.orders.now();
     // On Deno, the socket stays CONNECTING until the upgrade response has been sent.
     if (!("addEventListener" in webSocket) || webSocket.readyState !== CONNECTING) {
       return take(webSocket, read, identity, startedAt);

@@ -20,7 +20,7 @@ import {
 } from "./routes.ts";
 import { isAmong, pathsOfProtocols } from "./protocols.ts";
 import { earlyCloseOf } from "./server_close.ts";
-import type { ServedCluster } from "./gateway/serving.ts";
+import type { ClusterManager } from "../node/manager.ts";
 import { wantsWebSocket } from "./sockets/exchange.ts";
 import type { NodeHandlers } from "./sockets/node.ts";
 import { pathOf } from "./sockets/plain_path.ts";
@@ -63,7 +63,7 @@ export interface Attachment {
  * ```
  * @throws FlotillaError `invalid-option`
  */
-export function attach(cluster: ServedCluster, server: HttpServer, options: AttachOptions = {}): Attachment {
+export function attach(cluster: ClusterManager, server: HttpServer, options: AttachOptions = {}): Attachment {
   checkOptions<AttachOptions>(options, {
     ...HOSTED_RULES,
     compress: SERVER_RULES.compress,
@@ -75,7 +75,7 @@ export function attach(cluster: ServedCluster, server: HttpServer, options: Atta
     const rule = "it must be a server of node:http, for example what app.listen() of Express returns";
     throw new FlotillaError("invalid-option", `cannot attach to ${shown(server)}: ${rule}`);
   }
-  const { acceptor, logger } = cluster.serving;
+  const { endpoint: { acceptor }, logger } = cluster.node;
   const { apiPath = false, path = CLIENT_PATH, compress: _, ...routes } = options;
   if (interceptors.get(server)?.some((each) => each.wantsUpgrade(path))) {
     const rule = "call attach() only once for each path";
@@ -92,7 +92,7 @@ export function attach(cluster: ServedCluster, server: HttpServer, options: Atta
 
   let usesTls = false;
   const settings: ExchangeSettings = {
-    ...clientSettings(options, cluster.serving),
+    ...clientSettings(options, cluster.node),
     fetch: app.fetch,
     refuse: refuseStrangers(cluster),
     get usesTls() {
@@ -105,7 +105,9 @@ export function attach(cluster: ServedCluster, server: HttpServer, options: Atta
   };
   const listening = (): void => {
     const address = server.address();
-    if (address !== null && typeof address === "object") cluster.serving.listening(address.port, usesTls);
+    if (address !== null && typeof address === "object") {
+      cluster.node.endpoint.listening(address.port, usesTls);
+    }
   };
   const open = async (): Promise<NodeHandlers> => {
     const { handlersOn, isTlsServer } = await import("./sockets/node.ts");

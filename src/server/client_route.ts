@@ -9,7 +9,9 @@ import {
 import type { ClientHooks } from "./gateway/client.ts";
 import { JOIN_STEPS } from "./gateway/client_channels.ts";
 import { type Arrival, opener, socketOptions } from "./gateway/opener.ts";
-import type { RouteOptions, ServedCluster, Serving } from "./gateway/serving.ts";
+import type { ClusterManager } from "../node/manager.ts";
+import type { Node } from "../node/node.ts";
+import type { RouteOptions } from "./gateway/options.ts";
 import { SignIn, withToken } from "./gateway/sign_in.ts";
 import { shown } from "../lib/errors.ts";
 import { Scheduler } from "../lib/load/scheduler.ts";
@@ -33,10 +35,10 @@ import { type HttpContext, requestContext, upgrade, wantsWebSocket } from "./upg
  *   an upgrade.
  */
 export function clientRoute(
-  cluster: ServedCluster,
+  cluster: ClusterManager,
   options: RouteOptions,
 ): (c: HttpContext) => Promise<Response> {
-  const { serving } = cluster;
+  const { node } = cluster;
   return async (c) => {
     const context = requestContext(c);
     const forPage = refusalOfPage(c, cluster, options);
@@ -46,7 +48,7 @@ export function clientRoute(
     if (context === undefined || !wantsWebSocket(c)) {
       return upgrade(c, () => NO_EVENTS, { messageBytesMax: 0 });
     }
-    const refusal = refusalOfCrowd(serving, context);
+    const refusal = refusalOfCrowd(node, context);
     if (refusal !== undefined) return refusal;
     const client = await acceptClient(
       cluster,
@@ -61,13 +63,13 @@ export function clientRoute(
 
 /** Resolves with what admits or refuses the client of a handshake that `offers` these subprotocols, whatever carries it. */
 export async function acceptClient(
-  cluster: ServedCluster,
+  cluster: ClusterManager,
   options: RouteOptions,
   request: Request,
   { remote, messageBytes }: RequestContext,
   offers: string | undefined,
 ): Promise<{ readonly open: OpenSocket; readonly options: UpgradeOptions }> {
-  const { serving } = cluster, { url, headers } = request;
+  const { node } = cluster, { url, headers } = request;
   const { protocol, isMoving, offersToken, subprotocol } = negotiate(offers);
   const arrival: Arrival = {
     url,
@@ -77,12 +79,12 @@ export async function acceptClient(
     token: offersToken ? "frame" : options.authenticate && /[?&]token=/.test(url) ? "url" : undefined,
     isMoving,
     remote,
-    messageBytesMax: Math.min(messageBytes, serving.messageBytesMax),
-    startedAt: serving.channels.orders.now(),
+    messageBytesMax: Math.min(messageBytes, node.options.messageBytesMax),
+    startedAt: node.channels.orders.now(),
   };
   const admit = admitter(cluster, options, arrival, remote);
   const open: OpenSocket = offersToken && refusalOfUrl(url) === undefined
-    ? (socket) => new SignIn(serving, socket, protocol.signIn, (token) => admit(withToken(arrival, token)))
+    ? (socket) => new SignIn(node, socket, protocol.signIn, (token) => admit(withToken(arrival, token)))
     : await admit(request);
   return { open, options: { ...socketOptions(arrival), protocol: subprotocol } };
 }
@@ -90,52 +92,52 @@ export async function acceptClient(
 /** Returns the response for a web page that may not be a client. */
 export function refusalOfPage(
   c: HttpContext,
-  cluster: ServedCluster,
+  cluster: ClusterManager,
   options: RouteOptions,
 ): Response | undefined {
   if (isPageAllowed(c, cluster, options)) return undefined;
-  cluster.serving.countRejection("origin");
+  cluster.node.tally.countRejection("origin");
   const origin = c.req.header("origin") ?? "", remedy = remedyForOrigin(origin);
-  cluster.serving.logger.warn(`refused a web page: to admit it, ${remedy}`, { origin: shown(origin) });
+  cluster.node.logger.warn(`refused a web page: to admit it, ${remedy}`, { origin: shown(origin) });
   return errorResponse(403, "unauthorized", `a page from ${shown(origin)} may not connect: ${remedy}`);
 }
 
 /** Returns the response for a client that exceeds the limits of the node or its listener. */
-export function refusalOfCrowd(serving: Serving, context: RequestContext): Response | undefined {
-  const refusal = serving.makeRoomForClient() ? context.refusal() : outOfMemory();
-  if (refusal !== undefined) serving.countRejection("too-many");
+export function refusalOfCrowd(node: Node, context: RequestContext): Response | undefined {
+  const refusal = node.connections.makeRoom() ? context.refusal() : outOfMemory();
+  if (refusal !== undefined) node.tally.countRejection("too-many");
   return refusal;
 }
 
 /** Returns a function that authenticates a handshake, and resolves with what admits or refuses its client. */
 export function admitter(
-  cluster: ServedCluster,
+  cluster: ClusterManager,
   options: RouteOptions,
   arrival: Arrival,
   remote: RemoteAddress,
 ): (request: Request) => Promise<OpenSocket> {
-  const { serving } = cluster;
-  const identifyAgain = renewer(serving, options, remote, arrival.token === "frame");
+  const { node } = cluster;
+  const identifyAgain = renewer(node, options, remote, arrival.token === "frame");
   return async (request) =>
-    opener(cluster, options, await pacedAdmission(serving, options, request, remote), arrival, identifyAgain);
+    opener(cluster, options, await pacedAdmission(node, options, request, remote), arrival, identifyAgain);
 }
 
 /** Authenticates a handshake, and waits until the node has time for the channels of its identity. */
 export async function pacedAdmission(
-  serving: Serving,
+  node: Node,
   options: RouteOptions,
   request: Request,
   remote: RemoteAddress,
 ): Promise<Admission> {
-  const admission = await screened(request, remote, serving, options);
+  const admission = await screened(request, remote, node, options);
   if (!admission.admitted) return admission;
   // A stalled `authenticate` may answer thousands of clients together, and they enter their identity's channels at once.
   const channels = Object.keys(admission.identity.channels ?? {});
   // All handshakes have one owner, so that a crowd of them cannot delay a renewal until the credentials expire.
   if (channels.length > 0) {
-    await Scheduler.of(serving.clock).admit("request", serving, channels.length * JOIN_STEPS);
+    await Scheduler.of(node.clock).admit("request", node, channels.length * JOIN_STEPS);
   }
-  const entered = serving.channels.expect(admission.connectionId, admission.identity.userId, channels);
+  const entered = node.channels.expect(admission.connectionId, admission.identity.userId, channels);
   if (entered !== undefined) await entered;
   return admission;
 }
@@ -143,29 +145,29 @@ export async function pacedAdmission(
 function screened(
   request: Request,
   remote: RemoteAddress,
-  serving: Serving,
+  node: Node,
   { authenticate, screen }: RouteOptions & ClientHooks,
 ): Promise<Admission> {
-  const admission = identify(request, remote, serving, authenticate);
+  const admission = identify(request, remote, node, authenticate);
   return screen === undefined ? admission : admission.then(screen);
 }
 
 /** Returns the function that authenticates renewals. It lives as long as the client, so it must not know the handshake. */
 function renewer(
-  serving: Serving,
+  node: Node,
   options: RouteOptions,
   remote: RemoteAddress,
   hasBearer: boolean,
 ): (request: Request) => Promise<Admission> {
   return (request) =>
-    screened(hasBearer ? withToken(request) : request, remote, serving, options)
-      .finally(() => Scheduler.of(serving.clock).admit("request", request, JOIN_STEPS));
+    screened(hasBearer ? withToken(request) : request, remote, node, options)
+      .finally(() => Scheduler.of(node.clock).admit("request", request, JOIN_STEPS));
 }
 
 /** Whether the request comes from no web page, or from one that may be a client. */
 export function isPageAllowed(
   c: HttpContext,
-  cluster: ServedCluster,
+  cluster: ClusterManager,
   options: RouteOptions,
   headers: Headers = c.req.raw.headers,
 ): boolean {
@@ -175,8 +177,8 @@ export function isPageAllowed(
     get urls() {
       return pagesOfNodes(cluster);
     },
-    givenUrl: cluster.serving.givenUrl?.()?.replace(/^ws/, "http"),
-    loopbackAllowed: cluster.serving.dev,
+    givenUrl: cluster.node.statuses.givenUrl?.replace(/^ws/, "http"),
+    loopbackAllowed: cluster.node.options.dev,
     anyHostAllowed: options.authenticate !== undefined || !loopbackOnly,
   };
   return originAllowed(headers, options.origins ?? [], own);
@@ -190,7 +192,7 @@ function outOfMemory(): Response {
  * Returns the HTTP origins of all running nodes. A web page that was loaded from one node may later be redirected
  * to another node's WebSocket. The origin of a stopped node is not trusted, because a stranger may get its address.
  */
-function pagesOfNodes(cluster: ServedCluster): string[] {
+function pagesOfNodes(cluster: ClusterManager): string[] {
   return cluster.view().nodes.flatMap(({ publicUrl }) =>
     publicUrl === null ? [] : [publicUrl.replace(/^ws/, "http")]
   );

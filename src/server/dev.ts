@@ -3,7 +3,7 @@
  * machines.
  */
 import { errorResponse } from "./sockets/errors.ts";
-import type { Serving } from "./gateway/serving.ts";
+import type { Node } from "../node/node.ts";
 import { type Middleware, requestContext } from "./upgrade.ts";
 
 /** Matches the headers that proxies add to forwarded requests. */
@@ -17,14 +17,14 @@ const ONLY_LOOPBACK = "it must listen on a loopback address: give its server the
  * loopback address. Also refuses any request with a proxy header, such as `X-Forwarded-For`. Cannot detect a
  * proxy that adds no such header.
  */
-export function refuseOtherMachines(serving: Pick<Serving, "countRejection" | "logger">): Middleware {
+export function refuseOtherMachines(node: Pick<Node, "tally" | "logger">): Middleware {
   return async (c, next) => {
     const isLocal = requestContext(c)?.loopbackOnly === true;
     const header = [...c.req.raw.headers.keys()].find((name) => PROXY_HEADER.test(name));
     if (isLocal && header === undefined) return await next();
     const rule = `a node with the option dev trusts every request, so ${isLocal ? NO_PROXY : ONLY_LOOPBACK}`;
-    serving.countRejection("unauthorized");
-    serving.logger.warn(`refused a client: ${rule}; or replace dev with a secret`, isLocal ? { header } : {});
+    node.tally.countRejection("unauthorized");
+    node.logger.warn(`refused a client: ${rule}; or replace dev with a secret`, isLocal ? { header } : {});
     const sign = isLocal ? `the header ${header} shows that a proxy forwarded this request; ` : "";
     return errorResponse(403, "unauthorized", sign + rule);
   };

@@ -7,7 +7,7 @@ import { isLoopback } from "../lib/net/loopback.ts";
 import type { StandardWebSocket } from "../lib/net/standard_socket.ts";
 import type { ClientOptions, ClientSettings, ServerEnv } from "./sockets/contract.ts";
 import { clientSettings } from "./sockets/listen.ts";
-import type { ServedCluster } from "./gateway/serving.ts";
+import type { ClusterManager } from "../node/manager.ts";
 import { type BunUpgrader, upgradeRequest } from "./sockets/bun_sockets.ts";
 import { ConnectionLimiter } from "./sockets/connection_limiter.ts";
 import {
@@ -72,10 +72,10 @@ const OTHER_HANDLERS = "Bun.serve has WebSocket handlers of your own or of a fra
 const withOtherHandlers = new WeakSet<BunServer>();
 
 /** For each cluster, how many of the handles that `attach()` returned are still open. */
-const attachments = new WeakMap<ServedCluster, number>();
+const attachments = new WeakMap<ClusterManager, number>();
 
 /** Must be called with 1 when `cluster` is attached to an HTTP server, and with -1 when it is detached. */
-export function countAttachment(cluster: ServedCluster, change: 1 | -1): void {
+export function countAttachment(cluster: ClusterManager, change: 1 | -1): void {
   attachments.set(cluster, (attachments.get(cluster) ?? 0) + change);
 }
 
@@ -85,15 +85,15 @@ export function countAttachment(cluster: ServedCluster, change: 1 | -1): void {
  * server, or if the request already has a `RequestContext`.
  */
 export function hosting(
-  cluster: ServedCluster,
+  cluster: ClusterManager,
   options: ClientOptions,
 ): (c: HttpContext, next: () => Promise<void>) => Promise<void> {
-  const settings = clientSettings(options, cluster.serving);
+  const settings = clientSettings(options, cluster.node);
   let opening: Promise<{ limiter: ConnectionLimiter; sockets: OpenSockets }> | undefined;
   const open = async (
     host: Host,
   ): Promise<{ limiter: ConnectionLimiter; sockets: OpenSockets }> => {
-    cluster.serving.listening(host.port, host.usesTls);
+    cluster.node.endpoint.listening(host.port, host.usesTls);
     const { findRoom } = await import("./sockets/descriptors.ts");
     const { connections = Infinity } = settings.limits;
     const limiter = new ConnectionLimiter(settings, Math.min(connections, findRoom().clients));
@@ -141,7 +141,7 @@ function refused(wanted: WantedUpgrade, sockets: OpenSockets): Response {
 /**
  * Returns why clients cannot connect to the server that has received this request, or undefined if they can.
  */
-export function hostingProblem(c: HttpContext, cluster: ServedCluster): string | undefined {
+export function hostingProblem(c: HttpContext, cluster: ClusterManager): string | undefined {
   const server = bunServerOf(c.env);
   if (server !== undefined) {
     if (withOtherHandlers.has(server)) return OTHER_HANDLERS;

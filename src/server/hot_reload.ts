@@ -3,11 +3,11 @@
  * earlier run, so they would keep their clients, their nodeId and their `dataDir`. A restart of Vite does the same
  * to the application's modules.
  */
-import type { ServedCluster } from "./gateway/serving.ts";
+import type { ClusterManager } from "../node/manager.ts";
 
 /** One run of the application's modules. */
 interface Run {
-  readonly clusters: ServedCluster[];
+  readonly clusters: ClusterManager[];
   /** Resolves when the nodes of all earlier runs have stopped. Undefined in the first run. */
   replaced?: Promise<unknown>;
 }
@@ -18,7 +18,7 @@ const TO_REPLACE: unique symbol = Symbol.for("flotilla.toReplace");
 interface RuntimeGlobals {
   readonly process?: { readonly execArgv?: readonly string[] };
   [LATEST_RUN]?: Run;
-  [TO_REPLACE]?: ServedCluster | undefined;
+  [TO_REPLACE]?: ClusterManager | undefined;
 }
 
 const globals = globalThis as RuntimeGlobals;
@@ -26,13 +26,13 @@ const ownRun: Run = { clusters: [] };
 const earlierIds: readonly string[] = globals[LATEST_RUN]?.clusters.map(({ nodeId }) => nodeId) ?? [];
 
 /** Stops a node without keeping a developer waiting. A forced shutdown would not store the latest values. */
-export function stopForReload(cluster: ServedCluster): Promise<unknown> {
+export function stopForReload(cluster: ClusterManager): Promise<unknown> {
   return cluster.shutdown({ deadlineMs: 1_000 });
 }
 
 /** Calls `load`. If that creates a node, it replaces `earlier`. A cached module creates none. */
 export async function reloading<Module>(
-  earlier: ServedCluster | undefined,
+  earlier: ClusterManager | undefined,
   load: () => Module | Promise<Module>,
 ): Promise<Module> {
   globals[TO_REPLACE] = earlier;
@@ -53,7 +53,7 @@ export function nodeIdBeforeReload(): string | undefined {
  * `cluster.start()` wait for that. Must be called for each new node. An application that keeps its node in
  * `globalThis` creates no new one, so that node keeps running.
  */
-export function replaceAfterReload(cluster: ServedCluster): void {
+export function replaceAfterReload(cluster: ClusterManager): void {
   const toReplace = globals[TO_REPLACE];
   globals[TO_REPLACE] = undefined;
   if (toReplace !== undefined) return startAfter(stopForReload(toReplace), cluster);
@@ -68,7 +68,7 @@ export function replaceAfterReload(cluster: ServedCluster): void {
   if (ownRun.replaced !== undefined) startAfter(ownRun.replaced, cluster);
 }
 
-function startAfter(replaced: Promise<unknown>, cluster: ServedCluster): void {
+function startAfter(replaced: Promise<unknown>, cluster: ClusterManager): void {
   const start = cluster.start.bind(cluster);
   cluster.start = () => replaced.then(start);
 }

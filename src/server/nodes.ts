@@ -1,4 +1,4 @@
-import type { ServedCluster } from "./gateway/serving.ts";
+import type { ClusterManager } from "../node/manager.ts";
 import { RateLimit } from "../lib/load/rate_limit.ts";
 import { CLOSE } from "../lib/net/close_codes.ts";
 import { isLoopback } from "../lib/net/loopback.ts";
@@ -34,15 +34,15 @@ const UNREAD_BYTES_MAX = 65_536;
  * header, which browsers send and nodes do not. If the cluster has neither a secret nor the option `dev`,
  * refuses all nodes, because no node can then prove its identity.
  */
-export function nodeRoute(cluster: ServedCluster, acceptor: SocketAcceptor): (c: HttpContext) => Response {
-  const { clock, logger } = cluster.serving;
+export function nodeRoute(cluster: ClusterManager, acceptor: SocketAcceptor): (c: HttpContext) => Response {
+  const { clock, logger } = cluster.node;
   const explanations = new RateLimit(EXPLANATIONS);
   return (c) => {
     const context = requestContext(c);
     const remote = context?.remote ?? { address: "", port: 0, loopback: false };
     const address = hostAndPort(remote.address, remote.port);
     if (c.req.header("origin") !== undefined) {
-      cluster.serving.countRejection("origin");
+      cluster.node.tally.countRejection("origin");
       return errorResponse(403, "unauthorized", "this path is for nodes, not for web pages");
     }
     const protocol = firstOffer(c.req.header("sec-websocket-protocol"));
@@ -64,7 +64,7 @@ export function nodeRoute(cluster: ServedCluster, acceptor: SocketAcceptor): (c:
         isNode: true,
       });
     }
-    cluster.serving.countRejection("unauthorized");
+    cluster.node.tally.countRejection("unauthorized");
     if (!wantsWebSocket(c) || !explanations.allows(clock.now())) {
       return errorResponse(403, "unauthorized", reason);
     }
@@ -80,15 +80,15 @@ export function nodeRoute(cluster: ServedCluster, acceptor: SocketAcceptor): (c:
  * Returns a callback for `ListenOptions.refuse`. The callback rate-limits the handshakes of callers that do
  * not know the cluster's secret. See `ROUTED_STRANGERS`.
  */
-export function refuseStrangers(cluster: ServedCluster): ListenOptions["refuse"] {
-  const { acceptor, clock } = cluster.serving;
+export function refuseStrangers(cluster: ClusterManager): ListenOptions["refuse"] {
+  const { endpoint: { acceptor }, clock } = cluster.node;
   if (acceptor === null) return undefined;
   const routed = new RateLimit(ROUTED_STRANGERS);
   return (path, subprotocols) => {
     if (path !== acceptor.channelName) return undefined;
     const reason = whyStranger(cluster, acceptor, firstOffer(subprotocols));
     if (reason === undefined || routed.allows(clock.now())) return undefined;
-    cluster.serving.countRejection("unauthorized");
+    cluster.node.tally.countRejection("unauthorized");
     return reason;
   };
 }
@@ -98,11 +98,11 @@ export function refuseStrangers(cluster: ServedCluster): ListenOptions["refuse"]
  * connect.
  */
 function whyStranger(
-  { serving: { secured, dev } }: ServedCluster,
+  { node: { options: { secret, dev } } }: ClusterManager,
   acceptor: SocketAcceptor,
   protocol: string | undefined,
 ): string | undefined {
-  const isOpen = secured || dev;
+  const isOpen = secret !== undefined || dev;
   if (!isOpen) return "this node has no secret, so no node may connect";
   return acceptor.admits(protocol) ? undefined : "this node has another secret";
 }

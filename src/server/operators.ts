@@ -1,14 +1,15 @@
 /** The routes `/metrics` and `/console`. */
-import type { RouteOptions, ServedCluster } from "./gateway/serving.ts";
+import type { ClusterManager } from "../node/manager.ts";
+import type { RouteOptions } from "./gateway/options.ts";
 import { Observer } from "../node/observe/observer.ts";
 import { accessCheck } from "./api/access.ts";
 import type { HttpContext } from "./upgrade.ts";
 
 export function metricsRoute(
-  cluster: ServedCluster,
+  cluster: ClusterManager,
   options: RouteOptions,
 ): (c: HttpContext) => Promise<Response> {
-  const refusalOf = accessCheck(cluster.serving, options, (right) => right !== "send");
+  const refusalOf = accessCheck(cluster.node, options, (right) => right !== "send");
   return async (c) => await refusalOf(c) ?? await Observer.of(cluster).metrics();
 }
 

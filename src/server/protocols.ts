@@ -1,5 +1,6 @@
 /** How further protocols of clients get their routes. */
-import type { Identity, RouteOptions, ServedCluster } from "./gateway/serving.ts";
+import type { ClusterManager } from "../node/manager.ts";
+import type { Identity, RouteOptions } from "./gateway/options.ts";
 import type { HonoApp } from "../lib/runtime/packages/hono.ts";
 import type { ServerBindings } from "./sockets/contract.ts";
 
@@ -14,7 +15,7 @@ export interface ServedProtocol {
   /** The longest message of its clients, in bytes, if that may be more than `limits.messageBytes`. */
   readonly messageBytesMax?: number;
   /** `options` are as the application has given them. */
-  routes(cluster: ServedCluster, options: ClientRouteOptions): HonoApp<ServerBindings>;
+  routes(cluster: ClusterManager, options: ClientRouteOptions): HonoApp<ServerBindings>;
   /** Returns the identity as all routes take it, or null if its credentials are not meant for signing in. */
   signedIn(identity: Identity): Identity | null;
 }

@@ -22,7 +22,7 @@ import { CLIENT_RULES } from "./sockets/listen.ts";
 import { LogRoute } from "./logs/route.ts";
 import { nodeRoute } from "./nodes.ts";
 import { type ClientRouteOptions, pathsOfProtocols, withProtocols } from "./protocols.ts";
-import type { ServedCluster } from "./gateway/serving.ts";
+import type { ClusterManager } from "../node/manager.ts";
 import { consolePage, metricsRoute } from "./operators.ts";
 import { type HttpContext, type Middleware, wantsWebSocket } from "./upgrade.ts";
 
@@ -139,23 +139,26 @@ export const HOSTED_RULES: OptionRules<HostedOptions> = {
  * ```
  * @throws FlotillaError `invalid-option` for a wrong option, or if `channelName` is one of the other paths.
  */
-export function flotillaRoutes(cluster: ServedCluster, options: HostedOptions = {}): HonoApp<ServerBindings> {
+export function flotillaRoutes(
+  cluster: ClusterManager,
+  options: HostedOptions = {},
+): HonoApp<ServerBindings> {
   return publicRoutes(cluster, options).route("/", nodeRoutes(cluster, options.path));
 }
 
 /**
  * Returns the HTTP routes and the WebSocket endpoint for clients. Omits the endpoint to which peers connect.
  */
-export function publicRoutes(cluster: ServedCluster, options: HostedOptions): HonoApp<ServerBindings> {
+export function publicRoutes(cluster: ClusterManager, options: HostedOptions): HonoApp<ServerBindings> {
   return httpRoutes(cluster, options).route("/", clientRoutes(cluster, options));
 }
 
 /** Returns an app with the endpoints for clients. */
-export function clientRoutes(cluster: ServedCluster, options: ClientRouteOptions): HonoApp<ServerBindings> {
+export function clientRoutes(cluster: ClusterManager, options: ClientRouteOptions): HonoApp<ServerBindings> {
   const { path = CLIENT_PATH } = options;
   const app = new Hono<ServerBindings>();
-  for (const each of cluster.serving.dev ? [path, ...pathsOfProtocols(options)] : []) {
-    app.use(each, refuseOtherMachines(cluster.serving));
+  for (const each of cluster.node.options.dev ? [path, ...pathsOfProtocols(options)] : []) {
+    app.use(each, refuseOtherMachines(cluster.node));
   }
   app.get(path, clientRoute(cluster, withProtocols(options)));
   if (options.httpClients === true) app.route("/", httpClientRoutes(cluster, withProtocols(options), path));
@@ -164,9 +167,9 @@ export function clientRoutes(cluster: ServedCluster, options: ClientRouteOptions
 }
 
 /** Returns an app that serves `/healthz`, `/readyz` and the HTTP API, below `apiPath` if it is set. */
-export function httpRoutes(cluster: ServedCluster, options: HostedOptions): HonoApp<ServerBindings> {
+export function httpRoutes(cluster: ClusterManager, options: HostedOptions): HonoApp<ServerBindings> {
   checkOptions<HostedOptions>(options, HOSTED_RULES, ["apiToken", "apiTokens"]);
-  const { logger, acceptor } = cluster.serving;
+  const { logger, endpoint: { acceptor } } = cluster.node;
   const { path = CLIENT_PATH, apiPath = "" } = options;
   const app = new Hono<ServerBindings>();
   app.onError((thrown) => thrownResponse(thrown, logger));
@@ -188,16 +191,17 @@ export function httpRoutes(cluster: ServedCluster, options: HostedOptions): Hono
 }
 
 function routesBelowApiPath(
-  cluster: ServedCluster,
+  cluster: ClusterManager,
   options: HostedOptions,
   host: Middleware,
 ): HonoApp<ServerBindings> {
-  const { dev, acceptor } = cluster.serving;
+  const { dev } = cluster.node.options;
+  const { acceptor } = cluster.node.endpoint;
   const { path = CLIENT_PATH, apiPath = "" } = options;
   const app = new Hono<ServerBindings>();
   app.get("/healthz", host, lengthForHead, () => Response.json({ status: "ok", ...warningsOf(cluster) }));
   app.get("/readyz", host, lengthForHead, (c) => readiness(c, cluster));
-  const ofDev = dev ? [refuseOtherMachines(cluster.serving)] : [];
+  const ofDev = dev ? [refuseOtherMachines(cluster.node)] : [];
   app.route("/api", apiRoutes(cluster, options, [host, lengthForHead, ...ofDev]));
   const forOperators = [
     ["/metrics", options.metrics === true && metricsRoute(cluster, options)],
@@ -207,14 +211,14 @@ function routesBelowApiPath(
     // Clients or nodes may connect at this path.
     if (answer === false || [path, acceptor?.channelName].includes(`${apiPath}${each}`)) continue;
     app.use(each, host);
-    if (dev) app.use(each, refuseOtherMachines(cluster.serving));
+    if (dev) app.use(each, refuseOtherMachines(cluster.node));
     app.get(each, answer);
   }
   if (typeof options.logsPath === "string") {
     const logs = new LogRoute(cluster, withProtocols(options)),
       pattern = `${options.logsPath}/:flotillaLog{.+}`;
     app.use(pattern, host);
-    if (dev) app.use(pattern, refuseOtherMachines(cluster.serving));
+    if (dev) app.use(pattern, refuseOtherMachines(cluster.node));
     // Clients or nodes may connect at a path below this one.
     app.all(
       pattern,
@@ -231,14 +235,15 @@ function routesBelowApiPath(
  * @throws FlotillaError `invalid-option` if `channelName` is the path of another route.
  */
 export function nodeRoutes(
-  cluster: ServedCluster,
+  cluster: ClusterManager,
   clientPath: string = CLIENT_PATH,
 ): HonoApp<ServerBindings> {
-  const { acceptor, dev } = cluster.serving;
+  const { dev } = cluster.node.options;
+  const { acceptor } = cluster.node.endpoint;
   const app = new Hono<ServerBindings>();
   if (acceptor === null) return app;
   checkChannel(acceptor.channelName, clientPath);
-  if (dev) app.use(acceptor.channelName, refuseOtherMachines(cluster.serving));
+  if (dev) app.use(acceptor.channelName, refuseOtherMachines(cluster.node));
   app.get(acceptor.channelName, nodeRoute(cluster, acceptor));
   return app;
 }
@@ -247,12 +252,12 @@ export function nodeRoutes(
  * Handles `/readyz`, which reports whether this node accepts clients. A node can be ready without a Raft
  * leader, because message delivery does not need one.
  */
-function readiness(c: HttpContext, cluster: ServedCluster): Response {
+function readiness(c: HttpContext, cluster: ClusterManager): Response {
   const reasons: string[] = [];
   const view = cluster.running ? cluster.view() : undefined;
   if (view === undefined) reasons.push("the node is not running");
   else if (view.role === "witness") reasons.push("the node is a witness, which accepts no clients");
-  else if (cluster.serving.turnAway("/", null) !== null) {
+  else if (cluster.node.lifecycle.turnAway("/", null) !== null) {
     reasons.push("the node sends its clients to other nodes");
   } else if (view.nodes.some(({ nodeId, draining }) => nodeId === cluster.nodeId && draining)) {
     reasons.push("the node will soon send its clients to other nodes");
@@ -275,7 +280,7 @@ function readiness(c: HttpContext, cluster: ServedCluster): Response {
  * The HTTP status stays 200, because restarting the node or moving its clients would not help. These routes
  * need no token, so the warnings omit details. `/api/cluster` has the details.
  */
-function warningsOf({ warnings = [] }: ServedCluster): { readonly warnings?: readonly string[] } {
+function warningsOf({ warnings = [] }: ClusterManager): { readonly warnings?: readonly string[] } {
   return warnings.length === 0 ? {} : { warnings };
 }
 

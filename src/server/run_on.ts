@@ -1,5 +1,5 @@
 /** Ties the life of a node to that of a framework's HTTP server. */
-import type { ServedCluster } from "./gateway/serving.ts";
+import type { ClusterManager } from "../node/manager.ts";
 import { describeThrown, FlotillaError, shown } from "../lib/errors.ts";
 import { attach, type AttachOptions, type HttpServer } from "./attach.ts";
 
@@ -8,7 +8,7 @@ const REQUESTS_MS_MAX = 5_000;
 
 /** What an application's module exports for `runOn()` and `flotilla/vite`: a node, and the options of `attach()`. */
 export interface NodeModule extends AttachOptions {
-  readonly cluster: ServedCluster;
+  readonly cluster: ClusterManager;
 }
 
 /**
@@ -27,7 +27,7 @@ export async function runOn(
   module: NodeModule,
 ): Promise<void> {
   const { cluster, ...options } = checkedModule(module);
-  const { clock, dev, logger } = cluster.serving;
+  const { clock, logger, options: { dev } } = cluster.node;
   attach(cluster, server, options);
   const { exitAtSignal } = await import("../lib/runtime/signals.ts");
   exitAtSignal(async () => {
@@ -46,7 +46,7 @@ export async function runOn(
 
 /** Returns `module`. Throws `invalid-option` if it has no node. */
 export function checkedModule(module: NodeModule): NodeModule {
-  if ((module as Partial<NodeModule> | undefined)?.cluster?.serving !== undefined) return module;
+  if ((module as Partial<NodeModule> | undefined)?.cluster?.node !== undefined) return module;
   const rule = "it must have what createCluster() returns under the name cluster";
   throw new FlotillaError("invalid-option", `cannot run a node from ${shown({ ...module })}: ${rule}`);
 }

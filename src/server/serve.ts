@@ -13,7 +13,7 @@ import { resolveLimits } from "./sockets/limits.ts";
 import { refuseStrangers } from "./nodes.ts";
 import { flotillaRoutes, nodeRoutes, publicRoutes, ROUTE_RULES, withAllRoutes } from "./routes.ts";
 import type { ClientRouteOptions } from "./protocols.ts";
-import type { ServedCluster } from "./gateway/serving.ts";
+import type { ClusterManager } from "../node/manager.ts";
 
 /** The options of `serve()`: where to listen, and the options of `flotillaRoutes()`. */
 export interface ServeOptions extends ClientRouteOptions, ServerOptions {
@@ -38,9 +38,9 @@ export interface NodeListener extends Listener {
  * - for a wrong option, or if the server cannot listen on the address
  * - if the cluster has the option `dev` and other machines can reach the address
  */
-export async function serve(cluster: ServedCluster, options: ServeOptions): Promise<NodeListener> {
+export async function serve(cluster: ClusterManager, options: ServeOptions): Promise<NodeListener> {
   checkServeOptions(cluster, options);
-  const { clock, logger } = cluster.serving;
+  const { clock, logger } = cluster.node;
   const {
     hostname = HOSTNAME_DEFAULT,
     port,
@@ -64,7 +64,7 @@ export async function serve(cluster: ServedCluster, options: ServeOptions): Prom
     fetch: routesOfPort(cluster, withAllRoutes(routes)).fetch,
     refuse: clusterPort === undefined ? refuse : undefined,
   });
-  const nodeTls = clusterPort === undefined ? tls : cluster.serving.nodeTls ?? tls;
+  const nodeTls = clusterPort === undefined ? tls : cluster.node.options.nodeTls ?? tls;
   const forNodes = clusterPort === undefined ? listener : await listen({
     ...common,
     port: clusterPort,
@@ -78,7 +78,7 @@ export async function serve(cluster: ServedCluster, options: ServeOptions): Prom
         throw thrown;
       },
     );
-  cluster.serving.listening(listener.port, tls !== undefined, {
+  cluster.node.endpoint.listening(listener.port, tls !== undefined, {
     port: forNodes.port,
     usesTls: nodeTls !== undefined,
   });
@@ -90,10 +90,11 @@ export async function serve(cluster: ServedCluster, options: ServeOptions): Prom
 }
 
 /** Throws `invalid-option` if `serve()` cannot use `options`. */
-export function checkServeOptions(cluster: ServedCluster, options: ServeOptions): void {
+export function checkServeOptions(cluster: ClusterManager, options: ServeOptions): void {
   const rules = { ...ROUTE_RULES, ...SERVER_RULES, clusterPort: SERVER_RULES.port };
   checkOptions<ServeOptions>(options, rules, ["apiToken", "apiTokens"]);
-  const { dev, acceptor } = cluster.serving;
+  const { dev } = cluster.node.options;
+  const { acceptor } = cluster.node.endpoint;
   const { hostname = HOSTNAME_DEFAULT, clusterPort } = options;
   if (dev && !isLoopback(hostname)) {
     const rule = "other machines reach this address, and a node with the option dev trusts every request; " +

@@ -4,7 +4,7 @@
  * each would wait for the other.
  */
 import { every, type Timer } from "../lib/clock.ts";
-import type { ServedCluster } from "./gateway/serving.ts";
+import type { ClusterManager } from "../node/manager.ts";
 
 /** How often a closing server's connections are counted, in milliseconds. No event reports their number. */
 const COUNT_MS = 25;
@@ -34,7 +34,7 @@ const byServer = new WeakMap<ClosingServer, EarlyClose>();
 
 class EarlyClose {
   readonly #server: ClosingServer;
-  readonly #clusters: ServedCluster[] = [];
+  readonly #clusters: ClusterManager[] = [];
   readonly #streams = new Set<Stream>();
   #counting: Timer | undefined;
   #hasEmitted = false;
@@ -46,7 +46,7 @@ class EarlyClose {
     server.close = (...args) => {
       const [cluster] = this.#clusters;
       if (cluster !== undefined && this.#streams.size > 0) {
-        this.#counting ??= every(cluster.serving.clock, COUNT_MS, () => this.#count());
+        this.#counting ??= every(cluster.node.clock, COUNT_MS, () => this.#count());
       }
       // The callback of this call needs an event of its own.
       this.#hasEmitted = false;
@@ -64,7 +64,7 @@ class EarlyClose {
   }
 
   /** Must be called for each cluster that is attached to the server. */
-  addCluster(cluster: ServedCluster): void {
+  addCluster(cluster: ClusterManager): void {
     this.#clusters.push(cluster);
   }
 
@@ -92,7 +92,7 @@ class EarlyClose {
 }
 
 /** Whether the node is moving its clients away, or is stopping. Its sockets then end by themselves. */
-function isLeaving(cluster: ServedCluster): boolean {
+function isLeaving(cluster: ClusterManager): boolean {
   if (!cluster.running) return true;
   const { nodes: [own], connections } = cluster.view();
   return own?.draining === true && connections.local > 0;

@@ -156,7 +156,7 @@ async function server({ record, line, signal, site }) {
       }
     };
   for (const name of ROOMS) {
-    const { end: start } = await site.anyNode().cluster.serving.channels.histories.after(
+    const { end: start } = await site.anyNode().cluster.node.channels.histories.after(
       `c${name}`,
       ZERO_OFFSET,
       1,

@@ -120,7 +120,7 @@ function clientsThatMove(): void {
     await until("c knows it", async () => (await c.cluster.getConnection("stays"))?.nodeId === "b");
     const streaming = c.cluster.deliverStream("stays", endless);
     const leaving = b.cluster.shutdown({ deadlineMs: 3_000 });
-    await until("it leaves", () => b.cluster.serving.turnAway("/ws", null) !== null);
+    await until("it leaves", () => b.cluster.node.lifecycle.turnAway("/ws", null) !== null);
     // The second id is so long that its redirect does not fit into a close reason.
     for (const id of ["late", "l".repeat(200)]) {
       const late = await connectTo(b, id);

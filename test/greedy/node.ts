@@ -56,7 +56,7 @@ const chores = {
   look() {
     (globalThis.Bun?.gc ?? globalThis.gc)(true);
     const { memory } = cluster.stats();
-    return { heapBytes: process.memoryUsage().heapUsed, memory, fullness: cluster.serving.logs.fullness };
+    return { heapBytes: process.memoryUsage().heapUsed, memory, fullness: cluster.node.logs.fullness };
   },
 };
 const { port } = await serve(cluster, {

@@ -66,7 +66,7 @@ async function startNode(
   serving: Omit<ServeOptions, "port"> = {},
 ): Promise<StartedNode> {
   const cluster = createCluster({ dev: true, ...options });
-  const { port, url, close } = await serve(cluster, { port: 0, ...serving });
+  const { port, url, close } = await serve(cluster, { port: 0, ...node });
   await cluster.start();
   return {
     cluster,

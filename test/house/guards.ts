@@ -222,8 +222,8 @@ export const GUARDS: readonly Guard[] = [
   {
     harm: "strangers use the HTTP API of a node without a token",
     file: "src/server/api/access.ts",
-    guard: "return serving.dev ? notFromPages(serving) : closed(serving);",
-    instead: "return notFromPages(serving);",
+    guard: "return node.options.dev ? notFromPages(node) : closed(node);",
+    instead: "return notFromPages(node);",
     testFile: "test/server/api.test.ts",
     testName: "with no token configured, the API refuses all requests with an error that mentions `apiToken`",
   },
@@ -238,7 +238,7 @@ export const GUARDS: readonly Guard[] = [
   {
     harm: "clients take over the connections of others with ?id=",
     file: "src/server/gateway/admission.ts",
-    guard: "if (serving.dev) return admitted(wished, true, copyIdentity({}));",
+    guard: "if (node.options.dev) return admitted(wished, true, copyIdentity({}));",
     instead: "if (wished !== null) return admitted(wished, true, copyIdentity({}));",
     testFile: "test/server/clients.test.ts",
     testName:
@@ -247,8 +247,8 @@ export const GUARDS: readonly Guard[] = [
   {
     harm: "strangers join a cluster without a secret as nodes",
     file: "src/server/nodes.ts",
-    guard: "const isOpen = secured || dev;",
-    instead: "const isOpen = secured || dev !== undefined;",
+    guard: "const isOpen = secret !== undefined || dev;",
+    instead: "const isOpen = secret !== undefined || dev !== undefined;",
     testFile: "test/server/clients.test.ts",
     testName:
       "without a secret or the `dev` option, the server refuses other nodes and logs how to set a secret",
@@ -256,8 +256,8 @@ export const GUARDS: readonly Guard[] = [
   {
     harm: "clients stay connected with expired credentials",
     file: "src/server/gateway/expiry.ts",
-    guard: "if (this.#serving.clock.wallTime() >= this.#expiresAt) {",
-    instead: "if (this.#serving.clock.wallTime() >= this.#expiresAt) { return;",
+    guard: "if (this.#node.clock.wallTime() >= this.#expiresAt) {",
+    instead: "if (this.#node.clock.wallTime() >= this.#expiresAt) { return;",
     testFile: "test/server/sdk_clients.test.ts",
     testName:
       "an SDK client renews its credentials before they expire, and reconnects if it could not renew them",
@@ -298,7 +298,7 @@ export const GUARDS: readonly Guard[] = [
   {
     harm: "clients may use all channels of a server without authorize",
     file: "src/server/gateway/client_rights.ts",
-    guard: "if (this.#serving.dev) return {};",
+    guard: "if (this.#node.options.dev) return {};",
     instead: "return {};",
     testFile: "test/delivery/channel/rights.test.ts",
     testName: "a client cannot subscribe if the server has neither authorize nor the option `dev`",
@@ -358,7 +358,7 @@ export const GUARDS: readonly Guard[] = [
   },
   {
     harm: "a node does not recognize a repeated request",
-    file: "src/server/gateway/replies.ts",
+    file: "src/node/replies.ts",
     guard: "if (known !== undefined) return frameForRetry(known, connectedAt, lost);",
     instead: "",
     testFile: "test/server/sdk_clients.test.ts",
@@ -367,7 +367,7 @@ export const GUARDS: readonly Guard[] = [
   },
   {
     harm: "a node handles a request again after it has forgotten the reply",
-    file: "src/server/gateway/replies.ts",
+    file: "src/node/replies.ts",
     guard: "if (ageMs > 0 && connectedAt - ageMs - AGE_TOLERANCE_MS <= this.#completeSince) {",
     instead: "if (false) {",
     testFile: "test/server/sdk_clients.test.ts",
@@ -665,7 +665,7 @@ export const GUARDS: readonly Guard[] = [
   {
     harm: "a client publishes an ephemeral message that no moderator can find in the history",
     file: "src/server/gateway/channel_uses.ts",
-    guard: 'if (isEphemeral) serving.channels.demand(channel, "ephemeral");',
+    guard: 'if (isEphemeral) node.channels.demand(channel, "ephemeral");',
     instead: "",
     testFile: "test/delivery/channel/member_state.test.ts",
     testName:

@@ -227,13 +227,13 @@ const ROOMS: readonly Room[] = [
   {
     room: "gateway",
     may: ["lib", "load", "sockets", "channel", "log", "protocol"],
-    types: ["node contract", "connection", "transport", "consumer", "store door"],
+    types: ["node contract", "connection", "transport", "consumer", "store door", "observe"],
     because: "serves one client, whatever has accepted its socket",
   },
   {
     room: "observe",
     may: ["lib", "load"],
-    types: ["node contract", "gateway"],
+    types: ["node contract"],
     because: "only reads what the other rooms have counted",
   },
   {
@@ -487,7 +487,9 @@ describe("rooms (the layers of the library)", () => {
           if (target === undefined) continue;
           const other = roomOf(target);
           const isTool = TOOLS.includes(other) && row.may.includes("lib") && !PURE.includes(room);
-          const allowed = other === room || isTool || row.may.includes(other) ||
+          // Each part of a server or an add-on may be given the node.
+          const isNode = kind === "type" && other === "node" && /^src\/(server|addons|node)\//.test(file);
+          const allowed = other === room || isNode || isTool || row.may.includes(other) ||
             (kind === "type" && row.types?.includes(other) === true);
           if (!allowed) {
             wrong.push(

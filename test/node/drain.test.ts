@@ -56,7 +56,7 @@ class Crowd {
       this.sim.clock.timer(1, () => node.cluster.unregisterConnection(id, sink));
       this.#follow(reason, ownId);
     };
-    const turnedAway = node.cluster.serving.turnAway("/ws", ownId ? id : null);
+    const turnedAway = node.cluster.node.lifecycle.turnAway("/ws", ownId ? id : null);
     if (turnedAway !== null) sink.close(1001, turnedAway);
     else node.cluster.registerConnection(id, { endpoint: "/ws", ownId }, sink);
     return sink;
@@ -213,7 +213,7 @@ describe("a leaving node", () => {
     // The first batch skips the 1,000 clients that wait for a reply.
     for (let index = 0; index < 1_900; index++) {
       const sink = crowd.connect(a, `client-${index}`);
-      if (index >= 900) void a.cluster.serving.reply(`client-${index}`, sink, reply);
+      if (index >= 900) void a.cluster.node.connections.of(`client-${index}`, sink).reply(reply);
     }
     expect((await leave(sim, a)).batches.slice(0, 2)).toMatchObject([{ size: 900 }, { size: 500 }]);
     await sim.stop();
@@ -320,10 +320,10 @@ describe("a leaving node", () => {
     );
     const leaving = a.cluster.shutdown();
     await sim.clock.runUntil(() => !a.cluster.running, 10_000);
-    expect(a.cluster.serving.turnAway("/ws", "late")).toBe('{"redirect":"ws://b.test:80/ws?id=late"}');
+    expect(a.cluster.node.lifecycle.turnAway("/ws", "late")).toBe('{"redirect":"ws://b.test:80/ws?id=late"}');
     await sim.settle(leaving);
-    expect(a.cluster.serving.turnAway("/ws", "later")).toBe("{}");
-    expect(createCluster({ nodeId: "not started" }).serving.turnAway("/ws", null)).toBe("{}");
+    expect(a.cluster.node.lifecycle.turnAway("/ws", "later")).toBe("{}");
+    expect(createCluster({ nodeId: "not started" }).node.lifecycle.turnAway("/ws", null)).toBe("{}");
     await sim.stop();
   });
 
@@ -404,7 +404,7 @@ describe("a leaving node", () => {
   test("shutdown waits for a message that the application is still handling", async () => {
     const { sim, nodes: [a] } = await three(76);
     const { promise, resolve } = Promise.withResolvers<void>();
-    a.cluster.serving.handling(promise);
+    a.cluster.node.lifecycle.handling(promise);
     let hasLeft = false;
     const leaving = a.cluster.shutdown().then(() => hasLeft = true);
     await sim.clock.advance(5_000);
@@ -421,7 +421,7 @@ describe("a leaving node", () => {
     const sink = Object.assign(new FakeSink(a.clock), { protocol: SDK });
     a.cluster.registerConnection("alice", {}, sink);
     const { promise, resolve } = Promise.withResolvers<Uint8Array<ArrayBuffer>>();
-    const replying = a.cluster.serving.reply("alice", sink, promise);
+    const replying = a.cluster.node.connections.of("alice", sink).reply(promise);
     const leaving = a.cluster.shutdown({ deadlineMs: 5_000 });
     await sim.clock.advance(2_900);
     expect(sink.received).toEqual([]);
@@ -548,7 +548,8 @@ describe("an SDK client that is not ready when its node leaves", () => {
         node.cluster.unregisterConnection("sending", sending);
       });
       if (state === "waits") {
-        const ask = (): void => void node.cluster.serving.reply("sending", sending, new Promise(() => {}));
+        const ask = (): void =>
+          void node.cluster.node.connections.of("sending", sending).reply(new Promise(() => {}));
         sim.clock.timer(500, ask);
       }
       await leave(sim, node, deadlineMs);
@@ -819,7 +820,7 @@ describe("a leaving node with members of presence channels", () => {
         void a.cluster.channel(room).add(id, { info });
         if (loads(room)) {
           await sim.settle(
-            a.cluster.serving.channels.membersForClient(id, sink, room, new TimeShare(sim.clock), () => {}),
+            a.cluster.node.channels.membersForClient(id, sink, room, new TimeShare(sim.clock), () => {}),
           );
         }
       }

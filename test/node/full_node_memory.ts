@@ -13,13 +13,13 @@ const { SimCluster } = await import("../support/sim_cluster.ts");
 const sim = new SimCluster(1);
 const node = await sim.node("a", { channels: { "*": { presence: true } } });
 await sim.whole();
-const { serving } = node.cluster;
+const { node: parts } = node.cluster;
 const clients: unknown[] = [];
 gc();
 const before = process.memoryUsage().heapUsed;
-while (!serving.channels.isFull) {
+while (!parts.channels.isFull) {
   const id = `client-${clients.length}`;
-  const client = new SdkChannels(serving, () => true, id, node.connect(id), copyIdentity({}));
+  const client = new SdkChannels(parts, () => true, id, node.connect(id), copyIdentity({}));
   clients.push(client);
   // With one character such as €, a string takes two bytes for each character.
   const names = Array.from({ length: 500 }, (_, index) => `€${id}:${index}`.padEnd(250, "x"));

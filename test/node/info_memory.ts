@@ -17,7 +17,7 @@ const sim = new SimCluster(3);
 const node = await sim.node("a", { channels: { "*": { presence: true } } });
 const sink = node.connectSdk("eve");
 const authorize = () => ({ info: Array.from({ length: 340 }, () => ({})) });
-const client = new SdkChannels(node.cluster.serving, authorize, "eve", sink, copyIdentity({}));
+const client = new SdkChannels(node.cluster.node, authorize, "eve", sink, copyIdentity({}));
 const before = heapBytes();
 const bytesEach = (): number => Math.round((heapBytes() - before) / CHANNELS);
 for (let index = 0; index < CHANNELS; index++) await sim.settle(client.subscribe(`${index}`, true));

@@ -211,10 +211,12 @@ describe("a node of the cluster", () => {
     const sim = new SimCluster(7);
     const node = await sim.node("a");
     const sink = node.connectSdk("alice");
-    node.cluster.serving.reported("alice", sink, { kind: "ping" });
+    node.cluster.node.connections.of("alice", sink).reported({ kind: "ping" });
     expect(sink.received).toEqual([encodePong()]);
     sink.bytesPerMs = 0;
-    for (let ping = 0; ping < 3; ping++) node.cluster.serving.reported("alice", sink, { kind: "ping" });
+    for (let ping = 0; ping < 3; ping++) {
+      node.cluster.node.connections.of("alice", sink).reported({ kind: "ping" });
+    }
     expect(sink.bufferedBytes).toBe(1);
     await sim.stop();
   });
@@ -224,7 +226,7 @@ describe("a node of the cluster", () => {
     const node = await sim.node("a");
     const sink = node.connectSdk("alice");
     await sim.settle(node.cluster.drain({ force: true }));
-    node.cluster.serving.reported("alice", sink, { kind: "ping" });
+    node.cluster.node.connections.of("alice", sink).reported({ kind: "ping" });
     expect(sink.received).toEqual([encodeGoodbye(null), encodePong()]);
     await sim.stop();
   });
@@ -239,7 +241,7 @@ describe("a node of the cluster", () => {
     }
     const refusal = new FlotillaError("handler-failed", "a refusal that names a channel".padEnd(200, "."));
     const sent = ["short", "x".repeat(900), refusal].map((data, number) =>
-      node.cluster.serving.reply("alice", sdk, Promise.resolve(encodeReply(number, data)))
+      node.cluster.node.connections.of("alice", sdk).reply(Promise.resolve(encodeReply(number, data)))
     );
     await sim.clock.advance(1);
     sdk.bytesPerMs = 1_000;
@@ -263,7 +265,7 @@ describe("a node of the cluster", () => {
     });
     const sdk = node.connectSdk("eve", 0);
     for (let number = 0; number < 2_000; number++) {
-      void node.cluster.serving.reply("eve", sdk, Promise.resolve(encodeReply(number, "")));
+      void node.cluster.node.connections.of("eve", sdk).reply(Promise.resolve(encodeReply(number, "")));
       if (number % 10 === 0) await sim.clock.advance(10);
     }
     expect(sdk.closedWith?.code).toBe(4008);
@@ -280,7 +282,7 @@ describe("a node of the cluster", () => {
     // Two of these replies reach the 16 MiB limit of a burst. The third then reaches `outboxBytesMax`.
     const long = "x".repeat(9_000_000);
     for (const [number, data] of [long, long, long, long, "paid"].entries()) {
-      void node.cluster.serving.reply("alice", sink, Promise.resolve(encodeReply(number, data)));
+      void node.cluster.node.connections.of("alice", sink).reply(Promise.resolve(encodeReply(number, data)));
       await sim.clock.advance(1);
     }
     sink.bytesPerMs = 100_000;
@@ -358,7 +360,7 @@ describe("a node of the cluster", () => {
     for (const call of calls) {
       await expect(call()).rejects.toThrow("this node was not started; first call start()");
     }
-    expect(cluster.serving.turnAway("/ws", null)).toBe("{}");
+    expect(cluster.node.lifecycle.turnAway("/ws", null)).toBe("{}");
     expect(warnings).toEqual([
       "refused a client, because this node was not started: call start() of the cluster",
     ]);

@@ -232,7 +232,7 @@ describe("requests between nodes", () => {
       const [request, reply] = kind === "requests" ? [long, ""] : ["", long];
       const names = ["first", "second", "third", "isolated"];
       for (const name of names) b.cluster.onNodeRequest(name, () => reply);
-      for (const { cluster } of [a, b]) cluster.serving.isolateRequests("isolated");
+      for (const { cluster } of [a, b]) cluster.node.rpc.isolate("isolated");
       // The second round shows that the first one has left nothing in the queue.
       for (let round = 0; round < 2; round++) {
         // The first call fills the lane, and the second call fills the shared queue.

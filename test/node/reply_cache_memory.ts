@@ -3,7 +3,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { type RequestFrame, TOPIC } from "../../src/protocol/sdk/frames.ts";
 import { systemClock } from "../../src/lib/clock.ts";
 import { SDK } from "../../src/protocol/sdk/protocol.ts";
-import { Replies } from "../../src/server/gateway/replies.ts";
+import { Replies } from "../../src/node/replies.ts";
 
 declare function gc(): void;
 

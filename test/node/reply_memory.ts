@@ -10,7 +10,7 @@ const node = await sim.node("a", { slowConsumer: "drop", outboxBytesMax: 1_000 }
 const sdk = node.connectSdk("alice", 0);
 const replies = Array.from({ length: 100 }, (_, number) => {
   const reply = encodeReply(number, new Uint8Array(500_000));
-  void node.cluster.serving.reply("alice", sdk, Promise.resolve(reply));
+  void node.cluster.node.connections.of("alice", sdk).reply(Promise.resolve(reply));
   return new WeakRef(reply);
 });
 // A WeakRef keeps its target alive until the current turn of the event loop ends.

@@ -242,7 +242,7 @@ describe("a slow `authorize`", () => {
   /** Connects a client to node `b`. The client may use all channels, but each check runs the slow code. */
   function clientOf({ b, slow }: Awaited<ReturnType<typeof world>>, id: string): SdkChannels {
     const authorize = ({ name }: { name: string }): boolean => (slow.run(name), true);
-    return new SdkChannels(b.cluster.serving, authorize, id, b.connect(id), copyIdentity({}));
+    return new SdkChannels(b.cluster.node, authorize, id, b.connect(id), copyIdentity({}));
   }
 
   function publish(client: SdkChannels, channel: string, text: string): Promise<string> {
@@ -293,7 +293,7 @@ describe("a slow `authorize`", () => {
     for (const each of numbers(900)) void codeOf(publish(eve, `eve ${each}`, ""));
     await sim.clock.runUntil(() => slow.calls.length > 0);
     clientOf(it, "ann").subscribeInitially([], numbers(100));
-    await sim.clock.runUntil(() => b.cluster.serving.channels.isSubscribed("ann", "99"));
+    await sim.clock.runUntil(() => b.cluster.node.channels.isSubscribed("ann", "99"));
     expect(slow.calls.length).toBeLessThan(500);
   });
 
@@ -304,7 +304,7 @@ describe("a slow `authorize`", () => {
     const [eve, ann] = [clientOf(it, "eve"), clientOf(it, "ann")];
     sim.hub.partition([["a"]], { cut: true });
     for (const each of numbers(100)) void codeOf(ann.subscribe(each));
-    await sim.clock.runUntil(() => it.b.cluster.serving.channels.isSubscribed("ann", "99"));
+    await sim.clock.runUntil(() => it.b.cluster.node.channels.isSubscribed("ann", "99"));
     for (const each of numbers(900)) void codeOf(publish(eve, `eve ${each}`, ""));
     await sim.clock.runUntil(() => slow.calls.length > 100);
     void ann.renewed(copyIdentity({}));
@@ -318,7 +318,7 @@ describe("a slow `authorize`", () => {
     let mustHang = false;
     const authorize = ({ action }: { action: string }): boolean | Promise<boolean> =>
       mustHang && action === "subscribe" ? new Promise(() => {}) : true;
-    const ann = new SdkChannels(cluster.serving, authorize, "ann", it.b.connect("ann"), copyIdentity({}));
+    const ann = new SdkChannels(cluster.node, authorize, "ann", it.b.connect("ann"), copyIdentity({}));
     await it.sim.settle(ann.subscribe("room"));
     mustHang = true;
     void ann.renewed(copyIdentity({}));

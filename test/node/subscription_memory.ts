@@ -22,7 +22,7 @@ async function heapAfter(ms: number): Promise<number> {
 }
 
 const eve = new SdkChannels(
-  node.cluster.serving,
+  node.cluster.node,
   () => true,
   "eve",
   node.connect("eve"),

@@ -152,9 +152,9 @@ test("the new node ends a subscription that authorize refuses, even if the clien
 test("a new connection that closes before the handover leaves nothing behind", async () => {
   await using world = new MoveCluster();
   const [a, b] = [await world.start("a"), await world.start("b")];
-  const { old, ticket } = await ticketFrom(a, "user=ann"), { serving } = b.cluster;
-  const takeOver = serving.arrivals.takeOver.bind(serving.arrivals), ended = Promise.withResolvers<void>();
-  serving.arrivals.takeOver = (...args) => {
+  const { old, ticket } = await ticketFrom(a, "user=ann"), { node: parts } = b.cluster;
+  const takeOver = parts.arrivals.takeOver.bind(parts.arrivals), ended = Promise.withResolvers<void>();
+  parts.arrivals.takeOver = (...args) => {
     const taken = takeOver(...args);
     args[3].terminate();
     return taken.finally(ended.resolve);

@@ -89,7 +89,7 @@ export class Machine {
 }
 
 function countWatches(run) {
-  const { store } = run.cluster.serving.logs, watch = store.watch.bind(store);
+  const { store } = run.cluster.node.logs, watch = store.watch.bind(store);
   store.watch = (...parameters) => {
     const unwatch = watch(...parameters);
     if (parameters[0].startsWith("/consumers")) return unwatch;

@@ -41,7 +41,7 @@ describe("of two clusters with data", () => {
     site.hub.heal();
     await site.until("the clusters are one", () => site.isWhole);
     expect(await site.history(young[1])).toEqual(["old"]);
-    expect((await site.settle(young[0].cluster.serving.channels.histories.after("croom", offset, 1))).isGap)
+    expect((await site.settle(young[0].cluster.node.channels.histories.after("croom", offset, 1))).isGap)
       .toBe(true);
     expect(await historySetAside(young[0])).toEqual(["young"]);
   });

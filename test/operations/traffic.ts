@@ -90,7 +90,7 @@ export class Traffic {
   /** Asks what a returning client asks. */
   async #read(cluster, reader) {
     const { room, offset } = reader;
-    const step = await cluster.serving.channels.histories.after(channelAudience(room), offset, 1_000);
+    const step = await cluster.node.channels.histories.after(channelAudience(room), offset, 1_000);
     if (reader.offset !== offset) return;
     if (step.isGap) {
       if (!this.mayLose) throw new Error(`a reader of ${room} was told of a gap after ${offset}`);

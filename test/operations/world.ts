@@ -158,7 +158,7 @@ class World extends Site {
     for (const each of leave) each();
     await this.until("deserted rooms are released", () => this.running.every(({ run }) => run.watches === 0));
     const isSmall = ({ cluster, folder }) =>
-      cluster.serving.logs.fill.bytes < 100_000 && bytesIn(folder) < 1_000_000;
+      cluster.node.logs.fill.bytes < 100_000 && bytesIn(folder) < 1_000_000;
     await this.until("deleted logs have given back their space", () => this.running.every(isSmall), 120_000);
   }
 }

@@ -2,7 +2,7 @@
 import { beforeEach, describe, expect, test } from "bun:test";
 import { FlotillaError } from "../../src/lib/errors.ts";
 import { flotillaRoutes } from "../../src/server/routes.ts";
-import type { RouteOptions } from "../../src/server/gateway/serving.ts";
+import type { RouteOptions } from "../../src/server/gateway/options.ts";
 import { ACCEPTS_ALL, FakeCluster } from "../support/fake_cluster.ts";
 import { until } from "../support/until.ts";
 import { ask, connected, errorOf } from "./api_fixture.ts";

@@ -1,6 +1,6 @@
 import type { ConnectionSink } from "../../src/delivery/connection/sink.ts";
 import { flotillaRoutes } from "../../src/server/routes.ts";
-import type { RouteOptions } from "../../src/server/gateway/serving.ts";
+import type { RouteOptions } from "../../src/server/gateway/options.ts";
 import type { Outcome } from "../../src/lib/outcome.ts";
 import type { FakeCluster } from "../support/fake_cluster.ts";
 

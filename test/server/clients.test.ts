@@ -5,7 +5,7 @@ import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { silentLogger } from "../../src/lib/logger.ts";
 import type { Listener } from "../../src/server/sockets/contract.ts";
 import { serve, type ServeOptions } from "../../src/server/serve.ts";
-import type { Identity } from "../../src/server/gateway/serving.ts";
+import type { Identity } from "../../src/server/gateway/options.ts";
 import { ACCEPTS_ALL, FakeCluster } from "../support/fake_cluster.ts";
 import { OPCODE, RawClient } from "./raw_client.ts";
 import { until } from "../support/until.ts";

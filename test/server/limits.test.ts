@@ -16,7 +16,7 @@ import { sleep, systemClock } from "../../src/lib/clock.ts";
 import { CLOSE } from "../../src/lib/net/close_codes.ts";
 import type { Listener, RemoteAddress } from "../../src/server/sockets/contract.ts";
 import { listen } from "../../src/server/sockets/listen.ts";
-import type { Identity } from "../../src/server/gateway/serving.ts";
+import type { Identity } from "../../src/server/gateway/options.ts";
 import { serve, type ServeOptions } from "../../src/server/serve.ts";
 import { CLOSE_TIMEOUT_MS, type ServerSocket } from "../../src/server/sockets/server_socket.ts";
 import { FrameMeter, UnfinishedMessages } from "../../src/server/sockets/unfinished.ts";

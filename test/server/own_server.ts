@@ -2,7 +2,7 @@ import type { AddressInfo } from "node:net";
 import type { Hono } from "hono";
 import type { ServerBindings } from "../../src/server/sockets/contract.ts";
 import type { HostedOptions } from "../../src/server/routes.ts";
-import type { ServedCluster } from "../../src/server/gateway/serving.ts";
+import type { ClusterManager } from "../../src/node/manager.ts";
 
 /** The functions under test, imported from either the source tree or the installed package. */
 type Library = Pick<typeof import("../../mod.ts"), "acceptor" | "attach" | "bunSockets">;
@@ -16,7 +16,7 @@ export interface OwnServer {
 /** Serves a Hono app with `Bun.serve()`, `Deno.serve()` or, on Node, `@hono/node-server`. */
 export async function serveApp(
   app: Hono<ServerBindings>,
-  cluster: ServedCluster,
+  cluster: ClusterManager,
   routeOptions: HostedOptions,
   { attach, bunSockets }: Pick<Library, "attach" | "bunSockets">,
 ): Promise<OwnServer> {
@@ -42,7 +42,7 @@ export async function serveApp(
 
 /** Starts a server that upgrades WebSockets itself and gives them to the cluster as the connection "alice". */
 export async function serveSockets(
-  cluster: ServedCluster,
+  cluster: ClusterManager,
   { acceptor, bunSockets }: Pick<Library, "acceptor" | "bunSockets">,
 ): Promise<OwnServer> {
   const accept = acceptor(cluster, { onMessage: (id, data) => cluster.routeText(id, `echo ${data}`) });

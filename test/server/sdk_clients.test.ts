@@ -17,7 +17,7 @@ import type { ClientClose, FlotillaClient } from "../../src/client/contract.ts";
 import { FlotillaError } from "../../src/lib/errors.ts";
 import type { Listener } from "../../src/server/sockets/contract.ts";
 import { listen } from "../../src/server/sockets/listen.ts";
-import { Replies } from "../../src/server/gateway/replies.ts";
+import { Replies } from "../../src/node/replies.ts";
 import { flotillaRoutes } from "../../src/server/routes.ts";
 import { serve, type ServeOptions } from "../../src/server/serve.ts";
 import { FakeCluster } from "../support/fake_cluster.ts";

@@ -301,7 +301,7 @@ test.each([
 ])("attach() tells the cluster whether a server of %s uses TLS", async (_, expected, createServer) => {
   const cluster = createCluster({ nodeId: "a", dev: true });
   const usesTls = Promise.withResolvers<boolean | undefined>();
-  cluster.serving.listening = (_port, isTls) => usesTls.resolve(isTls);
+  cluster.node.endpoint.listening = (_port, isTls) => usesTls.resolve(isTls);
   const server = createServer().listen(0, "127.0.0.1");
   try {
     attach(cluster, server);

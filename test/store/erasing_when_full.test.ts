@@ -43,7 +43,7 @@ async function addNode(site, options = {}) {
 }
 
 async function bytesOf({ cluster }, prefix) {
-  const logs = await cluster.serving.logs.archive.survey({ prefix, after: "", limit: 100 });
+  const logs = await cluster.node.logs.archive.survey({ prefix, after: "", limit: 100 });
   return logs.reduce((sum, { bytes }) => sum + bytes, 0);
 }
 

@@ -23,8 +23,7 @@ import { Emitter, type Unsubscribe } from "../../src/lib/events.ts";
 import { type Logger, silentLogger } from "../../src/lib/logger.ts";
 import { systemRandom } from "../../src/lib/random.ts";
 import { arrived, type Outcome, OUTCOMES } from "../../src/lib/outcome.ts";
-import { Replies } from "../../src/server/gateway/replies.ts";
-import type { ServedCluster, Serving } from "../../src/server/gateway/serving.ts";
+import { Replies } from "../../src/node/replies.ts";
 import type { StreamOptions, StreamResult } from "../../src/delivery/stream/contract.ts";
 import type { StreamData } from "../../src/delivery/stream/cutter.ts";
 import type { OutgoingStream } from "../../src/delivery/stream/outgoing.ts";
@@ -38,19 +37,6 @@ interface Registered {
   readonly details: ConnectionDetails;
   readonly sink: ConnectionSink | undefined;
 }
-
-const REJECTIONS: readonly RejectionKind[] = [
-  "unauthorized",
-  "origin",
-  "bad-request",
-  "too-large",
-  "slow-consumer",
-  "replaced",
-  "too-many",
-  "unfinished",
-  "vanished",
-  "handler-failed",
-];
 
 const NOTHING_MOVED: DrainReport = { moved: 0, refused: 0, timedOut: 0, targets: {}, batches: [], ms: 0 };
 
@@ -72,9 +58,9 @@ export const ACCEPTS_ALL: SocketAcceptor = {
 /**
  * A fake cluster of one node. Keeps its connections in a Map and sends messages directly to their sinks.
  * Tests can set the outcome for a connectionId (`outcomes`), an error that every call throws (`failure`), and
- * the values of `serving`.
+ * the values of `node`.
  */
-export class FakeCluster implements ServedCluster {
+export class FakeCluster {
   /** The node's public URL, as `view()` reports it. */
   publicUrl: string | null = null;
   readonly nodeId: string = "fake";
@@ -104,7 +90,8 @@ export class FakeCluster implements ServedCluster {
   readonly reports: { connectionId: string; report: unknown }[] = [];
   readonly shutdowns: DrainOptions[] = [];
   readonly drains: (DrainOptions | "ended")[] = [];
-  readonly rejected: Record<RejectionKind, number> = zeros(REJECTIONS);
+  readonly #tally = new Tally();
+  readonly rejected: Record<RejectionKind, number> = this.#tally.rejected;
   readonly connections: Map<string, Registered> = new Map();
   readonly state: FakeState = new FakeState();
   readonly isLeader = false;
@@ -113,27 +100,38 @@ export class FakeCluster implements ServedCluster {
   readonly #events = new Emitter<ClusterEvents>(silentLogger);
   #replies: Replies | undefined;
 
-  get serving(): Serving {
+  get node() {
     return {
-      tally: Tally.of(this),
-      secured: this.secured,
-      dev: this.dev,
-      acceptor: this.acceptor,
-      messageBytesMax: this.messageBytesMax,
+      tally: this.#tally,
+      options: {
+        secret: this.secured ? "a secret" : undefined,
+        dev: this.dev,
+        messageBytesMax: this.messageBytesMax,
+      },
+      endpoint: { acceptor: this.acceptor, listening: (port) => void (this.port = port) },
+      statuses: { givenUrl: null },
       clock: this.clock,
       random: systemRandom,
       logger: this.logger,
-      makeRoomForClient: () => this.hasRoomForClient,
-      turnAway: () => this.goodbye ?? (this.running ? null : NOWHERE),
-      reported: (connectionId, _sink, report) => {
-        if (this.failure !== undefined) throw this.failure;
-        this.reports.push({ connectionId, report });
+      lifecycle: {
+        turnAway: () => this.goodbye ?? (this.running ? null : NOWHERE),
+        handling() {},
+        beforeStop() {},
       },
-      reply: async (_connectionId, sink, frame) => void sink.send(await frame),
+      connections: {
+        makeRoom: () => this.hasRoomForClient,
+        of: (id, sink) => ({
+          id,
+          sink,
+          reported: (report) => {
+            if (this.failure !== undefined) throw this.failure;
+            this.reports.push({ connectionId: id, report });
+          },
+          reply: async (frame) => void sink.send(await frame),
+        }),
+      },
       replies: this.#replies ??= new Replies(this.clock),
-      handling() {},
-      beforeStop() {},
-      isolateRequests() {},
+      rpc: { isolate() {} },
       channels: {
         expect: () => undefined,
         subscribe: withoutChannels,
@@ -160,8 +158,6 @@ export class FakeCluster implements ServedCluster {
         isSubscribed: () => false,
         histories: { rules: { hasAny: false, own: () => undefined } },
       },
-      countRejection: (kind) => void this.rejected[kind]++,
-      listening: (port) => void (this.port = port),
     };
   }
 

@@ -2,7 +2,8 @@ import type { Socket, SocketEvents } from "../../src/lib/net/socket.ts";
 import { copyIdentity } from "../../src/server/gateway/admission.ts";
 import type { ClientHandlers } from "../../src/server/gateway/client.ts";
 import { opener } from "../../src/server/gateway/opener.ts";
-import type { Identity, ServedCluster } from "../../src/server/gateway/serving.ts";
+import type { ClusterManager } from "../../src/node/manager.ts";
+import type { Identity } from "../../src/server/gateway/options.ts";
 import { PLAIN } from "../../src/protocol/plain/protocol.ts";
 import { SDK } from "../../src/protocol/sdk/protocol.ts";
 
@@ -20,7 +21,7 @@ interface ClientOptions {
 
 /** Connects a client to `cluster` without a network or a handshake. Returns the events of its socket. */
 export function openClient(
-  cluster: ServedCluster,
+  cluster: ClusterManager,
   connectionId: string,
   options: ClientOptions,
 ): SocketEvents {
@@ -33,7 +34,7 @@ export function openClient(
     protocol: isSdk ? SDK : PLAIN,
     remote: undefined,
     messageBytesMax: 100,
-    startedAt: options.startedAt ?? cluster.serving.channels.orders.now(),
+    startedAt: options.startedAt ?? cluster.node.channels.orders.now(),
   };
   return opener(cluster, handlers, admission, arrival)(socket);
 }

@@ -8,9 +8,9 @@ const BARE = { ...PLAIN, channels: SDK.channels };
 
 /** The channels of an SDK client without a socket. Takes requests and gives replies as the SDK's frames have them. */
 export class SdkChannels extends ClientChannels {
-  constructor(serving, authorize, connectionId, sink, ...rest) {
+  constructor(parts, authorize, connectionId, sink, ...rest) {
     super(
-      serving,
+      parts,
       authorize,
       connectionId,
       Object.assign(sink, { protocol: sink.protocol ?? BARE }),

@@ -54,7 +54,7 @@ export class SimClusterNode {
     const sdk = new FakeSdk(this.clock, bytesPerMs);
     sdk.say = (frame) => {
       try {
-        this.cluster.serving.reported(connectionId, sdk, decodeCommand(frame));
+        this.cluster.node.connections.of(connectionId, sdk).reported(decodeCommand(frame));
       } catch {
         sdk.close(CLOSE.protocolError, "");
         this.cluster.unregisterConnection(connectionId, sdk);

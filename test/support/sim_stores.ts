@@ -68,7 +68,7 @@ export class SimStores extends SimBase {
 
   /** Publishes as a client of `userId` does. Resolves with the offsets. */
   async publish(nodeId, name, texts, userId = "bob", mark = undefined) {
-    const { handles } = this.nodes[nodeId].serving.channels, sender = { connectionId: "c", userId };
+    const { handles } = this.nodes[nodeId].node.channels, sender = { connectionId: "c", userId };
     const published = await this.settle(
       Promise.all(texts.map((text) => handles.publish(name, text, {}, sender, mark))),
     );

@@ -61,7 +61,7 @@ test("nodes that join a seed node before they listen find each other once one of
 test("a node with a plain listener and a TLS listener announces ws: for its plain port", async () => {
   await using a = await serveNode({ nodeId: "a", secret, raft: false });
   await using b = await serveNode({ nodeId: "b", nodes: [a.url], secret, raft: false });
-  b.cluster.serving.listening(await freePort(), true);
+  b.cluster.node.endpoint.listening(await freePort(), true);
   await until("b to join", () => b.cluster.view().nodes.length === 2);
   // Node c does not listen, so it can meet b only by dialling the address that b announces.
   const c = createCluster({ nodeId: "c", nodes: [a.url], secret, raft: false });

@@ -73,7 +73,7 @@ export class Alarm {
   }
 
   #ring(time: number): void {
-    const { clock, cluster: { serving: { tally, random } } } = this.#context,
+    const { clock, cluster: { node: { tally, random } } } = this.#context,
       { handlers } = this.#owner;
     const { state, turn } = this.#owner;
     if (this.#pauses === undefined && clock.wallTime() > time + LATE_MS) tally.actors.lateAlarms++;

@@ -55,13 +55,13 @@ export class Attachment {
     this.#locator = locator;
     this.arrival = arrival;
     this.#over = over;
-    this.id = hex(context.cluster.serving.random.bytes(10));
+    this.id = hex(context.cluster.node.random.bytes(10));
   }
 
   /** Undefined while this node has no card. */
   get hello(): Hello | undefined {
     const { connectionId, userId, holder, info, url, headers, hasMoved } = this.arrival,
-      run = this.#context.cluster.serving.consumers.runs.own;
+      run = this.#context.cluster.node.leases.own;
     if (run === undefined) return undefined;
     return {
       id: this.id,
@@ -111,7 +111,7 @@ export class Attachment {
   #call(): void {
     if (this.#isSending || !this.#hasWork) return;
     this.#isSending = true;
-    this.#context.cluster.serving.handling(this.#sendAll());
+    this.#context.cluster.node.lifecycle.handling(this.#sendAll());
   }
 
   /** A late hello for a client that has moved away would replace that of its new node. */
@@ -122,7 +122,7 @@ export class Attachment {
   }
 
   async #sendAll(): Promise<void> {
-    const { clock, peers, cluster: { serving } } = this.#context, { key } = this.arrival;
+    const { clock, peers, cluster: { node } } = this.#context, { key } = this.arrival;
     for (let heardAt = clock.now(), pauses: Backoff | undefined; this.#hasWork;) {
       let why = "this node has lost touch with the store";
       try {
@@ -153,10 +153,10 @@ export class Attachment {
       this.#locator.forget(key);
       this.host = undefined;
       if (clock.now() >= heardAt + HOST_MS) {
-        serving.logger.warn("closing a client whose actor has no host", { actor: shown(key), reason: why });
+        node.logger.warn("closing a client whose actor has no host", { actor: shown(key), reason: why });
         return this.#giveUp([CLOSE.tryAgainLater, "the actor has no host"]);
       }
-      await sleep(clock, (pauses ??= new Backoff(serving.random, PAUSE_MS.first, PAUSE_MS.max)).next());
+      await sleep(clock, (pauses ??= new Backoff(node.random, PAUSE_MS.first, PAUSE_MS.max)).next());
     }
     this.#isSending = false;
   }

@@ -1,5 +1,5 @@
 /** Shares a node's memory and the store among actors and their holders: see ../../lib/load/growth.ts. */
-import type { Serving } from "../../server/gateway/serving.ts";
+import type { Node } from "../../node/node.ts";
 import type { ByteBudget } from "../../lib/byte_budget.ts";
 import { FlotillaError, shown } from "../../lib/errors.ts";
 import { leavesReserve, Quotas, RESERVE_SHARE, storeHasRoomFor } from "../../lib/load/growth.ts";
@@ -48,13 +48,13 @@ export interface Shortage {
 export class Budget {
   readonly memory: ByteBudget;
   readonly quotas: Quotas;
-  readonly #serving: Serving;
+  readonly #node: Node;
   readonly #byHolder = new Map<string, Set<Held>>();
 
-  constructor(serving: Serving, { memoryBytesMax, userBytesPerHour }: Limits) {
-    this.#serving = serving;
+  constructor(node: Node, { memoryBytesMax, userBytesPerHour }: Limits) {
+    this.#node = node;
     this.memory = openAccount("actors", memoryBytesMax);
-    this.quotas = new Quotas(serving.clock, userBytesPerHour);
+    this.quotas = new Quotas(node.clock, userBytesPerHour);
   }
 
   hold(holder: string, held: Held): void {
@@ -93,7 +93,7 @@ export class Budget {
 
   /** Without `holder`, the actor grows for the one of its holders who has the least. */
   shortageOf(own: Held, bytes: number, holder: string | undefined): Shortage | undefined {
-    if (!storeHasRoomFor(own.bytes + bytes, this.#serving.logs.fullness)) {
+    if (!storeHasRoomFor(own.bytes + bytes, this.#node.logs.fullness)) {
       const why = "the store is nearly full, and keeps its last room for smaller actors; delete keys";
       return { code: "store-full", why, closingFor: () => NO_STORE };
     }
@@ -111,14 +111,14 @@ export class Budget {
 
   /** Tells the operator that this node starts no further actor. */
   noteFull(key: string): void {
-    this.#serving.shortages.refused("actors", { actor: shown(key), bytesMax: this.memory.bytesMax });
+    this.#node.shortages.refused("actors", { actor: shown(key), bytesMax: this.memory.bytesMax });
   }
 
   /** Tells the operator, and returns the reason. */
   #refused(key: string, holder: string | undefined, heldBytes: number): string {
     const { bytesMax } = this.memory;
     const fields = { actor: shown(key), ...holder && { holder: shown(holder) }, heldBytes, bytesMax };
-    this.#serving.shortages.refused("actors", fields);
+    this.#node.shortages.refused("actors", fields);
     return `that would take ${heldBytes} bytes of memory, and all actors of this node have ${bytesMax} (memoryBytesMax)`;
   }
 

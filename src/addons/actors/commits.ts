@@ -127,7 +127,7 @@ export class Commits {
   #release(outputs: readonly Output[]): void {
     const { key, journal } = this.#owner;
     // Without a write, nothing else would stop a host that another one has replaced.
-    if (this.#context.cluster.serving.consumers.runs.own !== journal.run) {
+    if (this.#context.cluster.node.leases.own !== journal.run) {
       this.#owner.end(lost(key, "its host has lost touch with the store"));
     }
     for (const output of outputs) output(this.#failure);

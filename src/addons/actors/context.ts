@@ -1,4 +1,4 @@
-import type { ServedCluster } from "../../server/gateway/serving.ts";
+import type { ClusterManager } from "../../node/manager.ts";
 import type { ByteBudget } from "../../lib/byte_budget.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { FlotillaError, shown } from "../../lib/errors.ts";
@@ -17,7 +17,7 @@ export type ActorClass = new () => Actor;
 
 /** An actor's _key_ is its kind, a slash and its name. */
 export interface Context {
-  readonly cluster: ServedCluster;
+  readonly cluster: ClusterManager;
   readonly clock: Clock;
   readonly peers: Peers;
   readonly kinds: ReadonlyMap<string, ActorClass>;

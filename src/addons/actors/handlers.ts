@@ -128,10 +128,10 @@ export class Handlers {
   }
 
   failed(name: string, thrown: unknown): void {
-    const { logger, countRejection } = this.#context.cluster.serving;
+    const { logger, tally } = this.#context.cluster.node;
     // What an ended instance still does has no effect, and its `sync()` rejects.
     if (this.actor === undefined && name !== "constructor") return;
-    countRejection("handler-failed");
+    tally.countRejection("handler-failed");
     logger.error("a handler of an actor failed", {
       actor: shown(this.#key),
       handler: name,
@@ -149,14 +149,14 @@ export class Handlers {
     if (oldest === undefined || oldest.isLogged === true || now < oldest.since + SLOW_HANDLER_MS) return;
     oldest.isLogged = true;
     const fields = { actor: shown(this.#key), handler: oldest.name, ms: Math.round(now - oldest.since) };
-    this.#context.cluster.serving.logger.warn("a handler of an actor has not ended", fields);
+    this.#context.cluster.node.logger.warn("a handler of an actor has not ended", fields);
   }
 
   warnOfAbandoned(): void {
     const oldest = this.#running?.values().next().value;
     if (oldest === undefined) return;
     const fields = { actor: shown(this.#key), handler: oldest.name, count: this.count };
-    this.#context.cluster.serving.logger.warn(
+    this.#context.cluster.node.logger.warn(
       "an actor has stopped before its handlers; their later writes are lost",
       fields,
     );

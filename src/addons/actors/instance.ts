@@ -30,7 +30,7 @@ export interface Host {
 }
 
 function lossesOf({ cluster }: Context): number {
-  return cluster.serving.logs.boundaries?.lossy ?? 0;
+  return cluster.node.logs.boundaries?.lossy ?? 0;
 }
 
 /** One tenure of an actor on this node: from its claim until it sleeps, is handed over, or is discarded. */
@@ -98,7 +98,7 @@ export class Instance implements Backing {
   }
 
   wrote(): void {
-    const { clock, cluster: { serving: { logger } } } = this.#context;
+    const { clock, cluster: { node: { logger } } } = this.#context;
     this.#usedAt = clock.now();
     if (this.commits.refusal === undefined || this.#hasWrittenLate) return;
     this.#hasWrittenLate = true;
@@ -120,7 +120,7 @@ export class Instance implements Backing {
   }
 
   async #start(): Promise<void> {
-    const { clock, kinds, cluster: { serving } } = this.#context,
+    const { clock, kinds, cluster: { node } } = this.#context,
       { key, journal, state, handlers, members } = this;
     const goOn = (): void => {
       if (this.#failure !== undefined) throw this.#failure;
@@ -128,7 +128,7 @@ export class Instance implements Backing {
     const fault = (why: string): FlotillaError =>
       new FlotillaError("handler-failed", `cannot start the actor ${shown(key)}: ${why}`);
     if (!await this.claimed) throw lost(key, "another node has claimed it");
-    serving.tally.actors.claims++;
+    node.tally.actors.claims++;
     const recovered = await journal.load((body, isSnapshot) => state.apply(body, isSnapshot));
     this.holding.loaded();
     goOn();
@@ -254,7 +254,7 @@ export class Instance implements Backing {
 
   /** Ends the connections whose nodes have left the board. */
   async dropEndedRuns(): Promise<void> {
-    const { runs } = this.#context.cluster.serving.consumers;
+    const runs = this.#context.cluster.node.leases;
     for (const run of new Set(Array.from(this.state.senders.values(), (sender) => sender[1]))) {
       const hasEnded = !runs.listed.has(run) && await runs.nodeOf(run).catch(() => run) === undefined;
       if (hasEnded && this.isRunning) this.members.dropRun(run);
@@ -320,7 +320,7 @@ export class Instance implements Backing {
   /** Discards the instance at once, with all that is not kept. */
   end(thrown: unknown): void {
     if (this.#phase === "ended") return;
-    const { cluster: { serving: { logger } } } = this.#context;
+    const { cluster: { node: { logger } } } = this.#context;
     const isLost = (["node-lost", "not-running", "timeout", "no-leader", "unavailable"] as const).some((
       code,
     ) => hasCode(thrown, code));

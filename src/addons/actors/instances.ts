@@ -37,7 +37,7 @@ export class Instances implements Host {
 
   /** Whether this node could claim an actor now, even if it is leaving. */
   canHost(key: string): boolean {
-    const { kinds, memory, budget, cluster: { serving: { consumers: { runs } } } } = this.#context;
+    const { kinds, memory, budget, cluster: { node: { leases: runs } } } = this.#context;
     if (!kinds.has(kindOf(key)) || runs.isGuest || runs.own === undefined || this.#isClosed) return false;
     if (!memory.fits(0)) budget.noteFull(key);
     return memory.fits(0);
@@ -52,7 +52,7 @@ export class Instances implements Host {
 
   /** Resolves with whether this node hosts the actor now. `canHost()` must be true. */
   claim(key: string, epoch: number, need: Need): Promise<boolean> {
-    const { clock, idleMs, cluster: { serving: { consumers: { runs }, tally } } } = this.#context;
+    const { clock, idleMs, cluster: { node: { leases: runs, tally } } } = this.#context;
     const instance = this.get(key) ??
       new Instance(this.#context, this, key, { epoch, run: runs.own as string }, need);
     tally.actors.running = this.all.set(key, instance).size;
@@ -61,7 +61,7 @@ export class Instances implements Host {
   }
 
   ended({ key }: Instance, fault: FlotillaError | undefined): void {
-    const { clock, cluster: { serving: { random, tally } } } = this.#context;
+    const { clock, cluster: { node: { random, tally } } } = this.#context;
     this.all.delete(key);
     tally.actors.running = this.all.size;
     if (fault === undefined) return;
@@ -106,7 +106,7 @@ export class Instances implements Host {
 
   /** The pokes of a turn share one request. A node that is down calls its hosts by itself. */
   poke(nodeId: string, id: string): void {
-    const { clock, peers, cluster: { serving } } = this.#context, waiting = this.#pokes.get(nodeId);
+    const { clock, peers, cluster: { node } } = this.#context, waiting = this.#pokes.get(nodeId);
     if (waiting !== undefined) return void waiting.add(id);
     const ids = new Set([id]);
     this.#pokes.set(nodeId, ids);
@@ -117,6 +117,6 @@ export class Instances implements Host {
         clock.timer(RETRY_MS, () => ids.forEach((each) => this.poke(nodeId, each)));
       });
     };
-    serving.handling(Promise.resolve().then(send));
+    node.lifecycle.handling(Promise.resolve().then(send));
   }
 }

@@ -78,7 +78,7 @@ function decodeEntry(bytes: Uint8Array): Entry {
 }
 
 async function read({ cluster }: Context, key: string, query: Query): Promise<Slice> {
-  const slice = await cluster.serving.logs.store.read(PREFIX + key, query), type = slice.info?.contentType;
+  const slice = await cluster.node.logs.store.read(PREFIX + key, query), type = slice.info?.contentType;
   if (type === undefined || type === CONTENT_TYPE) return slice;
   const why = `its format ${shown(type)} is of a later release; upgrade this node`;
   throw new FlotillaError("unsupported", `cannot load the actor ${shown(key)}: ${why}`);
@@ -161,7 +161,7 @@ export class Journal implements Tenure {
     this.#key = key;
     this.epoch = epoch;
     this.run = run;
-    this.#checksum = getUint32(context.cluster.serving.random.bytes(4), 0);
+    this.#checksum = getUint32(context.cluster.node.random.bytes(4), 0);
   }
 
   /** Resolves with false if another node was first. */
@@ -190,7 +190,7 @@ export class Journal implements Tenure {
 
   /** Resolves when the store has the record. A snapshot replaces all earlier ones. */
   async commit(body: Uint8Array, { isSnapshot, isEmpty, mayOverfill }: Terms): Promise<void> {
-    const size = Math.max(this.#context.cluster.serving.logs.appendBytesMax - HEAD_BYTES_MAX, 1);
+    const size = Math.max(this.#context.cluster.node.logs.appendBytesMax - HEAD_BYTES_MAX, 1);
     const count = Math.ceil(body.length / size), kind = isSnapshot ? KINDS.snapshot : KINDS.changes;
     const settings = isEmpty ? EXPIRING : KEPT;
     if (isSnapshot) this.bytes = 0;
@@ -206,7 +206,7 @@ export class Journal implements Tenure {
   }
 
   touch(): void {
-    this.#context.cluster.serving.logs.store.write(PREFIX + this.#key, { kind: "touch" }).catch(() => {});
+    this.#context.cluster.node.logs.store.write(PREFIX + this.#key, { kind: "touch" }).catch(() => {});
   }
 
   /** Resolves with false if the store has fenced this instance. Tries for as long as this node's run is alive. */
@@ -215,7 +215,7 @@ export class Journal implements Tenure {
     settings: LogSettings,
     mayOverfill: boolean,
   ): Promise<boolean> {
-    const { clock, cluster: { serving: { logs: { store }, consumers: { runs } } } } = this.#context;
+    const { clock, cluster: { node: { logs: { store }, leases: runs } } } = this.#context;
     const producer = { id: "host", epoch: this.epoch, sequence: this.#sequence++, checksum: this.#checksum };
     writer.byte(kind);
     writer.varint(this.epoch);
@@ -248,7 +248,7 @@ export class Journal implements Tenure {
   }
 
   #fenced(): FlotillaError {
-    this.#context.cluster.serving.tally.actors.fenced++;
+    this.#context.cluster.node.tally.actors.fenced++;
     return lost(this.#key, "another node has taken it over");
   }
 }

@@ -71,7 +71,7 @@ export class Locator {
   /** Resolves with whether an actor runs on a node that reaches the store, but not this node. */
   async isOutOfReach(key: string): Promise<boolean> {
     const { cluster, peers } = this.#context;
-    const { listed } = cluster.serving.consumers.runs;
+    const { listed } = cluster.node.leases;
     const reached = new Set([cluster, ...peers.list()].map(({ nodeId }) => nodeId));
     const cutOff = [...listed].filter(([, { nodeId }]) => !reached.has(nodeId));
     if (cutOff.length === 0) return false;
@@ -83,14 +83,14 @@ export class Locator {
   async place(key: string, holder: string | undefined): Promise<string | boolean> {
     const { cluster, kinds, clock } = this.#context;
     if (!cluster.ready || !this.#instances.canHost(key)) {
-      return kinds.has(kindOf(key)) && !cluster.serving.consumers.runs.isGuest;
+      return kinds.has(kindOf(key)) && !cluster.node.leases.isGuest;
     }
     return await this.#attempt(key, clock.now() + HOST_MS, false, { holder }) ?? true;
   }
 
   async #search(key: string, { holder, beforeCreating }: Claimant): Promise<string> {
-    const { clock, cluster: { nodeId, serving } } = this.#context, deadline = clock.now() + HOST_MS;
-    const pauses = new Backoff(serving.random, PAUSE_MS.first, PAUSE_MS.max);
+    const { clock, cluster: { nodeId, node } } = this.#context, deadline = clock.now() + HOST_MS;
+    const pauses = new Backoff(node.random, PAUSE_MS.first, PAUSE_MS.max);
     let why = "no node can host it now", mayCreate = beforeCreating;
     const once = (): void => (mayCreate?.(), mayCreate = undefined);
     const claimant = { holder, beforeCreating: once };
@@ -133,7 +133,7 @@ export class Locator {
 
   /** Resolves with the node of a run if that runs the actor. Waits for a silent node until it has left the board. */
   async #runner(key: string, run: string, deadline: number): Promise<string | undefined> {
-    const { clock, peers, cluster: { serving: { consumers: { runs } } } } = this.#context;
+    const { clock, peers, cluster: { node: { leases: runs } } } = this.#context;
     for (; clock.now() < deadline; await runs.nextLook()) {
       const nodeId = await runs.nodeOf(run);
       try {
@@ -148,11 +148,11 @@ export class Locator {
   }
 
   async #askPeers(key: string, holder: string | undefined): Promise<string | undefined> {
-    const { peers, kinds, cluster: { serving } } = this.#context, others = peers.list();
+    const { peers, kinds, cluster: { node } } = this.#context, others = peers.list();
     let hasKind = kinds.has(kindOf(key));
     let refusal: unknown;
     while (others.length > 0) {
-      const [{ nodeId }] = others.splice(randomBelow(serving.random, others.length), 1) as [
+      const [{ nodeId }] = others.splice(randomBelow(node.random, others.length), 1) as [
         { nodeId: string; draining: boolean },
       ];
       const answer = await peers.ask(nodeId, "place", { key, holder }).catch((thrown: unknown) => {

@@ -112,7 +112,7 @@ export class Members {
       }
     };
     const runs = [...new Set(open.map(([, run]) => run))];
-    const listed = await Promise.all(runs.map((run) => cluster.serving.consumers.runs.nodeOf(run)));
+    const listed = await Promise.all(runs.map((run) => cluster.node.leases.nodeOf(run)));
     await Promise.all(listed.map(ask));
     // A client may have moved since, to any node.
     if (missing.size > 0) await Promise.all([cluster, ...peers.list()].map(({ nodeId }) => ask(nodeId)));
@@ -277,7 +277,8 @@ export class Members {
   }
 
   #send(members: readonly Member[], given: string | Uint8Array): void {
-    const { cluster, memory } = this.#context, { messageBytesMax } = cluster.serving;
+    const { cluster, memory } = this.#context;
+    const { messageBytesMax } = cluster.node.options;
     const refuse = (code: FlotillaError["code"], why: string): never => {
       throw new FlotillaError(code, `cannot send from the actor ${shown(this.#owner.key)}: ${why}`);
     };

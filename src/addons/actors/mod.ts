@@ -17,7 +17,7 @@
  * ```
  * @module
  */
-import type { ServedCluster } from "../../server/gateway/serving.ts";
+import type { ClusterManager } from "../../node/manager.ts";
 import { type Bytes, isBytes } from "../../lib/bytes.ts";
 import { FlotillaError, shown } from "../../lib/errors.ts";
 import { TIMER_MS_MAX } from "../../lib/limits.ts";
@@ -43,7 +43,7 @@ export {
 const ACTOR_IDLE_MS_DEFAULT = 30_000;
 const NEW_ACTORS_PER_HOUR_DEFAULT = 1_000;
 
-const served = new WeakSet<ServedCluster>();
+const served = new WeakSet<ClusterManager>();
 
 /** The options of `actors()`. Use the same values on all nodes. */
 export interface ActorsOptions {
@@ -96,7 +96,7 @@ export interface Actors extends ServedProtocol {
  * @throws FlotillaError `invalid-option`, or `conflict` if the node has actors already
  */
 export function actors(
-  cluster: ServedCluster,
+  cluster: ClusterManager,
   kinds: Readonly<Record<string, new () => Actor>>,
   options: ActorsOptions = {},
 ): Actors {
@@ -120,7 +120,7 @@ export function actors(
       "cannot add more actors: call actors() once for each node, with all kinds",
     );
   }
-  cluster.serving.logs.demandStore("run actors");
+  cluster.node.logs.demandStore("run actors");
   served.add(cluster);
   const {
     path = "/parties",

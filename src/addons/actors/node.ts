@@ -1,4 +1,4 @@
-import type { ServedCluster } from "../../server/gateway/serving.ts";
+import type { ClusterManager } from "../../node/manager.ts";
 import { sleep } from "../../lib/clock.ts";
 import { FlotillaError, shown } from "../../lib/errors.ts";
 import { onAbort } from "../../lib/on_abort.ts";
@@ -27,13 +27,13 @@ export class ActorNode {
   #listed: ReadonlyMap<string, unknown> = new Map();
 
   constructor(
-    cluster: ServedCluster,
+    cluster: ClusterManager,
     kinds: ReadonlyMap<string, ActorClass>,
     idleMs: number,
     limits: Limits,
   ) {
-    const { serving } = cluster;
-    const budget = new Budget(serving, limits);
+    const { node } = cluster;
+    const budget = new Budget(node, limits);
     const peers = new Peers(cluster, {
       probe: async ({ key }) => await instances.get(key)?.isPresent() || null,
       batch: (batch, from) => instances.get(batch.key)?.batch(batch, from) ?? null,
@@ -45,7 +45,7 @@ export class ActorNode {
     });
     const context = this.#context = {
       cluster,
-      clock: serving.clock,
+      clock: node.clock,
       peers,
       kinds,
       idleMs,
@@ -64,12 +64,12 @@ export class ActorNode {
       ACTORS_TOPIC,
       (query) => JSON.stringify(runningOn(cluster.nodeId, instances, JSON.parse(query as string))),
     );
-    serving.consumers.runs.join(LEASE, () => this.#review());
+    node.leases.join(LEASE, () => this.#review());
     // Without another node, the actors serve their clients until these have left.
-    serving.beforeDrain(async () =>
+    node.lifecycle.beforeDrain(async () =>
       peers.list().some(({ draining }) => !draining) && await instances.stop(false)
     );
-    serving.beforeStop(() => instances.stop(true));
+    node.lifecycle.beforeStop(() => instances.stop(true));
     cluster.on("nodedown", ({ nodeId, reason }) => {
       if (reason === "stopping") return;
       locator.forgetNode(nodeId);
@@ -109,7 +109,7 @@ export class ActorNode {
   }
 
   #review(): void {
-    const { own, listed } = this.#context.cluster.serving.consumers.runs;
+    const { own, listed } = this.#context.cluster.node.leases;
     if (own !== this.#run) {
       this.instances.discardAllBut(own);
       // The hosts may have dropped the connections of the earlier run.

@@ -1,5 +1,5 @@
 /** What nodes ask each other about actors, in node requests. A node of an older release has no handler, and so never hosts. */
-import type { ServedCluster } from "../../server/gateway/serving.ts";
+import type { ClusterManager } from "../../node/manager.ts";
 import type { Bytes } from "../../lib/bytes.ts";
 import { decodeCbor, encodeCbor } from "../../lib/codec/cbor.ts";
 import { FlotillaError, knownErrorCode } from "../../lib/errors.ts";
@@ -74,10 +74,10 @@ export type Handlers = {
 type Answer = { readonly result: unknown } | { readonly code: string; readonly message: string };
 
 export class Peers {
-  readonly #cluster: ServedCluster;
+  readonly #cluster: ClusterManager;
   readonly #handlers: Handlers;
 
-  constructor(cluster: ServedCluster, handlers: Handlers) {
+  constructor(cluster: ClusterManager, handlers: Handlers) {
     this.#cluster = cluster;
     this.#handlers = handlers;
     cluster.onNodeRequest(TOPIC, async (data, { nodeId }) => {

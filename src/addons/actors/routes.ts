@@ -2,7 +2,8 @@ import type { Admission } from "../../server/gateway/admission.ts";
 import type { ClientHooks } from "../../server/gateway/client.ts";
 import { withConnectionId } from "../../server/gateway/client_rights.ts";
 import { permissionFor } from "../../server/gateway/permission.ts";
-import type { RouteOptions, ServedCluster } from "../../server/gateway/serving.ts";
+import type { ClusterManager } from "../../node/manager.ts";
+import type { RouteOptions } from "../../server/gateway/options.ts";
 import { hex } from "../../lib/bytes.ts";
 import { describeThrown, FlotillaError, shown } from "../../lib/errors.ts";
 import { isName } from "../../lib/ids.ts";
@@ -41,7 +42,7 @@ function refusing(reason: string): ClientHooks {
 
 /** Serves the clients of actors at `path/KIND/NAME`, as ordinary connections. */
 export class Routes {
-  readonly #cluster: ServedCluster;
+  readonly #cluster: ClusterManager;
   readonly #node: ActorNode;
   readonly #path: string;
   readonly #newActorsPerHour: number;
@@ -49,7 +50,7 @@ export class Routes {
   readonly #created = new Map<string, number>();
   #countedSince = -Infinity;
 
-  constructor(cluster: ServedCluster, node: ActorNode, path: string, newActorsPerHour: number) {
+  constructor(cluster: ClusterManager, node: ActorNode, path: string, newActorsPerHour: number) {
     this.#cluster = cluster;
     this.#node = node;
     this.#path = path;
@@ -60,7 +61,7 @@ export class Routes {
     const app = new Hono<ServerBindings>(),
       { authenticate, authorize, onPublish, origins } = withProtocols(given);
     const options = { authenticate, authorize, onPublish, origins } as RouteOptions, path = `${this.#path}/`;
-    app.onError((thrown) => thrownResponse(thrown, this.#cluster.serving.logger));
+    app.onError((thrown) => thrownResponse(thrown, this.#cluster.node.logger));
     app.get(`${path}*`, async (c, next) => {
       if (!wantsWebSocket(c)) return await next();
       const { url, headers } = c.req.raw, { pathname } = new URL(url);
@@ -130,9 +131,9 @@ export class Routes {
     takeInfo: (info: string | undefined) => void,
   ): Promise<Admission> {
     if (!admission.admitted) return admission;
-    const { serving } = this.#cluster, { logger, random } = serving, connectionId = hex(random.bytes(16));
+    const { node } = this.#cluster, { logger, random } = node, connectionId = hex(random.bytes(16));
     try {
-      const grant = await permissionFor(serving, authorize, {
+      const grant = await permissionFor(node, authorize, {
         identity: withConnectionId(admission.identity.original, connectionId),
         kind: "actor",
         name,
@@ -154,7 +155,7 @@ export class Routes {
   }
 
   #countNew(creator: string): void {
-    const now = this.#cluster.serving.clock.now();
+    const now = this.#cluster.node.clock.now();
     if (now >= this.#countedSince + HOUR_MS || this.#created.size >= CREATORS_MAX) {
       this.#created.clear();
       this.#countedSince = now;
@@ -164,7 +165,7 @@ export class Routes {
     if (count <= this.#newActorsPerHour) return;
     const why = `a client may create ${this.#newActorsPerHour} in an hour (newActorsPerHour)`;
     if (count === this.#newActorsPerHour + 1) {
-      this.#cluster.serving.logger.warn(`refused a new actor: ${why}`, { creator: shown(creator) });
+      this.#cluster.node.logger.warn(`refused a new actor: ${why}`, { creator: shown(creator) });
     }
     throw new FlotillaError("unauthorized", `cannot create an actor: ${why}`);
   }

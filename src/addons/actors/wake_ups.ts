@@ -34,7 +34,7 @@ const timeOf = (wakeUp: string): number => Number(wakeUp.slice(0, TIME_DIGITS));
 
 function newWakeUp({ cluster }: Context, time: number): string {
   // The id keeps a late deletion from hitting a new wake-up with the same time.
-  return `${String(time).padStart(TIME_DIGITS, "0")}-${hex(cluster.serving.random.bytes(ID_BYTES))}`;
+  return `${String(time).padStart(TIME_DIGITS, "0")}-${hex(cluster.node.random.bytes(ID_BYTES))}`;
 }
 
 /**
@@ -57,7 +57,7 @@ export async function fileWakeUp(
   mayOverfill = false,
 ): Promise<void> {
   const settings = { contentType: "application/x-flotilla-wake-up.1" };
-  const { store } = cluster.serving.logs;
+  const { store } = cluster.node.logs;
   const name = `${PREFIX}${wakeUp}/${key}`;
   const create: Create = { kind: "create", settings, entries: [] };
   const write = (): Promise<Written> =>
@@ -67,7 +67,7 @@ export async function fileWakeUp(
 
 /** Files the wake-up that each journal names. A backup lacks those that were deleted after it had read their journals. */
 async function fileAll(context: Context): Promise<void> {
-  const { store } = context.cluster.serving.logs;
+  const { store } = context.cluster.node.logs;
   for (let after: string | undefined = ""; after !== undefined;) {
     const page: string[] = await store.list({ prefix: JOURNALS, after, limit: PAGE });
     await eachOf(page, async (name) => {
@@ -107,11 +107,11 @@ export class WakeUps {
   }
 
   get #hasLease(): boolean {
-    return this.#context.cluster.serving.consumers.runs.holds(LEASE);
+    return this.#context.cluster.node.leases.holds(LEASE);
   }
 
   async #run(): Promise<void> {
-    const { clock, cluster: { serving: { logger } } } = this.#context;
+    const { clock, cluster: { node: { logger } } } = this.#context;
     for (this.#isRunning = true; this.#hasLease;) {
       const startedAt = clock.now(),
         isDone = await this.#round().then(() => true, (thrown: unknown) => {
@@ -123,7 +123,7 @@ export class WakeUps {
   }
 
   async #round(): Promise<void> {
-    const { clock, cluster: { serving: { logs: { store }, logger } } } = this.#context;
+    const { clock, cluster: { node: { logs: { store }, logger } } } = this.#context;
     const work = async (name: string): Promise<void> => {
       try {
         if (this.#hasLease && await this.#serve(name)) await store.write(name, { kind: "delete" });

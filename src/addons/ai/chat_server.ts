@@ -7,7 +7,8 @@ import type {
   WebSocketChatTransportSendRequest,
 } from "ai";
 import type { Cluster } from "../../node/contract.ts";
-import type { Identity, ServedCluster } from "../../server/gateway/serving.ts";
+import type { ClusterManager } from "../../node/manager.ts";
+import type { Identity } from "../../server/gateway/options.ts";
 import { describeThrown, FlotillaError, hasCode } from "../../lib/errors.ts";
 import { consoleLogger, type Logger } from "../../lib/logger.ts";
 import { callable, checkOptions, LOGGER_RULE, type OptionRules } from "../../lib/option_rules.ts";
@@ -25,7 +26,7 @@ const REQUESTS_MAX = 16;
 const WINDOW = 64;
 const REQUEST_ID_CHARACTERS_MAX = 128;
 
-type ChatCluster = Pick<Cluster, "log" | "routeMessage"> & Partial<Pick<ServedCluster, "serving">>;
+type ChatCluster = Pick<Cluster, "log" | "routeMessage"> & Partial<Pick<ClusterManager, "node">>;
 type Verdict = boolean | { readonly refuse: string };
 
 /** A question, as the transport has sent it. The messages have a valid form, but their content is the client's. */
@@ -146,7 +147,7 @@ export function chatServer<Message extends UIMessage = UIMessage>(
       const value = frameIn(data);
       if (value === undefined) return false;
       // The transport ends its answers at a message that is not one of its frames.
-      cluster.serving?.channels.addressedOnly(connectionId);
+      cluster.node?.channels.addressedOnly(connectionId);
       const { requestId } = value, own = turns.get(connectionId) ?? new Map<string, Turn>();
       const send = (text: string): Promise<boolean> => cluster.routeMessage(connectionId, text);
       const fail = (errorText: string): Promise<boolean> =>

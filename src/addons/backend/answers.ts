@@ -1,5 +1,5 @@
 /** Reads a backend's answers to calls. Each function throws `malformed`, with a message that says what to change. */
-import type { PublishVerdict } from "../../server/gateway/serving.ts";
+import type { PublishVerdict } from "../../server/gateway/options.ts";
 import type { Bytes } from "../../lib/bytes.ts";
 import { fromBase64 } from "../../lib/codec/base64.ts";
 import { FlotillaError, shown } from "../../lib/errors.ts";

@@ -1,4 +1,4 @@
-import type { Identity } from "../../server/gateway/serving.ts";
+import type { Identity } from "../../server/gateway/options.ts";
 import { reasonOf } from "../../lib/errors.ts";
 import { entriesOf } from "../../lib/option_rules.ts";
 import { identityIn, permissionIn, replyIn, verdictIn } from "./answers.ts";

@@ -1,5 +1,5 @@
 /** The types of `flotilla/backend`. */
-import type { Identity, RouteOptions } from "../../server/gateway/serving.ts";
+import type { Identity, RouteOptions } from "../../server/gateway/options.ts";
 
 /** The options of `webhook()`. */
 export interface WebhookOptions {

@@ -1,7 +1,8 @@
 /** The methods of Centrifugo's server API. Each takes a JSON object, and answers with `result` or `error`. */
 import { channelAudience } from "../../delivery/channel/audiences.ts";
 import { type Close, EXCEPTIONS_MAX, type Removal } from "../../delivery/channel/orders/contract.ts";
-import type { ApiRight, RouteOptions, ServedCluster } from "../../server/gateway/serving.ts";
+import type { ClusterManager } from "../../node/manager.ts";
+import type { ApiRight, RouteOptions } from "../../server/gateway/options.ts";
 import { fromBase64 } from "../../lib/codec/base64.ts";
 import { FlotillaError, hasCode, shown } from "../../lib/errors.ts";
 import { PAGE_BYTES_MAX } from "../../store/log/options.ts";
@@ -76,7 +77,7 @@ const NOTHING = named({}), POSITION = named({ offset: "uint", epoch: "text" });
 interface Method {
   readonly right: ApiRight;
   readonly result: Kind;
-  call(cluster: ServedCluster, params: Params): Promise<object | undefined>;
+  call(cluster: ClusterManager, params: Params): Promise<object | undefined>;
 }
 
 const METHODS: Readonly<Record<string, Method>> = {
@@ -95,14 +96,14 @@ const METHODS: Readonly<Record<string, Method>> = {
   presence: {
     right: "read",
     result: PRESENCE,
-    call: async ({ serving }, { channel = "" }) =>
-      presenceOf(await serving.channels.connectedMembers(channel)).presence,
+    call: async ({ node }, { channel = "" }) =>
+      presenceOf(await node.channels.connectedMembers(channel)).presence,
   },
   presence_stats: {
     right: "read",
     result: PRESENCE_STATS,
-    call: async ({ serving }, { channel = "" }) =>
-      statsOf(await serving.channels.connectedMembers(channel)).presence_stats,
+    call: async ({ node }, { channel = "" }) =>
+      statsOf(await node.channels.connectedMembers(channel)).presence_stats,
   },
   history: { right: "read", result: HISTORY, call: history },
   history_remove: {
@@ -139,17 +140,17 @@ const REPLIES =
 
 /** Returns the handler of `POST <apiPath>/:method`. It takes the tokens of the HTTP API as keys. */
 export function apiRoute(
-  cluster: ServedCluster,
+  cluster: ClusterManager,
   options: RouteOptions,
 ): (c: HttpContext, name: string) => Promise<Response> {
-  const refusalOf = accessCheck(cluster.serving, options, () => true, keyOf);
+  const refusalOf = accessCheck(cluster.node, options, () => true, keyOf);
   return async (c, name) => {
     const denied = await refusalOf(c);
     if (denied !== undefined) return denied;
     if (methodOf(name) === undefined && name !== "batch" && name !== "") {
       return errorResponse(404, "not-found", unknown(name).message);
     }
-    const body = await readText(c.req.raw, API_BODY_BYTES_MAX, cluster.serving.clock);
+    const body = await readText(c.req.raw, API_BODY_BYTES_MAX, cluster.node.clock);
     if (body instanceof Response) return body;
     const call = async (name: string, params: Params): Promise<object> => {
       const method = methodOf(name), right = rightOf(c);
@@ -229,7 +230,7 @@ function few<Item>(name: string, items: readonly Item[] = []): readonly Item[] {
   );
 }
 
-async function publish(cluster: ServedCluster, params: Params): Promise<object> {
+async function publish(cluster: ClusterManager, params: Params): Promise<object> {
   const { channel = "", b64data = "", skip_history: ephemeral, idempotency_key: key, tags = [] } = params;
   const data = b64data === "" ? params.data : fromBase64(b64data);
   if (data === undefined) {
@@ -240,15 +241,15 @@ async function publish(cluster: ServedCluster, params: Params): Promise<object> 
   return offset === undefined ? {} : positionOf(offset);
 }
 
-async function history(cluster: ServedCluster, params: Params): Promise<object> {
-  const { name } = cluster.channel(params.channel ?? ""), { histories } = cluster.serving.channels;
+async function history(cluster: ClusterManager, params: Params): Promise<object> {
+  const { name } = cluster.channel(params.channel ?? ""), { histories } = cluster.node.channels;
   const page = await readHistory(histories, channelAudience(name), params, PAGE_BYTES_MAX);
   if (page === undefined) throw unrecoverable(name);
   return { publications: messagesIn(page.entries).map(publicationOf), ...positionOf(page.tail) };
 }
 
 /** Without a code, the clients of all protocols stay away. */
-async function disconnect(cluster: ServedCluster, params: Params): Promise<object | undefined> {
+async function disconnect(cluster: ClusterManager, params: Params): Promise<object | undefined> {
   const { user = "", client = "", whitelist = params.ClientWhitelist ?? [], disconnect = params.Disconnect } =
     params;
   const code = disconnect?.code || CLOSE.normal, reason = disconnect?.reason ?? "";
@@ -263,14 +264,14 @@ async function disconnect(cluster: ServedCluster, params: Params): Promise<objec
 
 /** Like `forConnections()`. The list of a user's connections lacks those of unreached nodes, so these get an order. */
 async function ban(
-  cluster: ServedCluster,
+  cluster: ClusterManager,
   params: Params,
   effect: Close | Removal,
   act: (connectionId: string) => Promise<unknown>,
 ): Promise<undefined> {
   const { user = "", client = "", whitelist = [] } = params;
   if (client === "" && whitelist.length <= EXCEPTIONS_MAX) {
-    await cluster.serving.channels.bans.ofUser(cluster.user(user).userId, effect, whitelist);
+    await cluster.node.channels.bans.ofUser(cluster.user(user).userId, effect, whitelist);
   } else if (client !== "" && user !== "" && (await cluster.user(user).connections()).unknown > 0) {
     return await forConnections(cluster, { ...params, user: "" }, act);
   }
@@ -278,7 +279,7 @@ async function ban(
 }
 
 async function forConnections(
-  cluster: ServedCluster,
+  cluster: ClusterManager,
   { user = "", client = "", whitelist = [] }: Params,
   act: (connectionId: string) => Promise<unknown>,
 ): Promise<undefined> {

@@ -43,7 +43,7 @@ export class Gate implements SubscriptionGate {
   }
 
   subscriberOf({ audience }: Place): Subscriber | undefined {
-    return this.link.serving.channels.histories.subscriberOf(audience, this.link.outbox);
+    return this.link.node.channels.histories.subscriberOf(audience, this.link.outbox);
   }
 
   /** Adds a place that is not open yet. */
@@ -76,7 +76,7 @@ export class Gate implements SubscriptionGate {
       this.link.push({ channel: channelOf(audience), subscribe: {} });
       return void this.open(place, undefined);
     }
-    const since = this.link.serving.clock.now();
+    const since = this.link.node.clock.now();
     return feed.open({ since }, () => this.has(place)).then((opened) => {
       if (opened === undefined || !this.has(place)) return;
       this.#announce(place, opened.start, opened.tail);

@@ -2,7 +2,7 @@
 import { identify } from "../../server/gateway/admission.ts";
 import { ClientEvents } from "../../server/gateway/client.ts";
 import type { Arrival } from "../../server/gateway/opener.ts";
-import type { ServedCluster } from "../../server/gateway/serving.ts";
+import type { ClusterManager } from "../../node/manager.ts";
 import { SignIn, withToken } from "../../server/gateway/sign_in.ts";
 import { CLOSE, EXPIRED } from "../../lib/net/close_codes.ts";
 import { NO_EVENTS, type Socket, type SocketEvents } from "../../lib/net/socket.ts";
@@ -30,14 +30,14 @@ export interface Accepted {
 }
 
 export class Handshakes {
-  readonly #cluster: ServedCluster;
+  readonly #cluster: ClusterManager;
   readonly #given: ClientRouteOptions;
   readonly #options: ClientRouteOptions;
   readonly #pushesJoinLeave: (channel: string) => boolean;
   readonly #protocols: ReadonlyMap<Codec, SharedProtocol>;
 
   constructor(
-    cluster: ServedCluster,
+    cluster: ClusterManager,
     options: ClientRouteOptions,
     pushesJoinLeave: (channel: string) => boolean,
   ) {
@@ -45,14 +45,14 @@ export class Handshakes {
     this.#given = options;
     this.#options = withProtocols(options);
     this.#pushesJoinLeave = pushesJoinLeave;
-    const findMember: FindMember = (channel, id) => cluster.serving.channels.presentMember(channel, id);
+    const findMember: FindMember = (channel, id) => cluster.node.channels.presentMember(channel, id);
     this.#protocols = new Map(
       [JSON_CODEC, PROTOBUF_CODEC].map((codec) => [codec, protocolOf(codec, findMember)]),
     );
   }
 
   accept(url: string, given: Headers, { remote, messageBytes }: RequestContext, codec: Codec): Accepted {
-    const { serving } = this.#cluster, shared = this.#protocols.get(codec) as SharedProtocol;
+    const { node } = this.#cluster, shared = this.#protocols.get(codec) as SharedProtocol;
     const handshake = {
       url,
       // Deno cannot read the headers of a request after its upgrade.
@@ -60,8 +60,8 @@ export class Handshakes {
       token: "frame",
       isMoving: false,
       remote,
-      messageBytesMax: Math.min(messageBytes, serving.messageBytesMax),
-      startedAt: serving.channels.orders.now(),
+      messageBytesMax: Math.min(messageBytes, node.options.messageBytesMax),
+      startedAt: node.channels.orders.now(),
     } as const;
     return {
       options: {
@@ -70,7 +70,7 @@ export class Handshakes {
         translateClose,
       },
       open: (raw, address) =>
-        new SignIn(serving, raw, shared.signIn, async (token, frame) => {
+        new SignIn(node, raw, shared.signIn, async (token, frame) => {
           const gate = new Gate(), arrival: Arrival = { ...handshake, protocol: { ...shared, gate } };
           const admit = await admitter(this.#cluster, this.#options, arrival, remote)(
             withToken(arrival, token || undefined),
@@ -81,9 +81,9 @@ export class Handshakes {
               socket = new HeldSocket(raw, () => this.#tellExpired(raw, codec, first));
             const events = admit(socket);
             if (!(events instanceof ClientEvents)) return NO_EVENTS;
-            const { client } = events, outbox = serving.channels.outboxOf(client.connectionId, client);
+            const { client } = events, outbox = node.channels.outboxOf(client.connectionId, client);
             if (outbox === undefined) return events;
-            gate.link = new Link(serving, client, outbox, codec);
+            gate.link = new Link(node, client, outbox, codec);
             const session = new Session(gate, socket, {
               identify: this.#identifier(url, remote),
               pushesJoinLeave: this.#pushesJoinLeave,
@@ -97,18 +97,18 @@ export class Handshakes {
 
   #tellExpired(socket: Socket, codec: Codec, { id = 0 }: Command): void {
     socket.send(codec.frame([{ id, error: { code: ERROR.tokenExpired, message: "token expired" } }]));
-    this.#cluster.serving.clock.timer(EXPIRED_MS, () => socket.close(CLOSE.unauthorized, EXPIRED)).unref?.();
+    this.#cluster.node.clock.timer(EXPIRED_MS, () => socket.close(CLOSE.unauthorized, EXPIRED)).unref?.();
   }
 
   /** A subscription's token must speak for itself, so `authenticate` gets neither the client's cookies nor its query. */
   #identifier(url: string, remote: RequestContext["remote"]): IdentifyToken | undefined {
-    const { authenticate } = this.#given, { serving } = this.#cluster, [bare = url] = url.split("?", 1);
+    const { authenticate } = this.#given, { node } = this.#cluster, [bare = url] = url.split("?", 1);
     return authenticate &&
       ((token) =>
         identify(
           withToken({ url: bare, headers: new Headers() }, token.trim()),
           remote,
-          serving,
+          node,
           authenticate,
         ));
   }

@@ -1,6 +1,6 @@
 /** The protocol without a WebSocket: a response carries the replies, and commands are posted to any node. */
 import { refusalOfUrl } from "../../server/gateway/admission.ts";
-import type { ServedCluster } from "../../server/gateway/serving.ts";
+import type { ClusterManager } from "../../node/manager.ts";
 import { type Bytes, utf8 } from "../../lib/bytes.ts";
 import { FlotillaError } from "../../lib/errors.ts";
 import { CREDENTIALS_BYTES_MAX } from "../../protocol/contract.ts";
@@ -21,7 +21,7 @@ const CONNECT = "cf_connect";
 export const HTTP_PATHS: readonly string[] = [HTTP_STREAM, EVENT_SOURCE, EMULATION];
 
 export function httpRoutesOf(
-  cluster: ServedCluster,
+  cluster: ClusterManager,
   options: ClientRouteOptions,
   handshakes: Handshakes,
 ): HonoApp<ServerBindings> {
@@ -45,7 +45,7 @@ function posterOf(c: HttpContext): Poster {
 }
 
 function connectRoute(
-  cluster: ServedCluster,
+  cluster: ClusterManager,
   handshakes: Handshakes,
   transportOf: (c: HttpContext) => Transport,
 ): PageRoute {
@@ -53,7 +53,7 @@ function connectRoute(
   return async (c, context) => {
     const request = c.req.raw, slowUrl = refusalOfUrl(request.url), transport = transportOf(c);
     if (slowUrl?.admitted === false) throw new FlotillaError("malformed", slowUrl.reason);
-    const refusal = refusalOfCrowd(cluster.serving, context);
+    const refusal = refusalOfCrowd(cluster.node, context);
     if (refusal !== undefined) return refusal;
     const url = new URL(request.url), inUrl = url.searchParams.get(CONNECT);
     if (inUrl !== null) url.searchParams.delete(CONNECT);

@@ -1,7 +1,7 @@
 import type { Outbox, ReplyPace } from "../../delivery/connection/outbox.ts";
 import type { Admission } from "../../server/gateway/admission.ts";
 import type { Client } from "../../server/gateway/client.ts";
-import type { Serving } from "../../server/gateway/serving.ts";
+import type { Node } from "../../node/node.ts";
 import type { Bytes } from "../../lib/bytes.ts";
 import { CLOSE } from "../../lib/net/close_codes.ts";
 import type { Call, Result } from "../../protocol/commands.ts";
@@ -15,7 +15,7 @@ export type IdentifyToken = (token: string) => Promise<Admission>;
 
 /** The way from one session to its client, and to the gateway. */
 export class Link {
-  readonly serving: Serving;
+  readonly node: Node;
   readonly client: Client;
   readonly codec: Codec;
   readonly outbox: Outbox;
@@ -23,8 +23,8 @@ export class Link {
   #sender: Bytes | undefined;
   #calls = 0;
 
-  constructor(serving: Serving, client: Client, outbox: Outbox, codec: Codec) {
-    this.serving = serving;
+  constructor(node: Node, client: Client, outbox: Outbox, codec: Codec) {
+    this.node = node;
     this.client = client;
     this.outbox = outbox;
     this.codec = codec;
@@ -38,7 +38,7 @@ export class Link {
 
   /** Has the gateway answer a call, within the client's rights and limits. Rejects with its error. */
   async call(call: Call, payload: Frame = ""): Promise<Result> {
-    const sender = this.#sender ??= this.serving.random.bytes(16) as Bytes;
+    const sender = this.#sender ??= this.node.random.bytes(16) as Bytes;
     const result = await this.client.answer({ call, payload, sender, number: ++this.#calls });
     if (result.kind === "failed") throw result.error;
     return result;

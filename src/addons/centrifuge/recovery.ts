@@ -49,7 +49,7 @@ export class Recovery {
         begin: () => gate.open(place, undefined),
       };
     }
-    const { serving: { clock }, outbox } = gate.link, { isServers } = place;
+    const { node: { clock }, outbox } = gate.link, { isServers } = place;
     const from = recover ? renewal ?? fromOf(request) : { since, wasPromised: isServers };
     const opening = isServers
       ? subscriber.feed.open(from, () => gate.has(place) && outbox.open)
@@ -91,9 +91,9 @@ export class Recovery {
 
   /** These SDKs cannot carry a start. So a position that `needsRight` is only as good as the right `history`. */
   async #open(subscriber: Subscriber, from: From, needsRight: boolean): Promise<Opened> {
-    const { serving, client } = this.#gate.link;
+    const { node, client } = this.#gate.link;
     const notBefore = needsRight ? await limitOf(subscriber, client.rights) : undefined;
-    return await serving.channels.histories.open(subscriber.feed.audience, { ...from, notBefore }).catch(
+    return await node.channels.histories.open(subscriber.feed.audience, { ...from, notBefore }).catch(
       hide,
     );
   }

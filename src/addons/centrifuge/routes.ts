@@ -1,6 +1,6 @@
 /** The paths at which Centrifugo's SDKs and backends reach a node. */
 import { refusalOfUrl } from "../../server/gateway/admission.ts";
-import type { ServedCluster } from "../../server/gateway/serving.ts";
+import type { ClusterManager } from "../../node/manager.ts";
 import { NO_EVENTS } from "../../lib/net/socket.ts";
 import { Hono, type HonoApp } from "../../lib/runtime/packages/hono.ts";
 import { refusalOfCrowd, refusalOfPage } from "../../server/client_route.ts";
@@ -22,13 +22,13 @@ const PROTOBUF = "centrifuge-protobuf", SUBPROTOCOLS = [PROTOBUF, "centrifuge-js
 export const PATHS: readonly string[] = [WEBSOCKET, API, `${API}/*`, ...HTTP_PATHS];
 
 export function routesOf(
-  cluster: ServedCluster,
+  cluster: ClusterManager,
   options: ClientRouteOptions,
   pushesJoinLeave: (channel: string) => boolean,
 ): HonoApp<ServerBindings> {
   const app = new Hono<ServerBindings>(), api = apiRoute(cluster, options);
   const handshakes = new Handshakes(cluster, options, pushesJoinLeave);
-  app.onError((thrown) => thrownResponse(thrown, cluster.serving.logger));
+  app.onError((thrown) => thrownResponse(thrown, cluster.node.logger));
   app.get(WEBSOCKET, (c) => refusalOfPage(c, cluster, options) ?? webSocket(c, cluster, handshakes));
   app.post(API, (c) => api(c, ""));
   app.post(`${API}/:flotillaMethod`, (c) => api(c, c.req.param("flotillaMethod")));
@@ -36,11 +36,11 @@ export function routesOf(
   return app;
 }
 
-function webSocket(c: HttpContext, { serving }: ServedCluster, handshakes: Handshakes): Response {
+function webSocket(c: HttpContext, { node }: ClusterManager, handshakes: Handshakes): Response {
   const context = requestContext(c), { url, headers } = c.req.raw;
   // `upgrade()` reports the error.
   if (context === undefined || !wantsWebSocket(c)) return upgrade(c, () => NO_EVENTS, { messageBytesMax: 0 });
-  const refusal = refusalOfQuery(url) ?? refusalOfCrowd(serving, context);
+  const refusal = refusalOfQuery(url) ?? refusalOfCrowd(node, context);
   if (refusal !== undefined) return refusal;
   const offers = (headers.get("sec-websocket-protocol") ?? "").split(",", 8).map((offer) => offer.trim());
   const protocol = SUBPROTOCOLS.find((each) => offers.includes(each));

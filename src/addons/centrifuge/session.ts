@@ -31,11 +31,11 @@ export class Session implements SocketEvents {
   readonly #pings: Timer;
 
   constructor(gate: Gate, socket: HeldSocket, settings: SubscriptionSettings) {
-    const { serving, codec } = this.#link = gate.link;
+    const { node, codec } = this.#link = gate.link;
     this.#gate = gate;
     this.#socket = socket;
     this.#subscriptions = new Subscriptions(gate, settings);
-    this.#pings = every(serving.clock, 1_000 * PING_S, () => void socket.send(codec.frame([{}])));
+    this.#pings = every(node.clock, 1_000 * PING_S, () => void socket.send(codec.frame([{}])));
   }
 
   /** Answers the client's first command. Without a WebSocket, it has an `address`, and answers pings itself. */
@@ -66,7 +66,7 @@ export class Session implements SocketEvents {
 
   /** Returns a promise while a command is being answered, so that the socket counts it. */
   message(frame: string | Bytes): void {
-    const { serving, client, codec } = this.#link;
+    const { node, client, codec } = this.#link;
     let command: Command;
     try {
       command = codec.command(frame);
@@ -84,10 +84,10 @@ export class Session implements SocketEvents {
       this.#link.reply({ id, error: failureOf(thrown) })
     )
       .catch((thrown) => {
-        serving.logger.error("closing a client: its command has failed", describeThrown(thrown));
+        node.logger.error("closing a client: its command has failed", describeThrown(thrown));
         this.#socket.close(CLOSE.internal, "");
       });
-    serving.handling(answered);
+    node.lifecycle.handling(answered);
     return answered as unknown as void;
   }
 
@@ -102,7 +102,7 @@ export class Session implements SocketEvents {
   }
 
   #refuse(reason: string): void {
-    this.#link.serving.countRejection("bad-request");
+    this.#link.node.tally.countRejection("bad-request");
     this.#socket.close(CLOSE.protocolError, reason);
   }
 
@@ -158,12 +158,12 @@ export class Session implements SocketEvents {
   }
 
   async #history(request: HistoryRequest): Promise<HistoryResult> {
-    const { serving, client } = this.#link, { channel: name = "" } = request;
+    const { node, client } = this.#link, { channel: name = "" } = request;
     const isInbox = name === this.#link.inbox;
     const audience = isInbox ? userAudience(client.identity.userId ?? "") : channelAudience(name);
     let page: Awaited<ReturnType<typeof readHistory>>;
     const read = async (): Promise<ReturnType<typeof messagesIn>> => {
-      page = await readHistory(serving.channels.histories, audience, request, CLIENT_PAGE_BYTES_MAX);
+      page = await readHistory(node.channels.histories, audience, request, CLIENT_PAGE_BYTES_MAX);
       return messagesIn(page?.entries ?? [], client.connectionId);
     };
     const { entries } = await this.#link.call({
@@ -190,9 +190,9 @@ export class Session implements SocketEvents {
 
   /** A client that cannot get a new token gives up if it is asked for one. So it is asked only if the token itself expires. */
   #lifetime(): Lifetime {
-    const { client: { expiry, identity }, serving } = this.#link;
+    const { client: { expiry, identity }, node } = this.#link;
     return claimsOf(identity.original).exp === undefined
       ? {}
-      : lifetimeOf(expiry?.expiresAt ?? Infinity, serving.clock.wallTime());
+      : lifetimeOf(expiry?.expiresAt ?? Infinity, node.clock.wallTime());
   }
 }

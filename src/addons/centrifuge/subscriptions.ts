@@ -46,12 +46,12 @@ export class Subscriptions {
   /** Makes the subscriptions of the client's identity and its inbox, and passes them to `send`. `asked` has its positions. */
   async connect(asked: Pairs<SubscribeRequest>, send: (subs: Pairs<SubscribeResult>) => void): Promise<void> {
     const gate = this.#gate,
-      { serving, client, outbox } = this.#link,
+      { node, client, outbox } = this.#link,
       { userId, channels = {} } = client.identity;
-    const since = serving.clock.now(), requests = new OrderedNameMap<SubscribeRequest>();
+    const since = node.clock.now(), requests = new OrderedNameMap<SubscribeRequest>();
     for (const [channel, request] of asked) requests.set(channel, { ...request, flag: 0 });
     const audiences = Object.keys(channels).map(channelAudience), inbox = userId && userAudience(userId);
-    if (inbox && serving.channels.histories.subscriberOf(inbox, outbox) !== undefined) audiences.push(inbox);
+    if (inbox && node.channels.histories.subscriberOf(inbox, outbox) !== undefined) audiences.push(inbox);
     const all = await Promise.all(audiences.map(async (audience) => {
       const place = gate.add(audience, true), channel = channelOf(audience);
       const isWatching = audience !== inbox && await this.#join(channel, false);
@@ -71,7 +71,7 @@ export class Subscriptions {
   subscribe(request: SubscribeRequest, send: (result: SubscribeResult) => void): Promise<void> {
     const gate = this.#gate, { channel = "", token = "" } = request, audience = channelAudience(channel);
     return this.#inTurn(channel, async () => {
-      const since = this.#link.serving.clock.now(), known = gate.placeOf(audience);
+      const since = this.#link.node.clock.now(), known = gate.placeOf(audience);
       checkSupported(request);
       if (known?.isServers === true || channel === this.#link.inbox) {
         throw refusal("alreadySubscribed", `the server has subscribed this client to ${shown(channel)}`);
@@ -116,7 +116,7 @@ export class Subscriptions {
 
   /** Subscribes the connection. Resolves with whether it gets join and leave events. */
   async #join(channel: string, wantsEvents: boolean): Promise<boolean> {
-    const { serving: { channels, clock }, client } = this.#link;
+    const { node: { channels, clock }, client } = this.#link;
     const isOffered = !wantsEvents && this.#settings.pushesJoinLeave(channel) &&
       channels.hasPresence(channel);
     const presence = wantsEvents ||
@@ -137,8 +137,8 @@ export class Subscriptions {
 
   /** A client hears of its own joining, too. */
   #begin(channel: string, { begin }: Beginning, isWatching: boolean): void {
-    const { serving, outbox } = this.#link,
-      member = isWatching ? serving.channels.memberOf(channel, outbox) : undefined;
+    const { node, outbox } = this.#link,
+      member = isWatching ? node.channels.memberOf(channel, outbox) : undefined;
     if (member !== undefined) this.#link.push({ channel, join: { info: infoOf(member) } });
     begin();
   }
@@ -151,7 +151,7 @@ export class Subscriptions {
 
   /** Resolves with undefined on a node that has no `authenticate`, where `authorize` alone decides. */
   #check(token: string, channel: string): Promise<Permit | undefined> {
-    const { serving: { clock }, client, outbox } = this.#link, { identify } = this.#settings;
+    const { node: { clock }, client, outbox } = this.#link, { identify } = this.#settings;
     const check = async (): Promise<Permit | undefined> => {
       await Scheduler.of(clock).admit("request", client.rights.requests, TOKEN_STEPS);
       if (!outbox.open) throw removed(channel);
@@ -163,7 +163,7 @@ export class Subscriptions {
 
   /** Makes `place` depend on `permit`, or without one on `authorize`. */
   #permit(place: Place, permit: Permit | undefined): Lifetime {
-    const { serving: { clock }, client, outbox } = this.#link, channel = channelOf(place.audience);
+    const { node: { clock }, client, outbox } = this.#link, channel = channelOf(place.audience);
     if (!this.#gate.has(place) || !outbox.open) throw removed(channel);
     const expiresAt = permit?.expiresAt ?? Infinity;
     const wait = (): void => {

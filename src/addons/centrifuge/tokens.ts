@@ -1,6 +1,6 @@
 /** Centrifugo's tokens. `authenticate` checks them all, and its `claims` say what each is for. */
 import type { Admission, Grant } from "../../server/gateway/admission.ts";
-import type { Identity } from "../../server/gateway/serving.ts";
+import type { Identity } from "../../server/gateway/options.ts";
 import { infoOf } from "../../delivery/channel/member_info.ts";
 import { FlotillaError, shown } from "../../lib/errors.ts";
 import { isPlainObject } from "../../lib/plain_object.ts";

@@ -2,7 +2,7 @@
 import type { FlotillaClient, RequestOptions, Subscription, SubscriptionOptions } from "../../client/mod.ts";
 import type { MessageInfo, Published } from "../../protocol/values.ts";
 import type { Cluster } from "../../node/contract.ts";
-import type { Identity, RouteOptions } from "../../server/gateway/serving.ts";
+import type { Identity, RouteOptions } from "../../server/gateway/options.ts";
 import type { Unsubscribe } from "../../lib/events.ts";
 
 /** A [Standard Schema](https://standardschema.dev), such as one of zod, valibot or arktype. */

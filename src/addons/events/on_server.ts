@@ -1,5 +1,5 @@
 import { FlotillaError } from "../../client/mod.ts";
-import type { Identity, PublishVerdict } from "../../server/gateway/serving.ts";
+import type { Identity, PublishVerdict } from "../../server/gateway/options.ts";
 import { shown } from "../../lib/errors.ts";
 import { isPromise } from "../../lib/is_promise.ts";
 import type { EmitOptions, EventCluster, Events, Issue, Schema, TypedServer, Validated } from "./contract.ts";

@@ -1,4 +1,4 @@
-import type { Serving } from "../../server/gateway/serving.ts";
+import type { Node } from "../../node/node.ts";
 import type { ByteBudget } from "../../lib/byte_budget.ts";
 import { OrderedNameMap } from "../../lib/collections/name_map.ts";
 import { shown } from "../../lib/errors.ts";
@@ -37,17 +37,17 @@ export class Budget {
   readonly holdings: Set<Holding> = new Set();
   /** By the `connectionConfig` of a sign-in, and by its `Connection`. The server's own connections have none. */
   readonly holders: WeakMap<object, string> = new WeakMap();
-  readonly #serving: Serving;
+  readonly #node: Node;
   readonly #scheduler: Scheduler;
   readonly #loads = new Slots(LOAD_SLOTS);
   /** The least recently used comes first. */
   readonly #shares = new OrderedNameMap<TimeShare>();
 
-  constructor(serving: Serving, memoryBytesMax: number | undefined, userBytesPerHour: number) {
-    this.#serving = serving;
-    this.#scheduler = Scheduler.of(serving.clock);
+  constructor(node: Node, memoryBytesMax: number | undefined, userBytesPerHour: number) {
+    this.#node = node;
+    this.#scheduler = Scheduler.of(node.clock);
     this.memory = openAccount("documents", memoryBytesMax);
-    this.quotas = new Quotas(serving.clock, userBytesPerHour);
+    this.quotas = new Quotas(node.clock, userBytesPerHour);
   }
 
   /** Whether `holding` may grow without a refusal, and without taking room from others. */
@@ -70,7 +70,7 @@ export class Budget {
     const document = shown(holding.name);
     const heldBytes = this.#heldFor(holding, holder) + bytes;
     const holders = holder ?? [...holding.holders].slice(0, 3).join(", ");
-    this.#serving.shortages.refused("documents", { document, holders, heldBytes, bytesMax });
+    this.#node.shortages.refused("documents", { document, holders, heldBytes, bytesMax });
     for (const surplus of this.#surplusBeside(holding, heldBytes)) {
       surplus.evict();
       if (this.hasRoom(holding, bytes, holder)) return;
@@ -149,7 +149,7 @@ export class Budget {
   }
 
   #shareOf(holder: string): TimeShare {
-    const share = this.#shares.get(holder) ?? new TimeShare(this.#serving.clock, BURST_MS);
+    const share = this.#shares.get(holder) ?? new TimeShare(this.#node.clock, BURST_MS);
     this.#shares.delete(holder);
     this.#shares.set(holder, share);
     const [oldest] = this.#shares;

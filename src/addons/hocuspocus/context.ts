@@ -1,4 +1,4 @@
-import type { ServedCluster } from "../../server/gateway/serving.ts";
+import type { ClusterManager } from "../../node/manager.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { within } from "../../lib/within.ts";
 import type { Hocuspocus } from "../../lib/runtime/packages/yjs.ts";
@@ -9,7 +9,7 @@ import { refusal } from "./reasons.ts";
 export type HookContext = Readonly<Record<string, unknown>>;
 
 export interface Context {
-  readonly cluster: ServedCluster;
+  readonly cluster: ClusterManager;
   readonly hocuspocus: Hocuspocus;
   readonly budget: Budget;
   readonly keepMs: number | undefined;

@@ -99,7 +99,7 @@ export class Copies {
       });
       return await open(name, given);
     };
-    cluster.serving.beforeStop(() => this.#flush());
+    cluster.node.lifecycle.beforeStop(() => this.#flush());
   }
 
   readonly #around: {
@@ -179,7 +179,7 @@ export class Copies {
   }
 
   async #load(payload: LoadPayload, run: RunHooks): Promise<void> {
-    const { clock, consumers, logs, tally } = this.#context.cluster.serving;
+    const { clock, consumers, logs, tally } = this.#context.cluster.node;
     const { document, documentName: name } = payload;
     checkName(name);
     if (!(document as unknown instanceof Y.Doc)) {
@@ -226,7 +226,7 @@ export class Copies {
 
   /** Logs why a document cannot be loaded. Its clients only learn that they should come back. */
   #explained(thrown: unknown, name: string): unknown {
-    const { logger } = this.#context.cluster.serving;
+    const { logger } = this.#context.cluster.node;
     // The budget has logged that.
     if (
       hasCode(thrown, "too-large") || (thrown as { reason?: Reason } | undefined)?.reason === "memory-limit"
@@ -273,14 +273,14 @@ export class Copies {
 
   /** Saves what the clients have left behind. The shutdown waits for that until its deadline. */
   async #flush(): Promise<void> {
-    const { hocuspocus, cluster: { serving: { clock, hasStopped } } } = this.#context;
+    const { hocuspocus, cluster: { node: { clock, lifecycle } } } = this.#context;
     const isSaving = ({ document, name }: Copy): boolean =>
       document.saveMutex.isLocked() || hocuspocus.debouncer.isDebounced(`onStoreDocument-${name}`);
     do {
       hocuspocus.flushPendingStores();
       await Promise.allSettled(Array.from(this.#open.values(), ({ writer }) => writer.kept));
       await sleep(clock, IDLE_CHECK_MS);
-    } while (!hasStopped() && this.#open.values().some(isSaving));
+    } while (!lifecycle.hasStopped && this.#open.values().some(isSaving));
     await Promise.all(Array.from(this.#open, async (copy) => {
       await within(clock, CLOSE_MS, copy.close(), () => {});
       copy.end("try-again-later");

@@ -85,7 +85,7 @@ export class Copy {
     probe: Probe,
     holder: string | undefined,
   ) {
-    const { logs, clock } = context.cluster.serving, ending = new AbortController();
+    const { logs, clock } = context.cluster.node, ending = new AbortController();
     this.#context = context;
     this.#database = database;
     this.probe = probe;
@@ -112,14 +112,14 @@ export class Copy {
   }
 
   #newReader(): Reader {
-    return new Reader(this.#context.cluster.serving.logs.store, PREFIX + this.name);
+    return new Reader(this.#context.cluster.node.logs.store, PREFIX + this.name);
   }
 
   // --- Loading and saving ---
 
   /** Applies the log, runs the application's `onLoadDocument`, and appends what that has added. May reject with `DOUBLED`. */
   async load(runHooks: () => Promise<unknown>): Promise<void> {
-    const { clock } = this.#context.cluster.serving;
+    const { clock } = this.#context.cluster.node;
     const read = (): Promise<unknown> => patiently(clock, () => this.catchUp());
     this.writer.contentType = await patiently(
       clock,
@@ -132,7 +132,7 @@ export class Copy {
   }
 
   async #complete(runHooks: () => Promise<unknown>): Promise<void> {
-    const { cluster: { serving: { clock } }, hookTimeoutMs } = this.#context;
+    const { cluster: { node: { clock } }, hookTimeoutMs } = this.#context;
     const { document, writer } = this;
     const { offset = "" } = this.#reader;
     const wasEmpty = this.#isEmpty;
@@ -163,7 +163,7 @@ export class Copy {
   }
 
   async #additionsOf(runHooks: () => Promise<unknown>): Promise<Uint8Array[]> {
-    const { cluster: { serving: { clock } }, hookTimeoutMs } = this.#context;
+    const { cluster: { node: { clock } }, hookTimeoutMs } = this.#context;
     const { document } = this;
     const wasFilled = this.#isFilled;
     const additions = new Additions(document);
@@ -210,7 +210,7 @@ export class Copy {
    * the later save of another node.
    */
   async save(runHooks: () => Promise<unknown>): Promise<boolean> {
-    const { cluster: { serving: { clock, logger } }, hookTimeoutMs } = this.#context;
+    const { cluster: { node: { clock, logger } }, hookTimeoutMs } = this.#context;
     const awhile = (work: Promise<unknown>): Promise<unknown> =>
       inTime(clock, APPEND_MS, "append", work).catch((thrown: unknown) => {
         logger.debug("a save goes on without an append", {
@@ -236,7 +236,7 @@ export class Copy {
   async #compact(): Promise<void> {
     const { info, offset, assembler } = this.#reader, covered = assembler.unfinishedAfter ?? offset;
     if (info === undefined || covered === undefined || info.bytes <= SLACK_BYTES) return;
-    const state = this.footprint.measure(), { store } = this.#context.cluster.serving.logs;
+    const state = this.footprint.measure(), { store } = this.#context.cluster.node.logs;
     if (info.bytes <= 2 * state.length + SLACK_BYTES) return;
     if (await this.writer.append(KINDS.snapshot, bodyOf([state])) === undefined) return;
     await store.write(PREFIX + this.name, { kind: "trim", offset: covered });
@@ -268,7 +268,7 @@ export class Copy {
   #compareSoon(): void {
     const delayMs = Math.ceil(COMPARE_PAUSE_FACTOR * this.footprint.steps / STEPS_PER_MS);
     this.#comparison?.cancel();
-    this.#comparison = this.#context.cluster.serving.clock.timer(delayMs, () => {
+    this.#comparison = this.#context.cluster.node.clock.timer(delayMs, () => {
       if (!this.isEdited && !this.signal.aborted) void this.#note(false);
     });
     this.#comparison.unref?.();
@@ -288,7 +288,7 @@ export class Copy {
   }
 
   async #writeNote(isClosed: boolean): Promise<void> {
-    const { clock, logger } = this.#context.cluster.serving;
+    const { clock, logger } = this.#context.cluster.node;
     const digestOfLog = (): Promise<string> => this.catchUp().then(() => digestOf(this.document));
     try {
       await this.writer.kept;
@@ -375,7 +375,7 @@ export class Copy {
   }
 
   async #follow(): Promise<void> {
-    const { cluster: { serving: { clock, logger, logs } }, keepMs = Infinity } = this.#context,
+    const { cluster: { node: { clock, logger, logs } }, keepMs = Infinity } = this.#context,
       { signal } = this;
     const silenceMs = Math.min(SILENCE_MS, keepMs / 4);
     for (let touchedAt = -Infinity, hasFailed = false; !signal.aborted;) {

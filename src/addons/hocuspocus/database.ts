@@ -37,7 +37,7 @@ export class Database {
   }
 
   get #store(): LogStore {
-    return this.#context.cluster.serving.logs.store;
+    return this.#context.cluster.node.logs.store;
   }
 
   /** False without a hook that loads, and beside a node that would keep a sealed document open without saying so. */
@@ -46,7 +46,7 @@ export class Database {
     const hasHook = hocuspocus.configuration.extensions.some(({ onLoadDocument }) =>
       onLoadDocument !== undefined
     );
-    return hasHook && cluster.serving.allPeersHave(DOCUMENT_DIGESTS);
+    return hasHook && cluster.node.links.allPeersHave(DOCUMENT_DIGESTS);
   }
 
   /**
@@ -118,7 +118,7 @@ export class Database {
   }
 
   async #empty(name: string, tail: Tail, digest: string): Promise<string> {
-    const { cluster: { serving: { logger, random } }, keepMs } = this.#context;
+    const { cluster: { node: { logger, random } }, keepMs } = this.#context;
     await this.#setAside(name);
     // From here on, the store refuses the appends of a copy that a frozen node may still have.
     const contentType = typeAfterReplacement(tail.contentType, hex(random.bytes(8)));
@@ -136,7 +136,7 @@ export class Database {
   }
 
   async #setAside(name: string): Promise<void> {
-    const { appendBytesMax } = this.#context.cluster.serving.logs;
+    const { appendBytesMax } = this.#context.cluster.node.logs;
     const state = await inspectLog(this.#store, PREFIX + name, (doc) => Y.encodeStateAsUpdate(doc));
     const settings = { contentType: CONTENT_TYPE, ttlMs: REPLACED_MS };
     await this.#store.write(REPLACED_PREFIX + name, { kind: "delete" });

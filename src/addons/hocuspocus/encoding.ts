@@ -39,7 +39,7 @@ export class Encoding {
 
   /** Resolves with undefined for a small document, and for one that has ended meanwhile. */
   async headFor(address: string, holder: string | undefined): Promise<Head | undefined> {
-    const { budget, cluster: { serving: { clock } } } = this.#context;
+    const { budget, cluster: { node: { clock } } } = this.#context;
     const { bytes } = this.#footprint;
     if (bytes < SHARED_BYTES_MIN) return undefined;
     await budget.turn(holder, stepsFor(0, bytes) + TURN_STEPS);

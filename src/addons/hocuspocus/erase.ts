@@ -11,7 +11,7 @@ export const ERASED_MS = 86_400_000;
 
 /** Deletes a document's content from the store. Each copy ends when it reads that. */
 export async function eraseLog(context: Context, name: string): Promise<void> {
-  const { logs: { store }, random } = context.cluster.serving;
+  const { logs: { store }, random } = context.cluster.node;
   const contentType = `${CONTENT_TYPE}.${hex(random.bytes(8))}`;
   await underLease(context, name, async () => {
     const written = await writeToErase(store, PREFIX + name, {

@@ -153,7 +153,7 @@ export class Footprint implements Holding {
     this.bytes = state.length;
     this.#measuredBytes = state.length;
     this.#contentBytes = weigh(state).contentBytes;
-    this.#measuredAt = this.#context.cluster.serving.clock.now();
+    this.#measuredAt = this.#context.cluster.node.clock.now();
     this.#settle();
     return state;
   }
@@ -200,7 +200,7 @@ export class Footprint implements Holding {
   }
 
   async #measureSoon(holder: string | undefined): Promise<void> {
-    const { budget, cluster: { serving: { clock } } } = this.#context;
+    const { budget, cluster: { node: { clock } } } = this.#context;
     const measuredAt = this.#measuredAt;
     const waitMs = measuredAt + MEASURE_MS - clock.now();
     if (waitMs > 0) await sleep(clock, waitMs);

@@ -21,7 +21,7 @@ export async function underLease(
   name: string,
   work: () => Promise<void>,
 ): Promise<boolean> {
-  const { state, serving: { clock, random } } = context.cluster;
+  const { state, node: { clock, random } } = context.cluster;
   const options = { ttlMs: LEASE_MS, holder: hex(random.bytes(8)) };
   const pauses = new Backoff(random, PAUSE_MS.first, PAUSE_MS.max);
   for (const deadline = clock.now() + context.hookTimeoutMs + OUTAGE_MS; clock.now() < deadline;) {

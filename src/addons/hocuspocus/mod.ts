@@ -11,7 +11,7 @@
  * ```
  * @module
  */
-import type { ServedCluster } from "../../server/gateway/serving.ts";
+import type { ClusterManager } from "../../node/manager.ts";
 import { FlotillaError, shown } from "../../lib/errors.ts";
 import { TIMER_MS_MAX } from "../../lib/limits.ts";
 import { callable, checkOptions, having, whole } from "../../lib/option_rules.ts";
@@ -31,7 +31,7 @@ const DOCUMENT_BYTES_DEFAULT = 16 * 1_048_576;
 const DOCUMENT_BYTES_LIMIT = 63 * 1_048_576;
 const HOOK_TIMEOUT_MS_DEFAULT = 30_000;
 
-const served = new WeakSet<ServedCluster>();
+const served = new WeakSet<ClusterManager>();
 
 /** The options of `documents()`. Use the same values on all nodes. */
 export interface DocumentsOptions<Context = HookContext> {
@@ -81,7 +81,7 @@ export interface Documents extends ServedProtocol {
  * @throws FlotillaError `invalid-option`, or `conflict` if the node has documents already
  */
 export function documents<Context>(
-  cluster: ServedCluster,
+  cluster: ClusterManager,
   hocuspocus: Hocuspocus<Context>,
   options: DocumentsOptions<Context> = {},
 ): Documents {
@@ -106,13 +106,13 @@ export function documents<Context>(
     const rule = "call documents() once for each node, and tell kinds of documents apart by their names";
     throw new FlotillaError("conflict", `cannot share the documents of a second Hocuspocus: ${rule}`);
   }
-  cluster.serving.logs.demandStore("share documents");
+  cluster.node.logs.demandStore("share documents");
   served.add(cluster);
   const { path = "/collab", keepMs, documentBytesMax = DOCUMENT_BYTES_DEFAULT } = options;
   const { hookTimeoutMs = HOOK_TIMEOUT_MS_DEFAULT } = options;
   const userIdOf = (options.userId ?? usualUserId) as (context: HookContext) => unknown;
   const { userBytesPerHour = Math.max(USER_BYTES_PER_HOUR_DEFAULT, 2 * documentBytesMax) } = options;
-  const budget = new Budget(cluster.serving, options.memoryBytesMax, userBytesPerHour);
+  const budget = new Budget(cluster.node, options.memoryBytesMax, userBytesPerHour);
   const context = { cluster, hocuspocus, budget, keepMs, documentBytesMax, hookTimeoutMs, userIdOf };
   const copies = new Copies(context);
   const gate = new Gate(context);

@@ -65,7 +65,7 @@ export class Pass implements Watcher {
 
   /** Must be called when the document is open for the client, before it gets anything. */
   begin(connection: Connection): void {
-    const { book } = this.#context.cluster.serving.channels.orders;
+    const { book } = this.#context.cluster.node.channels.orders;
     const unwatch = book.watch(this.#subject, this.#startedAt, this);
     this.#connection = connection;
     connection.onClose(() => {
@@ -137,7 +137,7 @@ export class Pass implements Watcher {
     } catch (thrown) {
       const { reason, hasExpired = false } = (thrown ?? {}) as { reason?: Reason; hasExpired?: boolean };
       if (hasExpired && retries > 0 && visitor.canRenew) {
-        await sleep(this.#context.cluster.serving.clock, EXPIRED_RETRY_MS);
+        await sleep(this.#context.cluster.node.clock, EXPIRED_RETRY_MS);
         return this.#isRevoked ? undefined : await this.#askAgain(retries - 1);
       }
       this.#end(reason === "try-again-later" ? undefined : REVOKED);
@@ -145,7 +145,7 @@ export class Pass implements Watcher {
   }
 
   #awaitExpiry(): void {
-    const { clock } = this.#context.cluster.serving;
+    const { clock } = this.#context.cluster.node;
     const { expiresAt } = this.#access;
     if (expiresAt === Infinity) return;
     const leftMs = Math.max(Math.ceil(expiresAt - clock.wallTime()), 0);

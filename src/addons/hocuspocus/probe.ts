@@ -19,7 +19,7 @@ export function optionsOf({ gc, gcFilter, meta, collectionid }: Doc): Constructo
 
 /** `hooks` runs only those of the application. They get `payload`, with another document. */
 export function probeOf(context: Context, hooks: Hocuspocus["hooks"], payload: LoadPayload): Probe {
-  const { cluster: { serving: { clock } }, hookTimeoutMs } = context;
+  const { cluster: { node: { clock } }, hookTimeoutMs } = context;
   const { document: model, documentName: name } = payload;
   // Flotilla does not import Hocuspocus, so that it is always the application's own.
   const Class = model.constructor as new (name: string, options?: object) => Document;

@@ -21,14 +21,14 @@ export interface Relay extends Pick<Cursors, "heardFrom"> {
 }
 
 /** Relays until the copy ends. */
-export function relay({ cluster: { serving } }: Context, copy: Copy): Relay {
+export function relay({ cluster: { node } }: Context, copy: Copy): Relay {
   const { document, name, signal, writer: { id } } = copy, { awareness } = document;
   const cursors = new Cursors(document);
   const send = (kind: number, body: Uint8Array): void => {
     const head = Uint8Array.of(kind, 0, 0, 0, 0, 0, 0);
     setUint48(head, 1, id);
     audience.publish(concatBytes(head, body)).catch((thrown: unknown) => {
-      serving.logger.debug("cannot reach a document's other nodes", {
+      node.logger.debug("cannot reach a document's other nodes", {
         document: shown(name),
         reason: reasonOf(thrown),
       });
@@ -37,7 +37,7 @@ export function relay({ cluster: { serving } }: Context, copy: Copy): Relay {
   const sendCursors = (clients: number[]): void => {
     if (clients.length > 0) send(CURSORS, awarenessProtocol.encodeAwarenessUpdate(awareness, clients));
   };
-  const audience = serving.channels.handles.internal(audienceOf(name), (data) => {
+  const audience = node.channels.handles.internal(audienceOf(name), (data) => {
     const message = data as Bytes, body = message.subarray(HEAD_BYTES);
     if (getUint48(message, 1) === id) return;
     if (message[0] === CURSORS) awarenessProtocol.applyAwarenessUpdate(awareness, body, REMOTE);

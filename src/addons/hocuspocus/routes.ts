@@ -35,7 +35,7 @@ export function routesOf(
   const app = new Hono<ServerBindings>(), { cluster } = context;
   const options = withProtocols(given);
   const oversized = new Set<string>();
-  app.onError((thrown) => thrownResponse(thrown, cluster.serving.logger));
+  app.onError((thrown) => thrownResponse(thrown, cluster.node.logger));
   app.get(path === "/" ? path : `${path}/*`, async (c, next) => {
     if (!wantsWebSocket(c)) return await next();
     return refusalOfPage(c, cluster, options) ?? accept(c, context, copies, gate, path, options, oversized);
@@ -52,10 +52,10 @@ function accept(
   options: ClientRouteOptions,
   oversized: Set<string>,
 ): Response {
-  const { serving } = context.cluster, listener = requestContext(c), { url, headers } = c.req.raw;
+  const { node } = context.cluster, listener = requestContext(c), { url, headers } = c.req.raw;
   // `upgrade()` reports the error.
   if (listener === undefined) return upgrade(c, () => NO_EVENTS, { messageBytesMax: 0 });
-  const crowded = refusalOfCrowd(serving, listener);
+  const crowded = refusalOfCrowd(node, listener);
   if (crowded !== undefined) return crowded;
   // The application may have mounted the routes below a path of its own.
   const { pathname, searchParams } = new URL(url),
@@ -77,7 +77,7 @@ function accept(
   const onClose = (code: number): void => {
     if (code !== CLOSE.tooLarge || plain === undefined) return;
     oversized.add(key);
-    serving.clock.timer(RETURN_MS, () => oversized.delete(key)).unref?.();
+    node.clock.timer(RETURN_MS, () => oversized.delete(key)).unref?.();
   };
   const arrival = { request, details, plain, remote: listener.remote, options, onClose };
   const open: OpenSocket = (socket) => {
@@ -85,7 +85,7 @@ function accept(
       socket.close(CLOSE.tooLarge, "");
       return NO_EVENTS;
     }
-    const goodbye = serving.turnAway(endpoint, null);
+    const goodbye = node.lifecycle.turnAway(endpoint, null);
     if (goodbye === null) return new Session(context, copies, gate, socket, arrival);
     socket.close(CLOSE.leaving, goodbye);
     return NO_EVENTS;

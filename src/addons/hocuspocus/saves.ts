@@ -45,7 +45,7 @@ export class Saves {
 
   /** Saves the document again after a pause, with the context of its last editor if that is known. */
   repeat(name: string, lastContext?: unknown): void {
-    const { clock, random, consumers, hasStopped } = this.#context.cluster.serving;
+    const { clock, random, consumers, lifecycle } = this.#context.cluster.node;
     const longestMs = Math.min(PAUSE_MS.max, (this.#context.keepMs ?? Infinity) / 4);
     const retry = this.#retries.get(name) ??
       {
@@ -56,7 +56,7 @@ export class Saves {
     retry.timer?.cancel();
     retry.timer = clock.timer(
       retry.pauses.next(),
-      () => void (hasStopped() || this.#save(name, lastContext)),
+      () => void (lifecycle.hasStopped || this.#save(name, lastContext)),
     );
     retry.timer.unref?.();
   }
@@ -82,7 +82,7 @@ export class Saves {
 
   /** Saves and closes a document that its last node has left unfinished. */
   async #finish(name: string, mayLookAgain: boolean): Promise<void> {
-    const { hocuspocus, cluster: { serving: { clock, hasStopped } } } = this.#context;
+    const { hocuspocus, cluster: { node: { clock, lifecycle } } } = this.#context;
     const isFinished = (tail: Tail | undefined): boolean =>
       tail === undefined || tail.isEmpty || tail.saved?.isClosed === true;
     const wasClosing = this.#closing.delete(name);
@@ -91,7 +91,8 @@ export class Saves {
     const isOpen = hocuspocus.documents.has(name) || hocuspocus.loadingDocuments.has(name) ||
       await isOpenElsewhere(this.#context, name);
     if (isOpen) {
-      const again = (): void => void this.#finish(name, false).catch(() => hasStopped() || this.repeat(name));
+      const again = (): void =>
+        void this.#finish(name, false).catch(() => lifecycle.hasStopped || this.repeat(name));
       if (mayLookAgain) clock.timer(LOOK_AGAIN_MS, again).unref?.();
       return;
     }
@@ -102,7 +103,7 @@ export class Saves {
   }
 
   #tailOf(name: string): Promise<Tail | undefined> {
-    return tailOf(this.#context.cluster.serving.logs.store, PREFIX + name);
+    return tailOf(this.#context.cluster.node.logs.store, PREFIX + name);
   }
 
   #open(name: string, context: unknown): Promise<Document> {
@@ -125,7 +126,7 @@ export class Saves {
       this.#closing.add(name);
       await hocuspocus.unloadDocument(document);
     } catch (thrown) {
-      cluster.serving.logger.debug("cannot close a document", {
+      cluster.node.logger.debug("cannot close a document", {
         document: shown(name),
         reason: reasonOf(thrown),
       });
@@ -140,21 +141,21 @@ export class Saves {
       const isGone = tail === undefined ? !instance.documents.has(documentName) : tail.isEmpty;
       if (isGone) return this.#done(documentName);
       // If the load keeps failing, the log must outlast `keepMs`.
-      await cluster.serving.logs.store.write(PREFIX + documentName, { kind: "touch" });
+      await cluster.node.logs.store.write(PREFIX + documentName, { kind: "touch" });
       const document = await this.#open(documentName, lastContext);
       const clientsCount = document.getConnectionsCount(), lastTransactionOrigin = { source: "local" };
       const payload = { instance, document, documentName, clientsCount, lastContext, lastTransactionOrigin };
       await instance.storeDocumentHooks(document, payload, true);
     } catch (thrown) {
       const fields = { document: shown(documentName), reason: reasonOf(thrown) };
-      cluster.serving.logger.warn("cannot load a document to save it; will try again", fields);
+      cluster.node.logger.warn("cannot load a document to save it; will try again", fields);
       this.repeat(documentName, lastContext);
     }
   }
 
   /** Looks at all documents, because the consumer has missed some. */
   async #sweep(): Promise<void> {
-    const { logs: { store }, logger } = this.#context.cluster.serving;
+    const { logs: { store }, logger } = this.#context.cluster.node;
     try {
       for (let after: string | undefined = ""; after !== undefined;) {
         const names: string[] = await store.list({ prefix: PREFIX, after, limit: 1_000 });

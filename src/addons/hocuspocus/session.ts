@@ -112,7 +112,7 @@ export class Session implements SocketEvents, Visitor, Watcher {
     socket: Socket,
     { request, details, plain, remote, options, onClose }: Arrival,
   ) {
-    const { cluster, hocuspocus } = context, { clock, random, channels, tally } = cluster.serving;
+    const { cluster, hocuspocus } = context, { clock, random, channels, tally } = cluster.node;
     const { maxPendingDocuments = OPENING_MAX, timeout } = hocuspocus.configuration;
     this.#context = context;
     this.#socket = socket;
@@ -152,7 +152,7 @@ export class Session implements SocketEvents, Visitor, Watcher {
 
   /** Returns a promise, so that the frame counts in the ledger until the store has its edit. */
   message(data: string | Bytes): Promise<unknown> | undefined {
-    const { tally } = this.#context.cluster.serving, plain = this.#plain;
+    const { tally } = this.#context.cluster.node, plain = this.#plain;
     tally.messagesIn++;
     tally.bytesIn += data.length;
     if (this.#wire.readyState !== OPEN) return undefined;
@@ -242,7 +242,7 @@ export class Session implements SocketEvents, Visitor, Watcher {
   close(code: number, reason: string): void {
     const { cluster } = this.#context;
     this.#wire.readyState = CLOSED;
-    cluster.serving.tally.countClose(code);
+    cluster.node.tally.countClose(code);
     cluster.unregisterConnection(this.id, this.#sink);
     this.#life.cancel();
     this.#onClose(code);
@@ -268,7 +268,7 @@ export class Session implements SocketEvents, Visitor, Watcher {
     // The outbox is held.
     if (part === undefined || !this.#socket.send(frameOf(address, TYPES.auth, AUTH.token))) return undefined;
     const answered = new Promise<string | undefined>((resolve) => part.takeToken = resolve);
-    const { clock } = this.#context.cluster.serving;
+    const { clock } = this.#context.cluster.node;
     const token = await within(clock, DECISION_MS_MAX, answered, () => undefined, { unref: true });
     part.takeToken = undefined;
     return token;

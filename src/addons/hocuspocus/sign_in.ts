@@ -2,7 +2,7 @@
 import { authenticated, carriesRights } from "../../server/gateway/admission.ts";
 import { withConnectionId } from "../../server/gateway/client_rights.ts";
 import { permissionFor } from "../../server/gateway/permission.ts";
-import type { RouteOptions } from "../../server/gateway/serving.ts";
+import type { RouteOptions } from "../../server/gateway/options.ts";
 import { withToken } from "../../server/gateway/sign_in.ts";
 import { DECISION_MS_MAX } from "../../server/gateway/with_deadline.ts";
 import { describeThrown, FlotillaError, shown } from "../../lib/errors.ts";
@@ -67,7 +67,7 @@ export class SignIn {
         "cannot check a client of a document: onAuthenticate takes too long",
       );
     };
-    return within(this.#context.cluster.serving.clock, DECISION_MS_MAX, this.ask(applicant, payload), late, {
+    return within(this.#context.cluster.node.clock, DECISION_MS_MAX, this.ask(applicant, payload), late, {
       unref: true,
     });
   }
@@ -93,7 +93,7 @@ export class SignIn {
   }
 
   #userIn(context: HookContext, name: string): string | null {
-    const { cluster: { serving: { logger } }, userIdOf } = this.#context;
+    const { cluster: { node: { logger } }, userIdOf } = this.#context;
     const found = userIdOf(context) ?? null;
     const userId = typeof found === "number" || typeof found === "bigint" ? String(found) : found;
     if (isConnectionId(userId)) return userId;
@@ -108,13 +108,13 @@ export class SignIn {
   }
 
   async #askServer({ id, remote, options }: Applicant, payload: SignInPayload): Promise<Access> {
-    const { serving } = this.#context.cluster;
+    const { node } = this.#context.cluster;
     const { authenticate, authorize } = options;
     const { documentName: name, request, token, connectionConfig } = payload;
-    if (authorize === undefined && !serving.dev) throw this.#lacksRule(name);
+    if (authorize === undefined && !node.options.dev) throw this.#lacksRule(name);
     const identify = (): ReturnType<NonNullable<typeof authenticate>> =>
       authenticate === undefined ? {} : authenticate(withToken(request, token.trim() || undefined), remote);
-    const admission = await authenticated(identify, null, serving);
+    const admission = await authenticated(identify, null, node);
     if (!admission.admitted) {
       if (admission.kind === "handler-failed") throw this.#failure(name);
       throw Object.assign(this.#denial(name, DENIED), { hasExpired: admission.reason === EXPIRED });
@@ -124,10 +124,10 @@ export class SignIn {
     const may = async (action: "read" | "write"): Promise<boolean> => {
       try {
         const identity = withConnectionId(original, id);
-        return await permissionFor(serving, authorize, { identity, kind: "document", name, action }) !==
+        return await permissionFor(node, authorize, { identity, kind: "document", name, action }) !==
           undefined;
       } catch (thrown) {
-        serving.logger.error("authorize failed", { document: shown(name), ...describeThrown(thrown) });
+        node.logger.error("authorize failed", { document: shown(name), ...describeThrown(thrown) });
         throw this.#failure(name);
       }
     };
@@ -138,20 +138,20 @@ export class SignIn {
   }
 
   #lacksRule(name: string): FlotillaError {
-    if (!this.#hasWarnedOfRule) this.#context.cluster.serving.logger.warn(`refused a client: ${NO_RULE}`);
+    if (!this.#hasWarnedOfRule) this.#context.cluster.node.logger.warn(`refused a client: ${NO_RULE}`);
     this.#hasWarnedOfRule = true;
     return this.#denial(name, NO_RULE);
   }
 
   #denial(name: string, reason: string): FlotillaError {
-    this.#context.cluster.serving.countRejection("unauthorized");
+    this.#context.cluster.node.tally.countRejection("unauthorized");
     return Object.assign(new FlotillaError("unauthorized", `cannot open the document ${shown(name)}`), {
       reason,
     });
   }
 
   #failure(name: string): FlotillaError {
-    this.#context.cluster.serving.countRejection("handler-failed");
+    this.#context.cluster.node.tally.countRejection("handler-failed");
     const why = "the server could not decide whether the client may";
     return refusal("try-again-later", "handler-failed", `cannot open the document ${shown(name)}: ${why}`);
   }

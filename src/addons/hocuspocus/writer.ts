@@ -40,7 +40,7 @@ export class Writer {
   constructor(context: Context, author: Author) {
     this.#context = context;
     this.#author = author;
-    this.id = getUint48(context.cluster.serving.random.bytes(6), 0);
+    this.id = getUint48(context.cluster.node.random.bytes(6), 0);
   }
 
   /** Resolves when the store has all that was added before. Rejects if the copy ends first. */
@@ -69,7 +69,7 @@ export class Writer {
   /** Appends an empty record, so that the log no longer ends with `saved`. Also works after the copy has ended. */
   markUnsaved(): void {
     const entries = piecesOf(KINDS.updates, 0, new Uint8Array(), Infinity), mediaType = this.contentType;
-    this.#context.cluster.serving.logs.store.write(PREFIX + this.#author.name, {
+    this.#context.cluster.node.logs.store.write(PREFIX + this.#author.name, {
       kind: "append",
       entries,
       mediaType,
@@ -78,7 +78,7 @@ export class Writer {
 
   /** Whether the store has room for the waiting updates. What only deletes leads to a shorter log. */
   get #mayGrow(): boolean {
-    const { fullness } = this.#context.cluster.serving.logs;
+    const { fullness } = this.#context.cluster.node.logs;
     return storeHasRoomFor(this.#author.footprint.bytes, fullness) || this.#updates.every(hasNoStructs);
   }
 
@@ -98,7 +98,7 @@ export class Writer {
   }
 
   async #write(kind: number, body: Uint8Array, order?: string): Promise<string | undefined> {
-    const pieces = piecesOf(kind, this.id, body, this.#context.cluster.serving.logs.appendBytesMax);
+    const pieces = piecesOf(kind, this.id, body, this.#context.cluster.node.logs.appendBytesMax);
     let offset = "";
     for (const piece of pieces) {
       offset = await this.#insist(() =>
@@ -119,7 +119,7 @@ export class Writer {
       mediaType: contentType,
       order,
     };
-    const written = await cluster.serving.logs.store.write(PREFIX + name, append);
+    const written = await cluster.node.logs.store.write(PREFIX + name, append);
     if (written.outcome === "done") return written.offset;
     const action = `keep the document ${shown(name)}`;
     if (written.outcome === "out-of-order") {
@@ -131,7 +131,7 @@ export class Writer {
   }
 
   async #insist<Result>(call: () => Promise<Result>): Promise<Result> {
-    const { clock, logger } = this.#context.cluster.serving, { name, signal } = this.#author;
+    const { clock, logger } = this.#context.cluster.node, { name, signal } = this.#author;
     for (let hasWarned = false;;) {
       signal.throwIfAborted();
       try {

@@ -1,6 +1,6 @@
 /** What the claims of a token allow. */
 import type { JWTPayload } from "jose";
-import type { ChannelAccess, Identity } from "../../server/gateway/serving.ts";
+import type { ChannelAccess, Identity } from "../../server/gateway/options.ts";
 import { shown } from "../../lib/errors.ts";
 import { CONNECTION_ID_RULE, isConnectionId } from "../../lib/ids.ts";
 import { matcherOf } from "../../lib/pattern.ts";

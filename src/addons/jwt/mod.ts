@@ -10,7 +10,7 @@
  * @module
  */
 import type { CryptoKey, JSONWebKeySet, JWK } from "jose";
-import type { ChannelAccess } from "../../server/gateway/serving.ts";
+import type { ChannelAccess } from "../../server/gateway/options.ts";
 import { isBytes } from "../../lib/bytes.ts";
 import { type Clock, systemClock } from "../../lib/clock.ts";
 import { FlotillaError, reasonOf } from "../../lib/errors.ts";

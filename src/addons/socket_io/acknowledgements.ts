@@ -54,9 +54,9 @@ export class Acknowledgements {
   constructor(cluster: AdapterCluster, events: Events) {
     this.#cluster = cluster;
     this.#events = events;
-    cluster.serving.isolateRequests(REQUEST);
+    cluster.node.rpc.isolate(REQUEST);
     cluster.onNodeRequest(REQUEST, (batch, { nodeId }) => this.#receive(batch as Bytes, nodeId));
-    cluster.serving.beforeStop(() => Promise.all([...this.#queues.values()].map(({ sent }) => sent)));
+    cluster.node.lifecycle.beforeStop(() => Promise.all([...this.#queues.values()].map(({ sent }) => sent)));
   }
 
   /**
@@ -64,7 +64,7 @@ export class Acknowledgements {
    * `nodeId` is the node of the acknowledging client.
    */
   expect(acknowledge: (value: unknown, nodeId: string) => void): string {
-    const eventId = hex(this.#cluster.serving.random.bytes(8));
+    const eventId = hex(this.#cluster.node.random.bytes(8));
     this.#callbacks.set(eventId, acknowledge);
     return eventId;
   }
@@ -114,7 +114,7 @@ export class Acknowledgements {
   }
 
   #warn(reason: string): void {
-    this.#cluster.serving.logger.warn("acknowledgements for another Socket.IO server were lost", { reason });
+    this.#cluster.node.logger.warn("acknowledgements for another Socket.IO server were lost", { reason });
   }
 
   async #receive(batch: Bytes, nodeId: string): Promise<void> {

@@ -126,8 +126,8 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
     this.#servers = servers;
     this.#acknowledgements = acknowledgements;
     this.#answerMs = answerMs;
-    const recovery = this.nsp.server?.opts?.connectionStateRecovery, { log, serving } = cluster;
-    this.#recovery = recovery && log && new Recovery({ log: log.bind(cluster), serving }, {
+    const recovery = this.nsp.server?.opts?.connectionStateRecovery, { log, node } = cluster;
+    this.#recovery = recovery && log && new Recovery({ log: log.bind(cluster), node }, {
       namespace: this.namespace,
       socket: (sid) => this.nsp.sockets.get(sid),
       send: (data, options) => super.broadcast({ type: 2, data }, options),
@@ -285,7 +285,7 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
     );
     const own: unknown[] = await super.fetchSockets(options);
     const { answers } = await others;
-    const { logger } = this.#cluster.serving;
+    const { logger } = this.#cluster.node;
     const encoded = answers.flatMap((answer) => typeof answer === "string" ? [] : answer);
     const decoded = await this.#servers.decodings.map(encoded, decodeValue, this.#answerMs);
     const reason = decoded === null ? TOO_BUSY : answers.find((answer) => typeof answer === "string");
@@ -328,7 +328,7 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
       this.#waits.delete(end);
       ended();
     };
-    const timer = this.#cluster.serving.clock.timer(timeoutMs, end);
+    const timer = this.#cluster.node.clock.timer(timeoutMs, end);
     this.#waits.add(end);
     return end;
   }
@@ -381,7 +381,7 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
   #emitLocally(args: unknown[]): boolean {
     if (typeof this.#events._onServerSideEmit !== "function") {
       const effect = "this server misses the events of serverSideEmit()";
-      warnOfMissingPart(this.#cluster.serving.logger, "_onServerSideEmit of Socket.IO's namespaces", effect);
+      warnOfMissingPart(this.#cluster.node.logger, "_onServerSideEmit of Socket.IO's namespaces", effect);
       return false;
     }
     this.#events._onServerSideEmit(args);
@@ -392,7 +392,7 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
   #forgetCallback({ acks }: { readonly acks?: unknown }, packetId: unknown): void {
     if (acks instanceof Map) return void acks.delete(packetId);
     const effect = "unanswered events take memory until their client disconnects";
-    warnOfMissingPart(this.#cluster.serving.logger, "acks of Socket.IO's sockets", effect);
+    warnOfMissingPart(this.#cluster.node.logger, "acks of Socket.IO's sockets", effect);
   }
 
   countTargets(message: Message): number {
@@ -428,7 +428,7 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
   /** Resolves with the encoded sockets, or with the reason why this server cannot list them. */
   async #fetch(to: Target, arrivedAt: number): Promise<Bytes[] | string> {
     const sockets = await super.fetchSockets(optionsOf(to));
-    const bytesMax = Math.max(SOCKETS_BYTES_MAX, this.#cluster.serving.messageBytesMax);
+    const bytesMax = Math.max(SOCKETS_BYTES_MAX, this.#cluster.node.options.messageBytesMax);
     let bytes = 0;
     const encode = (socket: RemoteSocket): Bytes[] => {
       // Stops encoding at the limit. Otherwise, clients with a long `auth` could make the answer take gigabytes.
@@ -454,7 +454,7 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
         const shared = { ...handshake, auth, sessionStore: undefined };
         return [encodeValue({ id, handshake: shared, rooms: [...rooms].map(encodableName), data })];
       } catch (thrown) {
-        this.#cluster.serving.logger.warn("cannot encode a Socket.IO socket for other servers", {
+        this.#cluster.node.logger.warn("cannot encode a Socket.IO socket for other servers", {
           socket: id,
           reason: reasonOf(thrown),
         });
@@ -470,7 +470,7 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
    */
   #acknowledged(args: readonly unknown[]): Promise<ServerAnswer | undefined> {
     const waits = this.#main.#waits;
-    const { clock, logger } = this.#cluster.serving;
+    const { clock, logger } = this.#cluster.node;
     return new Promise((resolve) => {
       const answer = (given?: ServerAnswer): void => {
         timer.cancel();

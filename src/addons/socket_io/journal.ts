@@ -51,7 +51,7 @@ export class Journal<Target extends { readonly flags: { readonly local?: boolean
   readonly writer: JournalWriter;
   /** All events up to here were delivered. Undefined until this server has read the log once. */
   position: string | undefined;
-  readonly #serving: AdapterCluster["serving"];
+  readonly #node: AdapterCluster["node"];
   readonly #log: Log;
   readonly #options: LogOptions & { readonly ttlMs: number };
   readonly #keepMs: number;
@@ -77,14 +77,14 @@ export class Journal<Target extends { readonly flags: { readonly local?: boolean
    * start if that was found.
    */
   constructor(
-    { log, serving }: Required<Pick<AdapterCluster, "log" | "serving">>,
+    { log, node }: Required<Pick<AdapterCluster, "log" | "node">>,
     namespace: string,
     keepMs: number,
     deliver: (event: KeptEvent<Target>) => void,
     opened: (start: Cursor | undefined) => void,
   ) {
-    this.server = hex(serving.random.bytes(6));
-    this.#serving = serving;
+    this.server = hex(node.random.bytes(6));
+    this.#node = node;
     this.#log = log(`socket.io/${encodeURIComponent(namespace.toWellFormed()).slice(0, 500)}`);
     this.#options = { ttlMs: 2 * keepMs, retain: { ageMs: keepMs, bytes: JOURNAL_BYTES_MAX } };
     this.#keepMs = keepMs;
@@ -94,7 +94,7 @@ export class Journal<Target extends { readonly flags: { readonly local?: boolean
       this.#log,
       this.#options,
       this.server,
-      serving.clock,
+      node.clock,
       (thrown) => this.warn(thrown),
     );
   }
@@ -105,7 +105,7 @@ export class Journal<Target extends { readonly flags: { readonly local?: boolean
 
   open(): void {
     if (this.#following !== undefined) return;
-    this.#opening = new Opening(this.#serving.clock.now());
+    this.#opening = new Opening(this.#node.clock.now());
     void this.#follow((this.#following = new AbortController()).signal);
   }
 
@@ -179,7 +179,7 @@ export class Journal<Target extends { readonly flags: { readonly local?: boolean
 
   /** Resolves with whether this server has read, within `timeoutMs`, all that the log has now. */
   async catchUp(timeoutMs: number): Promise<boolean> {
-    const { clock } = this.#serving, deadline = clock.now() + timeoutMs;
+    const { clock } = this.#node, deadline = clock.now() + timeoutMs;
     let tail: string | undefined, isAsking = false;
     for (
       let pauseMs = 1;
@@ -197,7 +197,7 @@ export class Journal<Target extends { readonly flags: { readonly local?: boolean
   }
 
   warn(thrown: unknown): void {
-    const { clock, logger } = this.#serving;
+    const { clock, logger } = this.#node;
     if (hasCode(thrown, "not-running") || clock.now() - this.#warnedAt < WARNING_PAUSE_MS) return;
     this.#warnedAt = clock.now();
     logger.warn("some Socket.IO clients cannot recover their state", {
@@ -208,7 +208,7 @@ export class Journal<Target extends { readonly flags: { readonly local?: boolean
 
   /** Forgets what is too old. Must be called regularly. */
   trim(): void {
-    const oldest = this.#serving.clock.now() - this.#keepMs;
+    const oldest = this.#node.clock.now() - this.#keepMs;
     this.#trimLogged(oldest);
     if ((this.#opening?.at ?? Infinity) < oldest) this.#endOpening();
     // These are left when a server has died between sending an event and storing it.
@@ -219,7 +219,7 @@ export class Journal<Target extends { readonly flags: { readonly local?: boolean
   }
 
   async #follow(signal: AbortSignal): Promise<void> {
-    const { clock } = this.#serving;
+    const { clock } = this.#node;
     /** Where the log goes on after a gap. Clients from before it cannot recover. */
     let afterGap: string | undefined;
     for (let pauseMs = POLL_MS; !signal.aborted; pauseMs = Math.min(2 * pauseMs, RETRY_MS)) {
@@ -269,7 +269,7 @@ export class Journal<Target extends { readonly flags: { readonly local?: boolean
 
   /** `isOld` is true for an entry from before this server followed the log. Its events are only kept. */
   async #read({ offset, data, time }: LogEntry, isOld: boolean): Promise<void> {
-    const { clock } = this.#serving, [server, isAfterLoss, items] = decodeCbor(data as Uint8Array) as Entry;
+    const { clock } = this.#node, [server, isAfterLoss, items] = decodeCbor(data as Uint8Array) as Entry;
     const known = this.#knownOf(server);
     const events = items.filter(([sequence]) => sequence > known.logged).map(([sequence, to, value]) => (
       { server, sequence, to: JSON.parse(to) as Target, data: () => decodeValue(value) as unknown[] }
@@ -298,7 +298,7 @@ export class Journal<Target extends { readonly flags: { readonly local?: boolean
 
   #knownOf(server: string): { delivered: number; logged: number; at: number } {
     const known = this.#known.get(server) ?? { delivered: 0, logged: 0, at: 0 };
-    known.at = this.#serving.clock.now();
+    known.at = this.#node.clock.now();
     this.#known.set(server, known);
     return known;
   }

@@ -1,13 +1,12 @@
+import type { Node } from "../../node/node.ts";
 import type { Cluster } from "../../node/contract.ts";
 import { ByteBudget } from "../../lib/byte_budget.ts";
 import type { Bytes } from "../../lib/bytes.ts";
 import { decodeCbor, encodeCbor } from "../../lib/codec/cbor.ts";
-import type { Clock, Timer } from "../../lib/clock.ts";
+import type { Timer } from "../../lib/clock.ts";
 import { FlotillaError, hasCode, reasonOf } from "../../lib/errors.ts";
 import { isPromise } from "../../lib/is_promise.ts";
 import { MESSAGE_BYTES_MAX_DEFAULT } from "../../lib/limits.ts";
-import type { Logger } from "../../lib/logger.ts";
-import type { Random } from "../../lib/random.ts";
 import { Scheduler } from "../../lib/load/scheduler.ts";
 import { Conversions } from "./conversions.ts";
 import { decodeValue, encodeValue } from "./values.ts";
@@ -53,16 +52,8 @@ export interface AdapterCluster
   extends
     Pick<Cluster, "nodeId" | "onNodeRequest" | "requestNode" | "requestNodes">,
     Partial<Pick<Cluster, "log">> {
-  readonly serving: {
-    readonly clock: Clock;
-    readonly logger: Logger;
-    readonly random: Random;
-    readonly messageBytesMax: number;
-    /** Makes a graceful shutdown of the node call `flush`, and wait for the result. */
-    beforeStop(flush: () => Promise<unknown>): void;
-    /** Gives the requests named `name` their own queue limit. Does the same for their replies. */
-    isolateRequests(name: string): void;
-  };
+  /** @internal */
+  readonly node: Pick<Node, "clock" | "logger" | "random" | "options" | "lifecycle" | "rpc">;
 }
 
 /** One namespace of a Socket.IO server in this process. */
@@ -133,11 +124,11 @@ export class LocalServers<Message> {
     this.#unanswered = budgetOf(cluster, UNANSWERED_BYTES_MAX);
     this.listenerBudget = budgetOf(cluster, UNANSWERED_BYTES_MAX);
     this.#backlogBudget = budgetOf(cluster, BACKLOG_BYTES_MAX);
-    this.encodings = new Conversions(cluster.serving.clock);
-    this.decodings = new Conversions(cluster.serving.clock);
-    cluster.serving.isolateRequests(REQUEST);
+    this.encodings = new Conversions(cluster.node.clock);
+    this.decodings = new Conversions(cluster.node.clock);
+    cluster.node.rpc.isolate(REQUEST);
     // Does not wait for later messages, because an application that keeps emitting would delay the shutdown.
-    cluster.serving.beforeStop(() => {
+    cluster.node.lifecycle.beforeStop(() => {
       this.#flush();
       return Promise.all(this.#deliveries);
     });
@@ -229,7 +220,7 @@ export class LocalServers<Message> {
 
   /** Runs `job` after the batches that have arrived so far. */
   #inOrder<Result>(job: Generator<number, Result>): Promise<Result> {
-    return Scheduler.of(this.#cluster.serving.clock).finish("delivery", this, job);
+    return Scheduler.of(this.#cluster.node.clock).finish("delivery", this, job);
   }
 
   /** Makes a shutdown wait for `delivery`. `delivery` must not reject. */
@@ -247,7 +238,7 @@ export class LocalServers<Message> {
   #flushLater(): void {
     const delayMs = Math.floor(Math.sqrt(this.#requestsInFlight) / 2);
     if (delayMs === 0) queueMicrotask(() => this.#flush());
-    else this.#batchTimer = this.#cluster.serving.clock.timer(delayMs, () => this.#flush());
+    else this.#batchTimer = this.#cluster.node.clock.timer(delayMs, () => this.#flush());
   }
 
   #flush(): void {
@@ -268,7 +259,7 @@ export class LocalServers<Message> {
 
   #logFailures(warning: string, replies: readonly Reply[]): void {
     for (const { message } of replies.filter(isFailure)) {
-      this.#cluster.serving.logger.warn(warning, { reason: message });
+      this.#cluster.node.logger.warn(warning, { reason: message });
     }
   }
 
@@ -308,7 +299,7 @@ export class LocalServers<Message> {
     if (!this.#backlogBudget.take(data.byteLength + BATCH_OVERHEAD_BYTES)) {
       throw new FlotillaError("backpressure", "cannot handle events of Socket.IO: too many are waiting");
     }
-    const handled = this.#inOrder(this.#handleBatch(data, nodeId, this.#cluster.serving.clock.now()));
+    const handled = this.#inOrder(this.#handleBatch(data, nodeId, this.#cluster.node.clock.now()));
     const ended = handled.catch(() => {}).then(() => {
       if (this.#newestBatches.get(nodeId) === ended) this.#newestBatches.delete(nodeId);
     });
@@ -392,7 +383,7 @@ export class LocalServers<Message> {
  */
 export function budgetOf(cluster: AdapterCluster, bytesMax: number): ByteBudget {
   return new ByteBudget(
-    bytesMax + 2 * Math.max(cluster.serving.messageBytesMax - MESSAGE_BYTES_MAX_DEFAULT, 0),
+    bytesMax + 2 * Math.max(cluster.node.options.messageBytesMax - MESSAGE_BYTES_MAX_DEFAULT, 0),
   );
 }
 

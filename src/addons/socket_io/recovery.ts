@@ -75,7 +75,7 @@ interface Connected {
 export class Recovery {
   readonly journal: Journal<Target>;
   readonly #host: RecoveryHost;
-  readonly #serving: AdapterCluster["serving"];
+  readonly #node: AdapterCluster["node"];
   readonly #durationMs: number;
   readonly #connected = new Map<string, Connected>();
   readonly #changed = new Set<Connected>();
@@ -88,12 +88,12 @@ export class Recovery {
   #renewals: Timer | undefined;
 
   constructor(
-    cluster: Required<Pick<AdapterCluster, "log" | "serving">>,
+    cluster: Required<Pick<AdapterCluster, "log" | "node">>,
     host: RecoveryHost,
     durationMs: number,
   ) {
     this.#host = host;
-    this.#serving = cluster.serving;
+    this.#node = cluster.node;
     this.#durationMs = Math.min(Math.max(Math.ceil(durationMs) || 0, DURATION_RANGE.min), DURATION_RANGE.max);
     // Sessions are stored again after half of the duration, so that one survives a crash for the whole of it.
     this.journal = new Journal(cluster, host.namespace, Math.ceil(1.5 * this.#durationMs), (event) => {
@@ -115,7 +115,7 @@ export class Recovery {
   }
 
   #renewLater(): void {
-    this.#renewals = this.#serving.clock.timer(Math.ceil(this.#durationMs / 2), () => {
+    this.#renewals = this.#node.clock.timer(Math.ceil(this.#durationMs / 2), () => {
       this.#renewLater();
       this.journal.trim();
       for (const sid of this.#connected.keys()) this.changed(sid);
@@ -183,7 +183,7 @@ export class Recovery {
       if (this.journal.isOpening) this.#early.set(connected, undefined);
     }
     this.#connected.set(sid, connected);
-    if (this.#changed.size === 0) this.#serving.clock.timer(SAVE_MS, () => this.#saveChanged()).unref?.();
+    if (this.#changed.size === 0) this.#node.clock.timer(SAVE_MS, () => this.#saveChanged()).unref?.();
     this.#changed.add(connected);
   }
 
@@ -192,7 +192,7 @@ export class Recovery {
     const connected = this.#connected.get(sid);
     if (connected === undefined || connected.isKept) return;
     connected.isKept = true;
-    const left = { ...this.#sessionOf(connected), leftAt: this.#serving.clock.wallTime() };
+    const left = { ...this.#sessionOf(connected), leftAt: this.#node.clock.wallTime() };
     if (this.#early.has(connected)) this.#early.set(connected, left);
     this.#save(connected, left);
   }
@@ -216,7 +216,7 @@ export class Recovery {
     connected.isKept = true;
     if (typeof socket._onclose === "function") socket._onclose("transport close");
     else {warnOfMissingPart(
-        this.#serving.logger,
+        this.#node.logger,
         "_onclose of Socket.IO's sockets",
         "a returning client may lose its rooms",
       );}
@@ -226,7 +226,7 @@ export class Recovery {
 
   /** Resolves with null unless the client can get all that it has missed. */
   async restore(pid: string, offset: string): Promise<RestoredSession | null> {
-    const given = decodeCursor(offset), isEarly = given?.position === ZERO_OFFSET, { clock } = this.#serving;
+    const given = decodeCursor(offset), isEarly = given?.position === ZERO_OFFSET, { clock } = this.#node;
     // A cluster without a store must not keep its clients waiting.
     if (isEarly && this.journal.position === undefined && !this.journal.isOpening) return null;
     if (given === undefined || !await this.journal.catchUp(isEarly ? RESTORE_EARLY_MS : RESTORE_MS)) {
@@ -280,7 +280,7 @@ export class Recovery {
       if (sequence <= this.journal.deliveredOf(server)) continue;
       const further = this.#further.get(server) ?? new Map<string, number>();
       this.#further.set(server, further.set(sid, sequence));
-      this.#serving.clock.timer(
+      this.#node.clock.timer(
         LATE_MS,
         () => (further.delete(sid), further.size > 0 || this.#further.delete(server)),
       ).unref?.();

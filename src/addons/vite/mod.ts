@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { ServedCluster } from "../../server/gateway/serving.ts";
+import type { ClusterManager } from "../../node/manager.ts";
 import { FlotillaError, shown } from "../../lib/errors.ts";
 import { attach, type Attachment, type HttpServer } from "../../server/attach.ts";
 import { reloading, stopForReload } from "../../server/hot_reload.ts";
@@ -29,7 +29,7 @@ export interface VitePlugin {
 }
 
 interface Running {
-  readonly cluster: ServedCluster;
+  readonly cluster: ClusterManager;
   readonly attachment: Attachment;
 }
 

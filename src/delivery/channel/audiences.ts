@@ -14,7 +14,6 @@ import type { Logger } from "../../lib/logger.ts";
 import type { Random } from "../../lib/random.ts";
 import { type Links, type LinkService, MESSAGES } from "../../peers/link/contract.ts";
 import { MEMBERS_PORT, SUBSCRIPTIONS_PORT } from "../../peers/link/ports.ts";
-import { Tally } from "../../lib/load/tally.ts";
 import type { PresenceEvent } from "../../protocol/values.ts";
 import { Claims } from "../../peers/replica/claims.ts";
 import { Replication } from "../../peers/replica/replication.ts";
@@ -40,7 +39,7 @@ export const isChannel = (audience: string): boolean => audience.startsWith("c")
 
 export interface AudiencesContext {
   readonly links: Pick<Links, "nodeId" | "register">;
-  readonly directory: Pick<Directory, "localConnection">;
+  readonly directory: Pick<Directory, "localConnection" | "tally">;
   readonly circles?: Circles | undefined;
   readonly clock: Clock;
   readonly random: Random;
@@ -85,7 +84,7 @@ export interface ChannelPresence {
 export class Audiences {
   readonly watchers: AudienceWatcher[] = [];
   readonly consumers: Listeners = { entered: undefined, left: undefined, published: undefined };
-  readonly #directory: Pick<Directory, "localConnection">;
+  readonly #directory: Pick<Directory, "localConnection" | "tally">;
   readonly #circles: Circles | undefined;
   readonly #clock: Clock;
   readonly #options: AudiencesContext["options"];
@@ -413,7 +412,7 @@ export class Audiences {
       if (earlier !== undefined) this.consumers.left?.(placeOf(audience, earlier.userId), true);
     }
     if (isChannel(audience)) {
-      if (earlier === undefined) Tally.of(this.#directory).subscriptions++;
+      if (earlier === undefined) this.#directory.tally.subscriptions++;
       this.#weight += subscriptionWeight(subscription) -
         (earlier === undefined ? 0 : subscriptionWeight(earlier));
     }
@@ -449,7 +448,7 @@ export class Audiences {
     outbox.protocol.gate?.left(audience);
     this.consumers.left?.(placeOf(audience, subscription.userId), isFinal);
     if (isChannel(audience)) {
-      Tally.of(this.#directory).subscriptions--;
+      this.#directory.tally.subscriptions--;
       this.#weight -= subscriptionWeight(subscription);
     }
     // A newer connection with the same id may have joined already, and the two share one entry in the member table.

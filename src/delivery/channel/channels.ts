@@ -19,7 +19,6 @@ import type { Links } from "../../peers/link/contract.ts";
 import { CHANNEL_LISTS_PORT } from "../../peers/link/ports.ts";
 import { type AccountName, defaultBytes, openAccount } from "../../lib/load/ledger.ts";
 import { type Job, Scheduler } from "../../lib/load/scheduler.ts";
-import { Tally } from "../../lib/load/tally.ts";
 import type { TimeShare } from "../../lib/load/time_share.ts";
 import type { ProducerMark } from "../../store/log/store.ts";
 import type { StoredMember } from "../../protocol/members.ts";
@@ -96,7 +95,7 @@ export interface ChannelsContext
   readonly closeAtOwner: (connectionId: string, close: Close) => Promise<boolean>;
   readonly directory: Pick<
     Directory,
-    "joining" | "localConnection" | "localConnections" | "lookup" | "search"
+    "tally" | "joining" | "localConnection" | "localConnections" | "lookup" | "search"
   >;
   readonly circles?: Circles | undefined;
   /** The memory budget for messages queued for this node's clients. */
@@ -167,7 +166,7 @@ export class Channels {
   constructor(context: ChannelsContext) {
     const { links, directory, memory, clock, logger, options, joined } = context;
     this.#context = context;
-    const tally = Tally.of(directory);
+    const { tally } = directory;
     this.#count = new PublicationCount(tally, clock);
     this.connectionChannelsMax = options.connectionChannelsMax;
     this.#scheduler = Scheduler.of(clock);

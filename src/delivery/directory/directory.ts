@@ -5,6 +5,7 @@
  * This folder may import `src/lib`, `src/peers/circle`, `src/peers/replica`, `src/peers/link/contract.ts`, `src/peers/link/requests.ts`, and types
  * of `src/delivery/connection`.
  */
+import { Tally } from "../../lib/load/tally.ts";
 import type { Circles } from "../../peers/circle/circles.ts";
 import { ROUTES_TABLE } from "../../peers/circle/contract.ts";
 import type { LocalConnection } from "../connection/local_connection.ts";
@@ -40,6 +41,8 @@ import { decodeFrame } from "./wire.ts";
 /** Maps each connection to the node that owns it. */
 export class Directory implements LinkService {
   readonly circles: Circles | undefined;
+  /** The directory is the first part that counts, and all others have it. */
+  readonly tally: Tally = new Tally();
   readonly #logger: Logger;
   readonly #options: DirectoryOptions;
   readonly #claims: Claims;

@@ -157,7 +157,7 @@ export class Flows {
   ) {
     this.routed = Object.fromEntries(OUTCOMES.map((outcome) => [outcome, 0])) as Record<Outcome, number>;
     this.#directory = directory;
-    this.#tally = Tally.of(directory);
+    this.#tally = directory.tally;
     this.#local = local;
     this.#peers = peers;
     this.#clock = clock;

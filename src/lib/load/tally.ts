@@ -35,7 +35,18 @@ export class Histogram {
   }
 }
 
-const tallies = new WeakMap<object, Tally>();
+/** Why this node refused a request or closed a client's socket. */
+export type RejectionKind =
+  | "unauthorized"
+  | "origin"
+  | "bad-request"
+  | "too-large"
+  | "slow-consumer"
+  | "replaced"
+  | "too-many"
+  | "unfinished"
+  | "vanished"
+  | "handler-failed";
 
 export class Tally {
   /** Publications to channels, users and everybody that were made on this node. */
@@ -60,12 +71,21 @@ export class Tally {
   readonly messageMs: Histogram = new Histogram();
   readonly publicationMs: Histogram = new Histogram();
   readonly traces: Traces = new Traces();
+  readonly rejected: Record<RejectionKind, number> = {
+    "unauthorized": 0,
+    "origin": 0,
+    "bad-request": 0,
+    "too-large": 0,
+    "slow-consumer": 0,
+    "replaced": 0,
+    "too-many": 0,
+    "unfinished": 0,
+    "vanished": 0,
+    "handler-failed": 0,
+  };
 
-  /** Returns the tally of the node that has this directory. */
-  static of(directory: object): Tally {
-    let tally = tallies.get(directory);
-    if (tally === undefined) tallies.set(directory, tally = new Tally());
-    return tally;
+  countRejection(kind: RejectionKind): void {
+    this.rejected[kind]++;
   }
 
   countClose(code: number): void {

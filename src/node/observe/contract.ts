@@ -1,9 +1,14 @@
 /** What the HTTP API tells the console and the command about the whole cluster. */
 import type { DrainReport, NodeView } from "../contract.ts";
-import type { ApiRight } from "../../server/gateway/serving.ts";
 import type { Tally } from "../../lib/load/tally.ts";
 import type { TraceEvent } from "../../lib/load/traces.ts";
 import type { Usage } from "../../lib/runtime/usage.ts";
+
+/**
+ * The scope of an HTTP API token. `monitor` allows only the metrics and the state of the nodes. `read` allows reading
+ * content too, including inboxes. `send` allows only sending messages and streams, and `all` allows every request.
+ */
+export type ApiRight = "monitor" | "read" | "send" | "all";
 
 /** What a node says about itself. Rates follow from two reports of one incarnation. */
 export interface NodeReport extends Usage {

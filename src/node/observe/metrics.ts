@@ -1,6 +1,6 @@
 /** The table of all metrics. No label is a connection, a user or a channel. */
 import type { ClusterStats, ClusterView, ConsumerInfo } from "../contract.ts";
-import type { ServedCluster } from "../../server/gateway/serving.ts";
+import type { ClusterManager } from "../manager.ts";
 import { VERSION } from "../../lib/version.ts";
 import { accountLimits } from "../../lib/load/ledger.ts";
 import { Scheduler } from "../../lib/load/scheduler.ts";
@@ -9,7 +9,7 @@ import { type Usage, usage } from "../../lib/runtime/usage.ts";
 import type { LoopDelay } from "./loop_delay.ts";
 
 interface Sources {
-  readonly cluster: ServedCluster;
+  readonly cluster: ClusterManager;
   readonly stats: ClusterStats;
   readonly view: ClusterView;
   readonly tally: Tally;
@@ -49,9 +49,9 @@ function metric(head: string, help: string, read: Metric["read"], type?: Metric[
 
 const peersOf = ({ view }: Sources): ClusterView["nodes"] => view.nodes.slice(1);
 const backlogs = (read: (backlog: ConsumerInfo["backlog"]) => number): Metric["read"] => ({ cluster }) =>
-  Object.fromEntries(cluster.serving.consumers.known.map(({ name, backlog }) => [name, read(backlog)]));
+  Object.fromEntries(cluster.node.consumers.known.map(({ name, backlog }) => [name, read(backlog)]));
 const handlers = (count: "handled" | "failures"): Metric["read"] => ({ cluster }) =>
-  Object.fromEntries(cluster.serving.consumers.counts.map(([name, counts]) => [name, counts[count]]));
+  Object.fromEntries(cluster.node.consumers.counts.map(([name, counts]) => [name, counts[count]]));
 
 // deno-fmt-ignore
 export const METRICS: readonly Metric[] = [
@@ -76,13 +76,13 @@ export const METRICS: readonly Metric[] = [
   metric("late_alarms_total", "Alarms of actors that have rung more than a second late", ({ tally }) => tally.actors.lateAlarms),
   metric("streams", "Streams that are open", ({ stats }) => stats.streams.streams),
   metric("recoveries_total{result}", "Returning clients that asked a history for what they had missed", ({ tally }) => tally.recoveries),
-  metric("log_writes_total{result}", "Writes of this node to logs and histories", ({ cluster }) => cluster.serving.logs.writes),
-  metric("redis_boundaries_total{result}", "Restarts, failovers and moves in Redis, counted for each of its 256 buckets of logs; a lossy one is told as a gap", ({ cluster }) => cluster.serving.logs.boundaries),
-  metric("redis_round_trip_seconds", "Time from a call to the Redis of engine or logs.store until its answer; an idle node calls every three seconds", ({ cluster }) => cluster.serving.logs.roundTripMs, "histogram"),
-  metric("feed_lag_seconds", "For how long this node has been behind in passing a history or an inbox to its subscribers; the longest of all, or 0", ({ cluster }) => cluster.serving.channels.histories.lagMs / 1_000),
-  metric("log_bytes", "Size of this node's copy of all logs and histories", ({ cluster }) => cluster.serving.logs.fill?.bytes),
-  metric("log_limit_bytes", "The option logs.bytesMax, if this node has such a copy", ({ cluster }) => cluster.serving.logs.fill?.bytesMax),
-  metric("log_fill_ratio", "Used share of the store's fullest limit: logs.bytesMax, logs.countMax, or maxmemory of Redis", ({ cluster }) => cluster.serving.logs.fullness),
+  metric("log_writes_total{result}", "Writes of this node to logs and histories", ({ cluster }) => cluster.node.logs.writes),
+  metric("redis_boundaries_total{result}", "Restarts, failovers and moves in Redis, counted for each of its 256 buckets of logs; a lossy one is told as a gap", ({ cluster }) => cluster.node.logs.boundaries),
+  metric("redis_round_trip_seconds", "Time from a call to the Redis of engine or logs.store until its answer; an idle node calls every three seconds", ({ cluster }) => cluster.node.logs.roundTripMs, "histogram"),
+  metric("feed_lag_seconds", "For how long this node has been behind in passing a history or an inbox to its subscribers; the longest of all, or 0", ({ cluster }) => cluster.node.channels.histories.lagMs / 1_000),
+  metric("log_bytes", "Size of this node's copy of all logs and histories", ({ cluster }) => cluster.node.logs.fill?.bytes),
+  metric("log_limit_bytes", "The option logs.bytesMax, if this node has such a copy", ({ cluster }) => cluster.node.logs.fill?.bytesMax),
+  metric("log_fill_ratio", "Used share of the store's fullest limit: logs.bytesMax, logs.countMax, or maxmemory of Redis", ({ cluster }) => cluster.node.logs.fullness),
   metric("consumer_events_total{consumer}", "Events that a consumer has handled on this node", handlers("handled")),
   metric("consumer_failures_total{consumer}", "Calls of its handler that have failed", handlers("failures")),
   metric("consumer_backlog_events{consumer}", "Events that wait for a consumer; equal on all nodes, and a few seconds old", backlogs(({ events }) => events)),
@@ -100,7 +100,7 @@ export const METRICS: readonly Metric[] = [
   metric("raft_is_leader", "1 on the leader", ({ view }) => view.leaderId === view.nodeId),
   metric("raft_term", "Rises with each election", ({ view }) => view.term),
   metric("raft_commit_index", "Rises with each write to the shared state or the logs in Raft", ({ view }) => view.commitIndex),
-  metric("scheduler_jobs{priority}", "Work of this process that waits for a later turn", ({ cluster }) => Scheduler.of(cluster.serving.clock).waiting()),
+  metric("scheduler_jobs{priority}", "Work of this process that waits for a later turn", ({ cluster }) => Scheduler.of(cluster.node.clock).waiting()),
   metric("account_bytes{account}", "What waits in the memory of this process, for or from clients", ({ stats }) => stats.memory),
   metric("account_limit_bytes{account}", "The limit of each account", () => accountLimits()),
   metric("event_loop_delay_seconds", "How late timers fire, since the first scrape", ({ loop }) => loop.histogram, "histogram"),
@@ -109,13 +109,13 @@ export const METRICS: readonly Metric[] = [
 ];
 
 /** Returns the samples of each metric now. Values that this node does not have are left out. */
-export function collect(cluster: ServedCluster, loop: LoopDelay): Map<Metric, Sample[]> {
+export function collect(cluster: ClusterManager, loop: LoopDelay): Map<Metric, Sample[]> {
   const sources = {
     cluster,
     loop,
     stats: cluster.stats(),
     view: cluster.view(),
-    tally: cluster.serving.tally,
+    tally: cluster.node.tally,
     used: usage(),
   };
   loop.start();

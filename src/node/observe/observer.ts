@@ -1,6 +1,6 @@
 /** Lets any node tell what all nodes are doing. They ask each other by node requests. */
 import type { DrainOptions } from "../contract.ts";
-import type { ServedCluster } from "../../server/gateway/serving.ts";
+import type { ClusterManager } from "../manager.ts";
 import type { Timer } from "../../lib/clock.ts";
 import { describeThrown, FlotillaError, shown } from "../../lib/errors.ts";
 import { VERSION } from "../../lib/version.ts";
@@ -29,29 +29,30 @@ type Question =
   /** Null ends a drain. */
   | { readonly ask: "drain"; readonly options: DrainOptions | null };
 
-const observers = new WeakMap<ServedCluster, Observer>();
+const observers = new WeakMap<ClusterManager, Observer>();
 
 export class Observer {
-  readonly #cluster: ServedCluster;
+  readonly #cluster: ClusterManager;
   readonly #loop: LoopDelay;
   readonly #expiries = new Map<string, Timer>();
   #drained: NodeReport["drained"] = null;
 
-  private constructor(cluster: ServedCluster) {
+  private constructor(cluster: ClusterManager) {
     this.#cluster = cluster;
-    this.#loop = new LoopDelay(cluster.serving.clock, () => cluster.running);
+    this.#loop = new LoopDelay(cluster.node.clock, () => cluster.running);
     cluster.onNodeRequest(
       REQUEST,
       (data) => JSON.stringify(this.#answer(JSON.parse(data as string)) ?? null),
     );
     reportToOpenTelemetry(
       cluster.nodeId,
-      () => cluster.running ? collect(cluster, this.#loop) : cluster.serving.hasStopped() ? null : new Map(),
+      () =>
+        cluster.running ? collect(cluster, this.#loop) : cluster.node.lifecycle.hasStopped ? null : new Map(),
     );
   }
 
   /** The first call makes the node answer the others. */
-  static of(cluster: ServedCluster): Observer {
+  static of(cluster: ClusterManager): Observer {
     const observer = observers.get(cluster) ?? new Observer(cluster);
     observers.set(cluster, observer);
     return observer;
@@ -144,7 +145,7 @@ export class Observer {
   }
 
   #answer(question: Question): unknown {
-    const cluster = this.#cluster, { channels, logger } = cluster.serving;
+    const cluster = this.#cluster, { channels, logger } = cluster.node;
     switch (question.ask) {
       case "report":
         return this.#report();
@@ -164,9 +165,9 @@ export class Observer {
 
   #report(): NodeReport {
     const cluster = this.#cluster,
-      { tally, clock } = cluster.serving,
+      { tally, clock } = cluster.node,
       { incarnation, nodes } = cluster.view();
-    const { messagesOut, bytesOut, rejected } = cluster.stats(), traffic = cluster.serving.traffic();
+    const { messagesOut, bytesOut, rejected } = cluster.stats(), traffic = cluster.node.links.traffic();
     this.#loop.start();
     return {
       ...usage(),
@@ -195,7 +196,7 @@ export class Observer {
 
   /** Returns null if this node has too many traces. */
   #watch(id: string, subjects: readonly string[]): Pick<Watch, "events" | "skipped"> | null {
-    const { clock, tally: { traces: { watches } } } = this.#cluster.serving;
+    const { clock, tally: { traces: { watches } } } = this.#cluster.node;
     if (!watches.has(id) && watches.size >= WATCHES_MAX) return null;
     const { events = [], skipped = 0 } = watches.get(id) ?? {};
     watches.set(id, { subjects: new Set(subjects), events: [], skipped: 0 });

@@ -1,7 +1,8 @@
 import { hex, utf8 } from "../../lib/bytes.ts";
 import { isLoopbackHost } from "../gateway/admission.ts";
 import { errorResponse } from "../sockets/errors.ts";
-import type { ApiRight, RouteOptions, Serving } from "../gateway/serving.ts";
+import type { Node } from "../../node/node.ts";
+import type { ApiRight, RouteOptions } from "../gateway/options.ts";
 import type { HttpContext } from "../upgrade.ts";
 
 /** Returns an error response if the request is denied access to the API, otherwise undefined. */
@@ -34,7 +35,7 @@ function grant(c: HttpContext, right: ApiRight): undefined {
  * loopback `Host` and come from no other page.
  */
 export function accessCheck(
-  serving: Pick<Serving, "countRejection" | "dev" | "logger">,
+  node: Pick<Node, "tally" | "options" | "logger">,
   { apiToken, apiTokens = {} }: Pick<RouteOptions, "apiToken" | "apiTokens">,
   covers: typeof coversApi = coversApi,
   tokenOf: typeof bearerOf = bearerOf,
@@ -42,13 +43,13 @@ export function accessCheck(
   const rights = new Map(Object.entries(apiTokens));
   if (apiToken !== undefined) rights.set(apiToken, "all");
   // That is what `{ [process.env.TOKEN]: "all" }` becomes if the variable is not set. Anybody could guess it.
-  if (rights.delete("undefined")) serving.logger.warn('ignored the API token "undefined": set its variable');
-  if (rights.size > 0) return withTokens(serving, rights, covers, tokenOf);
-  return serving.dev ? notFromPages(serving) : closed(serving);
+  if (rights.delete("undefined")) node.logger.warn('ignored the API token "undefined": set its variable');
+  if (rights.size > 0) return withTokens(node, rights, covers, tokenOf);
+  return node.options.dev ? notFromPages(node) : closed(node);
 }
 
 function withTokens(
-  serving: Pick<Serving, "countRejection">,
+  node: Pick<Node, "tally">,
   rights: ReadonlyMap<string, ApiRight>,
   covers: typeof coversApi,
   tokenOf: typeof bearerOf,
@@ -62,7 +63,7 @@ function withTokens(
     const given = tokenOf(c);
     const right = given === undefined ? undefined : (await byDigest).get(await digest(given));
     if (right !== undefined && covers(right, c.req)) return grant(c, right);
-    serving.countRejection("unauthorized");
+    node.tally.countRejection("unauthorized");
     if (right !== undefined) {
       return tooWeak(right);
     }
@@ -91,9 +92,9 @@ function coversApi(right: ApiRight, request: HttpContext["req"]): boolean {
     /\/api\/(batch|broadcast|channels|messages|streams|users)(\/[^/]*)?$/.test(path);
 }
 
-function closed(serving: Pick<Serving, "countRejection">): AccessCheck {
+function closed(node: Pick<Node, "tally">): AccessCheck {
   return async () => {
-    serving.countRejection("unauthorized");
+    node.tally.countRejection("unauthorized");
     const message = "the API is closed because this node has no token for it: set the option apiToken";
     return errorResponse(403, "unauthorized", message);
   };
@@ -104,14 +105,14 @@ function closed(serving: Pick<Serving, "countRejection">): AccessCheck {
  * a loopback name. The `Host` check prevents DNS rebinding, in which an attacker points the domain of a
  * hostile page at 127.0.0.1.
  */
-function notFromPages(serving: Pick<Serving, "countRejection" | "logger">): AccessCheck {
+function notFromPages(node: Pick<Node, "tally" | "logger">): AccessCheck {
   return async (c) => {
     // Only browsers set this header. The console is such a page of the node itself.
     const isOwn = c.req.header("origin") === undefined || c.req.header("sec-fetch-site") === "same-origin";
     if (isOwn && isLoopbackHost(c.req.header("host") ?? null)) return grant(c, "all");
-    serving.countRejection("origin");
+    node.tally.countRejection("origin");
     const message = "without a token the API answers no web pages, and only requests to a loopback name";
-    serving.logger.warn(`refused a request: ${message}; set the option apiToken, and send that token`);
+    node.logger.warn(`refused a request: ${message}; set the option apiToken, and send that token`);
     return errorResponse(403, "unauthorized", message);
   };
 }

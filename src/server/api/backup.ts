@@ -1,6 +1,6 @@
 /** The routes that take and restore backups. Their bodies may have any length. */
 import type { RestoreOptions } from "../../node/contract.ts";
-import type { ServedCluster } from "../gateway/serving.ts";
+import type { ClusterManager } from "../../node/manager.ts";
 import { reasonOf } from "../../lib/errors.ts";
 import { allowSilence } from "../hosting.ts";
 import type { HttpContext } from "../upgrade.ts";
@@ -13,7 +13,7 @@ const HEADERS = {
 };
 
 /** `GET /api/backup`. If the backup fails after its beginning, the connection breaks. */
-export async function getBackup(c: HttpContext, cluster: ServedCluster): Promise<Response> {
+export async function getBackup(c: HttpContext, cluster: ClusterManager): Promise<Response> {
   // Nobody would read or cancel the body.
   if (c.req.method === "HEAD") return new Response(null, { headers: HEADERS });
   allowSilence(c);
@@ -25,7 +25,7 @@ export async function getBackup(c: HttpContext, cluster: ServedCluster): Promise
     start: (controller) => first && controller.enqueue(first),
     async pull(controller) {
       const { value } = await reader.read().catch((thrown) => {
-        cluster.serving.logger.warn("a backup broke off", { reason: reasonOf(thrown) });
+        cluster.node.logger.warn("a backup broke off", { reason: reasonOf(thrown) });
         throw thrown;
       });
       if (value === undefined) controller.close();
@@ -39,7 +39,7 @@ export async function getBackup(c: HttpContext, cluster: ServedCluster): Promise
 }
 
 /** `PUT /api/backup?only=` */
-export async function putBackup(c: HttpContext, cluster: ServedCluster): Promise<Response> {
+export async function putBackup(c: HttpContext, cluster: ClusterManager): Promise<Response> {
   allowSilence(c);
   const only = c.req.query("only") as RestoreOptions["only"];
   return Response.json(await cluster.restore(bodyOf(c.req.raw), { only }));

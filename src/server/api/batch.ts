@@ -1,5 +1,5 @@
 import type { Channel, ChannelPublishOptions } from "../../delivery/channel/contract.ts";
-import type { ServedCluster } from "../gateway/serving.ts";
+import type { ClusterManager } from "../../node/manager.ts";
 import type { Bytes } from "../../lib/bytes.ts";
 import { FlotillaError, shown } from "../../lib/errors.ts";
 import type { Published } from "../../protocol/values.ts";
@@ -17,8 +17,8 @@ const FIELDS = ["channel", "userId", "text", "base64", "data", "messageId", "eph
 type Item = Readonly<Record<string, unknown>>;
 
 /** `POST /api/batch`: many publications. Responds with 200 even if some fail, with a result or an error for each. */
-export async function postBatch(c: HttpContext, cluster: ServedCluster): Promise<Response> {
-  const { clock, logger } = cluster.serving;
+export async function postBatch(c: HttpContext, cluster: ClusterManager): Promise<Response> {
+  const { clock, logger } = cluster.node;
   const body = await readText(c.req.raw, BATCH_BODY_BYTES_MAX, clock);
   if (body instanceof Response) return body;
   const { publications } = parseJson(body);
@@ -45,7 +45,7 @@ export async function postBatch(c: HttpContext, cluster: ServedCluster): Promise
 
 async function publish(
   c: HttpContext,
-  cluster: ServedCluster,
+  cluster: ClusterManager,
   given: unknown,
   id: string | undefined,
 ): Promise<Published> {
@@ -82,7 +82,7 @@ function itemOf(given: unknown): Item {
 }
 
 /** Beside a channel, `userId` names the sender. */
-function targetOf(cluster: ServedCluster, { channel, userId }: Item): Pick<Channel, "publish"> {
+function targetOf(cluster: ClusterManager, { channel, userId }: Item): Pick<Channel, "publish"> {
   if (channel === undefined && userId === undefined) {
     throw new FlotillaError("malformed", "a publication must have a channel or a userId");
   }

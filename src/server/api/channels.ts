@@ -1,7 +1,7 @@
 import type { ChannelPublishOptions } from "../../delivery/channel/contract.ts";
 import { FlotillaError, shown } from "../../lib/errors.ts";
 import { errorResponse } from "../sockets/errors.ts";
-import type { ServedCluster } from "../gateway/serving.ts";
+import type { ClusterManager } from "../../node/manager.ts";
 import { allowSilence } from "../hosting.ts";
 import type { HttpContext } from "../upgrade.ts";
 import { closeOf, responseTo } from "./connections.ts";
@@ -19,7 +19,7 @@ const PAGE_CHANNELS_MAX = 1_000;
 const INFO_BODY_BYTES_MAX = 4_096;
 
 /** `POST /api/channels/:name?ephemeral=&userId=`: publishes the body as one message. */
-export async function publishInChannel(c: HttpContext, cluster: ServedCluster): Promise<Response> {
+export async function publishInChannel(c: HttpContext, cluster: ClusterManager): Promise<Response> {
   const channel = cluster.channel(nameOf(c));
   const data = await messageOf(c, cluster);
   if (data instanceof Response) return data;
@@ -27,9 +27,9 @@ export async function publishInChannel(c: HttpContext, cluster: ServedCluster): 
 }
 
 /** `GET /api/channels/:name`: the members of a channel, and what its history keeps. */
-export async function getChannel(c: HttpContext, cluster: ServedCluster): Promise<Response> {
+export async function getChannel(c: HttpContext, cluster: ClusterManager): Promise<Response> {
   const history = JSON.stringify(await summaryOf(cluster, cluster.channel(nameOf(c)).name));
-  const members = await cluster.serving.channels.membersForHttp(
+  const members = await cluster.node.channels.membersForHttp(
     nameOf(c),
     '{"members":',
     `,"history":${history}}`,
@@ -42,12 +42,12 @@ export async function getChannel(c: HttpContext, cluster: ServedCluster): Promis
  * `GET /api/channels?prefix=&limit=&after=`: one page of the channels that have subscribers, sorted by name.
  * To get the next page, pass `next` as the parameter `after`. On the last page, `next` is null.
  */
-export async function listChannels(c: HttpContext, cluster: ServedCluster): Promise<Response> {
+export async function listChannels(c: HttpContext, cluster: ClusterManager): Promise<Response> {
   const asked = c.req.query("limit") ?? String(PAGE_CHANNELS_DEFAULT);
   const limit = wholeNumber("limit", asked, 1, PAGE_CHANNELS_MAX);
   const { prefix = "", after = "" } = c.req.query();
   // Fetches one extra channel to detect whether there is a next page.
-  const channels = await cluster.serving.channels.list({ prefix, after, limit: limit + 1 });
+  const channels = await cluster.node.channels.list({ prefix, after, limit: limit + 1 });
   const page = channels.slice(0, limit);
   return Response.json({ channels: page, next: channels.length > limit ? page.at(-1)?.name : null });
 }
@@ -56,9 +56,9 @@ export async function listChannels(c: HttpContext, cluster: ServedCluster): Prom
  * `PUT /api/channels/:name/members/:id`: subscribes a connection. The body is the member's `info` as JSON. If
  * the body is empty, an existing member keeps its `info`.
  */
-export async function putMember(c: HttpContext, cluster: ServedCluster): Promise<Response> {
+export async function putMember(c: HttpContext, cluster: ClusterManager): Promise<Response> {
   const connectionId = requireConnectionId(c.req.param("flotillaId"));
-  const body = await readText(c.req.raw, INFO_BODY_BYTES_MAX, cluster.serving.clock);
+  const body = await readText(c.req.raw, INFO_BODY_BYTES_MAX, cluster.node.clock);
   if (body instanceof Response) return body;
   const options = body.trim() === "" ? {} : { info: parseJson(body, "info") };
   await cluster.channel(nameOf(c)).add(connectionId, options);
@@ -66,15 +66,15 @@ export async function putMember(c: HttpContext, cluster: ServedCluster): Promise
 }
 
 /** `DELETE /api/channels/:name/members/:id`: ends the subscription of a connection. */
-export async function deleteMember(c: HttpContext, cluster: ServedCluster): Promise<Response> {
+export async function deleteMember(c: HttpContext, cluster: ClusterManager): Promise<Response> {
   const connectionId = requireConnectionId(c.req.param("flotillaId"));
-  const attempt = await cluster.serving.channels.bans.remove(cluster.channel(nameOf(c)).name, connectionId);
+  const attempt = await cluster.node.channels.bans.remove(cluster.channel(nameOf(c)).name, connectionId);
   return await responseTo(attempt, { subscribed: false }) ??
     errorResponse(404, "not-found", "the connection is not subscribed to the channel");
 }
 
 /** `GET /api/users/:id`: the connections of a user, on all nodes. */
-export async function getUser(c: HttpContext, cluster: ServedCluster): Promise<Response> {
+export async function getUser(c: HttpContext, cluster: ClusterManager): Promise<Response> {
   const user = cluster.user(c.req.param("flotillaId") ?? "");
   const found = await user.connections(), { unknown } = found;
   const connections = found.map(({ connectionId, nodeId, joinedAt }) => ({
@@ -86,7 +86,7 @@ export async function getUser(c: HttpContext, cluster: ServedCluster): Promise<R
 }
 
 /** `POST /api/users/:id`: sends the body as one message to all connections of a user. */
-export async function postToUser(c: HttpContext, cluster: ServedCluster): Promise<Response> {
+export async function postToUser(c: HttpContext, cluster: ClusterManager): Promise<Response> {
   const user = cluster.user(c.req.param("flotillaId") ?? "");
   const data = await messageOf(c, cluster);
   if (data instanceof Response) return data;
@@ -94,17 +94,17 @@ export async function postToUser(c: HttpContext, cluster: ServedCluster): Promis
 }
 
 /** `DELETE /api/users/:id?code=&reason=`: closes all connections of a user. A user without any is no error. */
-export async function closeUser(c: HttpContext, cluster: ServedCluster): Promise<Response> {
+export async function closeUser(c: HttpContext, cluster: ClusterManager): Promise<Response> {
   const close = closeOf(c), { userId } = cluster.user(c.req.param("flotillaId") ?? "");
-  const { count, unknown } = await cluster.serving.channels.bans.ofUser(userId, close);
+  const { count, unknown } = await cluster.node.channels.bans.ofUser(userId, close);
   return Response.json({ closed: count, unknown });
 }
 
 /** `POST /api/users/:id/reauthorize`: asks again for all that a user has open, and ends what is refused. */
-export async function reauthorizeUser(c: HttpContext, cluster: ServedCluster): Promise<Response> {
+export async function reauthorizeUser(c: HttpContext, cluster: ClusterManager): Promise<Response> {
   const { userId } = cluster.user(c.req.param("flotillaId") ?? "");
   allowSilence(c);
-  const { count, unknown } = await cluster.serving.channels.bans.ofUser(userId, { reauthorize: true });
+  const { count, unknown } = await cluster.node.channels.bans.ofUser(userId, { reauthorize: true });
   return Response.json({ asked: count, unknown });
 }
 

@@ -1,5 +1,5 @@
 import { type Attempt, doneOf } from "../../delivery/channel/orders/bans.ts";
-import type { ServedCluster } from "../gateway/serving.ts";
+import type { ClusterManager } from "../../node/manager.ts";
 import { utf8 } from "../../lib/bytes.ts";
 import { CLOSE } from "../../lib/net/close_codes.ts";
 import { sendableCode } from "../../lib/net/close_frame.ts";
@@ -58,9 +58,9 @@ function tagOf(text: string): [string, string] {
 }
 
 /** `DELETE /api/connections/:id?code=&reason=`: closes a connection on any node. */
-export async function deleteConnection(c: HttpContext, cluster: ServedCluster): Promise<Response> {
+export async function deleteConnection(c: HttpContext, cluster: ClusterManager): Promise<Response> {
   const connectionId = requireConnectionId(c.req.param("flotillaId"));
-  const attempt = await cluster.serving.channels.bans.closeConnection(connectionId, closeOf(c));
+  const attempt = await cluster.node.channels.bans.closeConnection(connectionId, closeOf(c));
   return await responseTo(attempt, { closed: attempt.isDone }) ?? notFound(connectionId);
 }
 

@@ -1,6 +1,6 @@
 /** The routes that list and erase histories. */
 import type { HistoriesQuery } from "../../node/contract.ts";
-import type { ServedCluster } from "../gateway/serving.ts";
+import type { ClusterManager } from "../../node/manager.ts";
 import { utf8 } from "../../lib/bytes.ts";
 import { every } from "../../lib/clock.ts";
 import { thrownResponse } from "../sockets/errors.ts";
@@ -14,7 +14,7 @@ const PROGRESS_MS = 250;
 const LINES_TYPE = "application/x-ndjson";
 
 /** `GET /api/histories?prefix=&kind=&order=&limit=&after=`: one page of the histories and inboxes. The largest have only one page. */
-export async function listHistories(c: HttpContext, cluster: ServedCluster): Promise<Response> {
+export async function listHistories(c: HttpContext, cluster: ClusterManager): Promise<Response> {
   const limit = wholeNumber("limit", c.req.query("limit") ?? `${PAGE_DEFAULT}`, 1, PAGE_MAX);
   const given = ["prefix", "kind", "order", "after"].map((name) => [name, c.req.query(name) || undefined]);
   allowSilence(c);
@@ -28,8 +28,8 @@ export async function listHistories(c: HttpContext, cluster: ServedCluster): Pro
  * `POST /api/users/:id/erase`. The search can outlast the timeouts of clients and proxies. So a caller that accepts lines
  * of JSON gets `{progress}` until `{result}` or `{error}`. The search goes on if the caller leaves.
  */
-export async function eraseUser(c: HttpContext, cluster: ServedCluster): Promise<Response> {
-  const user = cluster.user(c.req.param("flotillaId") ?? ""), { clock, logger } = cluster.serving;
+export async function eraseUser(c: HttpContext, cluster: ClusterManager): Promise<Response> {
+  const user = cluster.user(c.req.param("flotillaId") ?? ""), { clock, logger } = cluster.node;
   allowSilence(c);
   if (!c.req.header("accept")?.includes(LINES_TYPE)) return Response.json(await user.erase());
   let progress = { histories: 0, totalHistories: 0, messages: 0 }, isRead = true;

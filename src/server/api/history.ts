@@ -1,7 +1,7 @@
 import { channelAudience, userAudience } from "../../delivery/channel/audiences.ts";
 import { infoOf, type Positioned, positioned } from "../../delivery/channel/history/page.ts";
 import { HISTORY_LAST_DEFAULT, isForward } from "../../protocol/values.ts";
-import type { ServedCluster } from "../gateway/serving.ts";
+import type { ClusterManager } from "../../node/manager.ts";
 import type { Bytes } from "../../lib/bytes.ts";
 import { toBase64 } from "../../lib/codec/base64.ts";
 import { dataOf } from "../../store/log/entry.ts";
@@ -11,18 +11,18 @@ import type { HttpContext } from "../upgrade.ts";
 import { wholeNumber } from "./input.ts";
 
 /** `GET /api/channels/:name/history`: see `getHistory()`. */
-export function getChannelHistory(c: HttpContext, cluster: ServedCluster): Promise<Response> {
+export function getChannelHistory(c: HttpContext, cluster: ClusterManager): Promise<Response> {
   return getHistory(c, cluster, channelAudience(cluster.channel(c.req.param("flotillaName") ?? "").name));
 }
 
 /** `GET /api/users/:id/history`: see `getHistory()`. */
-export function getInbox(c: HttpContext, cluster: ServedCluster): Promise<Response> {
+export function getInbox(c: HttpContext, cluster: ClusterManager): Promise<Response> {
   return getHistory(c, cluster, userAudience(cluster.user(c.req.param("flotillaId") ?? "").userId));
 }
 
 /** What a channel's history keeps. Null if it keeps nothing, or if its store is out of service. */
-export async function summaryOf(cluster: ServedCluster, name: string): Promise<object | null> {
-  const info = await cluster.serving.channels.histories.info(channelAudience(name)).catch(
+export async function summaryOf(cluster: ClusterManager, name: string): Promise<object | null> {
+  const info = await cluster.node.channels.histories.info(channelAudience(name)).catch(
     (thrown: unknown) => {
       if (!isPassing(thrown)) throw thrown;
       return null;
@@ -35,8 +35,8 @@ export async function summaryOf(cluster: ServedCluster, name: string): Promise<o
  * With `?last=&before=`, answers with earlier messages. With `?after=&limit=`, answers with later ones, and says whether
  * none is missing, where to go on, and whether there are more.
  */
-async function getHistory(c: HttpContext, cluster: ServedCluster, audience: string): Promise<Response> {
-  const { histories } = cluster.serving.channels, { last, before, after, limit } = c.req.query();
+async function getHistory(c: HttpContext, cluster: ClusterManager, audience: string): Promise<Response> {
+  const { histories } = cluster.node.channels, { last, before, after, limit } = c.req.query();
   const count = (name: string, text = String(HISTORY_LAST_DEFAULT)): number =>
     wholeNumber(name, text, 1, PAGE_ENTRIES_MAX);
   if (!isForward({ last, before, after, limit })) {

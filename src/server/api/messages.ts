@@ -2,7 +2,7 @@ import { fromBase64 } from "../../lib/codec/base64.ts";
 import { type Bytes, utf8 } from "../../lib/bytes.ts";
 import { FlotillaError, shown } from "../../lib/errors.ts";
 import { errorResponse, STATUS_OF_OUTCOME } from "../sockets/errors.ts";
-import type { ServedCluster } from "../gateway/serving.ts";
+import type { ClusterManager } from "../../node/manager.ts";
 import type { HttpContext } from "../upgrade.ts";
 import {
   CONNECTION_IDS_BYTES_MAX,
@@ -14,7 +14,7 @@ import {
   requireConnectionId,
 } from "./input.ts";
 
-type MessagesCluster = Pick<ServedCluster, "broadcast" | "deliver" | "getConnectionNodeId" | "serving">;
+type MessagesCluster = Pick<ClusterManager, "broadcast" | "deliver" | "getConnectionNodeId" | "node">;
 
 /** `POST /api/messages/:id`: sends the body as one message. The status depends on the outcome. */
 export async function postMessage(c: HttpContext, cluster: MessagesCluster): Promise<Response> {
@@ -33,7 +33,7 @@ export async function postMessage(c: HttpContext, cluster: MessagesCluster): Pro
  * response body lists the outcome for each connection.
  */
 export async function postMessages(c: HttpContext, cluster: MessagesCluster): Promise<Response> {
-  const { messageBytesMax, clock } = cluster.serving;
+  const { options: { messageBytesMax }, clock } = cluster.node;
   // The body limit is twice the maximum message size, plus room for the ids. Any message fits as base64,
   // which adds a third to its length. If JSON escapes make a text exceed the limit, the caller can use
   // base64.
@@ -61,10 +61,10 @@ export async function postBroadcast(c: HttpContext, cluster: MessagesCluster): P
 /** Reads the request body as one message. Returns an error response if reading fails. */
 export async function messageOf(
   c: HttpContext,
-  { serving }: Pick<ServedCluster, "serving">,
+  { node }: Pick<ClusterManager, "node">,
 ): Promise<string | Bytes | Response> {
   const read = isText(c.req.header("content-type") ?? "") ? readText : readBody;
-  return await read(c.req.raw, serving.messageBytesMax, serving.clock);
+  return await read(c.req.raw, node.options.messageBytesMax, node.clock);
 }
 
 /** Reads the message from the `text` or `base64` field of a JSON body. */

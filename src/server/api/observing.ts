@@ -1,5 +1,5 @@
 /** The routes that the console and the command need to see into the cluster. */
-import type { ServedCluster } from "../gateway/serving.ts";
+import type { ClusterManager } from "../../node/manager.ts";
 import { utf8 } from "../../lib/bytes.ts";
 import { every } from "../../lib/clock.ts";
 import { FlotillaError, shown } from "../../lib/errors.ts";
@@ -20,13 +20,13 @@ const LIVE_BYTES_MAX = 8_388_608;
 const KEEP_ALIVE_MS = 1_000;
 
 /** `GET /api/overview`: all nodes, each with its own report. */
-export async function getOverview(c: HttpContext, cluster: ServedCluster): Promise<Response> {
+export async function getOverview(c: HttpContext, cluster: ClusterManager): Promise<Response> {
   const nodes = await Observer.of(cluster).nodes(), { nodeId, leaderId } = cluster.view();
   return Response.json({ nodeId, leaderId, right: rightOf(c), nodes } satisfies Overview);
 }
 
 /** `GET /api/trace?watch=&connection=`, or `&user=`, or `&channel=`. Only the right `all` shows the texts. */
-export async function getTrace(c: HttpContext, cluster: ServedCluster): Promise<Response> {
+export async function getTrace(c: HttpContext, cluster: ClusterManager): Promise<Response> {
   const watch = c.req.query("watch") ?? "", [kind, second] = TRACE_KINDS.filter((each) => c.req.query(each));
   if (kind === undefined || second !== undefined || !/^[\w-]{1,64}$/.test(watch)) {
     const rule =
@@ -39,7 +39,7 @@ export async function getTrace(c: HttpContext, cluster: ServedCluster): Promise<
 }
 
 /** `GET /api/channels/:name/live`: one line of JSON for each message from now on, until the node stops. */
-export function followChannel(c: HttpContext, cluster: ServedCluster): Response {
+export function followChannel(c: HttpContext, cluster: ClusterManager): Response {
   if (rightOf(c) !== "all") {
     return errorResponse(403, "unauthorized", "following a channel needs a token with the right all");
   }
@@ -57,7 +57,7 @@ export function followChannel(c: HttpContext, cluster: ServedCluster): Response 
         (data, info) => write(JSON.stringify({ ...contentOf(data), ...info })),
       );
       const keepAlive = every(
-        cluster.serving.clock,
+        cluster.node.clock,
         KEEP_ALIVE_MS,
         () => cluster.running ? write("") : end(),
       );
@@ -72,7 +72,7 @@ export function followChannel(c: HttpContext, cluster: ServedCluster): Response 
 }
 
 /** `GET /api/state?prefix=&limit=&after=`: one page of the keys. */
-export async function listState(c: HttpContext, { state }: ServedCluster): Promise<Response> {
+export async function listState(c: HttpContext, { state }: ClusterManager): Promise<Response> {
   const limit = wholeNumber("limit", c.req.query("limit") ?? `${PAGE_DEFAULT}`, 1, PAGE_MAX);
   const { prefix, after } = c.req.query();
   const keys = await state.keys({ limit: limit + 1, ...prefix && { prefix }, ...after && { after } });
@@ -80,14 +80,14 @@ export async function listState(c: HttpContext, { state }: ServedCluster): Promi
 }
 
 /** `GET /api/actors?prefix=&limit=&after=`: one page of the running actors. */
-export async function listActors(c: HttpContext, cluster: ServedCluster): Promise<Response> {
+export async function listActors(c: HttpContext, cluster: ClusterManager): Promise<Response> {
   const limit = wholeNumber("limit", c.req.query("limit") ?? `${PAGE_DEFAULT}`, 1, PAGE_MAX);
   const { prefix = "", after = "" } = c.req.query();
   return Response.json(await runningActors(cluster, { prefix, after, limit }));
 }
 
 /** `GET /api/logs/:name?last=&before=`: a log's state, and its newest entries. */
-export async function getLog(c: HttpContext, cluster: ServedCluster): Promise<Response> {
+export async function getLog(c: HttpContext, cluster: ClusterManager): Promise<Response> {
   const log = cluster.log(c.req.param("flotillaName") ?? ""), info = await log.info();
   if (info === undefined) return errorResponse(404, "not-found", `there is no log ${shown(log.name)}`);
   const last = wholeNumber("last", c.req.query("last") ?? `${PAGE_DEFAULT}`, 1, PAGE_MAX);

@@ -6,7 +6,8 @@ import { Hono, type HonoApp } from "../../lib/runtime/packages/hono.ts";
 import { checkOptions } from "../../lib/option_rules.ts";
 import type { ServerBindings } from "../sockets/contract.ts";
 import { thrownResponse } from "../sockets/errors.ts";
-import type { RouteOptions, ServedCluster } from "../gateway/serving.ts";
+import type { ClusterManager } from "../../node/manager.ts";
+import type { RouteOptions } from "../gateway/options.ts";
 import type { HttpContext, Middleware } from "../upgrade.ts";
 import { accessCheck, needsAll } from "./access.ts";
 import { getBackup, putBackup } from "./backup.ts";
@@ -41,12 +42,12 @@ const DRAIN_BODY_BYTES_MAX = 1_024;
  * application may have its own below `/api`.
  */
 export function apiRoutes(
-  cluster: ServedCluster,
+  cluster: ClusterManager,
   options: RouteOptions,
   before: readonly Middleware[] = [],
 ): HonoApp<ServerBindings> {
   const app = new Hono<ServerBindings>(), routes = unguardedRoutes(cluster, options);
-  const refusalOf = accessCheck(cluster.serving, options);
+  const refusalOf = accessCheck(cluster.node, options);
   const guard: Middleware = async (c, next) => {
     const refusal = await refusalOf(c);
     if (refusal !== undefined) return refusal;
@@ -58,13 +59,13 @@ export function apiRoutes(
     for (const each of [...before, guard]) app.on(method, path, each);
   }
   return app.route("/", routes).onError((thrown) => {
-    const response = thrownResponse(thrown, cluster.serving.logger);
-    if (response.status === 400) cluster.serving.countRejection("bad-request");
+    const response = thrownResponse(thrown, cluster.node.logger);
+    if (response.status === 400) cluster.node.tally.countRejection("bad-request");
     return response;
   });
 }
 
-function unguardedRoutes(cluster: ServedCluster, options: RouteOptions): HonoApp<ServerBindings> {
+function unguardedRoutes(cluster: ClusterManager, options: RouteOptions): HonoApp<ServerBindings> {
   const app = new Hono<ServerBindings>();
   // The names of the parameters have a prefix, because an application may mount these routes at a path such as
   // `/teams/:id`. If two parameters had the same name, Hono could return the value of the wrong one.
@@ -179,11 +180,11 @@ function checkPath(c: HttpContext): void {
  */
 async function leave(
   c: HttpContext,
-  cluster: ServedCluster,
+  cluster: ClusterManager,
   status: string,
   start: (options: DrainOptions) => Promise<unknown>,
 ): Promise<Response> {
-  const { clock, logger } = cluster.serving;
+  const { clock, logger } = cluster.node;
   const options = await drainOptionsOf(c, cluster);
   if (options instanceof Response) return options;
   // Calls `start` in a later turn of the event loop, so that the response is sent before the server stops.
@@ -195,8 +196,8 @@ async function leave(
   return c.json({ status }, 202);
 }
 
-async function drainOptionsOf(c: HttpContext, cluster: ServedCluster): Promise<DrainOptions | Response> {
-  const body = await readText(c.req.raw, DRAIN_BODY_BYTES_MAX, cluster.serving.clock);
+async function drainOptionsOf(c: HttpContext, cluster: ClusterManager): Promise<DrainOptions | Response> {
+  const body = await readText(c.req.raw, DRAIN_BODY_BYTES_MAX, cluster.node.clock);
   if (body instanceof Response) return body;
   const options = body.trim() === "" ? {} : parseJson(body);
   checkOptions<DrainOptions>(options, DRAIN_RULES);

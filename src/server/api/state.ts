@@ -2,14 +2,14 @@ import type { Bytes } from "../../lib/bytes.ts";
 import { FlotillaError, shown } from "../../lib/errors.ts";
 import type { CompareResult, ReplicatedMap } from "../../raft/contract.ts";
 import { errorResponse } from "../sockets/errors.ts";
-import type { ServedCluster } from "../gateway/serving.ts";
+import type { ClusterManager } from "../../node/manager.ts";
 import type { HttpContext } from "../upgrade.ts";
 import { readBody } from "./input.ts";
 
 /** The longest value that the replicated state can store. */
 const BODY_BYTES_MAX = 1_048_576;
 
-type StateCluster = Pick<ServedCluster, "state" | "serving">;
+type StateCluster = Pick<ClusterManager, "state" | "node">;
 
 /**
  * `GET /api/state/:key`: the stored value, with an `ETag`. The read is linearizable. With `?stale=true`, it
@@ -39,7 +39,7 @@ export async function getState(c: HttpContext, { state }: StateCluster): Promise
 export async function putState(c: HttpContext, cluster: StateCluster): Promise<Response> {
   const key = keyOf(c);
   const expected = expectedTag(c);
-  const body = await readBody(c.req.raw, BODY_BYTES_MAX, cluster.serving.clock);
+  const body = await readBody(c.req.raw, BODY_BYTES_MAX, cluster.node.clock);
   if (body instanceof Response) return body;
   if (expected !== undefined) return await compareAndSet(cluster, key, expected, body);
   return written(cluster, await cluster.state.set(key, body));

@@ -1,7 +1,7 @@
 import { FlotillaError } from "../../lib/errors.ts";
 import type { StreamDelivery, StreamOptions, StreamResult } from "../../delivery/stream/contract.ts";
 import { STATUS_OF_OUTCOME } from "../sockets/errors.ts";
-import type { ServedCluster } from "../gateway/serving.ts";
+import type { ClusterManager } from "../../node/manager.ts";
 import type { HttpContext } from "../upgrade.ts";
 import { checkStreamCharset, decodeBody } from "./charset.ts";
 import {
@@ -25,7 +25,7 @@ const NUMBERS = ["chunkSize", "totalBytes", "timeoutMs", "idleTimeoutMs", "stall
  */
 const URL_CHARACTERS_MAX = 8_192;
 
-type StreamsCluster = Pick<ServedCluster, "deliverStream" | "deliverStreams" | "serving">;
+type StreamsCluster = Pick<ClusterManager, "deliverStream" | "deliverStreams" | "node">;
 
 /**
  * `PUT /api/streams/:id`: sends the body, of any length, as a stream. The delivery outcome determines the
@@ -50,7 +50,7 @@ export async function putStreams(c: HttpContext, cluster: StreamsCluster): Promi
   if (c.req.query("ids") !== undefined) {
     return await streamToMany(cluster, idsOf(c), bodyOf(c.req.raw), options);
   }
-  const head = await readFirstLine(bodyOf(c.req.raw), CONNECTION_IDS_BYTES_MAX, cluster.serving.clock);
+  const head = await readFirstLine(bodyOf(c.req.raw), CONNECTION_IDS_BYTES_MAX, cluster.node.clock);
   if (head instanceof Response) return head;
   const what = "the first line of the body";
   const ids = connectionIdsOf(parseJson(decodeBody(head.line, undefined, what), what));
@@ -73,7 +73,7 @@ async function streamToMany(
 }
 
 /** `PUT /api/users/:id`: sends the body as a stream to all connections of a user. Answers like `PUT /api/streams`. */
-export async function putToUser(c: HttpContext, cluster: Pick<ServedCluster, "user">): Promise<Response> {
+export async function putToUser(c: HttpContext, cluster: Pick<ClusterManager, "user">): Promise<Response> {
   return responseOf(
     await cluster.user(c.req.param("flotillaId") ?? "").stream(bodyOf(c.req.raw), optionsOf(c)),
   );

@@ -13,7 +13,8 @@ import type { Random } from "../../lib/random.ts";
 import { problemOfTags } from "../../lib/tags.ts";
 import type { RejectionKind } from "../../node/contract.ts";
 import type { RemoteAddress } from "../sockets/contract.ts";
-import type { Identity, RouteOptions, Serving } from "./serving.ts";
+import type { Node } from "../../node/node.ts";
+import type { Identity, RouteOptions } from "./options.ts";
 import type { Pace } from "../sockets/pace.ts";
 import { decoded, hasLongHost } from "../sockets/plain_path.ts";
 import { withDeadline } from "./with_deadline.ts";
@@ -207,7 +208,7 @@ export function refusalOfUrl(url: string): Admission | undefined {
 export async function identify(
   request: Request,
   remote: RemoteAddress,
-  serving: Serving,
+  node: Node,
   authenticate: RouteOptions["authenticate"],
 ): Promise<Admission> {
   const refusal = refusalOfUrl(request.url);
@@ -217,12 +218,12 @@ export async function identify(
     return refused("bad-request", CLOSE.unauthorized, `the id must be ${CONNECTION_ID_RULE}`);
   }
   if (authenticate === undefined) {
-    if (wished === null) return admitted(randomId(serving.random), false, copyIdentity({}));
-    if (serving.dev) return admitted(wished, true, copyIdentity({}));
+    if (wished === null) return admitted(randomId(node.random), false, copyIdentity({}));
+    if (node.options.dev) return admitted(wished, true, copyIdentity({}));
     const rule = "set the option authenticate, or dev for development (--jwt-secret, --dev)";
     return refused("unauthorized", CLOSE.unauthorized, `?id= needs authentication on this server: ${rule}`);
   }
-  const admission = await authenticated(() => authenticate(request, remote), wished, serving);
+  const admission = await authenticated(() => authenticate(request, remote), wished, node);
   if (!admission.admitted || wished === null || admission.ownId) return admission;
   return refused("unauthorized", CLOSE.unauthorized, "the id belongs to another user");
 }
@@ -231,14 +232,14 @@ export async function identify(
 export function authenticated(
   authenticate: () => Identity | null | Promise<Identity | null>,
   wished: string | null,
-  serving: Serving,
+  node: Node,
 ): Promise<Admission> {
-  return withDeadline(serving.clock, authenticate).then(
-    (identity) => admissionOf(identity, wished, serving),
+  return withDeadline(node.clock, authenticate).then(
+    (identity) => admissionOf(identity, wished, node),
     (thrown) =>
       thrown instanceof FlotillaError && thrown.code === "unauthorized" && thrown.message === EXPIRED
         ? refused("unauthorized", CLOSE.unauthorized, EXPIRED)
-        : failed("authenticate failed", describeThrown(thrown), serving),
+        : failed("authenticate failed", describeThrown(thrown), node),
   );
 }
 
@@ -249,32 +250,32 @@ export function authenticated(
 export function identifyAccepted(
   url: string,
   identity: Identity | null,
-  serving: Serving,
+  node: Node,
   pace: Pace,
 ): Admission {
-  const admission = refusalOfUrl(url) ?? admissionOf(identity, new URL(url).searchParams.get("id"), serving);
+  const admission = refusalOfUrl(url) ?? admissionOf(identity, new URL(url).searchParams.get("id"), node);
   if (!admission.admitted) return admission;
   if (pace.areHandlersStalled) {
     return refused("too-many", CLOSE.tryAgainLater, "the server has reached limits.unhandledBytes");
   }
-  return serving.makeRoomForClient() ? admission : refused("too-many", CLOSE.tryAgainLater, NO_MEMORY);
+  return node.connections.makeRoom() ? admission : refused("too-many", CLOSE.tryAgainLater, NO_MEMORY);
 }
 
 /**
  * Admits a client under the identity supplied by the application. Refuses the client if the identity is null
  * or invalid. `wished` is the `?id=` of the client's URL. Never throws.
  */
-export function admissionOf(identity: Identity | null, wished: string | null, serving: Serving): Admission {
+export function admissionOf(identity: Identity | null, wished: string | null, node: Node): Admission {
   try {
-    return checked(identity, wished, serving);
+    return checked(identity, wished, node);
   } catch (thrown) {
     // `copyIdentity()` or a getter of the identity has thrown.
-    return failed("its identity is invalid", describeThrown(thrown), serving);
+    return failed("its identity is invalid", describeThrown(thrown), node);
   }
 }
 
 /** Refuses a client because of a mistake in the application, and logs the mistake. */
-function failed(problem: string, fields: LogFields, { logger }: Serving): Admission {
+function failed(problem: string, fields: LogFields, { logger }: Node): Admission {
   logger.error(`refused a client: ${problem}`, fields);
   return refused("handler-failed", CLOSE.internal, "authentication failed");
 }
@@ -287,9 +288,9 @@ export function carriesRights({ original }: IdentityCopy): boolean {
     Object.keys(original).some((name) => name === "channels" || !IDENTITY_NAMES.includes(name));
 }
 
-function checked(identity: Identity | null, wished: string | null, serving: Serving): Admission {
+function checked(identity: Identity | null, wished: string | null, node: Node): Admission {
   const invalid = (problem: string, fields: LogFields): Admission =>
-    failed(`its identity ${problem}`, fields, serving);
+    failed(`its identity ${problem}`, fields, node);
   if (identity === null) return refused("unauthorized", CLOSE.unauthorized, "unauthorized");
   // An `authenticate` function written in JavaScript may return a boolean instead of an identity. A result of
   // `false` must not admit the client.
@@ -303,8 +304,8 @@ function checked(identity: Identity | null, wished: string | null, serving: Serv
     const fields = { identity: shown(identity), properties: shown(names.join(", ")) };
     return invalid("has none of the expected properties", fields);
   }
-  const copy = copyIdentity(identity, serving.channels.connectionChannelsMax);
-  const { connectionId = randomId(serving.random), expiresAt = Infinity } = copy;
+  const copy = copyIdentity(identity, node.channels.connectionChannelsMax);
+  const { connectionId = randomId(node.random), expiresAt = Infinity } = copy;
   if (!isConnectionId(connectionId)) {
     return invalid("has an invalid connectionId", {
       connectionId: shown(connectionId),
@@ -313,7 +314,7 @@ function checked(identity: Identity | null, wished: string | null, serving: Serv
   }
   const problem = problemOf(copy);
   if (problem !== undefined) return invalid("is invalid", { connectionId, reason: problem });
-  const now = serving.clock.wallTime();
+  const now = node.clock.wallTime();
   // Detects an `expiresAt` given in seconds, as in a JSON Web Token. Read as milliseconds, such a value is a
   // date in January 1970.
   const isInSeconds = expiresAt > 0 && expiresAt < now / 100;

@@ -14,7 +14,7 @@ import { ANSWER_STEPS, type ClientRights, VERBS } from "./client_rights.ts";
 import type { RequestKey } from "./publication_ids.ts";
 import type { PublishGate } from "./publish_gate.ts";
 import type { RequestWindow } from "./request_window.ts";
-import type { Serving } from "./serving.ts";
+import type { Node } from "../../node/node.ts";
 import type { Standing } from "./standing.ts";
 
 /**
@@ -56,7 +56,7 @@ export interface ClientSink extends ConnectionSink {
 }
 
 interface ChannelUser {
-  readonly serving: Serving;
+  readonly node: Node;
   readonly rights: ClientRights;
   /** Undefined without `onPublish`. */
   readonly gate: PublishGate | undefined;
@@ -104,10 +104,10 @@ export class ChannelUses {
    */
   publish(call: PublishCall, length: number, request: RequestKey): Promise<Result> {
     const { channel, once, isEphemeral } = call,
-      { serving, gate } = this.#client,
+      { node, gate } = this.#client,
       copies = this.#recentCopies;
     if (
-      once?.isRetry && serving.channels.histories.rules.forPublishing(channelAudience(channel)) === undefined
+      once?.isRetry && node.channels.histories.rules.forPublishing(channelAudience(channel)) === undefined
     ) {
       const error = new FlotillaError(
         "unsupported",
@@ -128,7 +128,7 @@ export class ChannelUses {
     request: RequestKey,
     check?: Promise<unknown>,
   ): Promise<Result> {
-    const { channel, isEphemeral } = call, { serving, gate } = this.#client;
+    const { channel, isEphemeral } = call, { node, gate } = this.#client;
     const doubts = this.#doubts;
     const confirm = (): Promise<void> | undefined =>
       this.#isDoubted(doubts) ? this.#confirm(channel, doubts) : undefined;
@@ -136,7 +136,7 @@ export class ChannelUses {
     this.#held++;
     try {
       await check;
-      if (isEphemeral) serving.channels.demand(channel, "ephemeral");
+      if (isEphemeral) node.channels.demand(channel, "ephemeral");
       if (gate !== undefined) data = await gate.pass(call, request, confirm);
       await this.#underWay.take(copies = this.#recentCopies);
       if (this.#isDoubted(doubts) || !this.#confirming.isIdle) {
@@ -195,9 +195,9 @@ export class ChannelUses {
     data: string | Uint8Array,
     copies: number,
   ): Promise<Result> {
-    const { serving, sender } = this.#client;
+    const { node, sender } = this.#client;
     const mark = once && new ClientMark(this.#producerId ??= hex(request.sender), once);
-    return serving.channels.publish(channel, data, isEphemeral ? EPHEMERAL : KEPT, sender, mark).then(
+    return node.channels.publish(channel, data, isEphemeral ? EPHEMERAL : KEPT, sender, mark).then(
       (published) => {
         const recent = Math.max(
           published.connections,
@@ -219,7 +219,7 @@ export class ChannelUses {
 
   /** Sets the client's states in the order of the calls. Each is charged for the members that may hear of it. */
   setState(channel: string, state: StateChange): Promise<void> {
-    const { serving: { channels, clock }, rights, sender, sink } = this.#client;
+    const { node: { channels, clock }, rights, sender, sink } = this.#client;
     const set = async (): Promise<void> => {
       await this.#client.decisionOn(channel);
       await rights.check("publish", channel);
@@ -264,7 +264,7 @@ export class ChannelUses {
       );
     };
     checkConnected();
-    const { channels } = this.#client.serving;
+    const { channels } = this.#client.node;
     return await channels.membersForClient(
       this.#client.sender.connectionId,
       this.#client.sink,
@@ -294,7 +294,7 @@ export class ChannelUses {
       this.#client.rights.check("publish", channel, undefined, () => publications);
     // If the right is cached, `start()` does not wait. All waiting publications would then start in one turn.
     const pace = (): Promise<void> | undefined =>
-      Scheduler.of(this.#client.serving.clock).admit(
+      Scheduler.of(this.#client.node.clock).admit(
         "request",
         this.#client.rights,
         publications * ANSWER_STEPS,

@@ -15,7 +15,9 @@ import { type Admission, carriesRights, type IdentityCopy } from "./admission.ts
 import { channelFailure } from "./channel_errors.ts";
 import { ClientChannels } from "./client_channels.ts";
 import type { Expiry } from "./expiry.ts";
-import type { RouteOptions, ServedCluster } from "./serving.ts";
+import type { Connection } from "../../node/connection.ts";
+import type { ClusterManager } from "../../node/manager.ts";
+import type { RouteOptions } from "./options.ts";
 import { tooLongReason } from "../sockets/server_socket.ts";
 import { Standing } from "./standing.ts";
 import { Turns } from "./turns.ts";
@@ -86,14 +88,14 @@ export class Client implements ConnectionSink {
   protocol: ClientProtocol;
   /** Undefined if the client's credentials neither expire nor can be renewed. */
   expiry: Expiry | undefined = undefined;
+  readonly connection: Connection;
   readonly requestUrl: string | undefined;
   /** That of the latest credentials, or of the latest check of all rights. */
   signedInAt: number;
   /** Created on first use, to save memory. */
   standing: Standing | undefined = undefined;
-  readonly #cluster: ServedCluster;
+  readonly #cluster: ClusterManager;
   readonly #options: ClientHandlers & ClientHooks;
-  readonly #connectionId: string;
   readonly #socket: Socket;
   readonly #messageBytesMax: number;
   /** When the socket opened, in `Clock.now()` milliseconds. */
@@ -109,7 +111,7 @@ export class Client implements ConnectionSink {
   #end: PromiseWithResolvers<void> | undefined;
 
   constructor(
-    cluster: ServedCluster,
+    cluster: ClusterManager,
     options: ClientHandlers,
     connectionId: string,
     socket: Socket,
@@ -126,24 +128,24 @@ export class Client implements ConnectionSink {
     this.signedInAt = startedAt;
     this.#cluster = cluster;
     this.#options = options;
-    this.#connectionId = connectionId;
+    this.connection = cluster.node.connections.of(connectionId, this);
     this.#socket = socket;
     this.#identity = identity;
     this.#messageBytesMax = messageBytesMax;
-    this.#connectedAt = cluster.serving.clock.now();
-    cluster.serving.tally.opened++;
+    this.#connectedAt = cluster.node.clock.now();
+    cluster.node.tally.opened++;
     this.#trace("opened");
   }
 
   #trace(kind: Happening["kind"], data?: string | Bytes, outcome?: string): void {
-    const { tally: { traces }, clock } = this.#cluster.serving;
+    const { tally: { traces }, clock } = this.#cluster.node;
     if (traces.watches.size === 0) return;
-    const { userId } = this.#identity, subject = `connection:${this.#connectionId}`;
+    const { userId } = this.#identity, subject = `connection:${this.connection.id}`;
     traces.add(clock.wallTime(), { kind, subject, outcome }, data, userId && `user:${userId}`);
   }
 
   #count(data: string | Bytes): void {
-    const { tally } = this.#cluster.serving;
+    const { tally } = this.#cluster.node;
     tally.messagesIn++;
     tally.bytesIn += data.length;
   }
@@ -186,7 +188,7 @@ export class Client implements ConnectionSink {
     // If the process ended now, the client would lose its last messages and the close code. A leaving node
     // waits for SDK clients before it closes their sockets, so it waits again only for held-back messages.
     if (this.protocol.session !== undefined && !this.isPaused) return;
-    this.#cluster.serving.handling((this.#end ??= Promise.withResolvers()).promise);
+    this.#cluster.node.lifecycle.handling((this.#end ??= Promise.withResolvers()).promise);
   }
 
   replyWaits(sent: Promise<void>): void {
@@ -222,7 +224,7 @@ export class Client implements ConnectionSink {
     try {
       return this.#handle(this.protocol.decode(frame));
     } catch (thrown) {
-      this.#cluster.serving.countRejection("bad-request");
+      this.#cluster.node.tally.countRejection("bad-request");
       this.#socket.close(CLOSE.protocolError, reasonOf(thrown));
     }
   }
@@ -243,7 +245,7 @@ export class Client implements ConnectionSink {
       case "ticket":
         throw new FlotillaError("malformed", "only a moving client may show a ticket");
       default:
-        return this.#cluster.serving.reported(this.#connectionId, this, command);
+        return this.connection.reported(command);
     }
   }
 
@@ -256,11 +258,7 @@ export class Client implements ConnectionSink {
       }
       return;
     }
-    return this.#cluster.serving.reply(
-      this.#connectionId,
-      this,
-      (renewal ?? Promise.resolve(false)).then(answer),
-    );
+    return this.connection.reply((renewal ?? Promise.resolve(false)).then(answer));
   }
 
   /**
@@ -272,7 +270,7 @@ export class Client implements ConnectionSink {
     if (this.#options.onMessage === undefined) return;
     try {
       const handled = this.#inTurn(() => this.#passOn(data))?.catch((thrown) => this.#failed(thrown));
-      if (handled !== undefined) this.#cluster.serving.handling(handled);
+      if (handled !== undefined) this.#cluster.node.lifecycle.handling(handled);
       return handled;
     } catch (thrown) {
       this.#failed(thrown);
@@ -302,7 +300,7 @@ export class Client implements ConnectionSink {
 
   #passOn(data: string | Bytes): unknown {
     if (this.standing?.isBanned === true) throw NOT_HANDLED;
-    return this.#options.onMessage?.(this.#connectionId, data, this.#cluster, this.#identity.original);
+    return this.#options.onMessage?.(this.connection.id, data, this.#cluster, this.#identity.original);
   }
 
   #inTurn(handle: () => unknown): Promise<void> | undefined {
@@ -324,19 +322,19 @@ export class Client implements ConnectionSink {
   }
 
   #request(request: Request): Promise<void> {
-    const { serving } = this.#cluster,
+    const { node } = this.#cluster,
       { call } = request,
       { kind } = call,
       frames = this.protocol.requests as RequestFrames;
     // A client that repeats a request for a list or a page after a reconnect needs the current one.
     const frame = !REMEMBERED.includes(kind) || (call.kind === "publish" && call.isEphemeral)
       ? replyFrame(frames, request.number, this.answer(request))
-      : serving.replies.to(request, this.#connectedAt, frames, () => this.answer(request));
+      : node.replies.to(request, this.#connectedAt, frames, () => this.answer(request));
     // A shutdown must wait for the handler even if the client disconnects before the reply.
-    serving.handling(frame);
+    node.lifecycle.handling(frame);
     // The node spreads member lists over several turns, which must not count as slowness of the client.
     const pace = kind === "publish" ? "offered" : kind === "members" ? "delayed" : "burst";
-    return serving.reply(this.#connectionId, this, frame, pace);
+    return this.connection.reply(frame, pace);
   }
 
   /** Never rejects. A protocol that sends its replies itself calls this after `accepts()`. */
@@ -357,7 +355,7 @@ export class Client implements ConnectionSink {
         return this.#ask(
           onRequest &&
             (() =>
-              onRequest(this.#connectionId, call.data, this.#cluster, this.#identity.original, call.method)),
+              onRequest(this.connection.id, call.data, this.#cluster, this.#identity.original, call.method)),
         );
       case "publish":
         return this.#channels.publish(call, payload.length, request);
@@ -374,10 +372,10 @@ export class Client implements ConnectionSink {
   #ask(handler: (() => unknown) | undefined): Promise<Result> {
     return replyOf(handler, (thrown) => {
       if (thrown === NOT_HANDLED) return;
-      const { serving } = this.#cluster;
-      serving.countRejection("handler-failed");
-      serving.logger.error("the handler of a request failed", {
-        connectionId: this.#connectionId,
+      const { node } = this.#cluster;
+      node.tally.countRejection("handler-failed");
+      node.logger.error("the handler of a request failed", {
+        connectionId: this.connection.id,
         ...describeThrown(thrown),
       });
     }).then((data) => data instanceof FlotillaError ? failed(data) : { kind: "data", data });
@@ -386,12 +384,12 @@ export class Client implements ConnectionSink {
   // --- Channels ---
 
   get #channels(): ClientChannels {
-    const { serving } = this.#cluster;
+    const { node } = this.#cluster;
     const { authorize, onPublish } = this.#options;
     return this.#ownChannels ??= new ClientChannels(
-      serving,
+      node,
       authorize,
-      this.#connectionId,
+      this.connection.id,
       this,
       this.#identity,
       onPublish && ((publication) => onPublish(publication, this.#cluster)),
@@ -399,7 +397,7 @@ export class Client implements ConnectionSink {
   }
 
   get connectionId(): string {
-    return this.#connectionId;
+    return this.connection.id;
   }
 
   /** That of the latest credentials. */
@@ -454,11 +452,11 @@ export class Client implements ConnectionSink {
   // --- Orders ---
 
   get #standing(): Standing {
-    return this.standing ??= new Standing(this.#cluster.serving, this);
+    return this.standing ??= new Standing(this.#cluster.node, this);
   }
 
   get subject(): Subject {
-    return { connectionId: this.#connectionId, userId: this.#identity.userId ?? null };
+    return { connectionId: this.connection.id, userId: this.#identity.userId ?? null };
   }
 
   banned(): void {
@@ -474,7 +472,7 @@ export class Client implements ConnectionSink {
 
   /** See `Questioned.askAgain`. */
   async askAgain(): Promise<Close | undefined> {
-    const startedAt = nextMoment(this.#cluster.serving.clock);
+    const startedAt = nextMoment(this.#cluster.node.clock);
     const needsRenewal = carriesRights(this.#identity) || this.#ownChannels?.rights.hasVouched === true;
     if (needsRenewal) {
       const isRenewed = await this.expiry?.demand();
@@ -482,7 +480,7 @@ export class Client implements ConnectionSink {
     } else {
       const admission = {
         admitted: true,
-        connectionId: this.#connectionId,
+        connectionId: this.connection.id,
         ownId: false,
         identity: this.#identity,
       } as const;
@@ -498,23 +496,23 @@ export class Client implements ConnectionSink {
     this.#standing.hasGone = true;
     this.#options.onClose?.(code, reason);
     this.expiry?.end();
-    this.#cluster.serving.tally.countClose(code);
+    this.#cluster.node.tally.countClose(code);
     this.#trace("closed", undefined, `${code}`);
-    if (code === CLOSE.tooLarge) this.#cluster.serving.countRejection("too-large");
-    if (code === CLOSE.unfinished) this.#cluster.serving.countRejection("unfinished");
-    if (code === ABNORMAL) this.#cluster.serving.countRejection("vanished");
+    if (code === CLOSE.tooLarge) this.#cluster.node.tally.countRejection("too-large");
+    if (code === CLOSE.unfinished) this.#cluster.node.tally.countRejection("unfinished");
+    if (code === ABNORMAL) this.#cluster.node.tally.countRejection("vanished");
     (this.#end ??= Promise.withResolvers()).resolve();
     this.#ownChannels?.ended();
-    const id = this.#connectionId;
-    this.#cluster.serving.channels.paceClose(id, () => this.#cluster.unregisterConnection(id, this));
+    const id = this.connection.id;
+    this.#cluster.node.channels.paceClose(id, () => this.#cluster.unregisterConnection(id, this));
   }
 
   #failed(thrown: unknown): void {
     if (thrown === NOT_HANDLED) return;
-    const { logger, countRejection } = this.#cluster.serving;
-    countRejection("handler-failed");
+    const { logger, tally } = this.#cluster.node;
+    tally.countRejection("handler-failed");
     logger.error("closing a client: onMessage failed", {
-      connectionId: this.#connectionId,
+      connectionId: this.connection.id,
       ...describeThrown(thrown),
     });
     this.#socket.close(CLOSE.internal, "a handler failed");

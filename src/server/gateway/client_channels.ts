@@ -25,7 +25,8 @@ import { ClientRights, type LateRemoval, type OnRefused, VERBS } from "./client_
 import type { RequestKey } from "./publication_ids.ts";
 import { type JudgePublication, PublishGate } from "./publish_gate.ts";
 import { RequestWindow } from "./request_window.ts";
-import type { RouteOptions, Serving } from "./serving.ts";
+import type { Node } from "../../node/node.ts";
+import type { RouteOptions } from "./options.ts";
 
 /** What the scheduler counts for a channel of an identity, for a requested subscription, and for leaving a channel. */
 export const JOIN_STEPS = 30;
@@ -81,7 +82,7 @@ interface EnterOptions {
 
 /** Keeps one client's subscriptions in line with its requests and its rights. */
 export class ClientChannels {
-  readonly #serving: Serving;
+  readonly #node: Node;
   readonly #connectionId: string;
   readonly #sink: ClientSink;
   readonly #rights: ClientRights;
@@ -102,7 +103,7 @@ export class ClientChannels {
   readonly #subscribed = new OrderedNameMap<Wish>();
 
   constructor(
-    serving: Serving,
+    node: Node,
     authorize: RouteOptions["authorize"],
     connectionId: string,
     sink: ClientSink,
@@ -110,13 +111,13 @@ export class ClientChannels {
     judge?: JudgePublication,
   ) {
     this.#judge = judge;
-    this.#serving = serving;
+    this.#node = node;
     this.#connectionId = connectionId;
     this.#userId = identity.userId ?? null;
     this.#sink = sink;
-    this.#rights = new ClientRights(serving, authorize, connectionId, identity);
-    this.#scheduler = Scheduler.of(serving.clock);
-    this.#window = new RequestWindow(serving.channels.requestBudget);
+    this.#rights = new ClientRights(node, authorize, connectionId, identity);
+    this.#scheduler = Scheduler.of(node.clock);
+    this.#window = new RequestWindow(node.channels.requestBudget);
   }
 
   /**
@@ -185,7 +186,7 @@ export class ClientChannels {
       case "subscribe": {
         const { channel, presence, state } = call;
         checkChannelName(channel);
-        const hasHistory = this.#serving.channels.histories.rules.own(channelAudience(channel)) !== undefined;
+        const hasHistory = this.#node.channels.histories.rules.own(channelAudience(channel)) !== undefined;
         // Avoids `await`: a suspended function takes memory, and an unresponsive peer can delay the reply for seconds.
         return this.#subscribeCounted(channel, presence, SUBSCRIBE_STEPS, state).then(
           hasHistory ? withHistory : withoutHistory,
@@ -231,7 +232,7 @@ export class ClientChannels {
   }
 
   #overloaded(code: "backpressure" | "handler-failed"): FlotillaError {
-    this.#serving.countRejection("too-many");
+    this.#node.tally.countRejection("too-many");
     const why = "the node is overloaded; try again later, with fewer requests at once";
     return new FlotillaError(code, `cannot use a channel: ${why}`);
   }
@@ -242,7 +243,7 @@ export class ClientChannels {
    */
   #subscribeCounted(channel: string, presence: boolean, steps: number, state?: StateChange): Promise<void> {
     const isExtra = this.#isExtra(channel);
-    if (this.#serving.channels.isFull && isExtra) return Promise.reject(this.#refuse(channel, NODE_IS_FULL));
+    if (this.#node.channels.isFull && isExtra) return Promise.reject(this.#refuse(channel, NODE_IS_FULL));
     // A refusal also unsubscribes the client, because the SDK then considers itself unsubscribed.
     return this.#counted(
       channel.length + (state?.json.length ?? 0),
@@ -253,8 +254,8 @@ export class ClientChannels {
 
   /** Logs the refusal of a subscription that may succeed later, and returns the error to send to the client. */
   #refuse(channel: string, why: string): FlotillaError {
-    this.#serving.countRejection("too-many");
-    this.#serving.logger.warn(`refused a client: ${why}`, { connectionId: this.#connectionId, channel });
+    this.#node.tally.countRejection("too-many");
+    this.#node.logger.warn(`refused a client: ${why}`, { connectionId: this.#connectionId, channel });
     const message = `cannot ${VERBS.subscribe} ${shown(channel)}: ${why}; try again later`;
     return new FlotillaError("handler-failed", message);
   }
@@ -262,14 +263,14 @@ export class ClientChannels {
   /** Whether a full node must refuse a subscription to `channel`. */
   #isExtra(channel: string): boolean {
     return this.#subscribed.size >= OWN_CHANNELS && !this.#subscribed.has(channel) &&
-      !this.#rights.isGiven(channel) && !this.#serving.channels.isSubscribed(this.#connectionId, channel);
+      !this.#rights.isGiven(channel) && !this.#node.channels.isSubscribed(this.#connectionId, channel);
   }
 
   get #uses(): ChannelUses {
     return this.#ownUses ??= new ChannelUses({
-      serving: this.#serving,
+      node: this.#node,
       rights: this.#rights,
-      gate: this.#judge && new PublishGate(this.#serving, this.#rights, this.#judge, this.#userId),
+      gate: this.#judge && new PublishGate(this.#node, this.#rights, this.#judge, this.#userId),
       window: this.#window,
       sink: this.#sink,
       sender: { connectionId: this.#connectionId, userId: this.#userId },
@@ -281,12 +282,11 @@ export class ClientChannels {
 
   get #logs(): ClientLogs {
     return this.#ownLogs ??= new ClientLogs({
-      serving: this.#serving,
+      node: this.#node,
       rights: this.#rights,
       window: this.#window,
       connectionId: this.#connectionId,
-      outbox: () =>
-        this.#hasEnded ? undefined : this.#serving.channels.outboxOf(this.#connectionId, this.#sink),
+      outbox: () => this.#hasEnded ? undefined : this.#node.channels.outboxOf(this.#connectionId, this.#sink),
       decision: () => this.#sink.standing?.decision,
     });
   }
@@ -361,7 +361,7 @@ export class ClientChannels {
       wish.grant = await this.#rights.check("subscribe", channel, onRefused);
       if (presence) {
         await this.#rights.check("presence", channel, onRefused);
-        const steps = this.#isWanted(channel, wish) ? this.#serving.channels.watchSteps(channel) : 0;
+        const steps = this.#isWanted(channel, wish) ? this.#node.channels.watchSteps(channel) : 0;
         if (steps > 0) await this.#scheduler.admit("request", this.#rights.requests, steps);
       }
     } finally {
@@ -369,7 +369,7 @@ export class ClientChannels {
     }
     if (!this.#isWanted(channel, wish)) return;
     const info = newInfoOf(wish);
-    const { channels } = this.#serving;
+    const { channels } = this.#node;
     const isNew = !channels.isSubscribed(this.#connectionId, channel);
     // The node may have become full while `authorize` was deciding.
     if (isNew && wish.isExtra && channels.isFull) throw this.#refuse(channel, NODE_IS_FULL);
@@ -393,7 +393,7 @@ export class ClientChannels {
 
   /** A state that is not allowed any more must not keep the client out of the channel. */
   async #allowedState(channel: string, state: StateChange): Promise<MemberChange | undefined> {
-    const { channels } = this.#serving;
+    const { channels } = this.#node;
     try {
       await this.#rights.check("publish", channel);
       if (channels.isSubscribed(this.#connectionId, channel)) {
@@ -416,14 +416,14 @@ export class ClientChannels {
   #unsubscribeAfter(error: unknown, channel: string): void {
     // A full node grants grace periods only in the identity's channels. Otherwise, a client could fill its memory with
     // grace periods, by making `authorize` throw for one channel after another.
-    const lacksRoom = this.#serving.channels.isFull && !this.#hasEnded && !this.#rights.isGiven(channel);
+    const lacksRoom = this.#node.channels.isFull && !this.#hasEnded && !this.#rights.isGiven(channel);
     this.#unsubscribe(channel, isPermanent(error) || lacksRoom);
   }
 
   /** Ends the client's subscription. If `isFinal` is false, the `leave` event waits for the grace period. */
   #unsubscribe(channel: string, isFinal = true): void {
     this.#subscribed.delete(channel);
-    const { channels } = this.#serving;
+    const { channels } = this.#node;
     if (!channels.unsubscribe(this.#connectionId, this.#sink, channel, isFinal)) return;
     // Charges for the joining, too. If joining cost at once, a reconnect to many large channels would have to wait.
     this.#rights.requests.charge(channels.presenceSteps(channel));
@@ -442,7 +442,7 @@ export class ClientChannels {
   /** Checks the subscriptions that the client has brought from another node, as after a renewal. */
   recheck(subscriptions: readonly CarriedSubscription[]): void {
     const due = subscriptions.flatMap(({ channel, wish }) =>
-      wish === undefined || !this.#serving.channels.isSubscribed(this.#connectionId, channel)
+      wish === undefined || !this.#node.channels.isSubscribed(this.#connectionId, channel)
         ? []
         : { channel, wish: Object.assign(this.#wishFor(channel), wish) }
     );
@@ -469,7 +469,7 @@ export class ClientChannels {
 
   /** Ends the subscriptions and the readers of logs that are no longer allowed. Fails like `renewed()`. */
   async recheckAll(): Promise<void> {
-    const { channels } = this.#serving;
+    const { channels } = this.#node;
     const due = [...this.#subscribed].filter(([channel, { requests }]) =>
       requests > 0 || channels.isSubscribed(this.#connectionId, channel)
     );
@@ -499,7 +499,7 @@ export class ClientChannels {
   async renewed(identity: IdentityCopy, removed: Iterable<string> = []): Promise<void> {
     const earlier: { channel: string; wish: Wish }[] = [], added: typeof earlier = [];
     for (const [channel, wish] of this.#subscribed) {
-      if (wish.requests > 0 || this.#serving.channels.isSubscribed(this.#connectionId, channel)) {
+      if (wish.requests > 0 || this.#node.channels.isSubscribed(this.#connectionId, channel)) {
         earlier.push({ channel, wish });
         continue;
       }
@@ -534,7 +534,7 @@ export class ClientChannels {
       // The subscription may have ended while `authorize` was deciding. Calling `revoke()` now could end a
       // newer subscription, such as one made with `add()`.
       if (this.#subscribed.get(channel) !== wish) return;
-      if (isPermanent(error)) this.#serving.channels.revoke(this.#connectionId, this.#sink, channel);
+      if (isPermanent(error)) this.#node.channels.revoke(this.#connectionId, this.#sink, channel);
       else if (!this.#hasEnded) this.#close(CLOSE.internal, reasonOf(error));
     };
     // Does not wait for the peers, because a silent peer would delay the channels that the renewal adds.
@@ -543,7 +543,7 @@ export class ClientChannels {
       // `backpressure` means that the client is in too many channels. It is logged, because a renewal has no reply
       // that could report it. Other errors need no action: `revoke` has handled them, or the connection is closed.
       if (!hasCode(thrown, "backpressure")) return;
-      this.#serving.logger.error("cannot subscribe a client to a channel of its renewed identity", {
+      this.#node.logger.error("cannot subscribe a client to a channel of its renewed identity", {
         connectionId: this.#connectionId,
         channel,
         reason: reasonOf(thrown),

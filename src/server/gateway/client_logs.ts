@@ -15,7 +15,7 @@ import type { ClientRights } from "./client_rights.ts";
 import { LogReader } from "./log_reader.ts";
 import { limitOf, mayReadPast, warnOfLast } from "./past.ts";
 import type { RequestWindow } from "./request_window.ts";
-import type { Serving } from "./serving.ts";
+import type { Node } from "../../node/node.ts";
 
 /** How many logs a connection may read at once. */
 export const READERS_MAX = 100;
@@ -29,7 +29,7 @@ type CallOf<Kind> = Extract<LogCall, { readonly kind: Kind }>;
 type Page = Extract<Result, { readonly kind: "page" | "gap" }>;
 
 interface LogUser {
-  readonly serving: Serving;
+  readonly node: Node;
   readonly rights: ClientRights;
   readonly window: RequestWindow;
   readonly connectionId: string;
@@ -54,7 +54,7 @@ export class ClientLogs {
 
   /** Rejects with the error to send to the client. */
   async answer(call: LogCall): Promise<Result> {
-    const { serving: { channels, logs }, rights, connectionId } = this.#client;
+    const { node: { channels, logs }, rights, connectionId } = this.#client;
     if (call.kind === "resume") return await this.#resume(call);
     if (call.kind === "select") {
       const read = async (): Promise<Page> => ({ kind: "page", entries: await call.read() });
@@ -134,7 +134,7 @@ export class ClientLogs {
   }
 
   #admit(entries = 0): Promise<void> | undefined {
-    return Scheduler.of(this.#client.serving.clock).admit(
+    return Scheduler.of(this.#client.node.clock).admit(
       "request",
       this.#client.rights.requests,
       SEARCH_STEPS + entries * PAGE_STEPS,
@@ -143,21 +143,21 @@ export class ClientLogs {
 
   #subscriberOf(audience: string): Subscriber | undefined {
     const outbox = this.#client.outbox();
-    return outbox && this.#client.serving.channels.histories.subscriberOf(audience, outbox);
+    return outbox && this.#client.node.channels.histories.subscriberOf(audience, outbox);
   }
 
   /** Resolves with the offset after which the client may have a channel's newest messages, or with undefined for none. */
   async #limitOfNewest(channel: string): Promise<string | undefined> {
-    const { serving, rights } = this.#client;
+    const { node, rights } = this.#client;
     const audience = channelAudience(channel);
-    if (serving.channels.histories.rules.isLatest(audience) || await mayReadPast(rights, channel)) return "";
-    warnOfLast(serving, channel);
+    if (node.channels.histories.rules.isLatest(audience) || await mayReadPast(rights, channel)) return "";
+    warnOfLast(node, channel);
     return (await this.#subscriberOf(audience)?.findStart())?.offset;
   }
 
   /** Resolves with the function that reads the page, once it is known how far back the client may read. */
   async #laterPage({ name, after, limit, asSubscriber }: CallOf<"later">): Promise<() => Promise<Page>> {
-    const { serving, rights, connectionId } = this.#client;
+    const { node, rights, connectionId } = this.#client;
     const audience = channelAudience(name);
     const notBefore = asSubscriber
       ? await limitOf(this.#demandSubscriber(audience), rights, after) ?? ""
@@ -167,7 +167,7 @@ export class ClientLogs {
         ? publicationOf(entry).except !== connectionId
         : asSubscriber && entry.bytes[0] !== TOMBSTONE;
     return async () => {
-      const opened = await serving.channels.histories.after(audience, after || undefined, limit, isWanted);
+      const opened = await node.channels.histories.after(audience, after || undefined, limit, isWanted);
       // Only an entry shows where a position is: a made-up one can sort late and still stand for an early place.
       if (opened.entries.some(({ offset }) => offset <= notBefore)) return { kind: "gap", offset: notBefore };
       if (opened.isGap) return { kind: "gap", offset: restartOf(opened) };
@@ -193,7 +193,7 @@ export class ClientLogs {
     const number = ++subscriber.resumes;
     await subscriber.bring(start).catch(askToRepeat);
     const notBefore = await limitOf(subscriber, this.#client.rights, after).catch(askToRepeat);
-    if (after === undefined && notBefore !== undefined) warnOfLast(this.#client.serving, feed.slice(1));
+    if (after === undefined && notBefore !== undefined) warnOfLast(this.#client.node, feed.slice(1));
     const from = after === undefined ? { last, notBefore } : { after, notBefore };
     if (number === subscriber.resumes) subscriber.resume(from, token);
     return DONE;
@@ -217,7 +217,7 @@ export class ClientLogs {
   }
 
   async #read({ name, reader: number, after: offset, isLive }: CallOf<"read">): Promise<Result> {
-    const { serving, rights, window } = this.#client, after = offsetIn(offset, "after");
+    const { node, rights, window } = this.#client, after = offsetIn(offset, "after");
     const outbox = this.#client.outbox();
     if (outbox === undefined) throw connectionLost();
     if (this.#readers.has(number) || this.#readers.size >= READERS_MAX || !window.take(0)) {
@@ -226,7 +226,7 @@ export class ClientLogs {
       throw new FlotillaError("backpressure", `cannot read the log ${shown(name)}: ${why}`);
     }
     // Registers the reader at once, so that the client can end it while `authorize` decides.
-    const reader = new LogReader(serving, outbox, number, name);
+    const reader = new LogReader(node, outbox, number, name);
     this.#readers.set(number, reader);
     const forget = (): void => {
       this.#readers.delete(number);
@@ -245,9 +245,9 @@ export class ClientLogs {
 
   /** Keeps the order of the appends, although their checks may finish in another. */
   async #append({ name, data }: CallOf<"append">): Promise<Result> {
-    const { rights, serving } = this.#client;
+    const { rights, node } = this.#client;
     const begun = this.#appending.then(() => rights.check("append", name))
-      .then(() => ({ appended: serving.logs.log(name).append(data).catch(hide) }));
+      .then(() => ({ appended: node.logs.log(name).append(data).catch(hide) }));
     this.#appending = begun.then(() => {}, () => {});
     return { kind: "appended", offset: (await (await begun).appended).offset };
   }

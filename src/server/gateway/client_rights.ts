@@ -8,7 +8,8 @@ import { type Owner, Scheduler } from "../../lib/load/scheduler.ts";
 import { STEPS_PER_MS, TimeShare } from "../../lib/load/time_share.ts";
 import { checkLogName } from "../../store/log/names.ts";
 import type { Grant, IdentityCopy } from "./admission.ts";
-import type { ChannelAccess, Identity, RouteOptions, Serving } from "./serving.ts";
+import type { Node } from "../../node/node.ts";
+import type { ChannelAccess, Identity, RouteOptions } from "./options.ts";
 import { DECISION_MS_MAX, withDeadline } from "./with_deadline.ts";
 
 /** The maximum number of rights cached per client. A right allows one action in one channel. */
@@ -76,7 +77,7 @@ export class ClientRights {
    */
   readonly rechecks: TimeShare;
   readonly connectionId: string;
-  readonly #serving: Serving;
+  readonly #node: Node;
   readonly #authorize: RouteOptions["authorize"];
   #identity: Identity;
   /** The client's cached rights, by action and salted channel name, oldest first. */
@@ -100,14 +101,14 @@ export class ClientRights {
   #vouched: OrderedNameMap<{ readonly grant: Grant; readonly shownAt: number }> | undefined;
 
   constructor(
-    serving: Serving,
+    node: Node,
     authorize: RouteOptions["authorize"],
     connectionId: string,
     identity: IdentityCopy,
   ) {
-    this.requests = new TimeShare(serving.clock);
-    this.rechecks = new TimeShare(serving.clock);
-    this.#serving = serving;
+    this.requests = new TimeShare(node.clock);
+    this.rechecks = new TimeShare(node.clock);
+    this.#node = node;
     this.#authorize = authorize;
     this.connectionId = connectionId;
     this.#identity = identity.original;
@@ -134,7 +135,7 @@ export class ClientRights {
     if (grant === undefined) this.#vouched?.delete(channel);
     else {(this.#vouched ??= new OrderedNameMap()).set(channel, {
         grant,
-        shownAt: nextMoment(this.#serving.clock),
+        shownAt: nextMoment(this.#node.clock),
       });}
   }
 
@@ -254,8 +255,8 @@ export class ClientRights {
       // If the client renews its credentials faster than `authorize` answers, every answer is stale. Without
       // a deadline, this loop would never end. The deadline starts at the first stale answer, so that the first
       // call's time in the queue does not count.
-      deadline ??= this.#serving.clock.now() + DECISION_MS_MAX;
-      if (this.#serving.clock.now() > deadline) {
+      deadline ??= this.#node.clock.now() + DECISION_MS_MAX;
+      if (this.#node.clock.now() > deadline) {
         const cause = new Error(`no answer for the latest credentials within ${DECISION_MS_MAX} ms`);
         refuse(this.#failure(action, channel, cause));
       }
@@ -290,7 +291,7 @@ export class ClientRights {
 
   /** Counts the cached rights in the node's budget, and drops the oldest ones that do not fit. */
   #trim(): void {
-    const { rightsBudget } = this.#serving.channels;
+    const { rightsBudget } = this.#node.channels;
     rightsBudget.give(this.#budgetedBytes);
     const bytesMax = this.#hasEnded ? 0 : OWN_BYTES + Math.max(rightsBudget.bytesMax - rightsBudget.used, 0);
     while (this.#bytes > bytesMax || this.#rights.size > RIGHTS_MAX) {
@@ -304,7 +305,7 @@ export class ClientRights {
   async #ask(action: Action, name: string, requests?: () => number): Promise<Grant> {
     const refuse = (why: string): FlotillaError => this.#refusal("unauthorized", action, name, why);
     if (this.#authorize === undefined) {
-      if (this.#serving.dev) return {};
+      if (this.#node.options.dev) return {};
       throw refuse("the server has no option authorize, which decides who may use channels and logs");
     }
     const authorize = this.#authorize;
@@ -325,7 +326,7 @@ export class ClientRights {
     }
     if ("text" in verdict) return verdict.text === undefined ? {} : { info: verdict.text };
     if ("error" in verdict) {
-      this.#serving.logger.error("refused a client: authorize returned an invalid info", {
+      this.#node.logger.error("refused a client: authorize returned an invalid info", {
         connectionId: this.connectionId,
         channel: name,
         reason: verdict.error.message,
@@ -333,7 +334,7 @@ export class ClientRights {
       throw new FlotillaError(verdict.error.code, verdict.error.message);
     }
     if (verdict.wrongAnswer !== undefined) {
-      this.#serving.logger.error("refused a client: authorize must return true, false or { info }", {
+      this.#node.logger.error("refused a client: authorize must return true, false or { info }", {
         connectionId: this.connectionId,
         channel: name,
         returned: verdict.wrongAnswer,
@@ -350,7 +351,7 @@ export class ClientRights {
    * Other calls are skipped, so that they do not delay the client's next connection.
    */
   async #inTurn(action: Action, channel: string, decide: () => unknown): Promise<unknown> {
-    const { clock, channels } = this.#serving;
+    const { clock, channels } = this.#node;
     const recentUntil = clock.now() + DECISION_MS_MAX;
     // The application's code must not run before the caller has cached the pending right.
     await Promise.resolve();
@@ -372,7 +373,7 @@ export class ClientRights {
    * out together, or are granted together.
    */
   #paceAnswer(requests = (): number => 1): Promise<void> {
-    return Scheduler.of(this.#serving.clock)
+    return Scheduler.of(this.#node.clock)
       .call("request", this, () => ({ result: undefined, steps: requests() * ANSWER_STEPS }));
   }
 
@@ -389,7 +390,7 @@ export class ClientRights {
     }
     const { info } = answer as MemberOptions;
     if (action !== "subscribe" || this.#hasEnded) return NO_INFO;
-    const { clock } = this.#serving, startedAt = clock.now();
+    const { clock } = this.#node, startedAt = clock.now();
     try {
       return { text: infoOf({ info }) };
     } catch (thrown) {
@@ -402,7 +403,7 @@ export class ClientRights {
 
   /** Logs that `authorize` threw or timed out, and returns the error to send to the client. */
   #failure(action: Action, name: string, thrown: unknown): FlotillaError {
-    this.#serving.logger.error("refused a client: authorize failed", {
+    this.#node.logger.error("refused a client: authorize failed", {
       connectionId: this.connectionId,
       channel: name,
       ...describeThrown(thrown),
@@ -417,7 +418,7 @@ export class ClientRights {
     name: string,
     why: string,
   ): FlotillaError {
-    this.#serving.countRejection(code);
+    this.#node.tally.countRejection(code);
     return new FlotillaError(code, `cannot ${VERBS[action]} ${shown(name)}: ${why}`);
   }
 }

@@ -7,7 +7,7 @@ import { RateLimit } from "../../lib/load/rate_limit.ts";
 import type { Socket } from "../../lib/net/socket.ts";
 import type { Frame } from "../../protocol/contract.ts";
 import { type Admission, type IdentityCopy, refusalOfUrl } from "./admission.ts";
-import type { Serving } from "./serving.ts";
+import type { Node } from "../../node/node.ts";
 import { DECISION_MS_MAX } from "./with_deadline.ts";
 
 /**
@@ -81,7 +81,7 @@ export interface Authorization {
 export class Expiry {
   readonly #socket: Socket;
   readonly #authorization: Authorization;
-  readonly #serving: Pick<Serving, "clock" | "countRejection">;
+  readonly #node: Pick<Node, "clock" | "tally">;
   #expiresAt: number;
   /** The `wallTime()` at which the current credentials were accepted. */
   #acceptedAt: number;
@@ -104,13 +104,13 @@ export class Expiry {
   constructor(
     socket: Socket,
     authorization: Authorization,
-    serving: Pick<Serving, "clock" | "countRejection">,
+    node: Pick<Node, "clock" | "tally">,
   ) {
     this.#socket = socket;
     this.#authorization = authorization;
-    this.#serving = serving;
+    this.#node = node;
     this.#expiresAt = authorization.identity.expiresAt ?? Infinity;
-    this.#acceptedAt = serving.clock.wallTime();
+    this.#acceptedAt = node.clock.wallTime();
     if (this.#expiresAt !== Infinity) this.#wait();
   }
 
@@ -120,7 +120,7 @@ export class Expiry {
    */
   renew(query: string, mayVolunteer = false): Promise<boolean> | undefined {
     if (this.#unanswered > 0) this.#unanswered--;
-    else if (!mayVolunteer || !(this.#unasked ??= new RateLimit(UNASKED)).allows(this.#serving.clock.now())) {
+    else if (!mayVolunteer || !(this.#unasked ??= new RateLimit(UNASKED)).allows(this.#node.clock.now())) {
       return undefined;
     }
     const renewal = this.#renew(query);
@@ -135,7 +135,7 @@ export class Expiry {
     if (request === undefined || identify === undefined || !this.#socket.send(request)) return false;
     if (this.#unanswered < SAVED_RENEWALS_MAX) this.#unanswered++;
     const answered = new Promise<boolean>((resolve) => this.#demand = resolve);
-    return await within(this.#serving.clock, DECISION_MS_MAX, answered, () => false, { unref: true });
+    return await within(this.#node.clock, DECISION_MS_MAX, answered, () => false, { unref: true });
   }
 
   /** In milliseconds since the Unix epoch. */
@@ -156,7 +156,7 @@ export class Expiry {
   }
 
   #wait(): void {
-    const now = this.#serving.clock.wallTime();
+    const now = this.#node.clock.wallTime();
     const leftMs = this.#expiresAt - now;
     this.#lifetimeMs = Math.max(this.#lifetimeMs, leftMs);
     const lastRequestMs = Math.min(LAST_REQUEST_MS, LAST_REQUEST_SHARE * this.#lifetimeMs);
@@ -166,8 +166,8 @@ export class Expiry {
     const { request, identify } = this.#authorization;
     const mayRenew = request !== undefined && identify !== undefined && untilRenewalMs >= RENEW_MS_MIN;
     this.#callAt(mayRenew ? now + untilRenewalMs : this.#expiresAt, () => {
-      if (this.#serving.clock.wallTime() >= this.#expiresAt) {
-        this.#serving.countRejection("unauthorized");
+      if (this.#node.clock.wallTime() >= this.#expiresAt) {
+        this.#node.tally.countRejection("unauthorized");
         return this.#socket.close(CLOSE.unauthorized, EXPIRED);
       }
       if (mayRenew && this.#socket.send(request) && this.#unanswered < SAVED_RENEWALS_MAX) {
@@ -179,7 +179,7 @@ export class Expiry {
 
   /** Calls `fire` when the system clock reaches `time`, a Unix timestamp in milliseconds. */
   #callAt(time: number, fire: () => void): void {
-    const { clock } = this.#serving;
+    const { clock } = this.#node;
     const delayMs = Math.max(Math.ceil(time - clock.wallTime()), 0);
     this.#timer = delayMs > CLOCK_CHECK_MS
       ? clock.timer(CLOCK_CHECK_MS, () => this.#callAt(time, fire))
@@ -197,7 +197,7 @@ export class Expiry {
     if (refusalOfUrl(`?${queryText}`) !== undefined) return false;
     const renewed = withParameters(url, `${new URLSearchParams(queryText)}`);
     const number = ++this.#lastReceived;
-    const removed = new Set<string>(), startedAt = nextMoment(this.#serving.clock);
+    const removed = new Set<string>(), startedAt = nextMoment(this.#node.clock);
     this.#removals.push(removed);
     const admission = await identify?.(new Request(renewed.href, { headers }));
     this.#removals = this.#removals.filter((other) => other !== removed);
@@ -212,7 +212,7 @@ export class Expiry {
     const { expiresAt = Infinity } = admission.identity;
     if (this.#isNearlyExpired() && this.#isSameExpiry(expiresAt)) return false;
     this.#lastAccepted = number;
-    this.#acceptedAt = this.#serving.clock.wallTime();
+    this.#acceptedAt = this.#node.clock.wallTime();
     this.#expiresAt = expiresAt;
     this.#authorization.renewed(admission.identity, removed, startedAt);
     this.#timer?.cancel();
@@ -221,13 +221,13 @@ export class Expiry {
   }
 
   #isNearlyExpired(): boolean {
-    return this.#expiresAt - this.#serving.clock.wallTime() < NEARLY_EXPIRED_MS;
+    return this.#expiresAt - this.#node.clock.wallTime() < NEARLY_EXPIRED_MS;
   }
 
   /** Whether `expiresAt` is the current expiry, apart from jitter. */
   #isSameExpiry(expiresAt: number): boolean {
     // Credentials with a short lifetime gain only the time since they were last renewed. That is not jitter.
-    const ageMs = this.#serving.clock.wallTime() - this.#acceptedAt;
+    const ageMs = this.#node.clock.wallTime() - this.#acceptedAt;
     return Math.abs(expiresAt - this.#expiresAt) <= Math.min(EXPIRY_JITTER_MS, ageMs / 2);
   }
 }

@@ -8,7 +8,7 @@ import { endOf, slicesOf } from "../../store/log/reading.ts";
 import { withoutDetails } from "../../store/log/refusals.ts";
 import { type FeedFrames, type Frame, sizeOf } from "../../protocol/contract.ts";
 import { READER_WINDOW_BYTES } from "../../protocol/values.ts";
-import type { Serving } from "./serving.ts";
+import type { Node } from "../../node/node.ts";
 
 /** A reader gets nothing more while so many bytes wait for its client. */
 const QUEUED_BYTES_MAX = 524_288;
@@ -18,7 +18,7 @@ const ENTRY_STEPS = 2;
 /** Sends a log to one reader of an SDK client, as fast as the client's application reads it. */
 export class LogReader {
   readonly name: string;
-  readonly #serving: Pick<Serving, "logs" | "clock" | "channels">;
+  readonly #node: Pick<Node, "logs" | "clock" | "channels">;
   readonly #outbox: Outbox;
   readonly #frames: FeedFrames;
   readonly #feed: string;
@@ -27,13 +27,13 @@ export class LogReader {
   #wake: (() => void) | undefined;
 
   constructor(
-    serving: Pick<Serving, "logs" | "clock" | "channels">,
+    node: Pick<Node, "logs" | "clock" | "channels">,
     outbox: Outbox,
     number: number,
     name: string,
   ) {
     this.name = name;
-    this.#serving = serving;
+    this.#node = node;
     this.#outbox = outbox;
     this.#frames = outbox.protocol.logs as FeedFrames;
     this.#feed = `r${number}`;
@@ -41,7 +41,7 @@ export class LogReader {
 
   /** Resolves when the reader has ended. */
   async run(after: string | undefined, isLive: boolean): Promise<void> {
-    const { logs: { store }, clock } = this.#serving, { signal } = this.#ended;
+    const { logs: { store }, clock } = this.#node, { signal } = this.#ended;
     try {
       // A reader without room drops what it has read, and begins again later. So it costs no memory while it waits.
       for (let isDone = false; !isDone;) {
@@ -94,14 +94,14 @@ export class LogReader {
   /** Waits until the reader may have room again, or has ended. */
   async #room(): Promise<void> {
     do {
-      if (this.#credit > 0) await sleep(this.#serving.clock, ROOM_MS);
+      if (this.#credit > 0) await sleep(this.#node.clock, ROOM_MS);
       else if (!this.#ended.signal.aborted) await new Promise<void>((resolve) => this.#wake = resolve);
     } while (!this.#hasRoom && !this.#ended.signal.aborted);
   }
 
   #offer(frame: Frame): boolean {
     const bytes = sizeOf(frame);
-    if (!this.#serving.channels.makeRoom(bytes)) return false;
+    if (!this.#node.channels.makeRoom(bytes)) return false;
     this.#credit -= bytes;
     this.#outbox.sendFrame(frame);
     return true;

@@ -9,7 +9,7 @@ import type { Socket, SocketEvents } from "../../lib/net/socket.ts";
 import type { ClientProtocol } from "../../protocol/contract.ts";
 import type { Client } from "./client.ts";
 import { JOIN_STEPS, NODE_IS_FULL, OWN_CHANNELS } from "./client_channels.ts";
-import type { Serving } from "./serving.ts";
+import type { Node } from "../../node/node.ts";
 
 /** How long a socket may stay open without taking a connection over, in ms. */
 const STANDBY_MS_MAX = 30_000;
@@ -31,7 +31,7 @@ export interface Applicant {
  * connection over. From then on, only passes events to the client.
  */
 export class Newcomer implements SocketEvents {
-  readonly #serving: Serving;
+  readonly #node: Node;
   readonly #socket: Socket;
   readonly #timer: Timer;
   /** Undefined once the client has shown its ticket. */
@@ -43,12 +43,12 @@ export class Newcomer implements SocketEvents {
     | undefined;
   #state: "waiting" | "registered" | "closed" = "waiting";
 
-  constructor(serving: Serving, socket: Socket, protocol: ClientProtocol, applicant: Applicant) {
+  constructor(node: Node, socket: Socket, protocol: ClientProtocol, applicant: Applicant) {
     this.#protocol = protocol;
-    this.#serving = serving;
+    this.#node = node;
     this.#socket = socket;
     this.#applicant = applicant;
-    this.#timer = serving.clock.timer(STANDBY_MS_MAX, () => {
+    this.#timer = node.clock.timer(STANDBY_MS_MAX, () => {
       this.#refuse(CLOSE.tryAgainLater, `the move took more than ${STANDBY_MS_MAX} ms`);
     });
   }
@@ -58,7 +58,7 @@ export class Newcomer implements SocketEvents {
     try {
       this.#frame(data);
     } catch (thrown) {
-      this.#serving.countRejection("bad-request");
+      this.#node.tally.countRejection("bad-request");
       this.#refuse(CLOSE.protocolError, reasonOf(thrown));
     }
   }
@@ -85,8 +85,8 @@ export class Newcomer implements SocketEvents {
   }
 
   async #takeOver(ticket: string, { givenId, details, open }: Applicant): Promise<void> {
-    const serving = this.#serving;
-    const redeemed = await serving.arrivals.redeem(ticket, { userId: details.userId, givenId });
+    const node = this.#node;
+    const redeemed = await node.arrivals.redeem(ticket, { userId: details.userId, givenId });
     await this.#makeRoom(redeemed);
     if (this.#state === "closed") return;
     const { connectionId, connectedAt, subscriptions } = redeemed;
@@ -94,7 +94,7 @@ export class Newcomer implements SocketEvents {
     this.#opened = { connectionId, client, events };
     client.introduced();
     const ownId = details.ownId && givenId === connectionId;
-    await serving.arrivals.takeOver(ticket, redeemed, { ...details, connectedAt, ownId }, client, () => {
+    await node.arrivals.takeOver(ticket, redeemed, { ...details, connectedAt, ownId }, client, () => {
       this.#state = "registered";
       this.#timer.cancel();
       client.arrived(subscriptions);
@@ -103,15 +103,15 @@ export class Newcomer implements SocketEvents {
 
   /** Waits until this node has time for the client's subscriptions. Rejects if it has no memory for them. */
   async #makeRoom({ subscriptions: { length } }: CarriedConnection): Promise<void> {
-    const { channels, clock } = this.#serving;
-    await Scheduler.of(clock).admit("request", this.#serving, (1 + length) * JOIN_STEPS);
+    const { channels, clock } = this.#node;
+    await Scheduler.of(clock).admit("request", this.#node, (1 + length) * JOIN_STEPS);
     if (!channels.isFull || length <= OWN_CHANNELS) return;
     throw new FlotillaError("backpressure", `cannot move ${length} subscriptions: ${NODE_IS_FULL}`);
   }
 
   #failed(thrown: unknown): void {
     const isRefused = hasCode(thrown, "unauthorized");
-    if (isRefused) this.#serving.countRejection("unauthorized");
+    if (isRefused) this.#node.tally.countRejection("unauthorized");
     this.#refuse(isRefused ? CLOSE.unauthorized : CLOSE.tryAgainLater, reasonOf(thrown));
   }
 
@@ -125,6 +125,6 @@ export class Newcomer implements SocketEvents {
     this.#applicant = undefined;
     this.#timer.cancel();
     if (this.#opened === undefined) return;
-    this.#serving.arrivals.closed(this.#opened.connectionId, this.#opened.client);
+    this.#node.arrivals.closed(this.#opened.connectionId, this.#opened.client);
   }
 }

@@ -10,7 +10,7 @@ import type { Admission } from "./admission.ts";
 import { Client, ClientEvents, type ClientHandlers, type ClientHooks } from "./client.ts";
 import { type Authorization, Expiry } from "./expiry.ts";
 import { Newcomer } from "./newcomer.ts";
-import type { ServedCluster } from "./serving.ts";
+import type { ClusterManager } from "../../node/manager.ts";
 
 /** All clients without tags share this empty object, to save memory. */
 const NO_TAGS: Readonly<Record<string, string>> = Object.freeze({});
@@ -30,7 +30,7 @@ export function socketOptions({ protocol: { session }, messageBytesMax, token }:
  * credentials expire.
  */
 export function opener(
-  cluster: ServedCluster,
+  cluster: ClusterManager,
   options: ClientHandlers,
   admission: Admission,
   arrival: Arrival,
@@ -44,7 +44,7 @@ export function opener(
 type EventsOf = (client: Client, socket: Socket) => SocketEvents;
 
 function eventsFor(
-  cluster: ServedCluster,
+  cluster: ClusterManager,
   admission: Admission,
   arrival: Arrival,
   identifyAgain: ((request: Request) => Promise<Admission>) | undefined,
@@ -63,7 +63,7 @@ function eventsFor(
   };
   return (client, socket) => {
     const renewed: Authorization["renewed"] = (...renewal) => client.renewed(...renewal);
-    client.expiry = new Expiry(socket, { ...authorization, renewed }, cluster.serving);
+    client.expiry = new Expiry(socket, { ...authorization, renewed }, cluster.node);
     return new ClientEvents(client);
   };
 }
@@ -89,7 +89,7 @@ export interface Arrival {
  * Registers the client of a new socket with the cluster, or closes the socket if the client may not connect.
  */
 function admit(
-  cluster: ServedCluster,
+  cluster: ClusterManager,
   options: ClientHandlers & ClientHooks,
   admission: Admission,
   socket: Socket,
@@ -97,7 +97,7 @@ function admit(
   eventsOf: EventsOf,
 ): SocketEvents {
   if (!admission.admitted) {
-    cluster.serving.countRejection(admission.kind);
+    cluster.node.tally.countRejection(admission.kind);
     socket.close(admission.code, admission.reason);
     return NO_EVENTS;
   }
@@ -105,7 +105,7 @@ function admit(
   const hasChannels = options.takes === undefined;
   const names = session === undefined && hasChannels ? channelsIn(url) : [];
   if (names === undefined) {
-    cluster.serving.countRejection("bad-request");
+    cluster.node.tally.countRejection("bad-request");
     socket.close(CLOSE.unauthorized, "cannot use a channel: its name must be percent-encoded UTF-8");
     return NO_EVENTS;
   }
@@ -115,27 +115,27 @@ function admit(
   const requestUrl = session !== undefined ? undefined : names.length > 0 ? url : urlToRepeat(url, ownId);
   const { userId = null, tags = NO_TAGS, channels } = identity;
   const { startedAt } = arrival;
-  const close = cluster.serving.channels.orders.book.closeOf({ connectionId, userId }, startedAt);
+  const close = cluster.node.channels.orders.book.closeOf({ connectionId, userId }, startedAt);
   if (close !== undefined) {
-    cluster.serving.countRejection("unauthorized");
+    cluster.node.tally.countRejection("unauthorized");
     socket.close(close.code, close.reason);
     return NO_EVENTS;
   }
   // A client with a session adds its id to the redirect URL itself. For other clients, this node adds the id.
   const idToKeep = ownId && session === undefined ? connectionId : null;
-  const goodbye = cluster.serving.turnAway(endpoint, idToKeep, requestUrl);
+  const goodbye = cluster.node.lifecycle.turnAway(endpoint, idToKeep, requestUrl);
   if (goodbye !== null) {
     socket.close(CLOSE.leaving, goodbye);
     return NO_EVENTS;
   }
   // The `hello` frame must reach the client first, so it is sent before the client is registered.
   if (session !== undefined) {
-    const hasHistory = hasChannels && cluster.serving.channels.histories.rules.hasAny;
+    const hasHistory = hasChannels && cluster.node.channels.histories.rules.hasAny;
     socket.send(session.hello({ connectionId, userId, nodeId: cluster.nodeId, messageBytesMax, hasHistory }));
   }
   const confirmation = arrival.token === "frame" ? protocol.signIn.confirmation?.(userId) : undefined;
   if (confirmation !== undefined) socket.send(confirmation);
-  cluster.serving.replies.clientConnected();
+  cluster.node.replies.clientConnected();
   const clientAs = (id: string, spoken: ClientProtocol): Client =>
     new Client(cluster, options, id, socket, identity, {
       protocol: spoken,
@@ -146,13 +146,13 @@ function admit(
   const details = {
     endpoint,
     remoteAddress: remote === undefined ? null : hostAndPort(remote.address, remote.port),
-    connectedAt: cluster.serving.clock.wallTime(),
+    connectedAt: cluster.node.clock.wallTime(),
     userId,
     ownId,
     tags,
   };
   if (arrival.isMoving) {
-    return new Newcomer(cluster.serving, socket, protocol, {
+    return new Newcomer(cluster.node, socket, protocol, {
       givenId: ownId ? connectionId : identity.connectionId ?? null,
       details,
       open(id, spoken) {

@@ -3,12 +3,12 @@ import { isChannel } from "../../delivery/channel/audiences.ts";
 import type { Subscriber } from "../../delivery/channel/history/subscriber.ts";
 import { FlotillaError, hasCode, shown } from "../../lib/errors.ts";
 import type { ClientRights } from "./client_rights.ts";
-import type { Serving } from "./serving.ts";
+import type { Node } from "../../node/node.ts";
 
 type Rights = Pick<ClientRights, "check">;
 
 /** The nodes that have warned of a `last` without the right. */
-const warned = new WeakSet<Serving>();
+const warned = new WeakSet<Node>();
 
 /** Rejects like `ClientRights.check`, except for a refusal. */
 export async function mayReadPast(rights: Rights, channel: string): Promise<boolean> {
@@ -42,10 +42,10 @@ export async function limitOf(
 }
 
 /** Must be called when a client without the right has asked for earlier messages. */
-export function warnOfLast(serving: Serving, channel: string): void {
-  if (warned.has(serving)) return;
-  warned.add(serving);
-  serving.logger.warn(
+export function warnOfLast(node: Node, channel: string): void {
+  if (warned.has(node)) return;
+  warned.add(node);
+  node.logger.warn(
     "a client without the right history gets no earlier messages through last: " +
       "allow the action history in authorize or in its token, or set last to 0",
     { channel },

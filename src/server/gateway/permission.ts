@@ -1,7 +1,8 @@
 import { infoOf } from "../../delivery/channel/member_info.ts";
 import { isPlainObject } from "../../lib/plain_object.ts";
 import type { Grant } from "./admission.ts";
-import type { ChannelAccess, RouteOptions, Serving } from "./serving.ts";
+import type { Node } from "../../node/node.ts";
+import type { ChannelAccess, RouteOptions } from "./options.ts";
 import { withDeadline } from "./with_deadline.ts";
 
 /**
@@ -9,7 +10,7 @@ import { withDeadline } from "./with_deadline.ts";
  * refused. Rejects if the function throws, takes too long, or returns an invalid `info`.
  */
 export async function permissionFor(
-  { clock, dev }: Pick<Serving, "clock" | "dev">,
+  { clock, options: { dev } }: Pick<Node, "clock" | "options">,
   authorize: RouteOptions["authorize"],
   access: ChannelAccess,
 ): Promise<Grant | undefined> {

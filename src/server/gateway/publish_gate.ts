@@ -7,7 +7,8 @@ import type { PublishCall } from "../../protocol/commands.ts";
 import { asChannelError } from "./channel_errors.ts";
 import { ANSWER_STEPS, type ClientRights, VERBS } from "./client_rights.ts";
 import { PublicationIds, type RequestKey } from "./publication_ids.ts";
-import type { ClientPublication, Serving } from "./serving.ts";
+import type { Node } from "../../node/node.ts";
+import type { ClientPublication } from "./options.ts";
 import { withDeadline } from "./with_deadline.ts";
 
 /** A longer reason for a refusal is cut. */
@@ -18,15 +19,15 @@ export type JudgePublication = (publication: ClientPublication) => unknown;
 
 /** Passes one client's publications through `onPublish`, one after the other. */
 export class PublishGate {
-  readonly #serving: Serving;
+  readonly #node: Node;
   readonly #rights: ClientRights;
   readonly #judge: JudgePublication;
   readonly #ids: PublicationIds;
   readonly #turns = new Slots(1);
 
-  constructor(serving: Serving, rights: ClientRights, judge: JudgePublication, userId: string | null) {
+  constructor(node: Node, rights: ClientRights, judge: JudgePublication, userId: string | null) {
     this.#ids = new PublicationIds(userId);
-    this.#serving = serving;
+    this.#node = node;
     this.#rights = rights;
     this.#judge = judge;
   }
@@ -44,7 +45,7 @@ export class PublishGate {
     // A task of `Slots` that rejected would take the waiting ones with it.
     const verdict = await this.#turns.run("", 1, () => confirm()?.then(judge, asChannelError) ?? judge());
     if (!(verdict instanceof FlotillaError)) return verdict;
-    this.#serving.countRejection(verdict.code === "unauthorized" ? "unauthorized" : "handler-failed");
+    this.#node.tally.countRejection(verdict.code === "unauthorized" ? "unauthorized" : "handler-failed");
     throw verdict;
   }
 
@@ -52,7 +53,7 @@ export class PublishGate {
     call: PublishCall,
     request: RequestKey,
   ): Promise<string | Uint8Array | FlotillaError> {
-    const { channel, data, isEphemeral } = call, { clock, logger } = this.#serving;
+    const { channel, data, isEphemeral } = call, { clock, logger } = this.#node;
     const refusal = (code: "unauthorized" | "handler-failed", why: string): FlotillaError =>
       new FlotillaError(code, `cannot ${VERBS.publish} ${shown(channel)}: ${why}`);
     try {

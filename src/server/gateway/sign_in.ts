@@ -6,7 +6,7 @@ import { CLOSE } from "../../lib/net/close_codes.ts";
 import type { Socket, SocketEvents } from "../../lib/net/socket.ts";
 import { CREDENTIALS_BYTES_MAX, type Frame, type SignInFrames } from "../../protocol/contract.ts";
 import type { OpenSocket } from "../sockets/contract.ts";
-import type { Serving } from "./serving.ts";
+import type { Node } from "../../node/node.ts";
 
 /** How long a socket may stay open without a token, in ms. A client has its token before it connects. */
 const TOKEN_WAIT_MS = 5_000;
@@ -21,7 +21,7 @@ type Admit = (token: string, frame: Frame) => Promise<OpenSocket>;
  * passes events to the client.
  */
 export class SignIn implements SocketEvents {
-  readonly #serving: Pick<Serving, "clock" | "countRejection">;
+  readonly #node: Pick<Node, "clock" | "tally">;
   readonly #socket: Socket;
   readonly #frames: SignInFrames;
   readonly #timer: Timer;
@@ -35,17 +35,17 @@ export class SignIn implements SocketEvents {
 
   /** `admit` authenticates the token, and resolves with the function that admits or refuses the client. */
   constructor(
-    serving: Pick<Serving, "clock" | "countRejection">,
+    node: Pick<Node, "clock" | "tally">,
     socket: Socket,
     frames: SignInFrames,
     admit: Admit,
   ) {
-    this.#serving = serving;
+    this.#node = node;
     this.#socket = socket;
     this.#frames = frames;
     this.#admit = admit;
     const { waitMs = TOKEN_WAIT_MS } = frames;
-    this.#timer = serving.clock.timer(waitMs, () => {
+    this.#timer = node.clock.timer(waitMs, () => {
       this.#refuse(CLOSE.tryAgainLater, `no token has arrived within ${waitMs} ms`);
     });
   }
@@ -93,7 +93,7 @@ export class SignIn implements SocketEvents {
 
   #refuse(code: number, reason: string): void {
     this.#isOver = true;
-    this.#serving.countRejection("bad-request");
+    this.#node.tally.countRejection("bad-request");
     this.#socket.close(code, reason);
   }
 }

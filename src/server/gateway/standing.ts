@@ -1,7 +1,7 @@
 import type { Close, Subject } from "../../delivery/channel/orders/contract.ts";
 import type { ConnectionSink } from "../../delivery/connection/sink.ts";
 import { CLOSE } from "../../lib/net/close_codes.ts";
-import type { Serving } from "./serving.ts";
+import type { Node } from "../../node/node.ts";
 
 const MOVING: Close = {
   code: CLOSE.tryAgainLater,
@@ -22,15 +22,15 @@ export class Standing {
   decision: Promise<void> | undefined;
   /** Must be set once the client is closing or has moved away. Orders no longer find it then. */
   hasGone = false;
-  readonly #serving: Pick<Serving, "channels">;
+  readonly #node: Pick<Node, "channels">;
   readonly #client: Questioned;
   #isBanned = false;
   #isUnproven = false;
   /** Whether `reauthorize()` was called since the latest check began. */
   #isDue = false;
 
-  constructor(serving: Pick<Serving, "channels">, client: Questioned) {
-    this.#serving = serving;
+  constructor(node: Pick<Node, "channels">, client: Questioned) {
+    this.#node = node;
     this.#client = client;
   }
 
@@ -38,7 +38,7 @@ export class Standing {
   get isBanned(): boolean {
     if (this.#isBanned || !this.hasGone) return this.#isBanned;
     const { subject, signedInAt } = this.#client;
-    return this.#serving.channels.orders.book.concerning(subject, signedInAt).some(({ order }) =>
+    return this.#node.channels.orders.book.concerning(subject, signedInAt).some(({ order }) =>
       "code" in order
     );
   }
@@ -47,7 +47,7 @@ export class Standing {
   get hasLostRights(): boolean {
     if (this.#isUnproven || this.isBanned) return true;
     const { subject, signedInAt } = this.#client;
-    return this.hasGone && this.#serving.channels.orders.book.isDoubted(subject, signedInAt);
+    return this.hasGone && this.#node.channels.orders.book.isDoubted(subject, signedInAt);
   }
 
   ban(): void {
@@ -63,7 +63,7 @@ export class Standing {
 
   async #decide(): Promise<void> {
     const client = this.#client;
-    const outbox = this.#serving.channels.outboxOf(client.subject.connectionId, client);
+    const outbox = this.#node.channels.outboxOf(client.subject.connectionId, client);
     const release = outbox?.hold();
     let close = outbox === undefined ? MOVING : undefined;
     // A client that is being registered gets its channels and its renewals later in this turn.

@@ -5,7 +5,7 @@ import type { Subscriber } from "../../delivery/channel/history/subscriber.ts";
 import type { Outbox } from "../../delivery/connection/outbox.ts";
 import type { Client } from "../gateway/client.ts";
 import { limitOf, mayReadPast } from "../gateway/past.ts";
-import type { Serving } from "../gateway/serving.ts";
+import type { Node } from "../../node/node.ts";
 import { reasonOf } from "../../lib/errors.ts";
 import { CLOSE } from "../../lib/net/close_codes.ts";
 import type { SubscriptionGate } from "../../protocol/contract.ts";
@@ -15,16 +15,16 @@ import { notice, sourceOf, withPositions } from "../../protocol/events/protocol.
 export class EventsGate implements SubscriptionGate {
   /** Must be set in the turn in which the connection is registered. */
   client: Client | undefined;
-  readonly #serving: Serving;
+  readonly #node: Node;
   readonly #cursor: Cursor;
 
-  constructor(serving: Serving, cursor: Cursor) {
-    this.#serving = serving;
+  constructor(node: Node, cursor: Cursor) {
+    this.#node = node;
     this.#cursor = cursor;
   }
 
   async entered(audience: string): Promise<void> {
-    const since = this.#serving.clock.now();
+    const since = this.#node.clock.now();
     // A connection enters the audience of its user before `client` is set.
     await undefined;
     const subscriber = this.#subscriberOf(audience);
@@ -62,12 +62,12 @@ export class EventsGate implements SubscriptionGate {
 
   get #outbox(): Outbox | undefined {
     const { client } = this;
-    return client && this.#serving.channels.outboxOf(client.connectionId, client);
+    return client && this.#node.channels.outboxOf(client.connectionId, client);
   }
 
   #subscriberOf(audience: string): Subscriber | undefined {
     const outbox = this.#outbox;
-    return outbox && this.#serving.channels.histories.subscriberOf(audience, outbox);
+    return outbox && this.#node.channels.histories.subscriberOf(audience, outbox);
   }
 
   /** Resolves with whether the client goes on where it was, or with undefined if it has left meanwhile. */
@@ -123,7 +123,7 @@ export class EventsGate implements SubscriptionGate {
 
   /** Resolves with true when the client will get the publications of all nodes. */
   async #isConfirmed(channel: string): Promise<boolean> {
-    const { client } = this, { channels } = this.#serving;
+    const { client } = this, { channels } = this.#node;
     if (client === undefined || !channels.isSubscribed(client.connectionId, channel)) return false;
     try {
       // Changes nothing for a subscriber, and only waits for the peers.

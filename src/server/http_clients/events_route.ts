@@ -5,7 +5,8 @@
 import { refusalOfUrl } from "../gateway/admission.ts";
 import { ClientEvents } from "../gateway/client.ts";
 import { type Arrival, opener } from "../gateway/opener.ts";
-import type { RouteOptions, ServedCluster } from "../gateway/serving.ts";
+import type { ClusterManager } from "../../node/manager.ts";
+import type { RouteOptions } from "../gateway/options.ts";
 import { FlotillaError, shown } from "../../lib/errors.ts";
 import { CLOSE } from "../../lib/net/close_codes.ts";
 import { Cursor, FINAL_MARK } from "../../protocol/events/cursor.ts";
@@ -21,9 +22,9 @@ import type { PageRoute } from "./pages.ts";
 /** The mean pause before a client reconnects, in ms. */
 const EVENTS_RETRY_MS = 1_000;
 
-export function eventsRoute(cluster: ServedCluster, options: RouteOptions): PageRoute {
-  const { serving } = cluster;
-  const spread = (ms: number): number => ms * (0.5 + serving.random.float());
+export function eventsRoute(cluster: ClusterManager, options: RouteOptions): PageRoute {
+  const { node } = cluster;
+  const spread = (ms: number): number => ms * (0.5 + node.random.float());
   return async (c, context) => {
     const { url, headers } = c.req.raw, slowUrl = refusalOfUrl(url), lastId = headers.get("last-event-id");
     if (slowUrl?.admitted === false) throw new FlotillaError("malformed", slowUrl.reason);
@@ -38,8 +39,8 @@ export function eventsRoute(cluster: ServedCluster, options: RouteOptions): Page
       new Response(opening(cursor, spread(1_000 * Number(RETRY_AFTER))), {
         headers: { ...STREAM_HEADERS, "content-type": EVENT_STREAM },
       });
-    if (refusalOfCrowd(serving, context) !== undefined) return later();
-    const gate = new EventsGate(serving, cursor), { remote } = context;
+    if (refusalOfCrowd(node, context) !== undefined) return later();
+    const gate = new EventsGate(node, cursor), { remote } = context;
     const arrival: Arrival = {
       url,
       headers,
@@ -47,11 +48,11 @@ export function eventsRoute(cluster: ServedCluster, options: RouteOptions): Page
       isMoving: false,
       remote,
       messageBytesMax: 0,
-      startedAt: serving.channels.orders.now(),
+      startedAt: node.channels.orders.now(),
     };
-    const admission = await pacedAdmission(serving, options, c.req.raw, remote);
+    const admission = await pacedAdmission(node, options, c.req.raw, remote);
     if (!admission.admitted) {
-      serving.countRejection(admission.kind);
+      node.tally.countRejection(admission.kind);
       if (admission.code !== CLOSE.unauthorized) return later();
       return errorResponse(401, "unauthorized", `cannot connect: ${admission.reason}`);
     }

@@ -1,6 +1,7 @@
 /** Lets the web pages that may open a WebSocket use a route over HTTP, and no others. */
 import { isLoopbackHost, remedyForOrigin } from "../gateway/admission.ts";
-import type { RouteOptions, ServedCluster } from "../gateway/serving.ts";
+import type { ClusterManager } from "../../node/manager.ts";
+import type { RouteOptions } from "../gateway/options.ts";
 import { FlotillaError, shown } from "../../lib/errors.ts";
 import { POLL_HEADER, PROTOCOL_HEADER, SESSION_HEADER } from "../../protocol/sdk/records.ts";
 import type { RequestContext } from "../sockets/contract.ts";
@@ -16,7 +17,7 @@ export type PageRoute = (c: HttpContext, context: RequestContext) => Response | 
 
 /** Returns a handler that checks the origin, answers preflights, and lets the page read the response of `route`. */
 export function forPages(
-  cluster: ServedCluster,
+  cluster: ClusterManager,
   options: RouteOptions,
   route: PageRoute,
 ): (c: HttpContext) => Promise<Response> {
@@ -26,9 +27,9 @@ export function forPages(
     if (refusal !== undefined) return refusal;
     const response = c.req.method === "OPTIONS"
       ? preflight(c)
-      : await answer(c, route).catch((thrown) => thrownResponse(thrown, cluster.serving.logger));
+      : await answer(c, route).catch((thrown) => thrownResponse(thrown, cluster.node.logger));
     const { headers, status } = response;
-    if (status === 400) cluster.serving.countRejection("bad-request");
+    if (status === 400) cluster.node.tally.countRejection("bad-request");
     if (!headers.has("cache-control")) headers.set("cache-control", "no-store");
     headers.set("vary", "origin");
     if (origin === undefined) return response;
@@ -56,7 +57,7 @@ async function answer(c: HttpContext, route: PageRoute): Promise<Response> {
  */
 function refusalOfNamelessPage(
   c: HttpContext,
-  cluster: ServedCluster,
+  cluster: ClusterManager,
   options: RouteOptions,
 ): Response | undefined {
   if (options.origins === "*") return undefined;
@@ -65,11 +66,11 @@ function refusalOfNamelessPage(
     isPageAllowed(c, cluster, options, new Headers({ host, origin: `${scheme}://${host}` }));
   const isForeign = site === "cross-site" || site === "same-site";
   if (!isForeign && (isLoopbackHost(host) || isOwn("http") || isOwn("https"))) return undefined;
-  cluster.serving.countRejection("origin");
+  cluster.node.tally.countRejection("origin");
   const why = isForeign
     ? "use EventSource or fetch, which name its origin"
     : remedyForOrigin(`http://${host}`);
-  cluster.serving.logger.warn(`refused a web page: to admit it, ${why}`, { host: shown(host) });
+  cluster.node.logger.warn(`refused a web page: to admit it, ${why}`, { host: shown(host) });
   return errorResponse(403, "unauthorized", `this page may not connect to ${shown(host)}: ${why}`);
 }
 

@@ -1,5 +1,6 @@
 /** The routes that the option `httpClients` adds. */
-import type { RouteOptions, ServedCluster } from "../gateway/serving.ts";
+import type { ClusterManager } from "../../node/manager.ts";
+import type { RouteOptions } from "../gateway/options.ts";
 import { FlotillaError } from "../../lib/errors.ts";
 import { Hono, type HonoApp } from "../../lib/runtime/packages/hono.ts";
 import type { ServerBindings } from "../sockets/contract.ts";
@@ -10,11 +11,11 @@ import { sdkRoute } from "./sdk_route.ts";
 
 /** `path` is that of the SDK's WebSocket. @throws FlotillaError `invalid-option` */
 export function httpClientRoutes(
-  cluster: ServedCluster,
+  cluster: ClusterManager,
   options: RouteOptions,
   path: string,
 ): HonoApp<ServerBindings> {
-  if (path === EVENTS_PATH || cluster.serving.acceptor?.channelName === EVENTS_PATH) {
+  if (path === EVENTS_PATH || cluster.node.endpoint.acceptor?.channelName === EVENTS_PATH) {
     const rule = "choose another path for the options path and channelName";
     throw new FlotillaError("invalid-option", `cannot use httpClients, which needs ${EVENTS_PATH}: ${rule}`);
   }

@@ -1,5 +1,6 @@
 /** Serves the SDK without a WebSocket, by POSTs to the path of its WebSocket: see docs/http-clients.md. */
-import type { RouteOptions, ServedCluster } from "../gateway/serving.ts";
+import type { ClusterManager } from "../../node/manager.ts";
+import type { RouteOptions } from "../gateway/options.ts";
 import { sharedUtf8 } from "../../lib/bytes.ts";
 import { FlotillaError, shown } from "../../lib/errors.ts";
 import { ABNORMAL } from "../../lib/net/close_codes.ts";
@@ -28,14 +29,14 @@ import { HttpSessions, type Poster, type SessionAddress } from "./sessions.ts";
 const CONTENT_TYPE = "application/octet-stream";
 const PING = recordHead(RECORD.ping, 0);
 
-export function sdkRoute(cluster: ServedCluster, options: RouteOptions): PageRoute {
+export function sdkRoute(cluster: ClusterManager, options: RouteOptions): PageRoute {
   const sessions = HttpSessions.of(cluster);
   return async (c, context) => {
     const poster: Poster = { protocol: "flotilla", origin: c.req.header("origin") || null };
     const offers = c.req.header(PROTOCOL_HEADER);
     const canPoll = c.req.header(POLL_HEADER) !== undefined;
     if (offers === undefined) return await (canPoll ? poll : post)(c, context, sessions, poster);
-    const refusal = refusalOfCrowd(cluster.serving, context);
+    const refusal = refusalOfCrowd(cluster.node, context);
     if (refusal !== undefined) return refusal;
     const client = await acceptClient(cluster, options, c.req.raw, context, offers),
       address = sessions.newAddress();

@@ -1,5 +1,5 @@
 /** The HTTP sessions of one node, and the way to those of other nodes. */
-import type { ServedCluster } from "../gateway/serving.ts";
+import type { ClusterManager } from "../../node/manager.ts";
 import { type Bytes, hex } from "../../lib/bytes.ts";
 import { decode, encode, FLAG, nullable, record, REST, text, whole } from "../../lib/codec/codec.ts";
 import { FlotillaError, hasCode, shown } from "../../lib/errors.ts";
@@ -59,15 +59,15 @@ const POLL = record<Poll>({
   receivedBytes: whole("receivedBytes", 0),
 });
 
-const ofClusters = new WeakMap<ServedCluster, HttpSessions>();
+const ofClusters = new WeakMap<ClusterManager, HttpSessions>();
 
 export class HttpSessions {
-  readonly #cluster: ServedCluster;
+  readonly #cluster: ClusterManager;
   readonly #sessions = new Map<string, Poster & { readonly inlet: PostTaker }>();
 
-  private constructor(cluster: ServedCluster) {
+  private constructor(cluster: ClusterManager) {
     this.#cluster = cluster;
-    for (const name of [POST_REQUEST, POLL_REQUEST]) cluster.serving.isolateRequests(name);
+    for (const name of [POST_REQUEST, POLL_REQUEST]) cluster.node.rpc.isolate(name);
     cluster.onNodeRequest(
       POST_REQUEST,
       (data) => this.#take(decode(POST, data as Bytes, "a forwarded POST")),
@@ -79,15 +79,15 @@ export class HttpSessions {
   }
 
   /** The first call makes the node answer the others. */
-  static of(cluster: ServedCluster): HttpSessions {
+  static of(cluster: ClusterManager): HttpSessions {
     const sessions = ofClusters.get(cluster) ?? new HttpSessions(cluster);
     ofClusters.set(cluster, sessions);
     return sessions;
   }
 
   newAddress(): SessionAddress {
-    const { nodeId, serving } = this.#cluster;
-    return { node: nodeId, session: hex(serving.random.bytes(SECRET_BYTES)) };
+    const { nodeId, node } = this.#cluster;
+    return { node: nodeId, session: hex(node.random.bytes(SECRET_BYTES)) };
   }
 
   /** Returns a function that opens a socket with `open`, and keeps its session until it closes. */

@@ -1,9 +1,11 @@
 /** Decides who may use a log over HTTP: the holder of an API token, or a client that `authorize` allows. */
 import { identify, isLoopbackHost, remedyForOrigin } from "../gateway/admission.ts";
 import { ClientRights } from "../gateway/client_rights.ts";
-import type { ApiRight, RouteOptions, ServedCluster } from "../gateway/serving.ts";
+import type { ClusterManager } from "../../node/manager.ts";
+import type { ApiRight, RouteOptions } from "../gateway/options.ts";
 import { type FlotillaError, hasCode, shown } from "../../lib/errors.ts";
 import type { Unsubscribe } from "../../lib/events.ts";
+import { Tally } from "../../lib/load/tally.ts";
 import { silentLogger } from "../../lib/logger.ts";
 import { errorResponse } from "../sockets/errors.ts";
 import { remoteAddress } from "../sockets/exchange.ts";
@@ -26,21 +28,21 @@ export interface Caller {
 const BACKEND: Caller = { isClient: false, expiresAt: Infinity };
 
 export class LogAccess {
-  readonly #cluster: ServedCluster;
+  readonly #cluster: ClusterManager;
   readonly #options: RouteOptions;
   readonly #refusalOfApi: AccessCheck;
 
-  constructor(cluster: ServedCluster, options: RouteOptions) {
+  constructor(cluster: ClusterManager, options: RouteOptions) {
     this.#cluster = cluster;
     this.#options = options;
     // A request that the API refuses may still be a client's, so it is counted later.
-    const quiet = { dev: cluster.serving.dev, logger: silentLogger, countRejection: () => {} };
+    const quiet = { options: cluster.node.options, logger: silentLogger, tally: new Tally() };
     this.#refusalOfApi = accessCheck(quiet, options, covers);
   }
 
   /** Whether the request may come from a client, as far as its web page is concerned. */
   admitsPage(c: HttpContext): boolean {
-    const { logs, dev } = this.#cluster.serving;
+    const { logs, options: { dev } } = this.#cluster.node;
     // A page sends no `Origin` to its own host, even if its name was made to point at this machine (DNS rebinding).
     if (dev && !isLoopbackHost(c.req.header("host") ?? null)) return false;
     return logs.clients && isPageAllowed(c, this.#cluster, this.#options);
@@ -48,38 +50,38 @@ export class LogAccess {
 
   /** Resolves with the caller, or with the response that refuses it. */
   async callerOf(c: HttpContext, action: LogAction, name: string): Promise<Caller | Response> {
-    const { serving } = this.#cluster, refusal = await this.#refusalOfApi(c);
+    const { node } = this.#cluster, refusal = await this.#refusalOfApi(c);
     if (refusal === undefined) return BACKEND;
-    if (!serving.logs.clients || action === "delete") {
-      serving.countRejection("unauthorized");
+    if (!node.logs.clients || action === "delete") {
+      node.tally.countRejection("unauthorized");
       return refusal;
     }
     if (!this.admitsPage(c)) {
-      serving.countRejection("origin");
+      node.tally.countRejection("origin");
       const origin = c.req.header("origin") ?? `http://${c.req.header("host")}`;
-      serving.logger.warn(`refused a web page: to admit it, ${remedyForOrigin(origin)}`, {
+      node.logger.warn(`refused a web page: to admit it, ${remedyForOrigin(origin)}`, {
         origin: shown(origin),
       });
       const message = `a page from ${shown(origin)} may not use logs: ${remedyForOrigin(origin)}`;
       return errorResponse(403, "unauthorized", message);
     }
     const { authenticate, authorize } = this.#options,
-      { orders } = serving.channels,
+      { orders } = node.channels,
       startedAt = orders.now();
     const admission = await identify(
       c.req.raw,
       requestContext(c)?.remote ?? remoteAddress(null),
-      serving,
+      node,
       authenticate,
     );
     if (!admission.admitted) {
-      serving.countRejection(admission.kind);
+      node.tally.countRejection(admission.kind);
       const message = `cannot use the log ${shown(name)}: ${admission.reason}`;
       return admission.kind === "handler-failed"
         ? errorResponse(502, "handler-failed", message)
         : errorResponse(401, "unauthorized", message, { "www-authenticate": "Bearer" });
     }
-    const rights = new ClientRights(serving, authorize, admission.connectionId, admission.identity);
+    const rights = new ClientRights(node, authorize, admission.connectionId, admission.identity);
     try {
       await rights.check(action, name);
       const { connectionId, identity: { userId = null, expiresAt = Infinity } } = admission;

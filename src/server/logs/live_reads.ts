@@ -1,5 +1,5 @@
 /** The long-polls and event streams of one set of routes. They end when the node sends its clients away. */
-import type { ServedCluster } from "../gateway/serving.ts";
+import type { ClusterManager } from "../../node/manager.ts";
 import { every, type Timer } from "../../lib/clock.ts";
 import { FlotillaError, shown } from "../../lib/errors.ts";
 import { Changes } from "../../store/log/changes.ts";
@@ -17,17 +17,17 @@ export interface LiveRead {
 }
 
 export class LiveReads {
-  readonly #cluster: ServedCluster;
+  readonly #cluster: ClusterManager;
   readonly #open = new Set<AbortController>();
   #checks: Timer | undefined;
 
-  constructor(cluster: ServedCluster) {
+  constructor(cluster: ClusterManager) {
     this.#cluster = cluster;
   }
 
   /** Watches a log for at most `durationMs`. Throws `not-running` or `backpressure`. */
   begin(name: string, durationMs: number): LiveRead {
-    const { clock, logs } = this.#cluster.serving, action = `cannot follow the log ${shown(name)}`;
+    const { clock, logs } = this.#cluster.node, action = `cannot follow the log ${shown(name)}`;
     if (this.#isLeaving()) {
       throw new FlotillaError("not-running", `${action}: this node takes no clients; ask another`);
     }
@@ -56,6 +56,6 @@ export class LiveReads {
   }
 
   #isLeaving(): boolean {
-    return !this.#cluster.running || this.#cluster.serving.turnAway("/", null) !== null;
+    return !this.#cluster.running || this.#cluster.node.lifecycle.turnAway("/", null) !== null;
   }
 }

@@ -1,5 +1,5 @@
 /** Reads a log in pages for the callers of the HTTP routes, and keeps it alive while they read. */
-import type { Serving } from "../gateway/serving.ts";
+import type { Node } from "../../node/node.ts";
 import { OrderedNameMap } from "../../lib/collections/name_map.ts";
 import { FlotillaError, shown } from "../../lib/errors.ts";
 import { eraOf, raised, ZERO_OFFSET } from "../../lib/offset.ts";
@@ -30,11 +30,11 @@ export interface Page extends Pick<Slice, "entries" | "start" | "isStopRequested
 }
 
 export class Pages {
-  readonly #serving: Serving;
+  readonly #node: Node;
   readonly #touchedAt = new OrderedNameMap<number>();
 
-  constructor(serving: Serving) {
-    this.#serving = serving;
+  constructor(node: Node) {
+    this.#node = node;
   }
 
   /** Reads the entries after `offset`, which may be `now`. Rejects with `not-found`, `compacted`, or as the store does. */
@@ -46,7 +46,7 @@ export class Pages {
       bytesMax: SLICE_BYTES,
       isFresh,
     };
-    const { store } = this.#serving.logs,
+    const { store } = this.#node.logs,
       isReturning = offset !== undefined && offset !== "now" && offset !== ZERO_OFFSET;
     let slice = await (offset === "now" ? store.read(name, TAIL) : readAfter(store, name, query));
     // Neither an alarm nor the last page comes before the verdict.
@@ -56,7 +56,7 @@ export class Pages {
     const page = pageOf(name, slice, isReturning && eraOf(offset) < floorOfLog(slice));
     this.#touch(name, page.info);
     // A node's own copy answers without any I/O, so many readers would block the node.
-    const scheduler = Scheduler.of(this.#serving.clock);
+    const scheduler = Scheduler.of(this.#node.clock);
     scheduler.spend((page.entries.length + 1) * ENTRY_STEPS);
     await scheduler.pause();
     return page;
@@ -78,11 +78,11 @@ export class Pages {
 
   /** Like `read()` at `now`, but does not keep the log alive. */
   async peek(name: string): Promise<Page> {
-    return pageOf(name, await this.#serving.logs.store.read(name, TAIL));
+    return pageOf(name, await this.#node.logs.store.read(name, TAIL));
   }
 
   #touch(name: string, { ttlMs }: LogInfo): void {
-    const { clock, logs } = this.#serving, now = clock.now();
+    const { clock, logs } = this.#node, now = clock.now();
     if (ttlMs === undefined || now - (this.#touchedAt.get(name) ?? -Infinity) < ttlMs * TOUCH_SHARE) return;
     if (this.#touchedAt.size >= TOUCHES_MAX) this.#touchedAt.clear();
     this.#touchedAt.set(name, now);

@@ -1,5 +1,6 @@
 /** The requests that read a log: its metadata, a page of it, a long-poll, or events. */
-import type { ServedCluster, Serving } from "../gateway/serving.ts";
+import type { ClusterManager } from "../../node/manager.ts";
+import type { Node } from "../../node/node.ts";
 import { FlotillaError, shown } from "../../lib/errors.ts";
 import { isOffset, ZERO_OFFSET } from "../../lib/offset.ts";
 import { randomBelow } from "../../lib/random.ts";
@@ -18,13 +19,13 @@ const CURSOR_INTERVAL_MS = 20_000;
 const CURSOR_JUMP_MAX = 180;
 
 export class LogReads {
-  readonly #serving: Serving;
+  readonly #node: Node;
   readonly #pages: Pages;
   readonly #liveReads: LiveReads;
 
-  constructor(cluster: ServedCluster) {
-    this.#serving = cluster.serving;
-    this.#pages = new Pages(cluster.serving);
+  constructor(cluster: ClusterManager) {
+    this.#node = cluster.node;
+    this.#pages = new Pages(cluster.node);
     this.#liveReads = new LiveReads(cluster);
   }
 
@@ -51,7 +52,7 @@ export class LogReads {
       const rule = "live must be long-poll or sse, and needs an offset such as -1 or now";
       throw new FlotillaError("malformed", `cannot read with live=${shown(mode)}: ${rule}`);
     }
-    const leftMs = caller.expiresAt - this.#serving.clock.wallTime();
+    const leftMs = caller.expiresAt - this.#node.clock.wallTime();
     const live = this.#liveReads.begin(name, Math.min(isEvents ? EVENT_STREAM_MS : LONG_POLL_MS, leftMs));
     const unwatch = caller.whenDoubted?.(live.end);
     if (unwatch !== undefined) live.signal.addEventListener("abort", unwatch);
@@ -80,7 +81,7 @@ export class LogReads {
 
   /** Returns the cursors for a reader. They differ from the one that it has sent, so that no cache answers it again. */
   #cursors(sent: string): () => string {
-    const { clock, random } = this.#serving;
+    const { clock, random } = this.#node;
     const interval = (): number => Math.floor((clock.wallTime() - CURSOR_EPOCH) / CURSOR_INTERVAL_MS);
     const isAhead = /^\d{1,15}$/.test(sent) && Number(sent) >= interval();
     const lowest = isAhead ? Number(sent) + 1 + randomBelow(random, CURSOR_JUMP_MAX) : 0;

@@ -1,6 +1,7 @@
 /** Serves logs by the open Durable Streams protocol 1.0 (https://github.com/durable-streams/durable-streams), without forks. */
 import { refusalOfUrl } from "../gateway/admission.ts";
-import type { RouteOptions, ServedCluster } from "../gateway/serving.ts";
+import type { ClusterManager } from "../../node/manager.ts";
+import type { RouteOptions } from "../gateway/options.ts";
 import { ByteBudget } from "../../lib/byte_budget.ts";
 import { FlotillaError, shown } from "../../lib/errors.ts";
 import { checkLogName } from "../../store/log/names.ts";
@@ -28,13 +29,13 @@ const EXPOSED_HEADERS = "etag, location, retry-after, flotilla-failure, flotilla
   "stream-expires-at, stream-next-offset, stream-sse-data-encoding, stream-ttl, stream-up-to-date";
 
 export class LogRoute {
-  readonly #cluster: ServedCluster;
+  readonly #cluster: ClusterManager;
   readonly #options: RouteOptions;
   readonly #access: LogAccess;
   readonly #reads: LogReads;
   readonly #clientBodies = new ByteBudget(CLIENT_BODIES_BYTES_MAX);
 
-  constructor(cluster: ServedCluster, options: RouteOptions) {
+  constructor(cluster: ClusterManager, options: RouteOptions) {
     this.#cluster = cluster;
     this.#options = options;
     this.#access = new LogAccess(cluster, options);
@@ -43,10 +44,10 @@ export class LogRoute {
 
   /** Answers any request for the log `name`. */
   async answer(c: HttpContext, name: string): Promise<Response> {
-    const { serving } = this.#cluster, origin = c.req.header("origin");
-    const response = await this.#answer(c, name).catch((thrown) => thrownResponse(thrown, serving.logger));
+    const { node } = this.#cluster, origin = c.req.header("origin");
+    const response = await this.#answer(c, name).catch((thrown) => thrownResponse(thrown, node.logger));
     const { status, headers } = response;
-    if (status === 400) serving.countRejection("bad-request");
+    if (status === 400) node.tally.countRejection("bad-request");
     for (const [header, value] of Object.entries(SAFETY)) headers.set(header, value);
     if (!headers.has("cache-control")) headers.set("cache-control", "no-store");
     headers.set("vary", "origin");
@@ -86,7 +87,7 @@ export class LogRoute {
     query: URLSearchParams,
     caller: Caller,
   ): Promise<Response> {
-    const { clock, logs: { store, appendBytesMax } } = this.#cluster.serving, { method, headers } = request;
+    const { clock, logs: { store, appendBytesMax } } = this.#cluster.node, { method, headers } = request;
     if (method === "HEAD") return await this.#reads.head(name);
     if (action === "read") return await this.#reads.get(name, query, headers, caller);
     if (action !== "append") return await (action === "stop" ? stop : remove)(store, name);

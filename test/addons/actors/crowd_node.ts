@@ -28,14 +28,14 @@ app.get("/count", async (c) => {
 });
 app.get("/view", (c) =>
   c.json({
-    isReady: cluster.ready && cluster.serving.consumers.runs.own !== undefined,
+    isReady: cluster.ready && cluster.node.leases.own !== undefined,
     up: cluster.view().nodes.filter(({ status }) => status === "up").length,
-    running: cluster.serving.tally.actors.running,
+    running: cluster.node.tally.actors.running,
   }));
 app.get("/offsets", async (c) => {
   const query = { direction: "backward", limit: 0, bytesMax: 0, isFresh: true };
   const read = (_, at) =>
-    cluster.serving.logs.store.read(`./actors/counter/${at}`, query).then(({ info }) => info.lastOffset);
+    cluster.node.logs.store.read(`./actors/counter/${at}`, query).then(({ info }) => info.lastOffset);
   return c.json(await Promise.all(Array.from({ length: 200 }, read)));
 });
 await listen({ port, fetch: app.route("/", flotillaRoutes(cluster)).fetch });

@@ -31,7 +31,7 @@ test("an actor of the first format opens whole, and its wake-up rings its alarm"
 test("an actor of a later format stays as it is, and the error names the remedy", async () => {
   await using site = await Site.start(1, { box: class extends Actor {} });
   const [{ cluster, all }] = site.nodes, settings = { contentType: "application/x-flotilla-actor.2" };
-  await cluster.serving.logs.store.write("./actors/box/1", {
+  await cluster.node.logs.store.write("./actors/box/1", {
     kind: "append",
     entries: [Uint8Array.of(9)],
     settings,

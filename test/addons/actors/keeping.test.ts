@@ -272,14 +272,14 @@ describe("a handler", () => {
       "0",
       "1",
     ]);
-    expect(site.nodes.map(({ cluster }) => cluster.serving.tally.actors.running)).toEqual([2, 0, 0]);
+    expect(site.nodes.map(({ cluster }) => cluster.node.tally.actors.running)).toEqual([2, 0, 0]);
   }, 30_000);
 });
 
 describe.skipIf(withoutBrokers)("actors in Redis", () => {
   test("are restored from a backup into the other store, with the alarms that they had in it", async () => {
     const wakeUpsAt = ({ cluster }) =>
-      cluster.serving.logs.store.list({ prefix: "./wake-ups/", after: "", limit: 9 });
+      cluster.node.logs.store.list({ prefix: "./wake-ups/", after: "", limit: 9 });
     async function move(fromRedis) {
       await using redis = await startRedis();
       const stores = [{}, { engine: redis.url }], [from, to] = fromRedis ? stores.toReversed() : stores;
@@ -336,6 +336,6 @@ describe.skipIf(withoutBrokers)("actors in Redis", () => {
     await askRedis(redis.url, "FLUSHALL");
     expect(await Promise.all(before.map(async ({ closed }) => (await closed)[0]))).toEqual([1013, 1013]);
     await join();
-    expect(site.nodes.map(({ cluster }) => cluster.serving.tally.actors.running).sort()).toEqual([0, 1]);
+    expect(site.nodes.map(({ cluster }) => cluster.node.tally.actors.running).sort()).toEqual([0, 1]);
   }, 60_000);
 });

@@ -134,7 +134,7 @@ describe("when the memory for actors runs out", () => {
     // A hundredth of the account must do for a hundredth of the actors.
     const names = Array.from({ length: 100 }, (_, at) => String(at));
     await Promise.all(names.map((name) => a.all.get("board", name).request("x".repeat(1_000))));
-    expect([a.cluster.serving.tally.actors.running, site.complaints.filter((line) => /actor/.test(line))])
+    expect([a.cluster.node.tally.actors.running, site.complaints.filter((line) => /actor/.test(line))])
       .toEqual([100, []]);
   });
 });

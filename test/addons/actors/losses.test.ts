@@ -38,7 +38,7 @@ describe.skipIf(withoutBrokers)("after a loss in Redis", () => {
     await askRedis(redis.url, "SAVE");
     await ann.client.send("", { acknowledge: true });
     await ask(a, "asleep", "add");
-    await until("one actor to sleep", () => a.cluster.serving.tally.actors.running === 1);
+    await until("one actor to sleep", () => a.cluster.node.tally.actors.running === 1);
     await redis.server.restart();
 
     await until("the close", () => ann.ends.length > 0, 20_000);

@@ -136,7 +136,7 @@ export class Simulation extends Site {
 
   async #boot(machine) {
     const { run } = await machine.start(),
-      { store } = run.cluster.serving.logs,
+      { store } = run.cluster.node.logs,
       write = store.write.bind(store);
     run.node = new ActorNode(run.cluster, new Map([["game", gameFor(this, run.clock)]]), 1_000, {
       userBytesPerHour: 1e9,
@@ -232,7 +232,7 @@ export class Simulation extends Site {
   /** Waits until the cluster has got over a fault. */
   async #settled() {
     const isFit = ({ cluster }) =>
-      cluster.ready && cluster.serving.consumers.runs.own !== undefined &&
+      cluster.ready && cluster.node.leases.own !== undefined &&
       cluster.view().nodes.every(({ status }) => status === "up");
     await this.until("the cluster is whole", () => this.isWhole && this.machines.every(isFit), 90_000);
     await this.clock.advance(2_000);

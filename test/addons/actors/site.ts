@@ -25,7 +25,7 @@ export class Site {
 
   async restart(count) {
     for (let at = 0; at < count; at++) await this.add();
-    const hasCard = ({ cluster }) => cluster.ready && cluster.serving.consumers.runs.own !== undefined;
+    const hasCard = ({ cluster }) => cluster.ready && cluster.node.leases.own !== undefined;
     await until("the nodes to be ready", () => this.running.every(hasCard), 20_000);
   }
 
@@ -46,7 +46,7 @@ export class Site {
     });
     const all = release.actors(cluster, kinds, rest);
     const authenticate = ({ url }) => ({ userId: new URL(url).searchParams.get("user") ?? undefined });
-    const listener = await release.serve(cluster, { port: 0, protocols: [all], authenticate, ...serving });
+    const listener = await release.serve(cluster, { port: 0, protocols: [all], authenticate, ...node });
     await cluster.start();
     const node = { cluster, all, listener, url: listener.url.replace("http", "ws") };
     this.nodes.push(node);
@@ -84,18 +84,18 @@ export class Site {
   }
 
   logs() {
-    return this.running[0].cluster.serving.logs.store.list({ prefix: "./", after: "", limit: 10_000 });
+    return this.running[0].cluster.node.logs.store.list({ prefix: "./", after: "", limit: 10_000 });
   }
 
   async journal(key) {
     const query = { direction: "backward", limit: 0, bytesMax: 0, isFresh: true };
-    return (await this.running[0].cluster.serving.logs.store.read(`./actors/${key}`, query)).info;
+    return (await this.running[0].cluster.node.logs.store.read(`./actors/${key}`, query)).info;
   }
 
   asleep() {
     return until(
       "the actors to sleep",
-      () => this.running.every(({ cluster }) => cluster.serving.tally.actors.running === 0),
+      () => this.running.every(({ cluster }) => cluster.node.tally.actors.running === 0),
       20_000,
     );
   }

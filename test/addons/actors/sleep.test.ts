@@ -16,7 +16,7 @@ class Boxes extends Site {
     const site = new Boxes();
     for (const nodeId of nodeIds) await site.form(site.machine(nodeId, site.newFolder()));
     for (const machine of site.machines) site.#equip(machine.run);
-    const hasCard = ({ cluster }) => cluster.serving.consumers.runs.own !== undefined;
+    const hasCard = ({ cluster }) => cluster.node.leases.own !== undefined;
     await site.until("all have a card", () => site.machines.every(hasCard));
     return site;
   }
@@ -71,7 +71,7 @@ class Boxes extends Site {
 
   /** A machine that does not wake the actors. */
   get withoutLease() {
-    return this.machines.find(({ cluster }) => !cluster.serving.consumers.runs.holds("(alarms)"));
+    return this.machines.find(({ cluster }) => !cluster.node.leases.holds("(alarms)"));
   }
 }
 

@@ -13,7 +13,7 @@ const recoveries = ({ subscribed }) =>
   subscribed.filter(({ wasRecovering }) => wasRecovering).map(({ recovered }) => recovered);
 
 /** The store does that long after the last message. */
-const expire = (cluster, name) => cluster.serving.logs.store.write(logNameOf(`c${name}`), { kind: "delete" });
+const expire = (cluster, name) => cluster.node.logs.store.write(logNameOf(`c${name}`), { kind: "delete" });
 
 export function sequences(storeOf) {
   const start = (count, options) => startSite(count, { logs: { store: storeOf() }, ...options });

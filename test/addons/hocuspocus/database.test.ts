@@ -122,7 +122,7 @@ describe("a change in the database", () => {
   test("loses against a node of the last release, which does not say what it has open", async () => {
     await using site = await siteWith(FROM_ROW);
     await visit(site, "old");
-    site.nodes[0].cluster.serving.allPeersHave = (capability) => capability !== DOCUMENT_DIGESTS;
+    site.nodes[0].cluster.node.links.allPeersHave = (capability) => capability !== DOCUMENT_DIGESTS;
     site.change("plan", "new");
     expect(await visit(site)).toBe("old");
   });
@@ -311,7 +311,7 @@ test("with gc off, a copy that reads its log again keeps what others have delete
   await using site = await Site.start(2, { hooks: { yDocOptions: { gc: false, gcFilter: () => true } } });
   const [a, b] = site.nodes, ann = site.page(a, "plan", { doc: new Y.Doc({ gc: false }) });
   const { document } = await b.hocuspocus.openDirectConnection("plan");
-  const { store } = b.cluster.serving.logs, read = store.read.bind(store), gate = Promise.withResolvers();
+  const { store } = b.cluster.node.logs, read = store.read.bind(store), gate = Promise.withResolvers();
   Object.assign(store, {
     peek: undefined,
     read: async (name, query) => {

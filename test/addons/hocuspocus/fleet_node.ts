@@ -75,7 +75,7 @@ const commands = {
   },
   async log({ name }) {
     const query = { direction: "forward", limit: 10_000, bytesMax: 8_000_000, isFresh: true };
-    const { store } = cluster.serving.logs, document = new Y.Doc();
+    const { store } = cluster.node.logs, document = new Y.Doc();
     const { info, entries } = await store.read(PREFIX + name, query);
     await new Reader(store, PREFIX + name).read(true, (records) => {
       for (const update of records.flatMap(updatesIn)) Y.applyUpdate(document, update);

@@ -161,7 +161,7 @@ test("a nearly full store keeps its last room for small documents", async () => 
     [large, small] = ["large", "small"].map((name) => site.page(a, name, { token: name }));
   large.type("x".repeat(2 * MIB));
   await large.saved();
-  while (a.cluster.serving.logs.fullness < 0.86) await a.cluster.log("audit").append("x".repeat(200_000));
+  while (a.cluster.node.logs.fullness < 0.86) await a.cluster.log("audit").append("x".repeat(200_000));
   large.type("more");
   small.type("more");
   await small.saved();

@@ -79,7 +79,7 @@ export class Site {
       ...typeof hooks === "function" ? hooks() : hooks,
     });
     const all = documents(cluster, hocuspocus, rest);
-    const listener = await serve(cluster, { port: 0, protocols: [all], ...serving });
+    const listener = await serve(cluster, { port: 0, protocols: [all], ...node });
     await cluster.start();
     const node = { cluster, hocuspocus, all, listener, url: listener.url.replace("http", "ws") };
     this.nodes.push(node);
@@ -161,12 +161,12 @@ export class Site {
 
   unloaded() {
     const isEmpty = ({ hocuspocus, cluster }) =>
-      hocuspocus.documents.size + cluster.serving.tally.documents === 0;
+      hocuspocus.documents.size + cluster.node.tally.documents === 0;
     return until("the documents to be unloaded", () => this.nodes.every(isEmpty), 20_000);
   }
 
   get store() {
-    return this.nodes.find(({ cluster }) => cluster.running).cluster.serving.logs.store;
+    return this.nodes.find(({ cluster }) => cluster.running).cluster.node.logs.store;
   }
 
   log(name) {
@@ -184,7 +184,7 @@ export class Site {
 
   /** Makes a node's appends to documents wait, until the result is called. `only` chooses among them. */
   holdAppends(node, only = () => true) {
-    const { store } = node.cluster.serving.logs,
+    const { store } = node.cluster.node.logs,
       write = store.write.bind(store),
       gate = Promise.withResolvers();
     store.write = async (name, given) => {

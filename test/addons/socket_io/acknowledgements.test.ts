@@ -21,14 +21,14 @@ async function twoNodes() {
   const batches: number[] = [];
   /** Errors to inject. Each request removes the first error, if there is one, and rejects with it. */
   const failures: Error[] = [];
-  const { nodeId, serving, onNodeRequest, requestNodes } = b.cluster;
+  const { nodeId, node, onNodeRequest, requestNodes } = b.cluster;
   const requestNode: AdapterCluster["requestNode"] = (to, topic, data, options) => {
     batches.push((decodeCbor(data as Uint8Array) as unknown[]).length);
     const failure = failures.shift();
     return failure === undefined ? b.cluster.requestNode(to, topic, data, options) : Promise.reject(failure);
   };
   const sender = new Acknowledgements(
-    { nodeId, serving, onNodeRequest, requestNode, requestNodes },
+    { nodeId, node, onNodeRequest, requestNode, requestNodes },
     NO_EVENTS,
   );
   const receiver = new Acknowledgements(a.cluster, NO_EVENTS);

@@ -22,13 +22,13 @@ function recorder(): { cluster: AdapterCluster; batches: unknown[][] } {
   const batches: unknown[][] = [];
   const cluster: AdapterCluster = {
     nodeId: "a",
-    serving: {
+    node: {
       clock: systemClock,
       logger: silentLogger,
       random: systemRandom,
-      messageBytesMax: 1_048_576,
-      beforeStop: () => {},
-      isolateRequests: () => {},
+      options: { messageBytesMax: 1_048_576 },
+      lifecycle: { beforeStop: () => {} },
+      rpc: { isolate: () => {} },
     },
     onNodeRequest: () => () => {},
     requestNode: () => Promise.resolve(""),
@@ -64,7 +64,7 @@ function unanswered() {
   const { cluster, batches } = recorder();
   const servers = new LocalServers<number>({
     ...cluster,
-    serving: { ...cluster.serving, clock },
+    node: { ...cluster.node, clock },
     requestNodes: (...request) => cluster.requestNodes(...request).then(() => new Promise(() => {})),
   });
   return { clock, batches, servers, id: servers.join({ namespace: "/", receive: () => undefined }) };
@@ -192,10 +192,10 @@ function receiver(
   { now = (): number => 0, messageBytesMax = 1_048_576 } = {},
 ): (...messages: string[]) => Promise<string> {
   const { cluster } = recorder();
-  const serving = { ...cluster.serving, messageBytesMax, clock: { ...systemClock, now } };
+  const node = { ...cluster.node, options: { messageBytesMax }, clock: { ...systemClock, now } };
   let handle: (data: Bytes, from: { nodeId: string }) => unknown = () => {};
   const onNodeRequest: AdapterCluster["onNodeRequest"] = (_, handler) => (handle = handler, () => {});
-  new LocalServers<string>({ ...cluster, serving, onNodeRequest }).join(local);
+  new LocalServers<string>({ ...cluster, node, onNodeRequest }).join(local);
   return (...messages) => {
     const batch = encodeCbor(messages.map((message) => [1, "/", encodeValue(message), 1]));
     return codeOf(handle(batch, { nodeId: "b" }) as Promise<unknown>);
@@ -222,7 +222,7 @@ test("with a raised messageBytesMax, an event of 40 MB leaves room for the next 
 
 test("a raised messageBytesMax keeps the difference between two budgets", () => {
   const { cluster } = recorder();
-  const raised = { ...cluster, serving: { ...cluster.serving, messageBytesMax: 50_000_000 } };
+  const raised = { ...cluster, node: { ...cluster.node, options: { messageBytesMax: 50_000_000 } } };
   const [sender, receiver] = [budgetOf(raised, 64_000_000), budgetOf(raised, 32_000_000)];
   expect(sender.bytesMax - receiver.bytesMax).toBe(32_000_000);
 });
@@ -302,8 +302,8 @@ test("a busy node gets the answers of other nodes without waiting for its own ba
   // The timers of this clock never fire, so node a never works off its backlog.
   const clock = { ...systemClock, timer: () => ({ cancel: () => {} }) };
   const { nodeId, onNodeRequest, requestNode, requestNodes } = a.cluster;
-  const serving = { ...recorder().cluster.serving, clock };
-  const busy = new LocalServers<string>({ nodeId, onNodeRequest, requestNode, requestNodes, serving });
+  const node = { ...recorder().cluster.node, clock };
+  const busy = new LocalServers<string>({ nodeId, onNodeRequest, requestNode, requestNodes, node });
   const busyId = busy.join({ namespace: "/", receive: () => undefined, countTargets: () => 1_000_000 });
   const idle = new LocalServers<string>(b.cluster);
   idle.tell(idle.join({ namespace: "/", receive: () => "answer" }), "/", "event");
@@ -335,7 +335,7 @@ test("a call logs a warning if another node refuses it because its backlog is fu
   );
   const servers = new LocalServers<string>({
     ...cluster,
-    serving: { ...cluster.serving, logger: { ...silentLogger, warn: (text) => void warnings.push(text) } },
+    node: { ...cluster.node, logger: { ...silentLogger, warn: (text) => void warnings.push(text) } },
     requestNodes: () => Promise.resolve(new Map([["b", refusal]])),
   });
   servers.tell(1, "/", "event");

@@ -130,7 +130,7 @@ test.each([0, 1])(
     await using all = await start(1);
     const [old] = all.servers,
       [cluster] = all.nodes.clusters,
-      { store } = cluster.serving.logs,
+      { store } = cluster.node.logs,
       { read } = store;
     const witness = await all.enter(old), gate = Promise.withResolvers();
     const isStored = (text) => async () =>
@@ -178,7 +178,7 @@ test.skipIf(withoutBrokers)(
     io.to("room").emit("news", "lost");
     await logs("lost");
     await redis.server.restart();
-    await until("the verdict", () => cluster.serving.logs.boundaries.lossy > 0, 20_000);
+    await until("the verdict", () => cluster.node.logs.boundaries.lossy > 0, 20_000);
     expect((await connectTo(await all.add(cluster))).recovered).toBe(false);
   },
   30_000,

@@ -35,7 +35,7 @@ class WatchedNode {
 
   constructor({ cluster }: ServedNode) {
     let asking = 0;
-    const { clock } = cluster.serving;
+    const { clock } = cluster.node;
     /** The adapter has one timer for each event that waits for acknowledgements. */
     const timers = new Set<Timer>();
     const timer: Clock["timer"] = (delayMs, fire) => {
@@ -57,7 +57,7 @@ class WatchedNode {
     };
     const watched: AdapterCluster = {
       nodeId: cluster.nodeId,
-      serving: { ...cluster.serving, clock: { ...clock, timer } },
+      node: { ...cluster.node, clock: { ...clock, timer } },
       requestNode: cluster.requestNode,
       async requestNodes(...args) {
         if (members.shouldFailPublish) throw new Error("publish failed");

@@ -148,7 +148,7 @@ export function actorsAndAlarms({ site, random, signal, counts }) {
 
   return {
     equip(node) {
-      node.actors = actors(node.cluster, kindsFor(node.cluster.serving, seen));
+      node.actors = actors(node.cluster, kindsFor(node.cluster.node, seen));
       return { protocols: [node.actors] };
     },
 

@@ -96,7 +96,7 @@ export function sharedDocuments({ site, random, signal, counts }) {
 
   function closed({ name }) {
     return settled(`${name} to be closed`, async () => {
-      const tail = await tailOf(site.anyNode().cluster.serving.logs.store, `./documents/${name}`).catch(
+      const tail = await tailOf(site.anyNode().cluster.node.logs.store, `./documents/${name}`).catch(
         () => {},
       );
       return tail?.saved?.isClosed && site.nodes.every(({ hocuspocus }) => !hocuspocus.documents.has(name));

@@ -21,7 +21,7 @@ function write({ cluster }, topic, text) {
 
 /** Resolves with the ids of the messages that the store has. */
 async function keptAt({ cluster }) {
-  const { histories } = cluster.serving.channels;
+  const { histories } = cluster.node.channels;
   const audiences = [...ROOMS.map((name) => `c${name}`), `u${USER}`];
   const pages = await Promise.all(
     audiences.map((audience) => histories.page(audience, 1_000, undefined, 1e8)),

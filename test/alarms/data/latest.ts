@@ -108,7 +108,7 @@ export function latestValues({ site, random, signal, counts }) {
 
     async start() {
       // A new cluster is ready before it has a leader, and its store has no time until then.
-      const hasTime = ({ cluster }) => cluster.serving.logs.store.timeOf("") !== undefined;
+      const hasTime = ({ cluster }) => cluster.node.logs.store.timeOf("") !== undefined;
       await until("the store's time", () => site.nodes.every(hasTime), SETTLE_MS);
       await Promise.all(Array.from({ length: DASHBOARDS }, addDashboard));
     },

@@ -30,7 +30,7 @@ import { admissionOf, copyIdentity } from "../../../src/server/gateway/admission
 import { SDK } from "../../../src/protocol/sdk/protocol.ts";
 import { SdkChannels } from "../../support/sdk_channels.ts";
 import { ClientRights, RIGHT_BYTES } from "../../../src/server/gateway/client_rights.ts";
-import type { RouteOptions } from "../../../src/server/gateway/serving.ts";
+import type { RouteOptions } from "../../../src/server/gateway/options.ts";
 import { codeOf } from "../../support/code_of.ts";
 import { FakeCluster } from "../../support/fake_cluster.ts";
 import { FakeSink } from "../../support/fake_sink.ts";
@@ -49,7 +49,7 @@ function request(topic: number, data: string | Uint8Array<ArrayBuffer>): Request
 
 /** Connects a client without an identity to `node`, and returns the handler of its channel requests. */
 function clientOf(node: SimClusterNode, id: string, authorize?: RouteOptions["authorize"]): SdkChannels {
-  return new SdkChannels(node.cluster.serving, authorize, id, node.connect(id), copyIdentity({}));
+  return new SdkChannels(node.cluster.node, authorize, id, node.connect(id), copyIdentity({}));
 }
 
 /** Begins a burst with one message to a client that is not reading, and waits until the burst times out. */
@@ -73,7 +73,7 @@ describe("a member's info", () => {
     await sim.clock.advance(2_000);
     b.connect("ann");
     await sim.settle(b.cluster.channel("room").add("ann", { info: rawJSON(DIGITS) }));
-    const list = await sim.settle(a.cluster.serving.channels.membersForHttp("room", "", ""));
+    const list = await sim.settle(a.cluster.node.channels.membersForHttp("room", "", ""));
     expect(await sim.settle(new Response(list).text())).toContain(DIGITS);
     await sim.stop();
   });
@@ -113,7 +113,7 @@ describe("a client", () => {
     const sim = new SimCluster(3);
     const errors: unknown[] = [];
     const logger = { ...silentLogger, error: (...entry: unknown[]) => void errors.push(entry) };
-    const { serving } = (await sim.node("a", { logger, connectionChannelsMax: 2 })).cluster;
+    const { node: serving } = (await sim.node("a", { logger, connectionChannelsMax: 2 })).cluster;
     let reads = 0;
     const options = { info: { toJSON: () => reads++ } };
     const admit = (...names: string[]) =>
@@ -164,7 +164,7 @@ describe("a client", () => {
     cluster.clock = clock.view();
     const never = (): Promise<boolean> => new Promise(() => {});
     const channels = new SdkChannels(
-      cluster.serving,
+      cluster.node,
       never,
       "alice",
       new FakeSink(clock.view()),
@@ -209,7 +209,7 @@ describe("a client", () => {
   ])("a client that sends %s in a request about channels gets an error", async (_, frame) => {
     const cluster = new FakeCluster();
     const sink = new FakeSink(cluster.clock);
-    const channels = new SdkChannels(cluster.serving, undefined, "alice", sink, copyIdentity({}));
+    const channels = new SdkChannels(cluster.node, undefined, "alice", sink, copyIdentity({}));
     expect(["malformed", "invalid-option"]).toContain(await codeOf(channels.answer(frame)));
   });
 
@@ -317,7 +317,7 @@ describe("a client", () => {
       });
       await sim.clock.advance(1_000);
       expect(await sim.settle(b.cluster.channel("chosen 500").members())).toHaveLength(1);
-      expect(await sim.settle(b.cluster.serving.channels.list({ limit: 1 }))).toHaveLength(1);
+      expect(await sim.settle(b.cluster.node.channels.list({ limit: 1 }))).toHaveLength(1);
       // Work for a channel waits in the scheduler under the channel's name.
       const scheduler = Scheduler.of(sim.clock);
       for (let index = 0; index < 500; index++) void scheduler.admit("request", `chosen ${index}`, 40_000);
@@ -347,7 +347,7 @@ describe("a client", () => {
     await room.remove("alice");
     expect(a.cluster.stats().links.bytesSent - before).toBeLessThan(50_000);
     await sim.clock.advance(2_000);
-    expect(await sim.settle(b.cluster.serving.channels.list({ limit: 10 }))).toEqual([]);
+    expect(await sim.settle(b.cluster.node.channels.list({ limit: 10 }))).toEqual([]);
     await sim.stop();
   });
 
@@ -357,7 +357,7 @@ describe("a client", () => {
     const client = (id: string) => {
       const sink = new FakeSink(sim.clock);
       node.cluster.registerConnection(id, { userId: id }, sink);
-      const channels = new SdkChannels(node.cluster.serving, undefined, id, sink, copyIdentity({}));
+      const channels = new SdkChannels(node.cluster.node, undefined, id, sink, copyIdentity({}));
       return (index: number): Promise<string> => {
         const frame = request(TOPIC.subscribe, encodeSubscribe(`${index}`));
         return sim.settle(codeOf(channels.answer(frame)));
@@ -382,7 +382,7 @@ describe("a client", () => {
     const node = await sim.node("a", { nodeSubscriptionsMax: 20 });
     const names = Array.from({ length: 25 }, (_, index) => `${index}`);
     const identity = copyIdentity({ channels: Object.fromEntries(names.map((name) => [name, {}])) });
-    const client = new SdkChannels(node.cluster.serving, undefined, "ann", node.connect("ann"), identity);
+    const client = new SdkChannels(node.cluster.node, undefined, "ann", node.connect("ann"), identity);
     const subscribe = (): Promise<string> =>
       sim.settle(codeOf(client.answer(request(TOPIC.subscribe, encodeSubscribe("0")))));
     client.subscribeInitially(names, []);
@@ -408,7 +408,7 @@ describe("a client", () => {
       );
       const codes = await Promise.all(frames.map((frame) => codeOf(client.answer(frame))));
       expect(new Set(codes)).toEqual(new Set(["resolved", "handler-failed"]));
-      return names.filter((name) => node.cluster.serving.channels.isSubscribed(id, name)).length;
+      return names.filter((name) => node.cluster.node.channels.isSubscribed(id, name)).length;
     });
     decision.resolve(true);
     expect(await sim.settle(Promise.all(granted))).toEqual([20, 16]);
@@ -421,7 +421,7 @@ describe("a client", () => {
     const room = node.cluster.channel("room");
     const isFullWith = async (jsonLength: number): Promise<boolean> => {
       await sim.settle(room.add("eve", { info: "x".repeat(jsonLength - 2) }));
-      return node.cluster.serving.channels.isFull;
+      return node.cluster.node.channels.isFull;
     };
     node.connect("eve");
     expect([await isFullWith(257), await isFullWith(256), await isFullWith(1_024)]).toEqual([
@@ -446,7 +446,7 @@ describe("a client", () => {
       }
       for (const id of tabs) a.cluster.unregisterConnection(id);
       await sim.clock.advance(100);
-      return [a, b].map(({ cluster }) => cluster.serving.channels.isFull);
+      return [a, b].map(({ cluster }) => cluster.node.channels.isFull);
     };
     expect(await fullAfterVisit("ann", ["1", "2"])).toEqual([false, false]);
     expect(await fullAfterVisit("ann", ["3"])).toEqual([false, false]);
@@ -463,7 +463,7 @@ describe("a client", () => {
     await sim.whole();
     const fullAfter = async (ms: number): Promise<boolean[]> => {
       await sim.clock.advance(ms);
-      return clusters.map(({ serving }) => serving.channels.isFull);
+      return clusters.map(({ node: serving }) => serving.channels.isFull);
     };
     for (const cluster of clusters) {
       cluster.registerConnection(cluster.nodeId, { userId: "eve" }, new FakeSink(sim.clock));
@@ -484,7 +484,7 @@ describe("a client", () => {
     for (const id of ["first", "second"]) {
       const sink = new FakeSink(sim.clock);
       cluster.registerConnection(id, { userId: "ann" }, sink);
-      const client = new SdkChannels(cluster.serving, undefined, id, sink, copyIdentity({}));
+      const client = new SdkChannels(cluster.node, undefined, id, sink, copyIdentity({}));
       for (let index = 0; index < 20; index++) {
         const frame = request(TOPIC.subscribe, encodeSubscribe(`${index}`));
         expect(await sim.settle(codeOf(client.answer(frame)))).toBe("resolved");
@@ -496,7 +496,7 @@ describe("a client", () => {
 
   test("clients share one budget for cached rights, and each client can always cache 64", async () => {
     const sim = new SimCluster(3);
-    const { serving } = (await sim.node("a")).cluster;
+    const { node: serving } = (await sim.node("a")).cluster;
     const budget = serving.channels.rightsBudget;
     let calls = 0;
     const authorize = ({ name }: { name: string }): boolean => ++calls > 0 && name !== "secret";
@@ -546,7 +546,7 @@ describe("a client", () => {
 
   test("a cached right to publish or to see members does not keep the info that authorize has returned", async () => {
     const sim = new SimCluster(3);
-    const { serving } = (await sim.node("a")).cluster;
+    const { node: serving } = (await sim.node("a")).cluster;
     const rights = new ClientRights(serving, () => ({ info: "x".repeat(1e6) }), "eve", copyIdentity({}));
     for (const action of ["publish", "presence"] as const) {
       expect(Object.keys(await rights.check(action, "room"))).toEqual([]);
@@ -556,7 +556,7 @@ describe("a client", () => {
 
   test("the info of a cached right counts towards the budget for cached rights", async () => {
     const sim = new SimCluster(3);
-    const { serving } = (await sim.node("a")).cluster;
+    const { node: serving } = (await sim.node("a")).cluster;
     const budget = serving.channels.rightsBudget;
     const rights = new ClientRights(serving, () => ({ info: "x".repeat(1_000) }), "eve", copyIdentity({}));
     for (let index = 0; index < 1_000; index++) await rights.check("subscribe", `${index}`);
@@ -571,7 +571,7 @@ describe("a client", () => {
     async () => {
       const sim = new SimCluster(3);
       const node = await sim.node("a", { channels: { room: { presence: true } } });
-      const { serving } = node.cluster;
+      const { node: serving } = node.cluster;
       const alice = node.connect("alice", 125); // reads 1 Mbit/s
       await sim.settle(
         new SdkChannels(serving, undefined, "alice", alice, copyIdentity({})).subscribe("room", true),
@@ -634,7 +634,7 @@ describe("a client", () => {
   test("watchers that are far behind cannot get all their events in one turn by calling members()", async () => {
     const sim = new SimCluster(3);
     const node = await sim.node("a", { channels: { room: { presence: true } } });
-    const { serving } = node.cluster;
+    const { node: serving } = node.cluster;
     const clients = Array.from({ length: 50 }, (_, index) => `client-${index}`)
       .map((id) => new SdkChannels(serving, undefined, id, node.connect(id), copyIdentity({})));
     await sim.settle(Promise.all(clients.map((client) => client.subscribe("room", true))));
@@ -775,7 +775,7 @@ describe("a client", () => {
     await sim.settle(Promise.all(ids.map((id) => node.cluster.channel("room").add(id))));
     const alice = node.connect("alice", 0);
     await sim.settle(
-      new SdkChannels(node.cluster.serving, undefined, "alice", alice, copyIdentity({})).subscribe(
+      new SdkChannels(node.cluster.node, undefined, "alice", alice, copyIdentity({})).subscribe(
         "room",
         true,
       ),
@@ -816,7 +816,7 @@ describe("a client", () => {
     b.connect("bob");
     await sim.settle(Promise.all(names.slice(50).map((name) => b.cluster.channel(name).add("bob"))));
     const alice = new SdkChannels(
-      a.cluster.serving,
+      a.cluster.node,
       undefined,
       "alice",
       a.connect("alice"),
@@ -833,7 +833,7 @@ describe("a client", () => {
   test("a node drops the waiting subscriptions of a client that is closing, but still registered", async () => {
     const sim = new SimCluster(3);
     const node = await sim.node("a", { channels: { room: { presence: true } } });
-    const { serving } = node.cluster;
+    const { node: serving } = node.cluster;
     const identity = copyIdentity({ channels: { given: {} } });
     const eve = new SdkChannels(serving, undefined, "eve", node.connect("eve"), identity);
     const subscribing = eve.subscribe("room", true);
@@ -907,7 +907,7 @@ describe("a node on which too many channel requests wait", () => {
     const authorize = ({ name }: { name: string }) => name === "lobby" || verdict.promise;
     const client = (id: string) => {
       const sink = node.connect(id);
-      const channels = new SdkChannels(node.cluster.serving, authorize, id, sink, copyIdentity({}));
+      const channels = new SdkChannels(node.cluster.node, authorize, id, sink, copyIdentity({}));
       const ask = (topic: keyof typeof PAYLOADS, count: number, data = PAYLOADS[topic]("room")) =>
         Promise.all(
           Array.from({ length: count }, () => codeOf(channels.answer(request(TOPIC[topic], data)))),
@@ -984,7 +984,7 @@ describe("a node on which too many channel requests wait", () => {
 
   test("the channels of an identity, which no limit counts, do not wait in memory for a silent peer", async () => {
     const { sim, node } = await withSilentPeer();
-    const { serving } = node.cluster;
+    const { node: serving } = node.cluster;
     const subscribe = serving.channels.subscribe.bind(serving.channels);
     const finished: string[] = [];
     serving.channels.subscribe = (connectionId, sink, name, options) =>
@@ -1011,9 +1011,9 @@ describe("a node on which too many channel requests wait", () => {
     }
     await sim.clock.advance(1);
     expect(answered).toBe(8_000);
-    expect(node.cluster.serving.channels.requestBudget.used).toBeGreaterThan(20_000_000);
+    expect(node.cluster.node.channels.requestBudget.used).toBeGreaterThan(20_000_000);
     await sim.clock.advance(10_000);
-    expect(node.cluster.serving.channels.requestBudget.used).toBe(0);
+    expect(node.cluster.node.channels.requestBudget.used).toBe(0);
     await sim.stop();
   });
 
@@ -1049,7 +1049,7 @@ describe("a node on which too many channel requests wait", () => {
     await sim.clock.advance(10);
     await sim.settle(eve.renewed(copyIdentity({ channels: { sports: {} } })));
     expect(await sim.settle(news)).toBe("handler-failed");
-    const { channels } = node.cluster.serving;
+    const { channels } = node.cluster.node;
     const subscribed = ["home", "news", "sports"].filter((name) => channels.isSubscribed("eve", name));
     expect(subscribed).toEqual(["home", "sports"]);
     await sim.settle(Promise.all(granted));
@@ -1086,7 +1086,7 @@ describe("a node on which too many channel requests wait", () => {
     const node = await sim.node("a");
     await sim.node("b");
     await sim.whole();
-    const { serving } = node.cluster;
+    const { node: serving } = node.cluster;
     const identity = copyIdentity({ channels: { news: {} } });
     const ann = new SdkChannels(serving, undefined, "ann", node.connect("ann"), identity);
     ann.subscribeInitially(["news"], []);
@@ -1138,7 +1138,7 @@ describe("a client that reads more slowly than members join and leave", () => {
     const node = await sim.node("a", { channels: { "*": { presence: true } }, ...options });
     const { cluster } = node;
     await sim.clock.runUntil(() => cluster.ready);
-    const { channels } = cluster.serving;
+    const { channels } = cluster.node;
     const [alice, eve] = [node.connectSdk("alice", 250), node.connect("eve")];
     for (const room of rooms) await sim.settle(channels.subscribe("alice", alice, room, { presence: true }));
     return {
@@ -1191,7 +1191,7 @@ describe("a client that reads more slowly than members join and leave", () => {
     await using it = await watching([], { clientBytesMax: 8_388_608 });
     const watchers = Array.from({ length: 40 }, (_, index) => it.node.connectSdk(`${index}`, 0));
     for (const [index, sink] of watchers.entries()) {
-      await it.cluster.serving.channels.subscribe(`${index}`, sink, "room", { presence: true });
+      await it.cluster.node.channels.subscribe(`${index}`, sink, "room", { presence: true });
     }
     for (let visits = 0; visits < 300; visits++) {
       await it.visit("room", "");
@@ -1225,8 +1225,8 @@ describe("a client that reads more slowly than members join and leave", () => {
     for (let seconds = 0; seconds < 15; seconds++) {
       void it.cluster.channel("room").publish("x".repeat(200_000));
       // Two events in one turn of the event loop.
-      void it.cluster.serving.channels.subscribe("eve", it.eve, "room", {});
-      it.cluster.serving.channels.unsubscribe("eve", it.eve, "room");
+      void it.cluster.node.channels.subscribe("eve", it.eve, "room", {});
+      it.cluster.node.channels.unsubscribe("eve", it.eve, "room");
       await it.clock.advance(1_000);
     }
     expect(it.alice.closedWith?.code).toBe(4008);
@@ -1237,7 +1237,7 @@ describe("a client that reads more slowly than members join and leave", () => {
     await using it = await watching(rooms);
     for (const room of rooms) for (let visits = 0; visits < 1_000; visits++) await it.visit(room);
     for (const room of rooms) {
-      await it.cluster.serving.channels.membersForClient(
+      await it.cluster.node.channels.membersForClient(
         "alice",
         it.alice,
         room,
@@ -1256,7 +1256,7 @@ describe("a client that reads more slowly than members join and leave", () => {
     await using it = await watching(rooms);
     it.alice.bytesPerMs = 0;
     for (const room of rooms) await it.visit(room);
-    const { channels } = it.cluster.serving;
+    const { channels } = it.cluster.node;
     const lists = Promise.all(
       rooms.map((room) =>
         channels.membersForClient("alice", it.alice, room, new TimeShare(it.clock), () => {})
@@ -1283,7 +1283,7 @@ describe("a client that reads more slowly than members join and leave", () => {
     async () => {
       await using it = await watching(["room"], { clientBytesMax: 8_388_608 });
       const bob = it.node.connectSdk("bob");
-      await it.cluster.serving.channels.subscribe("bob", bob, "busy", { presence: true });
+      await it.cluster.node.channels.subscribe("bob", bob, "busy", { presence: true });
       it.alice.bytesPerMs = 0;
       for (let visits = 0; visits < 200; visits++) await it.visit("room");
       for (let visits = 0; visits < 7_000; visits++) await it.visit("busy");
@@ -1300,7 +1300,7 @@ describe("a client that reads more slowly than members join and leave", () => {
       const bob = it.node.connectSdk("bob", 0);
       const rooms = Array.from({ length: 900 }, (_, index) => `${index}`);
       for (const room of rooms) {
-        await it.cluster.serving.channels.subscribe("bob", bob, room, { presence: true });
+        await it.cluster.node.channels.subscribe("bob", bob, room, { presence: true });
       }
       it.alice.bytesPerMs = 0;
       for (let visits = 0; visits < 200; visits++) await it.visit("room");

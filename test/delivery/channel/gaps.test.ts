@@ -111,7 +111,7 @@ describe.skipIf(withoutBrokers)("with Redis", () => {
     const [cluster] = all.clusters, room = cluster.channel("room"), { offset } = await room.publish("first");
     const texts = numbers(0, 1_500).map((text) => text.padEnd(4_000));
     await Promise.all(texts.map((text) => room.publish(text)));
-    const { store } = cluster.serving.logs, { read } = store, got = [];
+    const { store } = cluster.node.logs, { read } = store, got = [];
     let reads = 0;
     store.read = (...args) => (reads++, read(...args));
     void (async () => {

@@ -53,7 +53,7 @@ test("a first subscription with earlier messages fails when the outage lasts", a
 
 test("a counted subscription ends if the client may not have its earlier messages", async () => {
   await using world = await withoutStore({ raft: true });
-  const { client, node } = world, { histories } = node.cluster.serving.channels, codes = [];
+  const { client, node } = world, { histories } = node.cluster.node.channels, codes = [];
   histories.page = () => Promise.reject(new FlotillaError("unauthorized", "no"));
   client.subscribe("room:1", { last: 5, onRemoved: ({ code }) => codes.push(code) });
   await until("the subscription to end", () => codes.length > 0);

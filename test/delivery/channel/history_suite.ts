@@ -135,7 +135,7 @@ export function historySuite(storeOf) {
     await room.publish("0");
     await received;
     await until("the first message", () => heard.length === 1);
-    const { store } = cluster.serving.logs, name = "/channels/short:x";
+    const { store } = cluster.node.logs, name = "/channels/short:x";
     await Promise.all([room.publish("lost"), store.write(name, { kind: "delete" }), room.publish("1")]);
     expect((await closed).code).toBe(4008);
     await until("the warning", () => warnings.some((text) => text.includes("missed")));

@@ -9,7 +9,7 @@ const OFFSET = "1000000000000000_0000000000000001";
 
 /** Counts the feeds that watch the store of `cluster`. */
 function watchesOf(cluster) {
-  const { store } = cluster.serving.logs, watch = store.watch, counted = { open: 0 };
+  const { store } = cluster.node.logs, watch = store.watch, counted = { open: 0 };
   store.watch = (...args) => {
     const stop = watch.apply(store, args);
     counted.open++;
@@ -52,7 +52,7 @@ test("readers share one feed, which exists from the first next() until the last 
 
 test("a reader goes on after an outage of the store", async () => {
   await using all = await LogNodes.start(1, OPTIONS);
-  const [cluster] = all.clusters, room = cluster.channel("room:1"), { store } = cluster.serving.logs;
+  const [cluster] = all.clusters, room = cluster.channel("room:1"), { store } = cluster.node.logs;
   const { offset } = await room.publish("start"), early = room.messages(), first = early.next();
   await room.publish("0");
   await first;

@@ -255,7 +255,7 @@ class World {
   #authenticate(tab: Tab, connectionId: string, { cluster }: Node): Admission {
     const expiresAt = this.#sim.clock.wallTime() + (this.#isFlaky ? this.#pick(2_000, 6_000) : 3_600_000);
     const channels = tab.isListed ? { room: {} } : {};
-    return admissionOf({ connectionId, userId: tab.userId, channels, expiresAt }, null, cluster.serving);
+    return admissionOf({ connectionId, userId: tab.userId, channels, expiresAt }, null, cluster.node);
   }
 
   /** Connects a tab's socket to a random node. */

@@ -197,7 +197,7 @@ longTest(
     await sim.clock.advance(600);
     for (const { events } of clients) events.message(encodeRenewal({}));
     const subscribers = (): number =>
-      ids.filter((id) => a.cluster.serving.channels.isSubscribed(id, "news")).length;
+      ids.filter((id) => a.cluster.node.channels.isSubscribed(id, "news")).length;
     const inFirstTurn = new Promise((resolve) => a.clock.timer(0, () => resolve(subscribers())));
     database.resolve();
     expect(await sim.settle(inFirstTurn)).toBeLessThan(700);

@@ -40,7 +40,7 @@ async function world(
   const node = await sim.node("a", { logger, channels: { "room:*": { presence: true } } });
   await sim.clock.runUntil(() => node.cluster.ready);
   const sink = node.connect("alice");
-  const channels = new SdkChannels(node.cluster.serving, authorize, "alice", sink, copyIdentity(identity));
+  const channels = new SdkChannels(node.cluster.node, authorize, "alice", sink, copyIdentity(identity));
   return {
     sim,
     node,
@@ -73,15 +73,15 @@ function expiryOf(
   { node, sink, channels }: World,
   authenticate: (request: Request) => Identity | Promise<Identity>,
 ): Expiry {
-  const { serving } = node.cluster;
+  const { node: parts } = node.cluster;
   return new Expiry(Object.assign(sink, { terminate: () => {} }), {
     identity: copyIdentity({ connectionId: "alice", expiresAt: node.clock.wallTime() + 1_000 }),
     url: "ws://node.test/ws?app=1&app=2&token=first",
     headers: new Headers(),
     request: encodeRenew(),
-    identify: async (request) => admissionOf(await authenticate(request), null, serving),
+    identify: async (request) => admissionOf(await authenticate(request), null, parts),
     renewed: (identity) => void channels.renewed(identity),
-  }, serving);
+  }, parts);
 }
 
 describe("a client", () => {
@@ -282,7 +282,7 @@ describe("a client", () => {
   test("removals from another channel do not fail a client's requests if the cache of `authorize` results overflows", async () => {
     let calls = 0;
     await using it = await world(() => sleep(it.node.clock, 10).then(() => ++calls > 0));
-    const { rightsBudget } = it.node.cluster.serving.channels;
+    const { rightsBudget } = it.node.cluster.node.channels;
     rightsBudget.add(rightsBudget.bytesMax); // The client can now cache only 64 rights.
     const codes = Promise.all(Array.from({ length: 65 }, (_, n) => codeOf(it.channels.subscribe(`${n}`))));
     for (let removal = 0; removal < 30; removal++) {
@@ -307,8 +307,8 @@ test.each<[string, unknown]>([
 
 test("a client cannot subscribe if the server has neither authorize nor the option `dev`", async () => {
   await using it = await world(() => true);
-  const serving = { ...it.node.cluster.serving, dev: false };
-  const channels = new SdkChannels(serving, undefined, "alice", it.sink, copyIdentity({}));
+  const parts = { ...it.node.cluster.node, options: { ...it.node.cluster.node.options, dev: false } };
+  const channels = new SdkChannels(parts, undefined, "alice", it.sink, copyIdentity({}));
   expect(await codeOf(it.sim.settle(channels.subscribe("news")))).toBe("unauthorized");
   expect(await it.members("news")).toEqual([]);
 });
@@ -841,7 +841,7 @@ describe("a user's presence", () => {
       await using it = await world(authorize, { channels: { "room:1": {} } });
       await it.sim.settle(it.channels.subscribe("room:1"));
       expect(await it.sim.settle(codeOf(it.channels.subscribe("room:1", true)))).toBe(code);
-      expect(it.node.cluster.serving.channels.isSubscribed("alice", "room:1")).toBe(false);
+      expect(it.node.cluster.node.channels.isSubscribed("alice", "room:1")).toBe(false);
       expect(await it.members("room:1")).toEqual(members);
       await it.sim.clock.advance(6_000);
       expect(await it.members("room:1")).toEqual([]);
@@ -851,7 +851,7 @@ describe("a user's presence", () => {
   test("has a grace period on a full node only if the identity lists the channel", async () => {
     const authorize = ({ action }: ChannelAccess) => action === "subscribe" || fail();
     await using it = await world(authorize, { channels: { "room:1": {} } });
-    Object.defineProperty(it.node.cluster.serving.channels, "isFull", { value: true });
+    Object.defineProperty(it.node.cluster.node.channels, "isFull", { value: true });
     for (const room of ["room:1", "room:2"]) {
       await it.sim.settle(it.channels.subscribe(room));
       expect(await it.sim.settle(codeOf(it.channels.subscribe(room, true)))).toBe("handler-failed");
@@ -863,7 +863,7 @@ describe("a user's presence", () => {
     await using it = await world(() => true, { channels: { "room:1": {} } });
     await it.sim.settle(it.channels.subscribe("room:1"));
     void it.request(TOPIC.members, "room:1");
-    it.node.cluster.serving.channels.requestBudget.add(2 ** 32);
+    it.node.cluster.node.channels.requestBudget.add(2 ** 32);
     expect(await codeOf(it.request(TOPIC.subscribe, encodeSubscribe("room:1")))).toBe("handler-failed");
     expect(await it.members("room:1")).toEqual(["alice"]);
   });
@@ -874,7 +874,7 @@ test("the log names the channel if an identity has an invalid info", async () =>
   const logged: unknown[] = [];
   const logger = { ...silentLogger, error: (...entry: unknown[]) => void logged.push(...entry) };
   const identity = { channels: { news: {}, "room:1": { info: "x".repeat(2_000) } } };
-  expect(admissionOf(identity, null, { ...it.node.cluster.serving, logger }).admitted).toBe(false);
+  expect(admissionOf(identity, null, { ...it.node.cluster.node, logger }).admitted).toBe(false);
   expect(logged[0]).toBe("refused a client: its identity is invalid");
   expect(JSON.stringify(logged[1])).toMatch(/room:1.*at most 1024 bytes/);
 });

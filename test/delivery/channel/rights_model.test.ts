@@ -134,7 +134,7 @@ class World {
     for (const name of NAMES) await this.#check(name);
     client.close();
     await clock.advance(100);
-    const { channels } = this.#node.cluster.serving;
+    const { channels } = this.#node.cluster.node;
     const left = await this.#sim.settle(channels.list({ limit: 10 }));
     if (left.some(({ members }) => members > 0)) this.problems.push("a subscription has leaked");
   }
@@ -234,7 +234,7 @@ class World {
 
   #identify(request: Request): Promise<Admission> {
     const token = this.#tokens[Number(new URL(request.url).searchParams.get("token"))] as Token;
-    return identify(request, REMOTE, this.#node.cluster.serving, () => this.#decide("authenticate", token));
+    return identify(request, REMOTE, this.#node.cluster.node, () => this.#decide("authenticate", token));
   }
 
   #authorize({ identity, action, name }: ChannelAccess): Promise<Token["answers"][string]> {

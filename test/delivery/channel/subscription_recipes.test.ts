@@ -94,7 +94,7 @@ test("a Yoga subscription resumes on another node, and ends with its client or i
       }`,
     );
   const messagesOf = (stream) => stream.of("next").map(({ data }) => JSON.parse(data).data.messages);
-  const { store } = a.serving.logs, { watch } = store;
+  const { store } = a.node.logs, { watch } = store;
   let isWatching = false;
   store.watch = (...args) => {
     const stop = watch(...args);

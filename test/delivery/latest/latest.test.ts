@@ -103,7 +103,7 @@ describe("a channel with latest", () => {
     const { has } = hold(await all.client(all.nodes[0]), "cpu");
     for (const text of ["stored", "waiting"]) await c.channel("cpu").publish(text);
     await has("waiting");
-    c.serving.channels.latest.saver.flush = () => Promise.resolve();
+    c.node.channels.latest.saver.flush = () => Promise.resolve();
     await c.shutdown({ force: true });
     await until("the store", async () => (await stored(a.channel("cpu")))[0] === "waiting", 20_000);
   }, 30_000);
@@ -213,7 +213,7 @@ describe("a channel with latest", () => {
     const { got, has } = hold(await all.client(all.nodes[0]), "cpu");
     await room.publish("hers", { userId: "ann" });
     await has("hers");
-    await all.clusters[0].serving.channels.latest.saver.flush();
+    await all.clusters[0].node.channels.latest.saver.flush();
     await askRedis(redis.url, "SAVE");
     await all.clusters[0].user("ann").erase();
     await has("deleted");
@@ -264,7 +264,7 @@ describe.skipIf(withoutBrokers)("latest values on nodes whose clocks differ", ()
       for (const name of names) {
         for (const node of [ahead, a, behind]) await node.channel(name).publish(node.nodeId);
       }
-      await Promise.all(all.clusters.map(({ serving }) => serving.channels.latest.saver.flush()));
+      await Promise.all(all.clusters.map(({ node: parts }) => parts.channels.latest.saver.flush()));
       expect(await Promise.all(names.map((name) => stored(a.channel(name))))).toEqual(
         names.map(() => ["behind"]),
       );
@@ -278,10 +278,10 @@ describe.skipIf(withoutBrokers)("latest values on nodes whose clocks differ", ()
         const [a] = all.clusters;
         const { has } = hold(await all.client(all.nodes[0]), "cpu");
         await a.channel("cpu").publish("stored");
-        await a.serving.channels.latest.saver.flush();
+        await a.node.channels.latest.saver.flush();
         await a.channel("cpu").publish("waiting");
         await has("waiting");
-        await a.serving.channels.latest.deletions.beforeClear("ccpu");
+        await a.node.channels.latest.deletions.beforeClear("ccpu");
         const values = () => stored(a.channel("cpu"));
         await until("the older value to go", async () => !(await values()).includes("stored"), 15_000);
         // On a slow machine, the newer value is stored before the deletion begins.
@@ -306,7 +306,7 @@ describe.skipIf(withoutBrokers)("latest values on nodes whose clocks differ", ()
         await ahead.channel("cpu").publish("waiting", { userId: "ann" });
         await has("waiting");
         await (call === "erase" ? behind.user("ann").erase() : behind.channel("cpu").clearHistory());
-        await ahead.serving.channels.latest.saver.flush();
+        await ahead.node.channels.latest.saver.flush();
         expect(await stored(a.channel("cpu"))).toEqual([]);
         await has("deleted");
         away.comeBack(all.nodes[1]);
@@ -330,21 +330,21 @@ describe.skipIf(withoutBrokers)("latest values on nodes whose clocks differ", ()
   test("erase() also deletes a value that a node stores long afterwards", async () => {
     await using all = await start(2);
     const [a, b] = all.clusters;
-    const { store } = b.serving.logs;
+    const { store } = b.node.logs;
     const gate = Promise.withResolvers();
     const write = store.write.bind(store);
     store.write = (name, given) => gate.promise.then(() => write(name, given));
     await b.channel("cpu").publish("hers", { userId: "ann" });
     await a.user("ann").erase();
     gate.resolve();
-    await b.serving.channels.latest.saver.flush();
+    await b.node.channels.latest.saver.flush();
     expect(await stored(a.channel("cpu"))).toEqual([]);
   }, 30_000);
 
   test("a note of format 1 that a user was erased keeps her late values out", async () => {
     await using all = await start();
     const [cluster] = all.clusters;
-    const { store } = cluster.serving.logs;
+    const { store } = cluster.node.logs;
     // Never change this name and this order. Add others for each new format.
     const name = "./erasures/1/49915e0d7d4b402e3017d010bc1c0e83cac6c797d6c16e66340fe3268693a6a1";
     const order = "019000000000" + "ffffffffffff" + "000000000000";
@@ -357,7 +357,7 @@ describe.skipIf(withoutBrokers)("latest values on nodes whose clocks differ", ()
         info: { connectionId: null, userId: "ann", time },
         isValue: true,
       };
-      return cluster.serving.channels.latest.deletions.isErased(
+      return cluster.node.channels.latest.deletions.isErased(
         "ccpu",
         new Value("ccpu", "", encodePublicationHead(head, true), 0),
       );
@@ -371,13 +371,13 @@ describe.skipIf(withoutBrokers)("latest values on nodes whose clocks differ", ()
     const [a, b, c] = all.clusters;
     await until("the members", () => others.every(({ cluster }) => cluster.ready), 20_000);
     await b.channel("cpu").publish("first");
-    await b.serving.channels.latest.saver.flush();
+    await b.node.channels.latest.saver.flush();
     await a.shutdown();
     await until("a new leader", () => b.isLeader || c.isLeader, 20_000);
     // The nodes look for a new keeper of the time five times a second.
     for (const text of numbers(0, 200)) await b.channel("other").publish(text);
     await c.channel("cpu").publish("second");
-    await c.serving.channels.latest.saver.flush();
+    await c.node.channels.latest.saver.flush();
     expect(await stored(b.channel("cpu"))).toEqual(["second"]);
   }, 60_000);
 });

@@ -123,7 +123,7 @@ describe("on two nodes", () => {
     using guest = await forger(a, "guest", room);
     // As after a loss, when the store takes the era of its floor for any earlier one.
     const floor = eraOf(first) + 1;
-    const { store } = a.cluster.serving.logs;
+    const { store } = a.cluster.node.logs;
     const afterLoss = { read: async (...args) => ({ ...await store.read(...args), eraFloor: floor }) };
     const positions = new Positions(afterLoss, systemClock, `/channels/${room}`);
     const from = { after: offsetOf(floor, 1), limit: 1 };
@@ -347,7 +347,7 @@ test("the time of a ban has its stored form", async () => {
   await site.clusters[0].user("eve").close();
   const digest = createHash("sha256").update('["eve",""]').digest("hex");
   const query = { direction: "backward", limit: 0, bytesMax: 0, isFresh: true };
-  const { order } = await site.clusters[0].serving.logs.store.read(`./bans/1/${digest}`, query);
+  const { order } = await site.clusters[0].node.logs.store.read(`./bans/1/${digest}`, query);
   expect(order).toMatch(/^[0-9a-f]{12}$/);
   expect(parseInt(order, 16)).toBeWithin(before, Date.now() + 2);
 });

@@ -30,7 +30,7 @@ async function world({ members = 0, info = null, ...options } = {}) {
 
   function client(id, authorize = () => true) {
     const sink = node.connect(id);
-    const channels = new SdkChannels(node.cluster.serving, authorize, id, sink, copyIdentity({}));
+    const channels = new SdkChannels(node.cluster.node, authorize, id, sink, copyIdentity({}));
     const ask = (topic, data) =>
       channels.answer({ kind: "request", number: 1, ageMs: 0, sender: new Uint8Array(12), topic, data });
     return {
@@ -127,7 +127,7 @@ describe("memory stays within the ledger", () => {
       return Promise.allSettled(numbers(1_000).map((name) => eve.publish(name, "")));
     });
     await it.sim.clock.advance(1_000);
-    const { used } = it.node.cluster.serving.channels.requestBudget;
+    const { used } = it.node.cluster.node.channels.requestBudget;
     expect(used).toBeGreaterThan(0);
     expect(used).toBeLessThanOrEqual(defaultBytes("requests", 512 * MIB));
     expect(it.node.cluster.stats().memory.requests).toBeGreaterThanOrEqual(used);
@@ -139,7 +139,7 @@ describe("memory stays within the ledger", () => {
       code: "backpressure",
       message: expect.stringMatching(/overloaded; try again later/),
     });
-    expect(it.node.cluster.serving.channels.requestBudget.used).toBe(0);
+    expect(it.node.cluster.node.channels.requestBudget.used).toBe(0);
   }, 30_000);
 
   longTest("with a long leaveDelayMs, members of endless reconnects leave at once", async () => {
@@ -162,7 +162,7 @@ describe("memory stays within the ledger", () => {
 
   test("callers of the HTTP API that do not read their member lists are refused, and then dropped", async () => {
     await using it = await world({ ...SMALL, members: 1_000, info: "x".repeat(1_000) });
-    const list = () => it.node.cluster.serving.channels.membersForHttp("room", "", "");
+    const list = () => it.node.cluster.node.channels.membersForHttp("room", "", "");
     const codes = await it.sim.settle(Promise.all(numbers(100).map(() => codeOf(list()))));
     const held = codes.filter((code) => code === "resolved").length;
     expect(codes.slice(held)).toEqual(Array(100 - held).fill("backpressure"));

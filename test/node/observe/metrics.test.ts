@@ -139,7 +139,7 @@ test.skipIf(withoutBrokers)(
     }, TOKENS);
     const [node] = nodes.nodes,
       seen = record((await nodes.client(node)).channel("room")),
-      { store } = node.cluster.serving.logs;
+      { store } = node.cluster.node.logs;
     await seen.channel.subscribe();
     const slowOf = (all) =>
       all.redis_round_trip_seconds_count - all['redis_round_trip_seconds_bucket{le="0.25"}'];

@@ -74,7 +74,7 @@ describe("@durable-streams/client", () => {
     await using node = await start();
     const before = node.producer(),
       overtaken = Promise.withResolvers(),
-      { store } = node.cluster.serving.logs;
+      { store } = node.cluster.node.logs;
     before.append("a");
     await before.flush();
     const { write } = store;

@@ -228,7 +228,7 @@ describe("logs over HTTP", () => {
 
   test("the node does not read a long log for a reader that has stopped reading", async () => {
     await using node = await start();
-    const { store } = node.cluster.serving.logs, { read } = store, log = node.cluster.log("long");
+    const { store } = node.cluster.node.logs, { read } = store, log = node.cluster.log("long");
     await Promise.all(Array.from({ length: 400 }, () => log.append("x".repeat(100_000))));
     let entries = 0;
     store.read = async (name, query) => {

@@ -177,7 +177,7 @@ function suite(from, to) {
     await using first = await start(from);
     await using second = await start(to);
     const [source] = first.clusters, [target] = second.clusters, chunks = [], name = "./documents/a //{b}/..";
-    const { store } = source.serving.logs, log = source.log("trimmed");
+    const { store } = source.node.logs, log = source.log("trimmed");
     const written = await Promise.all(LONG.map((text) => append(store, name, [text])));
     const [, dropped, third] = await Promise.all(numbers(0, 5).map((text) => log.append(text)));
     await log.trim(dropped.offset);
@@ -187,7 +187,7 @@ function suite(from, to) {
     }
     await target.restore(chunksOf(Buffer.concat(chunks)));
     expect(await contentOf(target)).toEqual(await contentOf(source));
-    const slice = await read(target.serving.logs.store, name);
+    const slice = await read(target.node.logs.store, name);
     expect([slice.isCompacted, slice.start, textsOf(slice)]).toEqual([
       false,
       written[8].offset,

@@ -10,7 +10,7 @@ const TEST_MS = 60_000;
 const MESSAGES = { events: ["message"] };
 
 const asUser = (cluster, name, userId, text) =>
-  cluster.serving.channels.publish(name, text, {}, { connectionId: "c", userId });
+  cluster.node.channels.publish(name, text, {}, { connectionId: "c", userId });
 const metricOf = (cluster, name) =>
   [...collect(cluster, { start() {} }).values()].flat().find((sample) => sample.name === name)?.value;
 
@@ -19,7 +19,7 @@ for (const [store, Site] of [["the embedded store", EmbeddedSite], ["Redis", Red
     test("a visit is heard in order, with the user and the offset of each message", async () => {
       await using site = await Site.open(2);
       const backend = await site.consume({ events: ALL_EVENTS }), [a, b] = site.running;
-      await site.until("both nodes know the consumer", () => b.cluster.serving.consumers.known.length === 1);
+      await site.until("both nodes know the consumer", () => b.cluster.node.consumers.known.length === 1);
       const ann = site.connect(b, "ann"), room = b.cluster.channel("room:1");
       await backend.heard(1);
       await site.settle(room.add(ann.id));
@@ -133,7 +133,7 @@ for (const [store, Site] of [["the embedded store", EmbeddedSite], ["Redis", Red
           await site.settle(site.any.consumers()),
         ])
           .toEqual([false, []]);
-        const { logs } = site.any.serving;
+        const { logs } = site.any.node;
         await site.until(
           "an empty board",
           async () => (await site.settle(logs.archive.backlogs.board(true))).notes.length === 0,
@@ -158,7 +158,7 @@ for (const [store, Site] of [["the embedded store", EmbeddedSite], ["Redis", Red
         const [a, , c] = site.running;
         await site.settle(a.cluster.channel("live").publish("heard"));
         await live.heard(1);
-        const { store } = c.cluster.serving.logs;
+        const { store } = c.cluster.node.logs;
         store.write = () => Promise.reject(new Error("the store is away"));
         await site.settle(c.cluster.channel("live").publish("held"));
         await site[end](c);
@@ -438,7 +438,7 @@ describe("consumers in the embedded store alone", () => {
     );
     await site.pass(3_000);
     const first = site.running.findIndex(({ cluster }) =>
-      cluster.nodeId === site.any.serving.consumers.known[0].nodeId
+      cluster.nodeId === site.any.node.consumers.known[0].nodeId
     );
     for (const [text, broken] of [["one", first], ["two", 1 - first]]) {
       backends.forEach((backend, at) => backend.isDown = at === broken);

@@ -56,7 +56,7 @@ test("a failure and an order that release 0.5 has noted take effect", async () =
   const first = await site.consume({ events: ["message"] }, "archive", true);
   await site.settle(first.consumers[0].stop());
   await site.settle(site.any.channel("room:1").publish("poison"));
-  const { store, archive } = site.any.serving.logs;
+  const { store, archive } = site.any.node.logs;
   const query = { shard: 0, consumer: "archive", after: "", limit: 1, bytesMax: 1_000 };
   const [{ id }] = (await site.settle(archive.backlogs.pending(query))).events;
   const stored = JSON.parse(readFileSync(pathOf("fixtures/notes-1.json"), "utf8").replaceAll("EVENT", id));
@@ -80,7 +80,7 @@ test("a node that release 0.6 has noted as vanished is a gap", async () => {
   const backend = await site.consume({ events: ["message"] });
   const stored = JSON.parse(readFileSync(pathOf("fixtures/notes-2.json"), "utf8"));
   const notes = Object.entries(stored).map(([key, value]) => ({ key, expected: "", value: `${value}` }));
-  await site.settle(site.any.serving.logs.store.write(BOARD, { kind: "post", notes }));
+  await site.settle(site.any.node.logs.store.write(BOARD, { kind: "post", notes }));
   await backend.heard(1);
   expect(backend.events).toMatchObject([{ type: "gap", id: "gap_5f0c1d2e3a4b5c6d7e8f", dropped: null }]);
 });

@@ -24,7 +24,7 @@ async function open(bytesMax, optionsOfA, optionsOfB) {
     })
   );
   for (const node of nodes) await node.start();
-  const [a, b] = nodes.map(({ serving }) => serving.logs.store);
+  const [a, b] = nodes.map(({ node: parts }) => parts.logs.store);
   await Promise.all(nodes.map((node) => node.logs()));
   return {
     a,

@@ -24,7 +24,7 @@ test("a full store takes room from the largest histories, alike on a node that h
   expect(lists).toEqual(Array(4).fill(lists[0]));
   expect(lists[0].map(({ entries }) => entries)).toEqual([13, 13, 100, ...Array(40).fill(2)]);
   expect(await sim.kept("d", "huge")).toEqual(texts(60, 5_000).slice(-13));
-  expect(sim.nodes.a.serving.logs.fullness).toBeLessThanOrEqual(1);
+  expect(sim.nodes.a.node.logs.fullness).toBeLessThanOrEqual(1);
   expect(sim.nodes.a.warnings).toEqual([expect.stringContaining("logs.bytesMax")]);
 });
 
@@ -61,7 +61,7 @@ test("with too many histories, existing rooms take new publishers, and each reme
   for (const name of numbers(16, 20)) await sim.publish("a", name, ["hi"]);
   await sim.clock.advance(3_000);
   const remedy = expect.stringContaining("logs.countMax");
-  expect([sim.nodes.a.warnings, sim.warnings, sim.nodes.a.serving.logs.fullness]).toEqual([
+  expect([sim.nodes.a.warnings, sim.warnings, sim.nodes.a.node.logs.fullness]).toEqual([
     [remedy],
     [remedy],
     1,
@@ -71,7 +71,7 @@ test("with too many histories, existing rooms take new publishers, and each reme
   for (const name of ["1", "2"]) await sim.settle(sim.nodes.a.channel(name).clearHistory());
   await sim.publish("a", "new", ["hi"]);
   for (const id of numbers(0, 100)) await sim.publish("a", "0", ["hi"], id, newcomer(id));
-  expect([(await sim.kept("a", "0")).length, sim.nodes.a.serving.logs.fullness]).toEqual([101, 1.25]);
+  expect([(await sim.kept("a", "0")).length, sim.nodes.a.node.logs.fullness]).toEqual([101, 1.25]);
   await sim.restart("a", { logs: { countMax: 40 } });
   await sim.publish("a", "newer", ["hi"]);
   expect(sim.nodes.a.warnings).toEqual([]);

@@ -104,7 +104,7 @@ export function logsSuite(storeOf) {
   });
 
   test("an application can neither list nor name an internal log", async () => {
-    await append(a.serving.logs.store, "./documents/1", ["x"]);
+    await append(a.node.logs.store, "./documents/1", ["x"]);
     for (const prefix of ["", ".", "./", "./documents/"]) {
       expect(await b.logs({ prefix })).not.toContain("./documents/1");
     }

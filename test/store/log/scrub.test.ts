@@ -100,7 +100,7 @@ test("a node that copies the logs while messages are erased ends with the same l
   }
   await expectGone(sim, "secret", 60_000);
   const [atA, atB] = await sim.settle(
-    Promise.all([sim.nodes.a, b].map((node) => node.serving.channels.histories.info("croom"))),
+    Promise.all([sim.nodes.a, b].map((node) => node.node.channels.histories.info("croom"))),
   );
   expect([atB, atB.entries]).toEqual([atA, FILLER.length]);
 });

@@ -66,11 +66,11 @@ describe.skipIf(withoutBrokers)("a cluster that moves to Redis", () => {
       await Promise.all(numbers(0, 1_200).map((text) => site.any.channel("long").publish(text)));
       for (const name of ["gone", "again", "closed"]) await site.any.log(name).append("old");
       const trims = await Promise.all(["./early", "./late"].map(async (name) => {
-        const { offset } = await append(site.any.serving.logs.store, name, ["dropped"]);
-        await append(site.any.serving.logs.store, name, ["kept"]);
+        const { offset } = await append(site.any.node.logs.store, name, ["dropped"]);
+        await append(site.any.node.logs.store, name, ["kept"]);
         return { kind: "trim", offset };
       }));
-      await site.any.serving.logs.store.write("./early", trims[0]);
+      await site.any.node.logs.store.write("./early", trims[0]);
       await site.any.channel("short:1").publish("old");
       await site.any.user("ann").publish("private");
       const contentOf = async (cluster) => ({
@@ -80,7 +80,7 @@ describe.skipIf(withoutBrokers)("a cluster that moves to Redis", () => {
         ),
         logs: await Promise.all((await cluster.logs()).map((name) => cluster.log(name).info())),
         internal: await Promise.all(["./early", "./late"].map(async (name) => {
-          const { info, entries, isCompacted } = await read(cluster.serving.logs.store, name);
+          const { info, entries, isCompacted } = await read(cluster.node.logs.store, name);
           return [info, entries.map(({ offset }) => offset), isCompacted];
         })),
       });
@@ -96,7 +96,7 @@ describe.skipIf(withoutBrokers)("a cluster that moves to Redis", () => {
         await cluster.log("again").append("once", { producer });
         await cluster.log("closed").close();
         await cluster.log("later").stop();
-        await cluster.serving.logs.store.write("./late", trims[1]);
+        await cluster.node.logs.store.write("./late", trims[1]);
         await (writer = cluster.log("answer").writable().getWriter()).write("one");
         await until("the first word", async () => (await cluster.log("answer").info())?.entries === 1);
         content = await contentOf(cluster);

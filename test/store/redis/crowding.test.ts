@@ -26,7 +26,7 @@ async function start(held, policy, maxmemory, hasInfo = true) {
   );
   const [{ cluster }] = all.nodes;
   const bytesOf = async (name) =>
-    (await cluster.serving.logs.store.read(`/channels/${name}`, {
+    (await cluster.node.logs.store.read(`/channels/${name}`, {
       direction: "forward",
       limit: 0,
       bytesMax: 0,
@@ -145,7 +145,7 @@ describe.skipIf(withoutBrokers)("a Redis that is nearly full", () => {
     await fill((text) => cluster.log("log").append(text), 80);
     await askRedis(redis.url, "CONFIG", "SET", "maxmemory", String(Math.round(await used() / 0.9)));
     await until("the warning", () => cluster.warnings.length > 0, WAIT_MS);
-    await cluster.serving.logs.archive.relieve();
+    await cluster.node.logs.archive.relieve();
     expect(await bytesOf("chat")).toBeGreaterThan(MIB);
   }, 60_000);
 

@@ -93,7 +93,7 @@ describe.skipIf(withoutBrokers)("in Redis", () => {
     expect((await cluster.user("ann").erase()).messages).toBe(2);
     expect([await listed(), await lastingKeysWith("of ann")]).toEqual([[["room:1", 2]], []]);
     const settings = { contentType: "text/plain", retain: { ageMs: 1 }, ttlMs: 1 };
-    await cluster.serving.logs.store.write("/channels/room:1", { kind: "configure", settings });
+    await cluster.node.logs.store.write("/channels/room:1", { kind: "configure", settings });
     await until(
       "the history to expire",
       async () => (await listed()).length + (await lastingKeysWith("room:1")).length === 0,

@@ -51,7 +51,7 @@ async function start(count, options = {}) {
     /** Resolves with whether a reader at `offset` is told that nothing is missing. */
     async recovers(offset, name = "room") {
       let opened;
-      const open = () => running()[0].serving.channels.histories.open(`c${name}`, { after: offset });
+      const open = () => running()[0].node.channels.histories.open(`c${name}`, { after: offset });
       await until("Redis to answer", async () => opened = await open().catch(() => undefined), WAIT_MS);
       return opened.recovered;
     },
@@ -86,7 +86,7 @@ describe.skipIf(withoutBrokers)("verdicts about Redis", () => {
       expect(rooms.map(({ recovered }) => recovered.slice(1))).toEqual([[false, true], [true, true]]);
       await until("both nodes' logs", () => world.logged.length === 2, WAIT_MS);
       expect(world.logged.every((text) => text.includes("may have lost writes"))).toBe(true);
-      expect(a.serving.logs.boundaries).toEqual({ clean: 255, lossy: 1 });
+      expect(a.node.logs.boundaries).toEqual({ clean: 255, lossy: 1 });
     },
     60_000,
   );
@@ -168,7 +168,7 @@ describe.skipIf(withoutBrokers)("verdicts about Redis", () => {
     expect(await world.recovers(offset)).toBe(false);
     await until(
       "all buckets to be counted",
-      () => site.clusters[2].serving.logs.boundaries.lossy === 256,
+      () => site.clusters[2].node.logs.boundaries.lossy === 256,
       WAIT_MS,
     );
   }, 60_000);
@@ -182,7 +182,7 @@ describe.skipIf(withoutBrokers)("verdicts about Redis", () => {
     async (_, empty) => {
       await using world = await start(1);
       const { site } = world, [a] = site.clusters;
-      const { end } = await a.serving.channels.histories.open("croom", { last: 1 });
+      const { end } = await a.node.channels.histories.open("croom", { last: 1 });
       await a.channel("room").publish("lost");
       await a.shutdown();
       await empty(world.ask);
@@ -396,10 +396,10 @@ describe.skipIf(withoutBrokers)("verdicts about Redis", () => {
     // Gives the server a second id, as a promotion does.
     await world.ask("REPLICAOF", "127.0.0.1", `${await freePort()}`);
     await world.ask("REPLICAOF", "NO", "ONE");
-    await until("the verdicts", () => a.serving.logs.boundaries.clean === 256, WAIT_MS);
+    await until("the verdicts", () => a.node.logs.boundaries.clean === 256, WAIT_MS);
     const stamp = (await world.ask("KEYS", "*:head:/channels/room"))[0].replace(/head:.*/, "stamp");
     await world.ask("EVAL", OTHER_ID, "1", stamp);
-    expect([await world.recovers(offset), a.serving.logs.boundaries]).toEqual([true, {
+    expect([await world.recovers(offset), a.node.logs.boundaries]).toEqual([true, {
       clean: 256,
       lossy: 0,
     }]);

@@ -1,5 +1,5 @@
 /** All routes of ../routes.ts. test/server/openapi.test.ts holds this table against them, and against their answers. */
-import type { ApiRight } from "../../gateway/serving.ts";
+import type { ApiRight } from "../../gateway/options.ts";
 import { BATCH_PUBLICATIONS_MAX } from "../batch.ts";
 import {
   about,

@@ -116,6 +116,6 @@ app.get("/received/:key", async (c) => {
 app.get("/sent/:id", (c) => c.text(String(arrived.get(c.req.param("id")) ?? 0)));
 app.route("/", flotillaRoutes(cluster) as never);
 const listener = await listen({ port, fetch: app.fetch as never });
-cluster.serving.listening(listener.port);
+cluster.node.endpoint.listening(listener.port);
 await cluster.start();
 process.stdout.write("ready\n");

@@ -1,10 +1,10 @@
-import type { Clock } from "../../lib/clock.ts";
-import { Deque } from "../../lib/collections/deque.ts";
-import { FlotillaError } from "../../lib/errors.ts";
-import { NameMap, OrderedNameMap } from "../../lib/collections/name_map.ts";
-import { openAccount } from "../../lib/load/ledger.ts";
-import { failed, type Request, type Result } from "../../protocol/commands.ts";
-import { type Frame, type RequestFrames, sizeOf } from "../../protocol/contract.ts";
+import type { Clock } from "../lib/clock.ts";
+import { Deque } from "../lib/collections/deque.ts";
+import { FlotillaError } from "../lib/errors.ts";
+import { NameMap, OrderedNameMap } from "../lib/collections/name_map.ts";
+import { openAccount } from "../lib/load/ledger.ts";
+import { failed, type Request, type Result } from "../protocol/commands.ts";
+import { type Frame, type RequestFrames, sizeOf } from "../protocol/contract.ts";
 
 /** How long a reply is remembered, in milliseconds. */
 const REMEMBER_MS = 60_000;

@@ -1,185 +1,12 @@
-import type { Channels } from "../../delivery/channel/channels.ts";
-import type { RedeemedConnection } from "../../delivery/channel/transfers.ts";
-import type { Cluster, DrainOptions, RejectionKind } from "../../node/contract.ts";
+/** What an application tells the gateway: who a client is, what it may do, and who handles its messages. */
 import type { MemberOptions } from "../../delivery/channel/contract.ts";
-import type { ReplyPace } from "../../delivery/connection/outbox.ts";
-import type { ConnectionDetails, ConnectionSink } from "../../delivery/connection/sink.ts";
-import type { Consumers } from "../../store/consumer/consumers.ts";
 import type { Bytes } from "../../lib/bytes.ts";
-import type { Clock } from "../../lib/clock.ts";
-import type { Logger } from "../../lib/logger.ts";
-import type { Random } from "../../lib/random.ts";
-import type { Shortages } from "../../lib/load/shortages.ts";
-import type { Tally } from "../../lib/load/tally.ts";
-import type { Store } from "../../store/contract.ts";
-import type { TlsFiles } from "../../lib/net/tls_files.ts";
-import type { Report } from "../../protocol/commands.ts";
-import type { Frame } from "../../protocol/contract.ts";
-import type { SocketAcceptor } from "../../peers/transport.ts";
+import type { DrainOptions } from "../../node/contract.ts";
+import type { ClusterManager } from "../../node/manager.ts";
+import type { ApiRight } from "../../node/observe/contract.ts";
 import type { RemoteAddress } from "../sockets/contract.ts";
-import type { Replies } from "./replies.ts";
 
-/**
- * The internal node interface that `serve()` and `flotillaRoutes()` use in addition to the public `Cluster`.
- */
-export interface Serving {
-  /**
-   * Whether the cluster has a secret. Without a secret, other nodes can connect only if the option `dev` is
-   * set.
-   */
-  readonly secured: boolean;
-  /** See `ClusterOptions.dev`. */
-  readonly dev: boolean;
-  /** Returns `cluster.publicUrl` if the application has set it, and null if it is a default. */
-  givenUrl?(): string | null;
-  /** See `ClusterOptions.nodeTls`. */
-  readonly nodeTls?: TlsFiles | undefined;
-  /**
-   * The transport that accepts the sockets of other nodes (`GET <channelName>`). Null if the nodes
-   * communicate through a broker.
-   */
-  readonly acceptor: SocketAcceptor | null;
-  /** The longest message to and from clients, in bytes. */
-  readonly messageBytesMax: number;
-  readonly clock: Clock;
-  readonly random: Random;
-  readonly logger: Logger;
-  /**
-   * Call this once the server has started listening on `port`. `usesTls` says whether clients must use
-   * `wss:`. If other nodes connect at a separate port, `forNodes` describes that port.
-   */
-  listening(port: number, usesTls?: boolean, forNodes?: { port: number; usesTls: boolean }): void;
-  /**
-   * Returns null while this node accepts clients. Otherwise, returns the close reason for a client that
-   * connects to `endpoint`, for example `{"redirect":"ws://…"}`. `ownId` is the id that the client has asked
-   * for, or null. For `requestUrl` see `ConnectionSink`.
-   */
-  turnAway(endpoint: string, ownId: string | null, requestUrl?: string): string | null;
-  /**
-   * Returns whether another client fits within `clientBytesMax`. May disconnect slow clients to make room.
-   */
-  makeRoomForClient(): boolean;
-  /**
-   * Handles a ping, a reply or a report about a stream or a move. Ignores it if `sink` is no longer the
-   * connection's socket.
-   *
-   * @throws FlotillaError `malformed`
-   */
-  reported(connectionId: string, sink: ConnectionSink, report: Report): void;
-  /**
-   * Sends the reply to an SDK client's request once `frame` resolves. While the reply is pending, the client
-   * is not moved to another node. Resolves when the reply is queued or the client has disconnected. If the
-   * client's queue is full, a short reply waits for room, and a long reply is replaced by an error.
-   */
-  reply(
-    connectionId: string,
-    sink: ConnectionSink,
-    frame: Promise<Frame>,
-    pace?: ReplyPace,
-  ): Promise<void>;
-  /**
-   * The cache of replies. A node has only one, because a client may retry a request on another port or path.
-   */
-  readonly replies: Replies;
-  /**
-   * Makes shutdown wait until `handled` settles. Must be called for each client message or request that is
-   * handled asynchronously. Also called for sockets that are closing.
-   */
-  handling(handled: Promise<unknown>): void;
-  /**
-   * Makes shutdown call `flush` once, after the clients have left, and wait for the result until its deadline.
-   * The Socket.IO adapter uses this to deliver its queued events.
-   */
-  beforeStop(flush: () => Promise<unknown>): void;
-  /** Makes each drain and shutdown call `handOver` before it moves the clients, and wait for the result until its deadline. */
-  beforeDrain(handOver: () => Promise<unknown>): void;
-  /**
-   * Gives node-to-node requests named `name` their own queue limit. Does the same for their replies. The Socket.IO
-   * adapter uses this, so that long requests of the application cannot make it drop events.
-   */
-  isolateRequests(name: string): void;
-  /** The channel operations performed on behalf of this node's clients. */
-  readonly channels: Pick<
-    Channels,
-    | "subscribe"
-    | "watchSteps"
-    | "presenceSteps"
-    | "paceClose"
-    | "unsubscribe"
-    | "revoke"
-    | "demand"
-    | "stateChange"
-    | "setState"
-    | "addressedOnly"
-    | "publish"
-    | "membersForClient"
-    | "membersForHttp"
-    | "list"
-    | "handles"
-    | "orders"
-    | "bans"
-    | "connectionChannelsMax"
-    | "requestBudget"
-    | "rightsBudget"
-    | "isFull"
-    | "isSubscribed"
-    | "histories"
-    | "outboxOf"
-    | "makeRoom"
-    | "channelsOf"
-    | "expect"
-    | "hasPresence"
-    | "memberOf"
-    | "presentMember"
-    | "connectedMembers"
-  >;
-  /** Takes over the SDK clients that move here from other nodes: see `Arrivals`. */
-  readonly arrivals: {
-    redeem(
-      ticket: string,
-      bearer: { userId: string | null; givenId: string | null },
-    ): Promise<RedeemedConnection>;
-    takeOver(
-      ticket: string,
-      redeemed: RedeemedConnection,
-      details: ConnectionDetails,
-      sink: ConnectionSink,
-      registered: () => void,
-    ): Promise<void>;
-    closed(connectionId: string, sink: ConnectionSink): void;
-  };
-  readonly logs: Pick<
-    Store["logs"],
-    | "store"
-    | "demandStore"
-    | "clients"
-    | "appendBytesMax"
-    | "log"
-    | "list"
-    | "page"
-    | "writes"
-    | "fill"
-    | "fullness"
-    | "boundaries"
-    | "roundTripMs"
-  >;
-  readonly consumers: Pick<Consumers, "known" | "counts" | "claim" | "runs">;
-  readonly tally: Tally;
-  readonly shortages: Pick<Shortages, "refused">;
-  /** See `ClusterLinks.traffic`. */
-  traffic(): ReadonlyMap<string, number>;
-  hasStopped(): boolean;
-  /** Whether each connected peer has named a capability. */
-  allPeersHave(capability: string): boolean;
-  /** Adds one rejection to `cluster.stats()`. */
-  countRejection(kind: RejectionKind): void;
-}
-
-/**
- * A cluster that can be served. `createCluster()` returns one. For a node whose parts were wired by hand,
- * `servable()` returns one.
- */
-export type ServedCluster = Cluster & { readonly serving: Serving };
+export type { ApiRight };
 
 /** The identity of a client, as `authenticate` returns it. */
 export interface Identity {
@@ -276,12 +103,6 @@ export interface ClientPublication {
 /** True lets a publication pass, and text or bytes replace its data. False refuses it. So does `refuse`, with a reason. */
 export type PublishVerdict = boolean | string | Uint8Array | { readonly refuse: string };
 
-/**
- * The scope of an HTTP API token. `monitor` allows only the metrics and the state of the nodes. `read` allows reading
- * content too, including inboxes. `send` allows only sending messages and streams, and `all` allows every request.
- */
-export type ApiRight = "monitor" | "read" | "send" | "all";
-
 /** The options of `flotillaRoutes()`. */
 export interface RouteOptions {
   /** The path at which clients connect. It must be the same on all nodes. Default `/ws`. */
@@ -346,7 +167,7 @@ export interface RouteOptions {
    */
   readonly onPublish?: (
     publication: ClientPublication,
-    cluster: ServedCluster,
+    cluster: ClusterManager,
   ) => PublishVerdict | Promise<PublishVerdict>;
   /**
    * The origins of web pages and apps that may connect, for example `["https://example.com", "file://"]`, or "*"
@@ -367,7 +188,7 @@ export interface RouteOptions {
   readonly onMessage?: (
     connectionId: string,
     data: string | Uint8Array<ArrayBuffer>,
-    cluster: ServedCluster,
+    cluster: ClusterManager,
     identity: Identity,
   ) => unknown;
   /**
@@ -383,7 +204,7 @@ export interface RouteOptions {
   readonly onRequest?: (
     connectionId: string,
     data: string | Uint8Array<ArrayBuffer>,
-    cluster: ServedCluster,
+    cluster: ClusterManager,
     identity: Identity,
     method?: string,
   ) => unknown;

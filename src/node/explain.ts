@@ -1,0 +1,19 @@
+import { FlotillaError } from "../lib/errors.ts";
+import type { ClusterLinks } from "../peers/link/links.ts";
+import type { Store } from "../store/contract.ts";
+
+interface Parts {
+  readonly links: Pick<ClusterLinks, "outage">;
+  readonly store: Pick<Store, "outage">;
+}
+
+/** Throws `thrown`. If an outage of the broker or the store may be its cause, its message then says so. */
+export function explainOutage({ links, store }: Parts, thrown: unknown): never {
+  const outage = links.outage ?? store.outage();
+  const mayFollow = thrown instanceof FlotillaError &&
+    ["timeout", "node-lost", "not-found"].includes(thrown.code);
+  if (mayFollow && outage !== undefined && !/Redis|RabbitMQ/.test(thrown.message)) {
+    thrown.message += `; ${outage}`;
+  }
+  throw thrown;
+}
