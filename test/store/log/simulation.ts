@@ -2,7 +2,7 @@
  * Runs the embedded store in virtual time, on real links, Raft and SQLite, through random faults. Producers, readers
  * and a checker test the promises of logs meanwhile.
  */
-import { mkdtempSync, rmSync } from "node:fs";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { DatabaseSync } from "node:sqlite";
@@ -77,6 +77,8 @@ class Node {
     const db = { exec: (sql) => disk.exec(sql), prepare: (sql) => disk.prepare(sql), close() {} },
       { member } = readMember(db);
     const path = join(this.world.folder, `${nodeId}-${this.world.nextSeed()}.db`);
+    // The database is in memory, but a scrub opens its file.
+    writeFileSync(path, "");
     const keeper = new SqliteKeeper(path, db, member.hardState, (file) => new DatabaseSync(file), logger);
     return new MirroredStorage(member, random, keeper);
   }
