@@ -66,7 +66,7 @@ async function startNode(
   serving: Omit<ServeOptions, "port"> = {},
 ): Promise<StartedNode> {
   const cluster = createCluster({ dev: true, ...options });
-  const { port, url, close } = await serve(cluster, { port: 0, ...node });
+  const { port, url, close } = await serve(cluster, { port: 0, ...serving });
   await cluster.start();
   return {
     cluster,

@@ -46,7 +46,7 @@ export class Site {
     });
     const all = release.actors(cluster, kinds, rest);
     const authenticate = ({ url }) => ({ userId: new URL(url).searchParams.get("user") ?? undefined });
-    const listener = await release.serve(cluster, { port: 0, protocols: [all], authenticate, ...node });
+    const listener = await release.serve(cluster, { port: 0, protocols: [all], authenticate, ...serving });
     await cluster.start();
     const node = { cluster, all, listener, url: listener.url.replace("http", "ws") };
     this.nodes.push(node);

@@ -471,7 +471,7 @@ describe("new credentials", () => {
       request: encodeRenew(),
       identify: async () => ({ admitted: true, connectionId: "2", ownId: false, identity: identity() }),
       renewed: ({ userId }) => void renewed.push(userId),
-    }, { clock, countRejection: () => {} });
+    }, { clock, tally: { countRejection: () => {} } });
     await clock.advance(150_000);
     void expiry.renew(queryOf({}));
     await clock.advance(150_000);
@@ -512,7 +512,7 @@ describe("new credentials", () => {
         return { admitted: true, connectionId: "1", ownId: false, identity: copyIdentity({ expiresAt }) };
       },
       renewed: () => void accepted.push(firstExpiresAt - clock.wallTime()),
-    }, { clock, countRejection: () => {} });
+    }, { clock, tally: { countRejection: () => {} } });
     await clock.advance(lifetimeMs);
     return accepted;
   }
@@ -562,7 +562,7 @@ describe("new credentials", () => {
       request: encodeRenew(),
       identify: () => new Promise(() => {}),
       renewed: () => {},
-    }, { clock: view, countRejection: () => {} });
+    }, { clock: view, tally: { countRejection: () => {} } });
     view.skewMs = 3_000_000;
     await clock.advance(540_999);
     expect(sink.received.length).toBe(0);
