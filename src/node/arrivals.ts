@@ -1,3 +1,4 @@
+import type { Bans } from "../delivery/channel/orders/bans.ts";
 import type { ChannelRequests } from "../delivery/channel/channel_requests.ts";
 import type { Channels } from "../delivery/channel/channels.ts";
 import type { CarriedConnection, RedeemedConnection } from "../delivery/channel/transfers.ts";
@@ -7,6 +8,7 @@ import type { ConnectionDetails, ConnectionSink } from "../delivery/connection/s
 import type { Directory } from "../delivery/directory/directory.ts";
 import { FlotillaError, shown } from "../lib/errors.ts";
 import type { Links } from "../peers/link/contract.ts";
+import type { Connection } from "./connection.ts";
 import type { OwnConnections } from "./own_connections.ts";
 import { type Bearer, HANDOVER_MS_MAX, issuerOf, type Redemption } from "./tickets.ts";
 
@@ -20,7 +22,8 @@ interface Parts {
   readonly links: Pick<Links, "nodeId" | "session">;
   readonly directory: Pick<Directory, "follow">;
   readonly outboxes: Pick<Outboxes, "open">;
-  readonly channels: Pick<Channels, "transfers" | "closed" | "orders">;
+  readonly channels: Pick<Channels, "transfers" | "memberships">;
+  readonly bans: Pick<Bans, "now" | "effects">;
   readonly connections: Pick<OwnConnections, "adopt">;
   readonly requests: MoveRequests;
   readonly takesClients: () => boolean;
@@ -38,14 +41,14 @@ export class Arrivals {
 
   /** Redeems a client's ticket at its issuer. Rejects with `unauthorized` if the issuer refuses it. */
   async redeem(ticket: string, bearer: Bearer): Promise<RedeemedConnection> {
-    const { channels, links, requests } = this.#parts;
+    const { bans, links, requests } = this.#parts;
     const issuer = issuerOf(ticket);
     // Also refuses this node's own tickets, which a load balancer may bring back.
     if (links.session(issuer) === undefined) {
       throw new FlotillaError("not-found", `cannot move: ${shown(issuer)} is not another node; try again`);
     }
     const redemption: Redemption = { ...bearer, ticket, nodeId: links.nodeId };
-    const askedAt = channels.orders.now();
+    const askedAt = bans.now();
     return { ...await requests.call(issuer, "redeem", redemption), askedAt };
   }
 
@@ -60,8 +63,8 @@ export class Arrivals {
     sink: ConnectionSink,
     registered: () => void,
   ): Promise<void> {
-    const { channels, connections, outboxes, requests, takesClients } = this.#parts,
-      { connectionId } = redeemed;
+    const { bans, channels, connections, outboxes, requests, takesClients } = this.#parts;
+    const { connectionId } = redeemed;
     // Two connections with one id share their entries in the table of members, so the earlier one must leave first.
     this.#giveUp(this.#standbys.get(connectionId));
     const standby = { connectionId, handle: 0, details, outbox: outboxes.open(sink), provided: false };
@@ -70,10 +73,10 @@ export class Arrivals {
     try {
       const confirmed = channels.transfers.standBy(standby, redeemed);
       // The standby gets publications from now on.
-      channels.orders.effects.catchUp(standby, redeemed.survived);
+      bans.effects.catchUp(standby, redeemed.survived);
       await confirmed;
       await requests.call(issuerOf(ticket), "release", ticket, { timeoutMs: HANDOVER_MS_MAX });
-      channels.orders.effects.catchUp(standby, redeemed.survived);
+      bans.effects.catchUp(standby, redeemed.survived);
       if (!standby.outbox.open || !takesClients()) {
         throw new FlotillaError(
           "closed",
@@ -93,8 +96,8 @@ export class Arrivals {
   }
 
   /** Must be called when the socket that was passed to `takeOver()` has closed. */
-  closed(connectionId: string, sink: ConnectionSink): void {
-    const standby = this.#standbys.get(connectionId);
+  closed({ id, sink }: Connection): void {
+    const standby = this.#standbys.get(id);
     if (standby?.outbox.sink === sink) this.#giveUp(standby);
   }
 
@@ -104,6 +107,6 @@ export class Arrivals {
     this.#standbys.delete(standby.connectionId);
     standby.outbox.closed();
     channels.transfers.endStandby(standby);
-    channels.closed(standby);
+    channels.memberships.closed(standby);
   }
 }

@@ -1,10 +1,16 @@
+import { channelAudience } from "../delivery/channel/audiences.ts";
 import type { Channels } from "../delivery/channel/channels.ts";
+import { checkChannelName } from "../delivery/channel/contract.ts";
+import type { SubscribeOptions } from "../delivery/channel/memberships.ts";
+import type { LocalConnection } from "../delivery/connection/local_connection.ts";
 import type { Outbox, ReplyPace } from "../delivery/connection/outbox.ts";
 import type { ConnectionSink } from "../delivery/connection/sink.ts";
 import type { Directory } from "../delivery/directory/directory.ts";
 import type { ClusterRouter } from "../delivery/router/router.ts";
 import type { ClusterStreams } from "../delivery/stream/streams.ts";
-import type { Report } from "../protocol/commands.ts";
+import { FlotillaError, shown } from "../lib/errors.ts";
+import type { TimeShare } from "../lib/load/time_share.ts";
+import type { MembersEncoder, Report, StateChange } from "../protocol/commands.ts";
 import type { Frame } from "../protocol/contract.ts";
 import type { Departures } from "./departures.ts";
 
@@ -17,12 +23,12 @@ export interface ConnectionParts {
 }
 
 /** What a client can do on its node. Once a newer socket has taken the id, the older one's calls have no effect. */
-export class Connection {
+export class Connection<Sink extends ConnectionSink = ConnectionSink> {
   readonly id: string;
-  readonly sink: ConnectionSink;
+  readonly sink: Sink;
   readonly #parts: ConnectionParts;
 
-  constructor(parts: ConnectionParts, id: string, sink: ConnectionSink) {
+  constructor(parts: ConnectionParts, id: string, sink: Sink) {
     this.#parts = parts;
     this.id = id;
     this.sink = sink;
@@ -30,8 +36,56 @@ export class Connection {
 
   /** Undefined before the connection is registered, and once it has closed or was replaced. */
   get outbox(): Outbox | undefined {
-    const outbox = this.#parts.directory.localConnection(this.id)?.outbox;
-    return outbox?.sink === this.sink ? outbox : undefined;
+    return this.#registered?.outbox;
+  }
+
+  get #registered(): LocalConnection | undefined {
+    const connection = this.#parts.directory.localConnection(this.id);
+    return connection?.outbox.sink === this.sink ? connection : undefined;
+  }
+
+  /** Like `Channel.add`. Throws `closed` if the connection has closed. */
+  subscribe(name: string, options: SubscribeOptions): Promise<void> {
+    checkChannelName(name);
+    const connection = this.#registered;
+    if (connection === undefined) {
+      throw new FlotillaError("closed", `cannot subscribe connection ${shown(this.id)}: it has closed`);
+    }
+    return this.#parts.channels.memberships.subscribe(connection, name, options);
+  }
+
+  /** See `Memberships.unsubscribe`. */
+  unsubscribe(name: string, isFinal: boolean = true): boolean {
+    const { outbox } = this;
+    return outbox !== undefined && this.#parts.channels.memberships.unsubscribe(outbox, name, isFinal);
+  }
+
+  /** Like `Channel.remove`, for a channel that the client's new credentials do not allow. */
+  revoke(name: string): void {
+    const { outbox } = this;
+    if (outbox !== undefined) this.#parts.channels.memberships.remove(outbox, name, "renewal");
+  }
+
+  /** Sets the member's state. Throws like `Channels.stateChange`, and `not-found` unless the client is subscribed. */
+  setState(name: string, state: StateChange): void {
+    const { channels } = this.#parts;
+    const change = channels.stateChange(name, state);
+    const connection = this.#registered;
+    if (connection === undefined || !channels.isSubscribed(this.id, name)) {
+      throw new FlotillaError("not-found", `cannot set the state in channel ${shown(name)}: subscribe first`);
+    }
+    channels.audiences.join(channelAudience(name), connection, undefined, change);
+  }
+
+  /** Resolves with a channel's members, as the client's protocol encodes them. See `MemberLists.forClient`. */
+  members(name: string, share: TimeShare, checkWanted: () => void, encode?: MembersEncoder): Promise<Frame> {
+    const { audiences, memberLists } = this.#parts.channels;
+    const list = memberLists.forClient(name, this.sink, share, checkWanted, encode);
+    list.then(({ length }) => {
+      const { outbox } = this;
+      if (outbox !== undefined) audiences.listed(name, outbox, length);
+    }, () => {});
+    return list;
   }
 
   /**

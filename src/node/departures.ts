@@ -54,7 +54,8 @@ interface Parts {
   readonly random: Random;
   readonly links: Pick<Links, "nodeId">;
   readonly directory: Pick<Directory, "lookup" | "confirmed">;
-  readonly channels: Pick<Channels, "transfers" | "barrier" | "orders">;
+  readonly channels: Pick<Channels, "transfers" | "barrier">;
+  readonly bans: Pick<Bans, "list" | "effects">;
   readonly streams: Pick<ClusterStreams, "isBusy">;
   readonly redirects: Redirects;
 }
@@ -183,8 +184,8 @@ export class Departures {
     const { connectionId, details: { userId, ownId, connectedAt }, outbox } = departure.connection;
     const givenId = ownId || outbox.sink.hasGivenId === true ? connectionId : null;
     if (!isSameUser(redemption, { userId, givenId })) throw invalidTicket();
-    const { channels: { orders, transfers }, clock } = this.#parts;
-    if (orders.effects.isUndecided(departure.connection)) {
+    const { bans, channels: { transfers }, clock } = this.#parts;
+    if (bans.effects.isUndecided(departure.connection)) {
       throw new FlotillaError("timeout", "cannot move: the client's rights are being checked; try again");
     }
     attempt.heir = redemption.nodeId;
@@ -195,7 +196,7 @@ export class Departures {
       connectedAt,
       subscriptions: transfers.subscriptionsOf(outbox),
       ageMs: clock.now() - outbox.signedInAt,
-      survived: orders.effects.survivedBy(departure.connection),
+      survived: bans.effects.survivedBy(departure.connection),
     };
   }
 
@@ -228,9 +229,9 @@ export class Departures {
     channels.transfers.flushEvents(outbox);
     outbox.sendFrame(departure.frames.moved);
     this.#handedOver.set(outbox.sink, connection);
-    // The socket may carry a stream for a long time, and orders only find registered connections.
+    // The socket may carry a stream for a long time, and bans only find registered connections.
     outbox.whenClosed(
-      channels.orders.book.watch(subjectOf(connection), outbox.signedInAt, {
+      this.#parts.bans.list.watch(subjectOf(connection), outbox.signedInAt, {
         isCounted: false,
         close: ({ code, reason }) => outbox.close(code, reason),
         // Nothing on this socket depends on `authorize` any more.

@@ -61,7 +61,7 @@ interface Parts {
     Directory,
     "localConnections" | "lookup" | "countOf" | "onRouteChange" | "follow" | "circles"
   >;
-  readonly channels: Pick<Channels, "reloadCostOf" | "disconnectedWeight">;
+  readonly channels: Pick<Channels, "audiences">;
   readonly streams: Pick<ClusterStreams, "isBusy" | "inFlight" | "stop">;
   readonly statuses: Pick<NodeStatuses, "own">;
   readonly overview: Pick<Overview, "nodes">;
@@ -274,7 +274,7 @@ export class Drain {
       if (clients.push(connection) === this.#batchSize) break;
       // Without a target, there is no node to overload, so the batch is not cut short.
       if (this.#spread.isEmpty) continue;
-      reloadCost += this.#parts.channels.reloadCostOf(outbox);
+      reloadCost += this.#parts.channels.audiences.reloadCostOf(outbox);
       if (reloadCost < BATCH_RELOAD_COST_MAX) continue;
       sizeMin ??= batchSizeToFinish(this.#left(), this.#batches.at(-1)?.ms ?? 0, untilLastCallMs);
       if (clients.length >= sizeMin) return { clients, isCostly: true };
@@ -321,9 +321,10 @@ export class Drain {
     const share = batchSize / (batchSize + this.#left());
     const hasTime = (): boolean =>
       clock.now() - startedAt < (this.#deadline - LAST_CALL_MS - startedAt) * share;
-    const quietMs = quietTimer(clock, () => this.#moved - channels.disconnectedWeight);
+    const quietMs = quietTimer(clock, () => this.#moved - channels.audiences.disconnectedWeight);
     // Also waits for clients to resubscribe, because Bun and Deno accept connections faster than subscriptions.
-    const hasQueue = (): boolean => Math.max(this.#missingCount, channels.disconnectedWeight) > tolerated;
+    const hasQueue = (): boolean =>
+      Math.max(this.#missingCount, channels.audiences.disconnectedWeight) > tolerated;
     return () => quietMs() < QUIET_MS && hasQueue() && hasTime();
   }
 

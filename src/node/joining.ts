@@ -1,4 +1,4 @@
-import type { Channels } from "../delivery/channel/channels.ts";
+import type { Audiences } from "../delivery/channel/audiences.ts";
 import type { Directory } from "../delivery/directory/directory.ts";
 import { type Clock, every, type Timer } from "../lib/clock.ts";
 import { FlotillaError } from "../lib/errors.ts";
@@ -21,7 +21,7 @@ interface JoiningNode {
 export class Joining {
   readonly #node: JoiningNode;
   readonly #directory: Pick<Directory, "joining" | "synced">;
-  readonly #channels: Pick<Channels, "synced">;
+  readonly #audiences: Pick<Audiences, "synced">;
   readonly #clock: Clock;
   /** Callbacks that resolve the pending `wait()` calls, oldest first. */
   readonly #waiting = new Set<() => void>();
@@ -31,12 +31,12 @@ export class Joining {
   constructor(
     node: JoiningNode,
     directory: Pick<Directory, "joining" | "synced">,
-    channels: Pick<Channels, "synced">,
+    audiences: Pick<Audiences, "synced">,
     clock: Clock,
   ) {
     this.#node = node;
     this.#directory = directory;
-    this.#channels = channels;
+    this.#audiences = audiences;
     this.#clock = clock;
   }
 
@@ -79,7 +79,7 @@ export class Joining {
   start(): void {
     const deadline = this.#clock.now() + JOIN_MS_MAX;
     const check = (): void => {
-      const isMissing = this.#node.isDiscovering() || !this.#directory.synced || !this.#channels.synced;
+      const isMissing = this.#node.isDiscovering() || !this.#directory.synced || !this.#audiences.synced;
       if (!isMissing || this.#clock.now() >= deadline) this.stop();
     };
     this.#polling = every(this.#clock, POLL_MS, check);

@@ -1,4 +1,5 @@
 /** Starts, drains and stops a node. */
+import type { Bans } from "../delivery/channel/orders/bans.ts";
 import type { Channels } from "../delivery/channel/channels.ts";
 import type { QuietRetention } from "../delivery/channel/history/retention.ts";
 import type { Directory } from "../delivery/directory/directory.ts";
@@ -45,6 +46,7 @@ interface Parts {
   readonly router: ClusterRouter;
   readonly streams: ClusterStreams;
   readonly channels: Channels;
+  readonly bans: Bans;
   readonly connections: OwnConnections;
   readonly redirects: Redirects;
   readonly departures: Departures;
@@ -69,7 +71,7 @@ export class Lifecycle {
     const { links, directory, channels, clock, events, options, isDiscovering } = parts;
     this.#parts = parts;
     const refusal = (action: string): FlotillaError | undefined => this.#refusal(action);
-    this.#joining = new Joining({ isDiscovering, refusal }, directory, channels, clock);
+    this.#joining = new Joining({ isDiscovering, refusal }, directory, channels.audiences, clock);
     this.#admittance = new Admittance(links, clock);
     this.#drain = new Drain(parts, this.#work);
     this.#rebalance = options.rebalance ? new Rebalance(parts) : undefined;
@@ -234,7 +236,7 @@ export class Lifecycle {
 
   async #shutdown(settings: DrainSettings): Promise<DrainReport> {
     const { links, directory, router, channels, connections, store, raft, consumers } = this.#parts;
-    const { rpc, moves, retention } = this.#parts;
+    const { bans, rpc, moves, retention } = this.#parts;
     if (this.#state === "running") this.#state = "leaving";
     if (!settings.force) raft?.beginToStop?.();
     const report = await this.#drain.run(settings, true);
@@ -256,6 +258,7 @@ export class Lifecycle {
     // Ends the pending lookups. If the router were still running, it would report their messages as `not-found`.
     this.#joining.stop();
     channels.stop();
+    bans.exchange.stop();
     rpc.stop();
     moves.stop();
     const parting = [directory.circles?.stop(), settings.force ? undefined : store.handOver()];

@@ -139,7 +139,7 @@ export class ClusterManager implements Cluster, AsyncDisposable {
       this.#explain,
     );
   readonly closeConnection: Cluster["closeConnection"] = (connectionId, code = CLOSE.normal, reason = "") =>
-    this.node.channels.bans.closeConnection(connectionId, { code, reason }).then(doneOf);
+    this.node.bans.closeConnection(connectionId, { code, reason }).then(doneOf);
 
   async broadcast(data: string | Uint8Array, options: BroadcastOptions = {}): Promise<Published> {
     this.node.lifecycle.demandRunning("broadcast");
@@ -260,7 +260,9 @@ export class ClusterManager implements Cluster, AsyncDisposable {
    * connection's socket, the connection stays registered.
    */
   unregisterConnection(connectionId: string, sink?: ConnectionSink): void {
-    this.node.connections.unregister(connectionId, sink);
+    const { connections } = this.node;
+    if (sink === undefined) connections.unregister(connectionId);
+    else connections.release(connections.of(connectionId, sink));
   }
 
   // --- Information about the cluster ---
@@ -363,7 +365,8 @@ export class ClusterManager implements Cluster, AsyncDisposable {
       links: links.stats(),
       index: directory.circles?.stats() ?? null,
       memory: balances(),
-      repairs: this.node.connections.repairs + directory.stats().repairs + this.node.channels.repairs,
+      repairs: this.node.connections.repairs + directory.stats().repairs +
+        this.node.channels.audiences.repairs,
       rejected: {
         ...tally.rejected,
         replaced: this.node.connections.replacements,

@@ -1,4 +1,7 @@
 /** The parts of one node, and the one function that connects them. */
+import { Bans } from "../delivery/channel/orders/bans.ts";
+import { OrderBook } from "../delivery/channel/orders/book.ts";
+import { BanTimes } from "../delivery/channel/history/ban_times.ts";
 import { ChannelRequests } from "../delivery/channel/channel_requests.ts";
 import { Channels } from "../delivery/channel/channels.ts";
 import { describeChannels } from "../delivery/channel/contract.ts";
@@ -83,6 +86,7 @@ export interface Node {
   readonly router: ClusterRouter;
   readonly streams: ClusterStreams;
   readonly channels: Channels;
+  readonly bans: Bans;
   readonly connections: OwnConnections;
   /** A node has one cache of replies, because a client may repeat a request on another port or path. */
   readonly replies: Replies;
@@ -118,25 +122,40 @@ export function wireNode(parts: ClusterParts, isDiscovering: () => boolean): Nod
 
   const statuses = new NodeStatuses(links, takesClients(options));
   const hosts = new LostHosts(links, clock, statuses);
+  const banList = new OrderBook();
+  const banTimes = new BanTimes(logs.store, clock, logger);
   const channels: Channels = new Channels({
     ...common,
     hosts,
     fence,
     logs,
+    banList,
+    banTimes,
+    bans: () => bans,
     circles: directory.circles,
     memory: outboxes.memory,
     options: { ...options, ...routerOptions },
     explain: (thrown) => explainOutage({ links, store }, thrown),
-    closeAtOwner: (connectionId, { code, reason }) => router.closeConnection(connectionId, code, reason),
     joined: (options) => lifecycle.joined("use channels", options),
     missingHost: (silentPeers) => statuses.missingHost(silentPeers),
     redact: (unwanted) => consumers.redaction.erase(unwanted),
   });
-  router.closeOutbox = (outbox, code, reason) => channels.orders.effects.close(outbox, { code, reason });
+  const bans: Bans = new Bans({
+    ...common,
+    hosts,
+    fence,
+    banList,
+    banTimes,
+    channels,
+    options: { ...options, ...routerOptions },
+    closeAtOwner: (connectionId, { code, reason }) => router.closeConnection(connectionId, code, reason),
+    joined: (options) => lifecycle.joined("use channels", options),
+  });
+  router.closeOutbox = (outbox, code, reason) => bans.effects.close(outbox, { code, reason });
   statuses.onHostLost = (nodeId) => hosts.lost(nodeId);
   statuses.onHost = (session) => {
     hosts.met(session.nodeId);
-    channels.orders.met(session);
+    bans.exchange.met(session);
   };
 
   const consumers: Consumers = wireConsumers(logs, channels, options, () => lifecycle);
@@ -159,8 +178,8 @@ export function wireNode(parts: ClusterParts, isDiscovering: () => boolean): Nod
 
   const overview = new Overview({ ...common, raft, statuses, forgetsCrashed: store.engine !== undefined });
   const redirects = new Redirects(clock, statuses, overview);
-  const departures = new Departures({ ...common, channels, streams, redirects });
-  const connections = new OwnConnections({ ...parts, channels, streams, departures, events });
+  const departures = new Departures({ ...common, channels, bans, streams, redirects });
+  const connections = new OwnConnections({ ...parts, channels, bans, streams, departures, events });
   const moves: MoveRequests = new ChannelRequests({
     ...common,
     port: MOVES_PORT,
@@ -173,6 +192,7 @@ export function wireNode(parts: ClusterParts, isDiscovering: () => boolean): Nod
   const arrivals = new Arrivals({
     ...parts,
     channels,
+    bans,
     connections,
     requests: moves,
     takesClients: () => lifecycle.acceptsClients,
@@ -190,6 +210,7 @@ export function wireNode(parts: ClusterParts, isDiscovering: () => boolean): Nod
     router,
     streams,
     channels,
+    bans,
     connections,
   };
   const lifecycle: Lifecycle = new Lifecycle({
@@ -221,7 +242,7 @@ export function wireNode(parts: ClusterParts, isDiscovering: () => boolean): Nod
 
 function wireConsumers(
   logs: Store["logs"],
-  { forConsumers: audiences }: Channels,
+  { audiences }: Channels,
   options: ResolvedOptions,
   lifecycle: () => Lifecycle,
 ): Consumers {

@@ -1,3 +1,4 @@
+import type { Bans } from "../delivery/channel/orders/bans.ts";
 import type { LocalConnection } from "../delivery/connection/local_connection.ts";
 import type { Outboxes } from "../delivery/connection/outboxes.ts";
 import type { ConnectionDetails, ConnectionProvider, ConnectionSink } from "../delivery/connection/sink.ts";
@@ -14,6 +15,7 @@ const NO_TAGS: Readonly<Record<string, string>> = Object.freeze({});
 
 interface Parts extends ConnectionParts {
   readonly outboxes: Outboxes;
+  readonly bans: Bans;
   readonly events: Emitter<ClusterEvents>;
   readonly options: Pick<ResolvedOptions, "clock" | "logger">;
 }
@@ -37,7 +39,7 @@ export class OwnConnections {
   }
 
   /** Returns what the client with this socket can do, once it is registered or has moved here. */
-  of(connectionId: string, sink: ConnectionSink): Connection {
+  of<Sink extends ConnectionSink>(connectionId: string, sink: Sink): Connection<Sink> {
     return new Connection(this.#parts, connectionId, sink);
   }
 
@@ -74,10 +76,11 @@ export class OwnConnections {
     const earlier = directory.localConnection(connectionId);
     const outbox = earlier?.outbox.sink === sink ? earlier.outbox : outboxes.open(sink);
     const connection = directory.register(connectionId, complete, outbox, provided);
-    if (earlier?.outbox === outbox) return this.#parts.channels.changed(connection, earlier);
+    if (earlier?.outbox === outbox) return this.#parts.channels.memberships.changed(connection, earlier);
     // `opened()` must run while the new connection is still registered. So it runs before `#replaced()`,
     // whose listeners may unregister that connection.
-    this.#parts.channels.opened(connection);
+    this.#parts.channels.memberships.opened(connection);
+    this.#parts.bans.effects.catchUp(connection);
     if (earlier !== undefined) this.#replaced(earlier);
     this.#parts.events.emit("connectionopen", { connectionId, endpoint });
   }
@@ -92,17 +95,21 @@ export class OwnConnections {
   }
 
   #movedAway(connection: LocalConnection): void {
-    this.#parts.channels.replaced(connection);
+    this.#parts.channels.memberships.replaced(connection);
     this.#parts.outboxes.keep(connection.outbox);
     this.#parts.events.emit("connectionclose", { connectionId: connection.connectionId, moved: true });
   }
 
-  /** See `ClusterManager.unregisterConnection`. */
-  unregister(connectionId: string, sink: ConnectionSink | undefined): void {
+  /** Unregisters the connection with this id, whichever socket it has. */
+  unregister(connectionId: string): void {
     const connection = this.#parts.directory.localConnection(connectionId);
-    if (connection !== undefined && (sink ?? connection.outbox.sink) === connection.outbox.sink) {
-      this.forget(connection);
-    } else if (sink !== undefined) this.#parts.outboxes.socketClosed(sink);
+    if (connection !== undefined) this.forget(connection);
+  }
+
+  /** Unregisters a connection, unless a newer socket has taken its id. */
+  release(connection: Connection): void {
+    if (connection.outbox === undefined) this.#parts.outboxes.socketClosed(connection.sink);
+    else this.unregister(connection.id);
   }
 
   /**
@@ -112,7 +119,7 @@ export class OwnConnections {
   #replaced(connection: LocalConnection): void {
     const { connectionId, outbox } = connection;
     this.replacements++;
-    this.#parts.channels.replaced(connection);
+    this.#parts.channels.memberships.replaced(connection);
     this.#parts.outboxes.replace(outbox, CLOSE.replaced, "a newer connection has this id");
     this.#parts.events.emit("connectionclose", { connectionId });
   }
@@ -121,7 +128,7 @@ export class OwnConnections {
   forget(connection: LocalConnection): void {
     const { connectionId, handle, outbox } = connection;
     outbox.closed();
-    this.#parts.channels.closed(connection);
+    this.#parts.channels.memberships.closed(connection);
     if (!this.#parts.directory.unregister(connectionId, handle)) return;
     this.#parts.events.emit("connectionclose", { connectionId });
   }
@@ -129,7 +136,7 @@ export class OwnConnections {
   checkHealth(): void {
     const { directory, options } = this.#parts;
     directory.verify();
-    this.repairs += this.#parts.channels.verify();
+    this.repairs += this.#parts.channels.audiences.verify();
     let stale = 0;
     try {
       for (const { connection, sink } of this.#health.stale(this.provider)) {

@@ -107,7 +107,7 @@ export function acceptor(
     }
     const read = readHandshake(handshake, settings.proxies);
     ensureTlsBackpressure(handshake.socket, settings.logger);
-    const startedAt = node.channels.orders.now();
+    const startedAt = node.bans.now();
     // On Deno, the socket stays CONNECTING until the upgrade response has been sent.
     if (!("addEventListener" in webSocket) || webSocket.readyState !== CONNECTING) {
       return take(webSocket, read, identity, startedAt);

@@ -80,7 +80,7 @@ export async function acceptClient(
     isMoving,
     remote,
     messageBytesMax: Math.min(messageBytes, node.options.messageBytesMax),
-    startedAt: node.channels.orders.now(),
+    startedAt: node.bans.now(),
   };
   const admit = admitter(cluster, options, arrival, remote);
   const open: OpenSocket = offersToken && refusalOfUrl(url) === undefined
@@ -137,7 +137,11 @@ export async function pacedAdmission(
   if (channels.length > 0) {
     await Scheduler.of(node.clock).admit("request", node, channels.length * JOIN_STEPS);
   }
-  const entered = node.channels.expect(admission.connectionId, admission.identity.userId, channels);
+  const entered = node.channels.memberships.expect(
+    admission.connectionId,
+    admission.identity.userId,
+    channels,
+  );
   if (entered !== undefined) await entered;
   return admission;
 }

@@ -820,7 +820,7 @@ describe("a leaving node with members of presence channels", () => {
         void a.cluster.channel(room).add(id, { info });
         if (loads(room)) {
           await sim.settle(
-            a.cluster.node.channels.membersForClient(id, sink, room, new TimeShare(sim.clock), () => {}),
+            a.cluster.node.connections.of(id, sink).members(room, new TimeShare(sim.clock), () => {}),
           );
         }
       }

@@ -17,7 +17,7 @@ const { node: parts } = node.cluster;
 const clients: unknown[] = [];
 gc();
 const before = process.memoryUsage().heapUsed;
-while (!parts.channels.isFull) {
+while (!parts.channels.audiences.isFull) {
   const id = `client-${clients.length}`;
   const client = new SdkChannels(parts, () => true, id, node.connect(id), copyIdentity({}));
   clients.push(client);

@@ -20,7 +20,7 @@ const info = Array(340).fill({});
 for (const name of ["room", "news"]) {
   await sim.settle(Promise.all(ids.map((id) => cluster.channel(name).add(id, { info }))));
   const list = await sim.settle(
-    cluster.node.channels.membersForClient("eve", sink, name, new TimeShare(sim.clock), () => {}),
+    cluster.node.connections.of("eve", sink).members(name, new TimeShare(sim.clock), () => {}),
   );
   const answer = api.request(`/channels/${name}`, { headers: { host: "localhost" } });
   const response = await sim.settle(Promise.resolve(answer));

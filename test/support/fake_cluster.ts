@@ -123,6 +123,8 @@ export class FakeCluster {
         of: (id, sink) => ({
           id,
           sink,
+          subscribe: withoutChannels,
+          unsubscribe: () => false,
           reported: (report) => {
             if (this.failure !== undefined) throw this.failure;
             this.reports.push({ connectionId: id, report });
@@ -132,29 +134,22 @@ export class FakeCluster {
       },
       replies: this.#replies ??= new Replies(this.clock),
       rpc: { isolate() {} },
+      bans: {
+        list: new OrderBook(),
+        now: () => 0,
+        closeConnection: async (id, { code, reason }) => ({
+          isDone: await this.closeConnection(id, code, reason),
+          result: Promise.resolve({ count: 0, unknown: 0 }),
+        }),
+      },
       channels: {
-        expect: () => undefined,
-        subscribe: withoutChannels,
+        memberships: { expect: () => undefined, paceClose: (_connectionId, unregister) => unregister() },
+        audiences: { isFull: false },
         watchSteps: () => 0,
         presenceSteps: () => 0,
-        paceClose: (_connectionId, unregister) => unregister(),
-        unsubscribe: () => false,
-        revoke: withoutChannels,
-        publish: withoutChannels,
-        membersForClient: withoutChannels,
-        membersForHttp: withoutChannels,
-        list: withoutChannels,
-        orders: { book: new OrderBook(), now: () => 0 },
-        bans: {
-          closeConnection: async (id, { code, reason }) => ({
-            isDone: await this.closeConnection(id, code, reason),
-            ordered: Promise.resolve({ count: 0, unknown: 0 }),
-          }),
-        },
         connectionChannelsMax: CHANNELS_DEFAULTS.connectionChannelsMax,
         requestBudget: new ByteBudget(Infinity),
         rightsBudget: new ByteBudget(Infinity),
-        isFull: false,
         isSubscribed: () => false,
         histories: { rules: { hasAny: false, own: () => undefined } },
       },

@@ -34,7 +34,7 @@ export function openClient(
     protocol: isSdk ? SDK : PLAIN,
     remote: undefined,
     messageBytesMax: 100,
-    startedAt: options.startedAt ?? cluster.node.channels.orders.now(),
+    startedAt: options.startedAt ?? cluster.node.bans.now(),
   };
   return opener(cluster, handlers, admission, arrival)(socket);
 }

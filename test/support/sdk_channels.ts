@@ -12,8 +12,7 @@ export class SdkChannels extends ClientChannels {
     super(
       parts,
       authorize,
-      connectionId,
-      Object.assign(sink, { protocol: sink.protocol ?? BARE }),
+      parts.connections.of(connectionId, Object.assign(sink, { protocol: sink.protocol ?? BARE })),
       ...rest,
     );
   }

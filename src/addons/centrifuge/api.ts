@@ -97,13 +97,13 @@ const METHODS: Readonly<Record<string, Method>> = {
     right: "read",
     result: PRESENCE,
     call: async ({ node }, { channel = "" }) =>
-      presenceOf(await node.channels.connectedMembers(channel)).presence,
+      presenceOf(await node.channels.memberLists.connected(channel)).presence,
   },
   presence_stats: {
     right: "read",
     result: PRESENCE_STATS,
     call: async ({ node }, { channel = "" }) =>
-      statsOf(await node.channels.connectedMembers(channel)).presence_stats,
+      statsOf(await node.channels.memberLists.connected(channel)).presence_stats,
   },
   history: { right: "read", result: HISTORY, call: history },
   history_remove: {
@@ -271,7 +271,7 @@ async function ban(
 ): Promise<undefined> {
   const { user = "", client = "", whitelist = [] } = params;
   if (client === "" && whitelist.length <= EXCEPTIONS_MAX) {
-    await cluster.node.channels.bans.ofUser(cluster.user(user).userId, effect, whitelist);
+    await cluster.node.bans.ofUser(cluster.user(user).userId, effect, whitelist);
   } else if (client !== "" && user !== "" && (await cluster.user(user).connections()).unknown > 0) {
     return await forConnections(cluster, { ...params, user: "" }, act);
   }

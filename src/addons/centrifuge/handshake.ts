@@ -45,7 +45,8 @@ export class Handshakes {
     this.#given = options;
     this.#options = withProtocols(options);
     this.#pushesJoinLeave = pushesJoinLeave;
-    const findMember: FindMember = (channel, id) => cluster.node.channels.presentMember(channel, id);
+    const findMember: FindMember = (channel, id) =>
+      cluster.node.channels.audiences.presentMember(channel, id);
     this.#protocols = new Map(
       [JSON_CODEC, PROTOBUF_CODEC].map((codec) => [codec, protocolOf(codec, findMember)]),
     );
@@ -61,7 +62,7 @@ export class Handshakes {
       isMoving: false,
       remote,
       messageBytesMax: Math.min(messageBytes, node.options.messageBytesMax),
-      startedAt: node.channels.orders.now(),
+      startedAt: node.bans.now(),
     } as const;
     return {
       options: {
@@ -81,7 +82,8 @@ export class Handshakes {
               socket = new HeldSocket(raw, () => this.#tellExpired(raw, codec, first));
             const events = admit(socket);
             if (!(events instanceof ClientEvents)) return NO_EVENTS;
-            const { client } = events, outbox = node.channels.outboxOf(client.connectionId, client);
+            const { client } = events;
+            const { outbox } = client.connection;
             if (outbox === undefined) return events;
             gate.link = new Link(node, client, outbox, codec);
             const session = new Session(gate, socket, {

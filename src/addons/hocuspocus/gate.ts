@@ -59,7 +59,7 @@ export class Gate {
     const visitor = this.visitors.get(payload.request);
     if (visitor === undefined) return undefined;
     const { connectionConfig } = payload;
-    const startedAt = this.#context.cluster.node.channels.orders.now();
+    const startedAt = this.#context.cluster.node.bans.now();
     const asked = { ...payload, connectionConfig: { ...connectionConfig } };
     return this.#signIn.ask(visitor, asked).then((access) => {
       connectionConfig.readOnly = access.isReadOnly;
@@ -82,8 +82,8 @@ export class Gate {
   }
 
   #closeEverywhere(name: string): void {
-    const { channels, logger } = this.#context.cluster.node;
-    channels.bans.closeDocument(name).catch((thrown: unknown) => {
+    const { bans, logger } = this.#context.cluster.node;
+    bans.closeDocument(name).catch((thrown: unknown) => {
       logger.warn("cannot close a document on the other nodes: call closeConnections() again", {
         document: shown(name),
         reason: reasonOf(thrown),

@@ -65,8 +65,8 @@ export class Pass implements Watcher {
 
   /** Must be called when the document is open for the client, before it gets anything. */
   begin(connection: Connection): void {
-    const { book } = this.#context.cluster.node.channels.orders;
-    const unwatch = book.watch(this.#subject, this.#startedAt, this);
+    const { list } = this.#context.cluster.node.bans;
+    const unwatch = list.watch(this.#subject, this.#startedAt, this);
     this.#connection = connection;
     connection.onClose(() => {
       this.#isOpen = false;
@@ -74,7 +74,7 @@ export class Pass implements Watcher {
       // Hocuspocus still applies the edits that wait for its hooks.
       void connection.waitForPendingMessages().then(unwatch, unwatch);
     });
-    const missed = book.concerning(this.#subject, this.#startedAt).map(({ order }) => order);
+    const missed = list.concerning(this.#subject, this.#startedAt).map(({ order }) => order);
     const close = missed.findLast((order) => "code" in order);
     if (close !== undefined) this.close(close);
     else if (missed.some((order) => "reauthorize" in order)) void this.reauthorize();

@@ -112,7 +112,7 @@ export class Session implements SocketEvents, Visitor, Watcher {
     socket: Socket,
     { request, details, plain, remote, options, onClose }: Arrival,
   ) {
-    const { cluster, hocuspocus } = context, { clock, random, channels, tally } = cluster.node;
+    const { cluster, hocuspocus } = context, { clock, random, connections, tally } = cluster.node;
     const { maxPendingDocuments = OPENING_MAX, timeout } = hocuspocus.configuration;
     this.#context = context;
     this.#socket = socket;
@@ -133,7 +133,7 @@ export class Session implements SocketEvents, Visitor, Watcher {
     };
     cluster.registerConnection(this.id, details, this.#sink);
     tally.opened++;
-    this.#outbox = channels.outboxOf(this.id, this.#sink);
+    this.#outbox = connections.of(this.id, this.#sink).outbox;
     copies.watchers.set(this.#wire, this);
     gate.visitors.set(request, this);
     this.#client = hocuspocus.handleConnection(this.#wire, request);

@@ -75,7 +75,7 @@ interface Parts {
   readonly histories: Histories;
   readonly latest: Latest;
   readonly ownerRequests: OwnerRequests;
-  readonly bans: Bans;
+  readonly bans: () => Bans;
   readonly memberLists: MemberLists;
   readonly messageListeners: MessageListeners;
   readonly readers: Readers;
@@ -112,7 +112,7 @@ export class Handles {
       clearHistory: () => this.#parts.histories.eraser.clear(channelAudience(name)),
       add: (connectionId, options) =>
         this.#parts.scheduler.after(this.#add(name, connectionId, options).catch(explain)),
-      remove: (connectionId) => this.#parts.bans.remove(name, connectionId).then(doneOf).catch(explain),
+      remove: (connectionId) => this.#parts.bans().remove(name, connectionId).then(doneOf).catch(explain),
       messages: (options) => this.#parts.readers.of(channelAudience(name), options),
       members: () => this.#parts.memberLists.ofChannel(name),
       on: (event: string, listener: (...args: never[]) => void) => this.#on(name, event, listener),
@@ -135,8 +135,8 @@ export class Handles {
       messages: (options) => this.#parts.readers.of(audience, options),
       connections: () => this.#parts.memberLists.ofUser(userId),
       close: (code = 1000, reason = "") =>
-        this.#parts.bans.ofUser(userId, { code, reason }).then(({ count }) => count),
-      reauthorize: () => this.#parts.bans.ofUser(userId, { reauthorize: true }).then(({ count }) => count),
+        this.#parts.bans().ofUser(userId, { code, reason }).then(({ count }) => count),
+      reauthorize: () => this.#parts.bans().ofUser(userId, { reauthorize: true }).then(({ count }) => count),
     };
   }
 

@@ -29,7 +29,7 @@ export async function publishInChannel(c: HttpContext, cluster: ClusterManager):
 /** `GET /api/channels/:name`: the members of a channel, and what its history keeps. */
 export async function getChannel(c: HttpContext, cluster: ClusterManager): Promise<Response> {
   const history = JSON.stringify(await summaryOf(cluster, cluster.channel(nameOf(c)).name));
-  const members = await cluster.node.channels.membersForHttp(
+  const members = await cluster.node.channels.memberLists.forHttp(
     nameOf(c),
     '{"members":',
     `,"history":${history}}`,
@@ -47,7 +47,7 @@ export async function listChannels(c: HttpContext, cluster: ClusterManager): Pro
   const limit = wholeNumber("limit", asked, 1, PAGE_CHANNELS_MAX);
   const { prefix = "", after = "" } = c.req.query();
   // Fetches one extra channel to detect whether there is a next page.
-  const channels = await cluster.node.channels.list({ prefix, after, limit: limit + 1 });
+  const channels = await cluster.node.channels.channelList.page({ prefix, after, limit: limit + 1 });
   const page = channels.slice(0, limit);
   return Response.json({ channels: page, next: channels.length > limit ? page.at(-1)?.name : null });
 }
@@ -68,7 +68,7 @@ export async function putMember(c: HttpContext, cluster: ClusterManager): Promis
 /** `DELETE /api/channels/:name/members/:id`: ends the subscription of a connection. */
 export async function deleteMember(c: HttpContext, cluster: ClusterManager): Promise<Response> {
   const connectionId = requireConnectionId(c.req.param("flotillaId"));
-  const attempt = await cluster.node.channels.bans.remove(cluster.channel(nameOf(c)).name, connectionId);
+  const attempt = await cluster.node.bans.remove(cluster.channel(nameOf(c)).name, connectionId);
   return await responseTo(attempt, { subscribed: false }) ??
     errorResponse(404, "not-found", "the connection is not subscribed to the channel");
 }
@@ -96,7 +96,7 @@ export async function postToUser(c: HttpContext, cluster: ClusterManager): Promi
 /** `DELETE /api/users/:id?code=&reason=`: closes all connections of a user. A user without any is no error. */
 export async function closeUser(c: HttpContext, cluster: ClusterManager): Promise<Response> {
   const close = closeOf(c), { userId } = cluster.user(c.req.param("flotillaId") ?? "");
-  const { count, unknown } = await cluster.node.channels.bans.ofUser(userId, close);
+  const { count, unknown } = await cluster.node.bans.ofUser(userId, close);
   return Response.json({ closed: count, unknown });
 }
 
@@ -104,7 +104,7 @@ export async function closeUser(c: HttpContext, cluster: ClusterManager): Promis
 export async function reauthorizeUser(c: HttpContext, cluster: ClusterManager): Promise<Response> {
   const { userId } = cluster.user(c.req.param("flotillaId") ?? "");
   allowSilence(c);
-  const { count, unknown } = await cluster.node.channels.bans.ofUser(userId, { reauthorize: true });
+  const { count, unknown } = await cluster.node.bans.ofUser(userId, { reauthorize: true });
   return Response.json({ asked: count, unknown });
 }
 

@@ -60,7 +60,7 @@ function tagOf(text: string): [string, string] {
 /** `DELETE /api/connections/:id?code=&reason=`: closes a connection on any node. */
 export async function deleteConnection(c: HttpContext, cluster: ClusterManager): Promise<Response> {
   const connectionId = requireConnectionId(c.req.param("flotillaId"));
-  const attempt = await cluster.node.channels.bans.closeConnection(connectionId, closeOf(c));
+  const attempt = await cluster.node.bans.closeConnection(connectionId, closeOf(c));
   return await responseTo(attempt, { closed: attempt.isDone }) ?? notFound(connectionId);
 }
 

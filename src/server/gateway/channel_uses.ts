@@ -14,6 +14,7 @@ import { ANSWER_STEPS, type ClientRights, VERBS } from "./client_rights.ts";
 import type { RequestKey } from "./publication_ids.ts";
 import type { PublishGate } from "./publish_gate.ts";
 import type { RequestWindow } from "./request_window.ts";
+import type { Connection } from "../../node/connection.ts";
 import type { Node } from "../../node/node.ts";
 import type { Standing } from "./standing.ts";
 
@@ -61,7 +62,7 @@ interface ChannelUser {
   /** Undefined without `onPublish`. */
   readonly gate: PublishGate | undefined;
   readonly window: RequestWindow;
-  readonly sink: ClientSink;
+  readonly connection: Connection<ClientSink>;
   readonly sender: { readonly connectionId: string; readonly userId: string | null };
   /** Resolves when the client's pending subscription to `channel` is granted or refused. */
   decisionOn(channel: string): Promise<void> | undefined;
@@ -166,12 +167,12 @@ export class ChannelUses {
 
   /** `doubts` is what `#doubts` was when a publication arrived. */
   #isDoubted(doubts: number): boolean {
-    return doubts !== this.#doubts || this.#client.sink.standing?.hasLostRights === true;
+    return doubts !== this.#doubts || this.#client.connection.sink.standing?.hasLostRights === true;
   }
 
   /** Rejects unless the client may still publish in `channel`. */
   async #confirm(channel: string, doubts: number): Promise<void> {
-    const { sink } = this.#client;
+    const { sink } = this.#client.connection;
     const demandRight = (): void => {
       const isRemoved = (this.#removals?.get(channel) ?? 0) > doubts;
       if (!isRemoved && sink.standing?.hasLostRights !== true) return;
@@ -197,7 +198,7 @@ export class ChannelUses {
   ): Promise<Result> {
     const { node, sender } = this.#client;
     const mark = once && new ClientMark(this.#producerId ??= hex(request.sender), once);
-    return node.channels.publish(channel, data, isEphemeral ? EPHEMERAL : KEPT, sender, mark).then(
+    return node.channels.handles.publish(channel, data, isEphemeral ? EPHEMERAL : KEPT, sender, mark).then(
       (published) => {
         const recent = Math.max(
           published.connections,
@@ -219,12 +220,12 @@ export class ChannelUses {
 
   /** Sets the client's states in the order of the calls. Each is charged for the members that may hear of it. */
   setState(channel: string, state: StateChange): Promise<void> {
-    const { node: { channels, clock }, rights, sender, sink } = this.#client;
+    const { node: { channels, clock }, rights, connection } = this.#client;
     const set = async (): Promise<void> => {
       await this.#client.decisionOn(channel);
       await rights.check("publish", channel);
       await Scheduler.of(clock).admit("request", rights.requests, STATE_STEPS);
-      channels.setState(sender.connectionId, sink, channel, channels.stateChange(channel, state));
+      connection.setState(channel, state);
       rights.requests.charge(channels.presenceSteps(channel) / 2);
     };
     return this.#settingState = this.#settingState?.then(set, set) ?? set();
@@ -264,10 +265,7 @@ export class ChannelUses {
       );
     };
     checkConnected();
-    const { channels } = this.#client.node;
-    return await channels.membersForClient(
-      this.#client.sender.connectionId,
-      this.#client.sink,
+    return await this.#client.connection.members(
       channel,
       this.#client.rights.requests,
       checkConnected,

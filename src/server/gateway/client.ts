@@ -88,7 +88,7 @@ export class Client implements ConnectionSink {
   protocol: ClientProtocol;
   /** Undefined if the client's credentials neither expire nor can be renewed. */
   expiry: Expiry | undefined = undefined;
-  readonly connection: Connection;
+  readonly connection: Connection<Client>;
   readonly requestUrl: string | undefined;
   /** That of the latest credentials, or of the latest check of all rights. */
   signedInAt: number;
@@ -389,8 +389,7 @@ export class Client implements ConnectionSink {
     return this.#ownChannels ??= new ClientChannels(
       node,
       authorize,
-      this.connection.id,
-      this,
+      this.connection,
       this.#identity,
       onPublish && ((publication) => onPublish(publication, this.#cluster)),
     );
@@ -452,7 +451,7 @@ export class Client implements ConnectionSink {
   // --- Orders ---
 
   get #standing(): Standing {
-    return this.standing ??= new Standing(this.#cluster.node, this);
+    return this.standing ??= new Standing(this.#cluster.node.bans.list, this);
   }
 
   get subject(): Subject {
@@ -504,7 +503,7 @@ export class Client implements ConnectionSink {
     (this.#end ??= Promise.withResolvers()).resolve();
     this.#ownChannels?.ended();
     const id = this.connection.id;
-    this.#cluster.node.channels.paceClose(id, () => this.#cluster.unregisterConnection(id, this));
+    this.#cluster.node.channels.memberships.paceClose(id, () => this.#cluster.unregisterConnection(id, this));
   }
 
   #failed(thrown: unknown): void {

@@ -25,6 +25,7 @@ import { ClientRights, type LateRemoval, type OnRefused, VERBS } from "./client_
 import type { RequestKey } from "./publication_ids.ts";
 import { type JudgePublication, PublishGate } from "./publish_gate.ts";
 import { RequestWindow } from "./request_window.ts";
+import type { Connection } from "../../node/connection.ts";
 import type { Node } from "../../node/node.ts";
 import type { RouteOptions } from "./options.ts";
 
@@ -83,8 +84,7 @@ interface EnterOptions {
 /** Keeps one client's subscriptions in line with its requests and its rights. */
 export class ClientChannels {
   readonly #node: Node;
-  readonly #connectionId: string;
-  readonly #sink: ClientSink;
+  readonly #connection: Connection<ClientSink>;
   readonly #rights: ClientRights;
   readonly #scheduler: Scheduler;
   readonly #window: RequestWindow;
@@ -105,17 +105,15 @@ export class ClientChannels {
   constructor(
     node: Node,
     authorize: RouteOptions["authorize"],
-    connectionId: string,
-    sink: ClientSink,
+    connection: Connection<ClientSink>,
     identity: IdentityCopy,
     judge?: JudgePublication,
   ) {
     this.#judge = judge;
     this.#node = node;
-    this.#connectionId = connectionId;
+    this.#connection = connection;
     this.#userId = identity.userId ?? null;
-    this.#sink = sink;
-    this.#rights = new ClientRights(node, authorize, connectionId, identity);
+    this.#rights = new ClientRights(node, authorize, connection.id, identity);
     this.#scheduler = Scheduler.of(node.clock);
     this.#window = new RequestWindow(node.channels.requestBudget);
   }
@@ -170,7 +168,7 @@ export class ClientChannels {
   /** Closes the socket, and starts no further checks while it is closing. */
   #close(code: number, reason: string): void {
     this.ended();
-    this.#sink.close(code, reason);
+    this.#connection.sink.close(code, reason);
   }
 
   /** Handles a publication whose payload has this `length`. Never rejects. */
@@ -243,7 +241,9 @@ export class ClientChannels {
    */
   #subscribeCounted(channel: string, presence: boolean, steps: number, state?: StateChange): Promise<void> {
     const isExtra = this.#isExtra(channel);
-    if (this.#node.channels.isFull && isExtra) return Promise.reject(this.#refuse(channel, NODE_IS_FULL));
+    if (this.#node.channels.audiences.isFull && isExtra) {
+      return Promise.reject(this.#refuse(channel, NODE_IS_FULL));
+    }
     // A refusal also unsubscribes the client, because the SDK then considers itself unsubscribed.
     return this.#counted(
       channel.length + (state?.json.length ?? 0),
@@ -255,7 +255,7 @@ export class ClientChannels {
   /** Logs the refusal of a subscription that may succeed later, and returns the error to send to the client. */
   #refuse(channel: string, why: string): FlotillaError {
     this.#node.tally.countRejection("too-many");
-    this.#node.logger.warn(`refused a client: ${why}`, { connectionId: this.#connectionId, channel });
+    this.#node.logger.warn(`refused a client: ${why}`, { connectionId: this.#connection.id, channel });
     const message = `cannot ${VERBS.subscribe} ${shown(channel)}: ${why}; try again later`;
     return new FlotillaError("handler-failed", message);
   }
@@ -263,7 +263,7 @@ export class ClientChannels {
   /** Whether a full node must refuse a subscription to `channel`. */
   #isExtra(channel: string): boolean {
     return this.#subscribed.size >= OWN_CHANNELS && !this.#subscribed.has(channel) &&
-      !this.#rights.isGiven(channel) && !this.#node.channels.isSubscribed(this.#connectionId, channel);
+      !this.#rights.isGiven(channel) && !this.#node.channels.isSubscribed(this.#connection.id, channel);
   }
 
   get #uses(): ChannelUses {
@@ -272,8 +272,8 @@ export class ClientChannels {
       rights: this.#rights,
       gate: this.#judge && new PublishGate(this.#node, this.#rights, this.#judge, this.#userId),
       window: this.#window,
-      sink: this.#sink,
-      sender: { connectionId: this.#connectionId, userId: this.#userId },
+      connection: this.#connection,
+      sender: { connectionId: this.#connection.id, userId: this.#userId },
       decisionOn: (channel) =>
         this.#undecided > 0 ? this.#subscribed.get(channel)?.decision?.promise : undefined,
       hasEnded: () => this.#hasEnded,
@@ -285,9 +285,9 @@ export class ClientChannels {
       node: this.#node,
       rights: this.#rights,
       window: this.#window,
-      connectionId: this.#connectionId,
-      outbox: () => this.#hasEnded ? undefined : this.#node.channels.outboxOf(this.#connectionId, this.#sink),
-      decision: () => this.#sink.standing?.decision,
+      connectionId: this.#connection.id,
+      outbox: () => this.#hasEnded ? undefined : this.#connection.outbox,
+      decision: () => this.#connection.sink.standing?.decision,
     });
   }
 
@@ -370,16 +370,16 @@ export class ClientChannels {
     if (!this.#isWanted(channel, wish)) return;
     const info = newInfoOf(wish);
     const { channels } = this.#node;
-    const isNew = !channels.isSubscribed(this.#connectionId, channel);
+    const isNew = !channels.isSubscribed(this.#connection.id, channel);
     // The node may have become full while `authorize` was deciding.
-    if (isNew && wish.isExtra && channels.isFull) throw this.#refuse(channel, NODE_IS_FULL);
+    if (isNew && wish.isExtra && channels.audiences.isFull) throw this.#refuse(channel, NODE_IS_FULL);
     const isChange = isNew || info !== undefined || change !== undefined;
     // A renewal has `confirm` set to false, but it can complete a subscribe request that is still pending. The limit on
     // waits for peers must also apply to such a request.
     const isRequested = confirm || (isNew && !this.#rights.isGiven(channel));
     const isFull = this.#window.unconfirmed >= channels.connectionChannelsMax + SURPLUS_WAITS_MAX;
     if (isChange && isRequested && isFull) throw this.#refuse(channel, TOO_MANY_WAITS);
-    const confirmed = channels.subscribe(this.#connectionId, this.#sink, channel, {
+    const confirmed = this.#connection.subscribe(channel, {
       info,
       presence,
       confirm,
@@ -396,7 +396,7 @@ export class ClientChannels {
     const { channels } = this.#node;
     try {
       await this.#rights.check("publish", channel);
-      if (channels.isSubscribed(this.#connectionId, channel)) {
+      if (channels.isSubscribed(this.#connection.id, channel)) {
         this.#rights.requests.charge(channels.presenceSteps(channel) / 2);
       }
       return channels.stateChange(channel, state);
@@ -416,7 +416,8 @@ export class ClientChannels {
   #unsubscribeAfter(error: unknown, channel: string): void {
     // A full node grants grace periods only in the identity's channels. Otherwise, a client could fill its memory with
     // grace periods, by making `authorize` throw for one channel after another.
-    const lacksRoom = this.#node.channels.isFull && !this.#hasEnded && !this.#rights.isGiven(channel);
+    const lacksRoom = this.#node.channels.audiences.isFull && !this.#hasEnded &&
+      !this.#rights.isGiven(channel);
     this.#unsubscribe(channel, isPermanent(error) || lacksRoom);
   }
 
@@ -424,7 +425,7 @@ export class ClientChannels {
   #unsubscribe(channel: string, isFinal = true): void {
     this.#subscribed.delete(channel);
     const { channels } = this.#node;
-    if (!channels.unsubscribe(this.#connectionId, this.#sink, channel, isFinal)) return;
+    if (!this.#connection.unsubscribe(channel, isFinal)) return;
     // Charges for the joining, too. If joining cost at once, a reconnect to many large channels would have to wait.
     this.#rights.requests.charge(channels.presenceSteps(channel));
   }
@@ -442,7 +443,7 @@ export class ClientChannels {
   /** Checks the subscriptions that the client has brought from another node, as after a renewal. */
   recheck(subscriptions: readonly CarriedSubscription[]): void {
     const due = subscriptions.flatMap(({ channel, wish }) =>
-      wish === undefined || !this.#node.channels.isSubscribed(this.#connectionId, channel)
+      wish === undefined || !this.#node.channels.isSubscribed(this.#connection.id, channel)
         ? []
         : { channel, wish: Object.assign(this.#wishFor(channel), wish) }
     );
@@ -471,7 +472,7 @@ export class ClientChannels {
   async recheckAll(): Promise<void> {
     const { channels } = this.#node;
     const due = [...this.#subscribed].filter(([channel, { requests }]) =>
-      requests > 0 || channels.isSubscribed(this.#connectionId, channel)
+      requests > 0 || channels.isSubscribed(this.#connection.id, channel)
     );
     await Promise.all([
       this.#ownLogs?.recheck(),
@@ -499,7 +500,7 @@ export class ClientChannels {
   async renewed(identity: IdentityCopy, removed: Iterable<string> = []): Promise<void> {
     const earlier: { channel: string; wish: Wish }[] = [], added: typeof earlier = [];
     for (const [channel, wish] of this.#subscribed) {
-      if (wish.requests > 0 || this.#node.channels.isSubscribed(this.#connectionId, channel)) {
+      if (wish.requests > 0 || this.#node.channels.isSubscribed(this.#connection.id, channel)) {
         earlier.push({ channel, wish });
         continue;
       }
@@ -534,7 +535,7 @@ export class ClientChannels {
       // The subscription may have ended while `authorize` was deciding. Calling `revoke()` now could end a
       // newer subscription, such as one made with `add()`.
       if (this.#subscribed.get(channel) !== wish) return;
-      if (isPermanent(error)) this.#node.channels.revoke(this.#connectionId, this.#sink, channel);
+      if (isPermanent(error)) this.#connection.revoke(channel);
       else if (!this.#hasEnded) this.#close(CLOSE.internal, reasonOf(error));
     };
     // Does not wait for the peers, because a silent peer would delay the channels that the renewal adds.
@@ -544,7 +545,7 @@ export class ClientChannels {
       // that could report it. Other errors need no action: `revoke` has handled them, or the connection is closed.
       if (!hasCode(thrown, "backpressure")) return;
       this.#node.logger.error("cannot subscribe a client to a channel of its renewed identity", {
-        connectionId: this.#connectionId,
+        connectionId: this.#connection.id,
         channel,
         reason: reasonOf(thrown),
       });

@@ -105,7 +105,7 @@ export class Newcomer implements SocketEvents {
   async #makeRoom({ subscriptions: { length } }: CarriedConnection): Promise<void> {
     const { channels, clock } = this.#node;
     await Scheduler.of(clock).admit("request", this.#node, (1 + length) * JOIN_STEPS);
-    if (!channels.isFull || length <= OWN_CHANNELS) return;
+    if (!channels.audiences.isFull || length <= OWN_CHANNELS) return;
     throw new FlotillaError("backpressure", `cannot move ${length} subscriptions: ${NODE_IS_FULL}`);
   }
 
@@ -125,6 +125,6 @@ export class Newcomer implements SocketEvents {
     this.#applicant = undefined;
     this.#timer.cancel();
     if (this.#opened === undefined) return;
-    this.#node.arrivals.closed(this.#opened.connectionId, this.#opened.client);
+    this.#node.arrivals.closed(this.#opened.client.connection);
   }
 }

@@ -115,7 +115,7 @@ function admit(
   const requestUrl = session !== undefined ? undefined : names.length > 0 ? url : urlToRepeat(url, ownId);
   const { userId = null, tags = NO_TAGS, channels } = identity;
   const { startedAt } = arrival;
-  const close = cluster.node.channels.orders.book.closeOf({ connectionId, userId }, startedAt);
+  const close = cluster.node.bans.list.closeOf({ connectionId, userId }, startedAt);
   if (close !== undefined) {
     cluster.node.tally.countRejection("unauthorized");
     socket.close(close.code, close.reason);

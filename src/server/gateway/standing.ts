@@ -1,7 +1,8 @@
+import type { OrderBook } from "../../delivery/channel/orders/book.ts";
 import type { Close, Subject } from "../../delivery/channel/orders/contract.ts";
 import type { ConnectionSink } from "../../delivery/connection/sink.ts";
 import { CLOSE } from "../../lib/net/close_codes.ts";
-import type { Node } from "../../node/node.ts";
+import type { Connection } from "../../node/connection.ts";
 
 const MOVING: Close = {
   code: CLOSE.tryAgainLater,
@@ -9,6 +10,7 @@ const MOVING: Close = {
 };
 
 export interface Questioned extends ConnectionSink {
+  readonly connection: Connection;
   readonly subject: Subject;
   /** When the client's rights were last known to be current. */
   readonly signedInAt: number;
@@ -22,15 +24,15 @@ export class Standing {
   decision: Promise<void> | undefined;
   /** Must be set once the client is closing or has moved away. Orders no longer find it then. */
   hasGone = false;
-  readonly #node: Pick<Node, "channels">;
+  readonly #bans: OrderBook;
   readonly #client: Questioned;
   #isBanned = false;
   #isUnproven = false;
   /** Whether `reauthorize()` was called since the latest check began. */
   #isDue = false;
 
-  constructor(node: Pick<Node, "channels">, client: Questioned) {
-    this.#node = node;
+  constructor(bans: OrderBook, client: Questioned) {
+    this.#bans = bans;
     this.#client = client;
   }
 
@@ -38,16 +40,14 @@ export class Standing {
   get isBanned(): boolean {
     if (this.#isBanned || !this.hasGone) return this.#isBanned;
     const { subject, signedInAt } = this.#client;
-    return this.#node.channels.orders.book.concerning(subject, signedInAt).some(({ order }) =>
-      "code" in order
-    );
+    return this.#bans.concerning(subject, signedInAt).some(({ order }) => "code" in order);
   }
 
   /** Whether the client is banned, or has ended without passing a `reauthorize()`. Nothing that needs a right may go on. */
   get hasLostRights(): boolean {
     if (this.#isUnproven || this.isBanned) return true;
     const { subject, signedInAt } = this.#client;
-    return this.hasGone && this.#node.channels.orders.book.isDoubted(subject, signedInAt);
+    return this.hasGone && this.#bans.isDoubted(subject, signedInAt);
   }
 
   ban(): void {
@@ -63,7 +63,7 @@ export class Standing {
 
   async #decide(): Promise<void> {
     const client = this.#client;
-    const outbox = this.#node.channels.outboxOf(client.subject.connectionId, client);
+    const { outbox } = client.connection;
     const release = outbox?.hold();
     let close = outbox === undefined ? MOVING : undefined;
     // A client that is being registered gets its channels and its renewals later in this turn.

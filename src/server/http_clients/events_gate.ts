@@ -61,8 +61,7 @@ export class EventsGate implements SubscriptionGate {
   }
 
   get #outbox(): Outbox | undefined {
-    const { client } = this;
-    return client && this.#node.channels.outboxOf(client.connectionId, client);
+    return this.client?.connection.outbox;
   }
 
   #subscriberOf(audience: string): Subscriber | undefined {
@@ -127,7 +126,7 @@ export class EventsGate implements SubscriptionGate {
     if (client === undefined || !channels.isSubscribed(client.connectionId, channel)) return false;
     try {
       // Changes nothing for a subscriber, and only waits for the peers.
-      await channels.subscribe(client.connectionId, client, channel, {});
+      await client.connection.subscribe(channel, {});
       return channels.isSubscribed(client.connectionId, channel);
     } catch {
       return false;

@@ -48,7 +48,7 @@ export function eventsRoute(cluster: ClusterManager, options: RouteOptions): Pag
       isMoving: false,
       remote,
       messageBytesMax: 0,
-      startedAt: node.channels.orders.now(),
+      startedAt: node.bans.now(),
     };
     const admission = await pacedAdmission(node, options, c.req.raw, remote);
     if (!admission.admitted) {

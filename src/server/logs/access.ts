@@ -65,9 +65,9 @@ export class LogAccess {
       const message = `a page from ${shown(origin)} may not use logs: ${remedyForOrigin(origin)}`;
       return errorResponse(403, "unauthorized", message);
     }
-    const { authenticate, authorize } = this.#options,
-      { orders } = node.channels,
-      startedAt = orders.now();
+    const { authenticate, authorize } = this.#options;
+    const { bans } = node;
+    const startedAt = bans.now();
     const admission = await identify(
       c.req.raw,
       requestContext(c)?.remote ?? remoteAddress(null),
@@ -87,17 +87,17 @@ export class LogAccess {
       const { connectionId, identity: { userId = null, expiresAt = Infinity } } = admission;
       const subject = { connectionId, userId };
       const confirm = async (): Promise<Response | undefined> => {
-        if (orders.book.closeOf(subject, startedAt) !== undefined) {
+        if (bans.list.closeOf(subject, startedAt) !== undefined) {
           const message = `cannot use the log ${shown(name)}: the server has closed this user; sign in again`;
           return errorResponse(401, "unauthorized", message, { "www-authenticate": "Bearer" });
         }
-        const again = orders.book.isDoubted(subject, startedAt)
+        const again = bans.list.isDoubted(subject, startedAt)
           ? await this.callerOf(c, action, name)
           : undefined;
         return again instanceof Response ? again : undefined;
       };
       const whenDoubted = (end: () => void): Unsubscribe =>
-        orders.book.watch(subject, startedAt, { isCounted: false, close: end, reauthorize: end });
+        bans.list.watch(subject, startedAt, { isCounted: false, close: end, reauthorize: end });
       return await confirm() ?? { isClient: true, expiresAt, confirm, whenDoubted };
     } catch (thrown) {
       if (!hasCode(thrown, "unauthorized")) throw thrown;

@@ -92,7 +92,7 @@ describe("the pages of a document", () => {
     expect([
       await cluster.logs(),
       await cluster.histories(),
-      await cluster.node.channels.list({ prefix: "", after: "", limit: 9 }),
+      await cluster.node.channels.channelList.page({ prefix: "", after: "", limit: 9 }),
     ])
       .toEqual([[], [], []]);
     ann.leave();

@@ -73,7 +73,7 @@ describe("a member's info", () => {
     await sim.clock.advance(2_000);
     b.connect("ann");
     await sim.settle(b.cluster.channel("room").add("ann", { info: rawJSON(DIGITS) }));
-    const list = await sim.settle(a.cluster.node.channels.membersForHttp("room", "", ""));
+    const list = await sim.settle(a.cluster.node.channels.memberLists.forHttp("room", "", ""));
     expect(await sim.settle(new Response(list).text())).toContain(DIGITS);
     await sim.stop();
   });
@@ -317,7 +317,7 @@ describe("a client", () => {
       });
       await sim.clock.advance(1_000);
       expect(await sim.settle(b.cluster.channel("chosen 500").members())).toHaveLength(1);
-      expect(await sim.settle(b.cluster.node.channels.list({ limit: 1 }))).toHaveLength(1);
+      expect(await sim.settle(b.cluster.node.channels.channelList.page({ limit: 1 }))).toHaveLength(1);
       // Work for a channel waits in the scheduler under the channel's name.
       const scheduler = Scheduler.of(sim.clock);
       for (let index = 0; index < 500; index++) void scheduler.admit("request", `chosen ${index}`, 40_000);
@@ -347,7 +347,7 @@ describe("a client", () => {
     await room.remove("alice");
     expect(a.cluster.stats().links.bytesSent - before).toBeLessThan(50_000);
     await sim.clock.advance(2_000);
-    expect(await sim.settle(b.cluster.node.channels.list({ limit: 10 }))).toEqual([]);
+    expect(await sim.settle(b.cluster.node.channels.channelList.page({ limit: 10 }))).toEqual([]);
     await sim.stop();
   });
 
@@ -421,7 +421,7 @@ describe("a client", () => {
     const room = node.cluster.channel("room");
     const isFullWith = async (jsonLength: number): Promise<boolean> => {
       await sim.settle(room.add("eve", { info: "x".repeat(jsonLength - 2) }));
-      return node.cluster.node.channels.isFull;
+      return node.cluster.node.channels.audiences.isFull;
     };
     node.connect("eve");
     expect([await isFullWith(257), await isFullWith(256), await isFullWith(1_024)]).toEqual([
@@ -446,7 +446,7 @@ describe("a client", () => {
       }
       for (const id of tabs) a.cluster.unregisterConnection(id);
       await sim.clock.advance(100);
-      return [a, b].map(({ cluster }) => cluster.node.channels.isFull);
+      return [a, b].map(({ cluster }) => cluster.node.channels.audiences.isFull);
     };
     expect(await fullAfterVisit("ann", ["1", "2"])).toEqual([false, false]);
     expect(await fullAfterVisit("ann", ["3"])).toEqual([false, false]);
@@ -463,7 +463,7 @@ describe("a client", () => {
     await sim.whole();
     const fullAfter = async (ms: number): Promise<boolean[]> => {
       await sim.clock.advance(ms);
-      return clusters.map(({ node: serving }) => serving.channels.isFull);
+      return clusters.map(({ node: serving }) => serving.channels.audiences.isFull);
     };
     for (const cluster of clusters) {
       cluster.registerConnection(cluster.nodeId, { userId: "eve" }, new FakeSink(sim.clock));
@@ -640,8 +640,8 @@ describe("a client", () => {
     await sim.settle(Promise.all(clients.map((client) => client.subscribe("room", true))));
     const mallory = node.connect("mallory");
     for (let count = 0; count < 1_000; count++) {
-      void serving.channels.subscribe("mallory", mallory, "room", {});
-      serving.channels.unsubscribe("mallory", mallory, "room");
+      void serving.connections.of("mallory", mallory).subscribe("room", {});
+      serving.connections.of("mallory", mallory).unsubscribe("room");
     }
     const lists = Promise.all(clients.map((client) => client.answer(request(TOPIC.members, "room"))));
     await sim.clock.runUntil(() => true);
@@ -1191,7 +1191,7 @@ describe("a client that reads more slowly than members join and leave", () => {
     await using it = await watching([], { clientBytesMax: 8_388_608 });
     const watchers = Array.from({ length: 40 }, (_, index) => it.node.connectSdk(`${index}`, 0));
     for (const [index, sink] of watchers.entries()) {
-      await it.cluster.node.channels.subscribe(`${index}`, sink, "room", { presence: true });
+      await it.cluster.node.connections.of(`${index}`, sink).subscribe("room", { presence: true });
     }
     for (let visits = 0; visits < 300; visits++) {
       await it.visit("room", "");
@@ -1225,8 +1225,8 @@ describe("a client that reads more slowly than members join and leave", () => {
     for (let seconds = 0; seconds < 15; seconds++) {
       void it.cluster.channel("room").publish("x".repeat(200_000));
       // Two events in one turn of the event loop.
-      void it.cluster.node.channels.subscribe("eve", it.eve, "room", {});
-      it.cluster.node.channels.unsubscribe("eve", it.eve, "room");
+      void it.cluster.node.connections.of("eve", it.eve).subscribe("room", {});
+      it.cluster.node.connections.of("eve", it.eve).unsubscribe("room");
       await it.clock.advance(1_000);
     }
     expect(it.alice.closedWith?.code).toBe(4008);
@@ -1237,9 +1237,7 @@ describe("a client that reads more slowly than members join and leave", () => {
     await using it = await watching(rooms);
     for (const room of rooms) for (let visits = 0; visits < 1_000; visits++) await it.visit(room);
     for (const room of rooms) {
-      await it.cluster.node.channels.membersForClient(
-        "alice",
-        it.alice,
+      await it.cluster.node.connections.of("alice", it.alice).members(
         room,
         new TimeShare(it.clock),
         () => {},
@@ -1283,7 +1281,7 @@ describe("a client that reads more slowly than members join and leave", () => {
     async () => {
       await using it = await watching(["room"], { clientBytesMax: 8_388_608 });
       const bob = it.node.connectSdk("bob");
-      await it.cluster.node.channels.subscribe("bob", bob, "busy", { presence: true });
+      await it.cluster.node.connections.of("bob", bob).subscribe("busy", { presence: true });
       it.alice.bytesPerMs = 0;
       for (let visits = 0; visits < 200; visits++) await it.visit("room");
       for (let visits = 0; visits < 7_000; visits++) await it.visit("busy");
@@ -1300,7 +1298,7 @@ describe("a client that reads more slowly than members join and leave", () => {
       const bob = it.node.connectSdk("bob", 0);
       const rooms = Array.from({ length: 900 }, (_, index) => `${index}`);
       for (const room of rooms) {
-        await it.cluster.node.channels.subscribe("bob", bob, room, { presence: true });
+        await it.cluster.node.connections.of("bob", bob).subscribe(room, { presence: true });
       }
       it.alice.bytesPerMs = 0;
       for (let visits = 0; visits < 200; visits++) await it.visit("room");

@@ -463,7 +463,7 @@ describe("channels", () => {
       await using it = await world({ ...ROOMS, slowConsumer, outboxBytesMax: 1_000 });
       const { sim, a } = it;
       const bob = a.connectSdk("bob", 1_000_000);
-      await sim.settle(a.cluster.node.channels.subscribe("bob", bob, "room:1", { presence: true }));
+      await sim.settle(a.cluster.node.connections.of("bob", bob).subscribe("room:1", { presence: true }));
       await sim.clock.advance(10);
       const before = bob.received.length;
       const names = Array.from({ length: 20 }, (_, index) => `visitor-${index}`);
@@ -511,7 +511,7 @@ describe("channels", () => {
       const { sim, a } = it;
       const bob = a.connectSdk("bob", 0);
       const room = a.cluster.channel("room:1");
-      await sim.settle(a.cluster.node.channels.subscribe("bob", bob, "room:1", { presence: true }));
+      await sim.settle(a.cluster.node.connections.of("bob", bob).subscribe("room:1", { presence: true }));
       while ((await sim.settle(room.publish("x".repeat(100_000)))).connections > 0) {
         await sim.clock.advance(1);
       }
@@ -735,7 +735,7 @@ describe("members", () => {
     await sim.settle(a.cluster.channel("room:small").members());
     const answered: string[] = [];
     const ask = (id: string, sink: FakeSink, name: string): Promise<unknown> =>
-      a.cluster.node.channels.membersForClient(id, sink, name, new TimeShare(sim.clock), () => {}).then(
+      a.cluster.node.connections.of(id, sink).members(name, new TimeShare(sim.clock), () => {}).then(
         () => answered.push(name),
       );
     const burst = sinks.map((sink, index) => ask(`member-${index}`, sink, "room:large"));
@@ -946,7 +946,10 @@ describe("members", () => {
     b.connect("bob", Infinity, { userId: "bob" });
     await sim.settle(b.cluster.channel("news").add("bob"));
     const count = () =>
-      a.cluster.node.channels.list({ limit: 1 }).then(([news]) => news?.members, ({ code }) => code);
+      a.cluster.node.channels.channelList.page({ limit: 1 }).then(
+        ([news]) => news?.members,
+        ({ code }) => code,
+      );
     // At most 10,000 requests to one node may be in flight.
     sim.hub.setFaults({ latencyMs: 100 });
     const counts = Promise.all(Array.from({ length: 10_001 }, count));
@@ -963,7 +966,7 @@ describe("members", () => {
     sim.hub.setFaults({ latencyMs: 100 });
     const codes = Promise.all([
       codeOf(a.cluster.channel("news").members()),
-      codeOf(a.cluster.node.channels.list({ limit: 1 })),
+      codeOf(a.cluster.node.channels.channelList.page({ limit: 1 })),
     ]);
     await sim.clock.advance(1);
     await sim.settle(a.cluster.shutdown({ force: true }));
@@ -1350,7 +1353,7 @@ describe("members", () => {
       room.on(event, ({ connectionId }) => events.push(`${event} ${connectionId}`));
     }
     const eve = a.connectSdk("eve");
-    await sim.settle(a.cluster.node.channels.subscribe("eve", eve, "room:1", { presence: true }));
+    await sim.settle(a.cluster.node.connections.of("eve", eve).subscribe("room:1", { presence: true }));
     a.connect("bob");
     await sim.settle(room.add("bob"));
     expect([events, eve.received.at(-1)?.[0]]).toEqual([["join eve", "leave eve", "join bob"], KIND.removed]);
@@ -1362,7 +1365,7 @@ describe("members", () => {
     const room = a.cluster.channel("room:1");
     const stop = room.on("join", ({ connectionId }) => a.cluster.unregisterConnection(connectionId));
     const eve = a.connectSdk("eve");
-    await sim.settle(a.cluster.node.channels.subscribe("eve", eve, "room:1", { presence: true }));
+    await sim.settle(a.cluster.node.connections.of("eve", eve).subscribe("room:1", { presence: true }));
     stop();
     await sim.clock.advance(100);
     // Tracking without listeners has no visible effect, so the test counts the calls.
@@ -1901,7 +1904,9 @@ test.each(["a `leave` listener", "a socket that is sent `leave`"])(
     const socket = a.connect("1", Infinity, { userId: "ann" });
     await sim.settle(Promise.all([first.add("1"), second.add("1")]));
     const watcher = a.connectSdk("watcher");
-    await sim.settle(a.cluster.node.channels.subscribe("watcher", watcher, "room:1", { presence: true }));
+    await sim.settle(
+      a.cluster.node.connections.of("watcher", watcher).subscribe("room:1", { presence: true }),
+    );
     const change = (): void => a.cluster.registerConnection("1", { userId: "cat" }, socket);
     if (caller === "a `leave` listener") first.on("leave", change);
     else watcher.onReceived = change;

@@ -169,7 +169,7 @@ class World {
 
   /** Returns what a node knows about all channels. */
   async knowledge({ cluster }: SimClusterNode): Promise<unknown> {
-    const listed = await this.sim.settle(cluster.node.channels.list({ limit: 100 }));
+    const listed = await this.sim.settle(cluster.node.channels.channelList.page({ limit: 100 }));
     const members = CHANNELS.map(async (name) => {
       const ids = (await cluster.channel(name).members()).map(({ connectionId, nodeId }) =>
         `${connectionId}@${nodeId}`

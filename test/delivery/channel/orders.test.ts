@@ -18,8 +18,7 @@ async function world(options = {}, names = ["a", "b", "c"]) {
   await sim.whole();
   await sim.clock.runUntil(() => sim.nodes.every(({ cluster }) => cluster.ready), 10_000);
   const eveOn = (node, id) => node.connect(id, Infinity, { userId: "eve" });
-  const ban = (node) =>
-    sim.settle(node.cluster.node.channels.bans.ofUser("eve", { code: 4_001, reason: "" }));
+  const ban = (node) => sim.settle(node.cluster.node.bans.ofUser("eve", { code: 4_001, reason: "" }));
   const heal = async () => {
     sim.hub.heal();
     await sim.whole(10 * MINUTE_MS);
@@ -176,7 +175,7 @@ describe("a late removal", () => {
 
   test("takes a channel from the identity of a handshake that was under way", async () => {
     await using it = await world();
-    const { sim, a, b } = it, startedAt = b.cluster.node.channels.orders.now();
+    const { sim, a, b } = it, startedAt = b.cluster.node.bans.now();
     await sim.settle(a.cluster.channel("room").remove("tab"));
     const socket = new FakeSink(b.clock), identity = { channels: { room: {}, other: {} } };
     openClient(b.cluster, "tab", { isSdk: false, identity, socket, startedAt });

@@ -162,7 +162,7 @@ describe("memory stays within the ledger", () => {
 
   test("callers of the HTTP API that do not read their member lists are refused, and then dropped", async () => {
     await using it = await world({ ...SMALL, members: 1_000, info: "x".repeat(1_000) });
-    const list = () => it.node.cluster.node.channels.membersForHttp("room", "", "");
+    const list = () => it.node.cluster.node.channels.memberLists.forHttp("room", "", "");
     const codes = await it.sim.settle(Promise.all(numbers(100).map(() => codeOf(list()))));
     const held = codes.filter((code) => code === "resolved").length;
     expect(codes.slice(held)).toEqual(Array(100 - held).fill("backpressure"));

@@ -167,7 +167,7 @@ test("the list of channels has those of all nodes, page by page", async () => {
   await using it = await world();
   const { sim, a, b, c, member } = it;
   for (const id of range(6)) await member(id % 2 === 0 ? a : b, id, `room:${id % 5}`);
-  const list = (query) => sim.settle(c.cluster.node.channels.list({ limit: 3, ...query }));
+  const list = (query) => sim.settle(c.cluster.node.channels.channelList.page({ limit: 3, ...query }));
   expect(
     [...await list(), ...await list({ after: "room:2" })].map(({ name, members }) => name + "=" + members),
   )

@@ -164,7 +164,7 @@ export class World {
     if (stays.has(channel)) return;
     const stay = { isConfirmed: false, until: Infinity };
     stays.set(channel, stay);
-    life.cluster.node.channels.subscribe(id, sink, channel, {}).then(() => {
+    life.cluster.node.connections.of(id, sink).subscribe(channel, {}).then(() => {
       stay.isConfirmed = true;
       // The promise is at its weakest just now.
       if (this.#below(2) === 0 && life.cluster.running) this.#publish(this.#anyNode, channel);
@@ -177,7 +177,7 @@ export class World {
     if (channel === undefined) return;
     stays.get(channel).until = this.#now;
     stays.delete(channel);
-    life.cluster.node.channels.unsubscribe(id, sink, channel);
+    life.cluster.node.connections.of(id, sink).unsubscribe(channel);
     return `${id} from ${channel}`;
   }
 

@@ -10,7 +10,7 @@ const TEST_MS = 60_000;
 const MESSAGES = { events: ["message"] };
 
 const asUser = (cluster, name, userId, text) =>
-  cluster.node.channels.publish(name, text, {}, { connectionId: "c", userId });
+  cluster.node.channels.handles.publish(name, text, {}, { connectionId: "c", userId });
 const metricOf = (cluster, name) =>
   [...collect(cluster, { start() {} }).values()].flat().find((sample) => sample.name === name)?.value;
 

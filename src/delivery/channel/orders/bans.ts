@@ -1,14 +1,19 @@
 import type { Directory } from "../../directory/directory.ts";
-import type { Clock } from "../../../lib/clock.ts";
 import { hasCode } from "../../../lib/errors.ts";
 import { isConnectionId } from "../../../lib/ids.ts";
 import { within } from "../../../lib/within.ts";
-import type { Scheduler } from "../../../lib/load/scheduler.ts";
+import { Scheduler } from "../../../lib/load/scheduler.ts";
 import { CLOSE } from "../../../lib/net/close_codes.ts";
 import { checkClose } from "../../router/checks.ts";
+import { type Audiences, channelAudience } from "../audiences.ts";
+import type { BanTimes } from "../history/ban_times.ts";
+import type { Histories } from "../history/histories.ts";
+import type { Memberships } from "../memberships.ts";
 import type { OwnerRequests } from "../owner_requests.ts";
+import type { OrderBook } from "./book.ts";
 import { ANSWER_WAIT_MS, type Close, type Effect, type Order, type Ordered } from "./contract.ts";
-import type { Orders } from "./orders.ts";
+import { Effects } from "./effects.ts";
+import { Orders, type OrdersContext } from "./orders.ts";
 
 /** What became of a call for one connection. */
 export interface Attempt {
@@ -20,14 +25,16 @@ export interface Attempt {
   readonly ordered: Promise<Ordered>;
 }
 
-interface Parts {
-  readonly orders: Orders;
-  readonly directory: Pick<Directory, "lookup">;
-  readonly ownerRequests: OwnerRequests;
-  readonly scheduler: Scheduler;
-  readonly clock: Clock;
-  /** See `BanTimes.record`. Returns undefined if no node has histories. */
-  readonly record: (time: number, userId: string, channel: string | undefined) => Promise<void> | undefined;
+export interface BansContext extends OrdersContext {
+  readonly directory: Pick<Directory, "lookup" | "localConnection">;
+  readonly banList: OrderBook;
+  readonly banTimes: BanTimes;
+  readonly channels: {
+    readonly audiences: Audiences;
+    readonly histories: Histories;
+    readonly memberships: Memberships;
+    readonly ownerRequests: OwnerRequests;
+  };
   /** See `ClusterRouter.closeConnection`. */
   readonly closeAtOwner: (connectionId: string, close: Close) => Promise<boolean>;
 }
@@ -37,40 +44,63 @@ interface Parts {
  * place among the messages and the calls of `add()`.
  */
 export class Bans {
-  readonly #parts: Parts;
+  readonly list: OrderBook;
+  readonly effects: Effects;
+  readonly exchange: Orders;
+  readonly #context: BansContext;
+  readonly #scheduler: Scheduler;
 
-  constructor(parts: Parts) {
-    this.#parts = parts;
+  /** Must run before the links start. */
+  constructor(context: BansContext) {
+    const { clock, directory, banList, channels: { audiences, histories, memberships } } = context;
+    this.#context = context;
+    this.#scheduler = Scheduler.of(clock);
+    this.list = banList;
+    this.effects = new Effects({
+      book: banList,
+      clock,
+      directory,
+      histories,
+      audiences,
+      remove: (outbox, name) => memberships.remove(outbox, name, "application"),
+    });
+    this.exchange = new Orders(context, banList, this.effects, audiences);
+  }
+
+  /** The time of a sign-in, by which a ban knows whether it concerns a client. */
+  now(): number {
+    return this.exchange.now();
   }
 
   /** Closes, removes or asks again for the connections of a user, `except` some. */
   async ofUser(userId: string, effect: Effect, except: readonly string[] = []): Promise<Ordered> {
     if ("code" in effect) checkClose(effect.code, effect.reason);
-    const { clock, orders, scheduler, record } = this.#parts;
+    const { clock, banTimes, channels } = this.#context;
     const time = Math.floor(clock.wallTime());
-    const ordered = orders.issue({ userId, time, ...effect, ...except.length > 0 && { except } });
-    const recorded = record(time, userId, "channel" in effect ? effect.channel : undefined);
+    const ordered = this.exchange.issue({ userId, time, ...effect, ...except.length > 0 && { except } });
+    const audience = "channel" in effect ? channelAudience(effect.channel) : undefined;
+    const recorded = channels.histories.rules.isUsed ? banTimes.record(time, userId, audience) : undefined;
     // A script may end right after its ban, but a ban must also work while the store is away.
     const stored = recorded && within(clock, ANSWER_WAIT_MS, recorded, () => {});
-    const [result] = await scheduler.after(Promise.all([ordered, stored]));
+    const [result] = await this.#scheduler.after(Promise.all([ordered, stored]));
     return result;
   }
 
   /** Ends a shared document for all its clients. */
   closeDocument(document: string): Promise<Ordered> {
-    return this.#parts.orders.issue({ document, code: CLOSE.normal, reason: "" });
+    return this.exchange.issue({ document, code: CLOSE.normal, reason: "" });
   }
 
   closeConnection(connectionId: string, close: Close): Promise<Attempt> {
     return this.#attempt(
       connectionId,
-      () => this.#parts.closeAtOwner(connectionId, close),
+      () => this.#context.closeAtOwner(connectionId, close),
       () => ({ connectionId, ...close }),
     );
   }
 
   remove(channel: string, connectionId: string): Promise<Attempt> {
-    const { ownerRequests, scheduler } = this.#parts;
+    const { ownerRequests } = this.#context.channels;
     let rightsOnly = false;
     const ask = async (): Promise<boolean> => {
       try {
@@ -85,16 +115,21 @@ export class Bans {
         throw thrown;
       }
     };
-    return scheduler.after(this.#attempt(connectionId, ask, () => ({ connectionId, channel, rightsOnly })));
+    return this.#scheduler.after(
+      this.#attempt(connectionId, ask, () => ({ connectionId, channel, rightsOnly })),
+    );
   }
 
   async #attempt(connectionId: string, ask: () => Promise<boolean>, order: () => Order): Promise<Attempt> {
-    const { directory, orders } = this.#parts, issuedAt = orders.now();
-    const lowerFence = orders.raiseFence();
+    const { directory } = this.#context;
+    const { exchange } = this;
+    const issuedAt = exchange.now();
+    const lowerFence = exchange.raiseFence();
     // `ask` refuses an invalid id.
     const owner = isConnectionId(connectionId) ? directory.lookup(connectionId)?.nodeId : undefined;
-    if (owner !== undefined && orders.isSilent(owner)) lowerFence();
-    let isDone = false, failure: unknown;
+    if (owner !== undefined && exchange.isSilent(owner)) lowerFence();
+    let isDone = false;
+    let failure: unknown;
     try {
       isDone = await ask();
     } catch (thrown) {
@@ -102,7 +137,8 @@ export class Bans {
       if (hasCode(thrown, "invalid-option") || hasCode(thrown, "not-running")) throw thrown;
       failure = thrown;
     }
-    const issued = order(), ordered = orders.issue(issued, issuedAt, lowerFence);
+    const issued = order();
+    const ordered = exchange.issue(issued, issuedAt, lowerFence);
     if ("rightsOnly" in issued && issued.rightsOnly) {
       lowerFence();
       ordered.catch(() => {});

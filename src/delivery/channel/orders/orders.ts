@@ -65,8 +65,8 @@ export interface OrdersContext extends Omit<NodeRequestsContext, "port"> {
 
 /** Takes orders to all nodes, also to those that return later: see "Orders" in ../README.md. */
 export class Orders {
-  readonly book: OrderBook;
-  readonly effects: Effects;
+  readonly #list: OrderBook;
+  readonly #effects: Effects;
   readonly #context: OrdersContext;
   readonly #clock: Clock;
   readonly #audiences: Pick<Audiences, "allNodesOf">;
@@ -85,8 +85,8 @@ export class Orders {
     effects: Effects,
     audiences: Pick<Audiences, "allNodesOf">,
   ) {
-    this.book = book;
-    this.effects = effects;
+    this.#list = book;
+    this.#effects = effects;
     this.#context = context;
     this.#clock = context.clock;
     this.#audiences = audiences;
@@ -184,7 +184,7 @@ export class Orders {
     const { links } = this.#context, now = this.#clock.now();
     const mayLack = (nodeId: string): boolean =>
       nodeId === peer.nodeId || (nodeId !== links.nodeId && links.session(nodeId) === undefined);
-    for (const known of this.book.all()) {
+    for (const known of this.#list.all()) {
       if (now - known.issuedAt < (known.missed.some(mayLack) ? PASSED_MS_MAX : PASSED_MS)) {
         void this.#send(peer, known);
       }
@@ -192,7 +192,7 @@ export class Orders {
   }
 
   stop(): void {
-    const calls = this.book.all().filter((known) => this.#unshared.delete(known)).length;
+    const calls = this.#list.all().filter((known) => this.#unshared.delete(known)).length;
     if (calls > 0) {
       this.#context.logger.warn(
         "no other node has got some closes or removals: repeat them when a node is reachable",
@@ -216,8 +216,8 @@ export class Orders {
   /** Carries out an order that is new to this node. */
   #learn(order: Order, issuedAt: number, id: string = hex(this.#context.random.bytes(ID_BYTES))): KnownOrder {
     const known = { id, order, issuedAt, missed: this.#context.hosts.unreached(PASSED_MS_MAX), count: 0 };
-    this.book.add(known);
-    this.effects.carryOut(known);
+    this.#list.add(known);
+    this.#effects.carryOut(known);
     return known;
   }
 
@@ -253,11 +253,11 @@ export class Orders {
 
   async #receive(parcel: Parcel): Promise<Receipt> {
     const { hosts, links } = this.#context, receivedAt = this.now();
-    const isNews = parcel.orders.some(({ id }) => this.book.get(id) === undefined);
+    const isNews = parcel.orders.some(({ id }) => this.#list.get(id) === undefined);
     const sentAt = isNews ? await this.#sendingTime(parcel, receivedAt) : receivedAt;
     const all = parcel.orders.map(({ id, order, missed, ageMs }) => {
       const issuedAt = Math.min(sentAt - ageMs * (1 - DRIFT_SHARE) + COARSE_MS, receivedAt);
-      const earlier = this.book.get(id), known = earlier ?? this.#learn(order, issuedAt, id);
+      const earlier = this.#list.get(id), known = earlier ?? this.#learn(order, issuedAt, id);
       const added = addMissed(known, missed);
       for (const nodeId of earlier === undefined ? missed : added) {
         const peer = links.session(nodeId);
