@@ -1,4 +1,4 @@
-import type { Bans } from "../delivery/channel/orders/bans.ts";
+import type { Bans } from "../delivery/bans/bans.ts";
 import type { ChannelRequests } from "../delivery/channel/channel_requests.ts";
 import type { Channels } from "../delivery/channel/channels.ts";
 import type { CarriedConnection, RedeemedConnection } from "../delivery/channel/transfers.ts";

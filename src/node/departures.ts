@@ -1,5 +1,6 @@
+import type { Bans } from "../delivery/bans/bans.ts";
 import type { Channels } from "../delivery/channel/channels.ts";
-import { subjectOf } from "../delivery/channel/orders/effects.ts";
+import { subjectOf } from "../delivery/bans/effects.ts";
 import type { CarriedConnection } from "../delivery/channel/transfers.ts";
 import type { LocalConnection } from "../delivery/connection/local_connection.ts";
 import type { Outbox } from "../delivery/connection/outbox.ts";

@@ -1,5 +1,5 @@
 /** Starts, drains and stops a node. */
-import type { Bans } from "../delivery/channel/orders/bans.ts";
+import type { Bans } from "../delivery/bans/bans.ts";
 import type { Channels } from "../delivery/channel/channels.ts";
 import type { QuietRetention } from "../delivery/channel/history/retention.ts";
 import type { Directory } from "../delivery/directory/directory.ts";

@@ -1,4 +1,4 @@
-import { type Hosts, PASSED_MS_MAX } from "../delivery/channel/orders/contract.ts";
+import { type Hosts, PASSED_MS_MAX } from "../delivery/bans/contract.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { ClusterLinks } from "../peers/link/links.ts";
 import type { NodeStatuses } from "./node_status.ts";

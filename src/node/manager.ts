@@ -2,7 +2,7 @@ import { backup } from "../store/backup/backup.ts";
 import type { BackupContext } from "../store/backup/context.ts";
 import { restore } from "../store/backup/restore.ts";
 import { listHistories } from "../delivery/channel/history/listing.ts";
-import { doneOf } from "../delivery/channel/orders/bans.ts";
+import { doneOf } from "../delivery/bans/bans.ts";
 import type { ConnectionDetails, ConnectionProvider, ConnectionSink } from "../delivery/connection/sink.ts";
 import type { ConsumerHandler } from "../store/consumer/contract.ts";
 import { CLOSE } from "../lib/net/close_codes.ts";

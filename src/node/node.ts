@@ -1,7 +1,7 @@
 /** The parts of one node, and the one function that connects them. */
-import { Bans } from "../delivery/channel/orders/bans.ts";
-import { OrderBook } from "../delivery/channel/orders/book.ts";
-import { BanTimes } from "../delivery/channel/history/ban_times.ts";
+import { Bans } from "../delivery/bans/bans.ts";
+import { BanList } from "../delivery/bans/ban_list.ts";
+import { BanTimes } from "../delivery/bans/ban_times.ts";
 import { ChannelRequests } from "../delivery/channel/channel_requests.ts";
 import { Channels } from "../delivery/channel/channels.ts";
 import { describeChannels } from "../delivery/channel/contract.ts";
@@ -122,7 +122,7 @@ export function wireNode(parts: ClusterParts, isDiscovering: () => boolean): Nod
 
   const statuses = new NodeStatuses(links, takesClients(options));
   const hosts = new LostHosts(links, clock, statuses);
-  const banList = new OrderBook();
+  const banList = new BanList();
   const banTimes = new BanTimes(logs.store, clock, logger);
   const channels: Channels = new Channels({
     ...common,

@@ -1,4 +1,4 @@
-import type { Bans } from "../delivery/channel/orders/bans.ts";
+import type { Bans } from "../delivery/bans/bans.ts";
 import type { LocalConnection } from "../delivery/connection/local_connection.ts";
 import type { Outboxes } from "../delivery/connection/outboxes.ts";
 import type { ConnectionDetails, ConnectionProvider, ConnectionSink } from "../delivery/connection/sink.ts";

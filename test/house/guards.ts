@@ -43,7 +43,7 @@ export const GUARDS: readonly Guard[] = [
   },
   {
     harm: "a publication overtakes a ban",
-    file: "src/delivery/channel/orders/orders.ts",
+    file: "src/delivery/bans/exchange.ts",
     guard: "fence.raise(joined().then(() => this.#wait(ANSWER_WAIT_MS, lowered.promise)));",
     instead: "",
     testFile: "test/rights/reauthorize.test.ts",
@@ -272,7 +272,7 @@ export const GUARDS: readonly Guard[] = [
   },
   {
     harm: "a client survives user().close() in an unfinished handshake",
-    file: "src/delivery/channel/orders/orders.ts",
+    file: "src/delivery/bans/exchange.ts",
     guard: "this.book.add(known);",
     instead: "",
     testFile: "test/delivery/channel/revocation.test.ts",

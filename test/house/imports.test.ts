@@ -431,6 +431,7 @@ const ROOM_PATTERNS: readonly (readonly [RegExp, string])[] = [
   [/^src\/node\/contract\.ts$/, "node contract"],
   [/^src\/raft\/(contract|options|annex)\.ts$/, "raft contract"],
   [/^src\/store\/(contract|open|options)\.ts$/, "store door"],
+  [/^src\/delivery\/bans\/.*/, "channel"],
   [/^src\/store\/move\/.*/, "store"],
   [/^src\/store\/leases\/.*/, "consumer"],
   [/^src\/store\/redis\/(state|index)\/.*/, "engine"],

@@ -1,6 +1,6 @@
 import { DISK_WARNING } from "../../src/raft/storage/reopening.ts";
 import { CHANNELS_DEFAULTS } from "../../src/delivery/channel/contract.ts";
-import { OrderBook } from "../../src/delivery/channel/orders/book.ts";
+import { BanList } from "../../src/delivery/bans/ban_list.ts";
 import type {
   BroadcastOptions,
   ClusterEvents,
@@ -135,7 +135,7 @@ export class FakeCluster {
       replies: this.#replies ??= new Replies(this.clock),
       rpc: { isolate() {} },
       bans: {
-        list: new OrderBook(),
+        list: new BanList(),
         now: () => 0,
         closeConnection: async (id, { code, reason }) => ({
           isDone: await this.closeConnection(id, code, reason),

@@ -1,6 +1,6 @@
 /** The methods of Centrifugo's server API. Each takes a JSON object, and answers with `result` or `error`. */
 import { channelAudience } from "../../delivery/channel/audiences.ts";
-import { type Close, EXCEPTIONS_MAX, type Removal } from "../../delivery/channel/orders/contract.ts";
+import { type Close, EXCEPTIONS_MAX, type Removal } from "../../delivery/bans/contract.ts";
 import type { ClusterManager } from "../../node/manager.ts";
 import type { ApiRight, RouteOptions } from "../../server/gateway/options.ts";
 import { fromBase64 } from "../../lib/codec/base64.ts";
@@ -262,7 +262,7 @@ async function disconnect(cluster: ClusterManager, params: Params): Promise<obje
   );
 }
 
-/** Like `forConnections()`. The list of a user's connections lacks those of unreached nodes, so these get an order. */
+/** Like `forConnections()`. The list of a user's connections lacks those of unreached nodes, so these get a ban. */
 async function ban(
   cluster: ClusterManager,
   params: Params,

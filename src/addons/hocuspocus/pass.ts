@@ -1,4 +1,4 @@
-import type { Addressee, Close, Subject, Watcher } from "../../delivery/channel/orders/contract.ts";
+import type { Addressee, Close, Subject, Watcher } from "../../delivery/bans/contract.ts";
 import { sleep, type Timer } from "../../lib/clock.ts";
 import { shown } from "../../lib/errors.ts";
 import { CLOSE, EXPIRED } from "../../lib/net/close_codes.ts";
@@ -28,7 +28,7 @@ export interface Visitor extends Applicant {
   sendAway(): void;
 }
 
-/** One client's right to one document. It lasts until an order or its token ends it. */
+/** One client's right to one document. It lasts until a ban or its token ends it. */
 export class Pass implements Watcher {
   readonly isCounted = true;
   readonly #context: Context;
@@ -74,10 +74,10 @@ export class Pass implements Watcher {
       // Hocuspocus still applies the edits that wait for its hooks.
       void connection.waitForPendingMessages().then(unwatch, unwatch);
     });
-    const missed = list.concerning(this.#subject, this.#startedAt).map(({ order }) => order);
-    const close = missed.findLast((order) => "code" in order);
+    const missed = list.concerning(this.#subject, this.#startedAt).map(({ ban }) => ban);
+    const close = missed.findLast((ban) => "code" in ban);
     if (close !== undefined) this.close(close);
-    else if (missed.some((order) => "reauthorize" in order)) void this.reauthorize();
+    else if (missed.some((ban) => "reauthorize" in ban)) void this.reauthorize();
     else this.#awaitExpiry();
   }
 
@@ -92,10 +92,10 @@ export class Pass implements Watcher {
   }
 
   /** The client returns after the same codes as the SDK. */
-  close(order: Addressee & Close): void {
-    const isFinal = order.code === CLOSE.normal ||
-      (order.code === CLOSE.unauthorized && order.reason !== EXPIRED);
-    this.#end("document" in order ? RESET : isFinal ? REVOKED : undefined);
+  close(ban: Addressee & Close): void {
+    const isFinal = ban.code === CLOSE.normal ||
+      (ban.code === CLOSE.unauthorized && ban.reason !== EXPIRED);
+    this.#end("document" in ban ? RESET : isFinal ? REVOKED : undefined);
   }
 
   reauthorize(): Promise<void> | void {

@@ -21,10 +21,10 @@ import { ChannelList } from "./channel_list.ts";
 import { ChannelRequests } from "./channel_requests.ts";
 import type { ChannelsOptions } from "./contract.ts";
 import { Feeds } from "./presence/feeds.ts";
-import type { Hosts } from "./orders/contract.ts";
+import type { Hosts } from "../bans/contract.ts";
 import { Handles } from "./handles.ts";
 import { Histories, type HistoriesContext } from "./history/histories.ts";
-import type { BanTimes } from "./history/ban_times.ts";
+import type { BanTimes } from "../bans/ban_times.ts";
 import { Starts, type StartsOptions } from "./history/starts.ts";
 import { Latest } from "./latest/latest.ts";
 import { saveEverywhere } from "./latest/save_requests.ts";
@@ -34,8 +34,8 @@ import { type ListCalls, type ListRequests, MemberQueries } from "./member_queri
 import { Memberships } from "./memberships.ts";
 import { MessageListeners } from "./message_listeners.ts";
 import { MissedFrames } from "./missed_frames.ts";
-import type { Bans } from "./orders/bans.ts";
-import type { OrderBook } from "./orders/book.ts";
+import type { Bans } from "../bans/bans.ts";
+import type { BanList } from "../bans/ban_list.ts";
 import { OwnerRequests, type OwnerRequestsContext } from "./owner_requests.ts";
 import { PresenceListeners } from "./presence/listeners.ts";
 import { PublicationBarrier } from "./publication_barrier.ts";
@@ -58,7 +58,7 @@ export interface ChannelsContext
     "nodeId" | "greeting" | "incarnation" | "peer" | "register" | "session" | "sessions"
   >;
   readonly hosts: Hosts;
-  readonly banList: OrderBook;
+  readonly banList: BanList;
   readonly banTimes: BanTimes;
   /** They are created after the channels, on which they act. */
   readonly bans: () => Bans;

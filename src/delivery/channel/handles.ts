@@ -39,7 +39,7 @@ import type { Latest } from "./latest/latest.ts";
 import { infoOf } from "./member_info.ts";
 import type { MemberLists } from "./member_lists.ts";
 import type { MessageListener, MessageListeners } from "./message_listeners.ts";
-import { type Bans, doneOf } from "./orders/bans.ts";
+import { type Bans, doneOf } from "../bans/bans.ts";
 import type { OwnerRequests } from "./owner_requests.ts";
 import type { PresenceListeners } from "./presence/listeners.ts";
 import type { PublicationCount } from "./publication_count.ts";

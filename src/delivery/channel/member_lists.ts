@@ -14,7 +14,7 @@ import { checkChannelName, type Member, type UserConnections } from "./contract.
 import { type Feeds, FRAME_STEPS } from "./presence/feeds.ts";
 import { listStream } from "./list_stream.ts";
 import type { MemberQueries } from "./member_queries.ts";
-import { type Hosts, HOUR_MS } from "./orders/contract.ts";
+import { type Hosts, HOUR_MS } from "../bans/contract.ts";
 import { withParsedInfo } from "./stored_member.ts";
 import { listJson, type StoredMember } from "../../protocol/members.ts";
 

@@ -18,8 +18,8 @@ import {
 } from "./audiences.ts";
 import { type Feeds } from "./presence/feeds.ts";
 import type { Histories } from "./history/histories.ts";
-import { type BanTimes } from "./history/ban_times.ts";
-import { CATCH_UP_MS } from "./orders/contract.ts";
+import { type BanTimes } from "../bans/ban_times.ts";
+import { CATCH_UP_MS } from "../bans/contract.ts";
 import { type Membership, noConnection } from "./owner_requests.ts";
 import type { MemberChange } from "./subscriptions.ts";
 import { type Transfers } from "./transfers.ts";

@@ -11,7 +11,7 @@ export interface CarriedSubscription extends MemberChange {
   /** JSON text. */
   readonly info: string;
   readonly joinedAt: number;
-  /** The ms since `Subscription.admittedAt`. Nodes without orders do not send it. */
+  /** The ms since `Subscription.admittedAt`. */
   readonly ageMs?: number;
   /** Set if the subscription depends on the client's rights. Undefined if only `add()` has made it. */
   readonly wish: { readonly presence: boolean } | undefined;
@@ -22,7 +22,7 @@ export interface CarriedConnection {
   readonly connectionId: string;
   readonly connectedAt: number;
   readonly subscriptions: readonly CarriedSubscription[];
-  /** The ms since `Outbox.signedInAt`. Nodes without orders send neither this nor `survived`. */
+  /** The ms since `Outbox.signedInAt`. */
   readonly ageMs?: number;
   /** See `Effects.survivedBy`. */
   readonly survived?: readonly string[];

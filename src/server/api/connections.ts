@@ -1,4 +1,4 @@
-import { type Attempt, doneOf } from "../../delivery/channel/orders/bans.ts";
+import { type Attempt, doneOf } from "../../delivery/bans/bans.ts";
 import type { ClusterManager } from "../../node/manager.ts";
 import { utf8 } from "../../lib/bytes.ts";
 import { CLOSE } from "../../lib/net/close_codes.ts";
@@ -64,9 +64,9 @@ export async function deleteConnection(c: HttpContext, cluster: ClusterManager):
   return await responseTo(attempt, { closed: attempt.isDone }) ?? notFound(connectionId);
 }
 
-/** Answers 202 if an unreached node may still carry the order out. Resolves with undefined if there was nothing to do. */
+/** Answers 202 if an unreached node may still carry the ban out. Resolves with undefined if there was nothing to do. */
 export async function responseTo(attempt: Attempt, fields: object): Promise<Response | undefined> {
-  const { unknown } = await attempt.ordered;
+  const { unknown } = await attempt.result;
   if (unknown === 0 && !doneOf(attempt)) return undefined;
   return Response.json({ ...fields, unknown }, { status: attempt.isDone ? 200 : 202 });
 }

@@ -1,4 +1,4 @@
-import type { Close, Subject } from "../../delivery/channel/orders/contract.ts";
+import type { Close, Subject } from "../../delivery/bans/contract.ts";
 import type { CarriedSubscription } from "../../delivery/channel/transfers.ts";
 import type { ConnectionSink, RemovedBy } from "../../delivery/connection/sink.ts";
 import type { Bytes } from "../../lib/bytes.ts";
@@ -448,7 +448,7 @@ export class Client implements ConnectionSink {
     void channels?.renewed(identity, removed);
   }
 
-  // --- Orders ---
+  // --- Bans ---
 
   get #standing(): Standing {
     return this.standing ??= new Standing(this.#cluster.node.bans.list, this);

@@ -81,7 +81,7 @@ export interface Arrival {
   readonly remote: Pick<RemoteAddress, "address" | "port"> | undefined;
   /** The longest message that the client may send, in bytes. */
   readonly messageBytesMax: number;
-  /** The moment at which the handshake began: see `Orders.now`. */
+  /** The moment at which the handshake began: see `Bans.now`. */
   readonly startedAt: number;
 }
 

@@ -1,5 +1,5 @@
-import type { OrderBook } from "../../delivery/channel/orders/book.ts";
-import type { Close, Subject } from "../../delivery/channel/orders/contract.ts";
+import type { BanList } from "../../delivery/bans/ban_list.ts";
+import type { Close, Subject } from "../../delivery/bans/contract.ts";
 import type { ConnectionSink } from "../../delivery/connection/sink.ts";
 import { CLOSE } from "../../lib/net/close_codes.ts";
 import type { Connection } from "../../node/connection.ts";
@@ -18,20 +18,20 @@ export interface Questioned extends ConnectionSink {
   askAgain(): Promise<Close | undefined>;
 }
 
-/** What orders have done to one client. Its messages that still wait depend on that, also after its socket has closed. */
+/** What bans have done to one client. Its messages that still wait depend on that, also after its socket has closed. */
 export class Standing {
   /** Set while the client's rights are checked again. Its requests must wait for that. Never rejects. */
   decision: Promise<void> | undefined;
-  /** Must be set once the client is closing or has moved away. Orders no longer find it then. */
+  /** Must be set once the client is closing or has moved away. Bans no longer find it then. */
   hasGone = false;
-  readonly #bans: OrderBook;
+  readonly #bans: BanList;
   readonly #client: Questioned;
   #isBanned = false;
   #isUnproven = false;
   /** Whether `reauthorize()` was called since the latest check began. */
   #isDue = false;
 
-  constructor(bans: OrderBook, client: Questioned) {
+  constructor(bans: BanList, client: Questioned) {
     this.#bans = bans;
     this.#client = client;
   }
@@ -40,7 +40,7 @@ export class Standing {
   get isBanned(): boolean {
     if (this.#isBanned || !this.hasGone) return this.#isBanned;
     const { subject, signedInAt } = this.#client;
-    return this.#bans.concerning(subject, signedInAt).some(({ order }) => "code" in order);
+    return this.#bans.concerning(subject, signedInAt).some(({ ban }) => "code" in ban);
   }
 
   /** Whether the client is banned, or has ended without passing a `reauthorize()`. Nothing that needs a right may go on. */

@@ -19,7 +19,7 @@ export interface Caller {
   readonly isClient: boolean;
   /** When the caller's credentials expire, in milliseconds since the Unix epoch. */
   readonly expiresAt: number;
-  /** Resolves with a refusal if an order has taken the right away since the request began. Undefined for a backend. */
+  /** Resolves with a refusal if a ban has taken the right away since the request began. Undefined for a backend. */
   readonly confirm?: () => Promise<Response | undefined>;
   /** Calls `end` when the caller's user is closed or reauthorized. Undefined for a backend. */
   readonly whenDoubted?: (end: () => void) => Unsubscribe;

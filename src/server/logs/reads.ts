@@ -39,7 +39,7 @@ export class LogReads {
     return new Response(null, { headers });
   }
 
-  /** A live read ends when the caller's credentials expire, and when an order concerns its user. The client then asks again. */
+  /** A live read ends when the caller's credentials expire, and when a ban concerns its user. The client then asks again. */
   async get(name: string, query: URLSearchParams, headers: Headers, caller: Caller): Promise<Response> {
     const mode = query.get("live"), isEvents = mode === "sse";
     const offset = (isEvents ? lastEventIn(headers) : undefined) ?? offsetIn(query);

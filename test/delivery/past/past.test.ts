@@ -9,7 +9,7 @@ import { eraOf, offsetOf, ZERO_OFFSET } from "../../../src/lib/offset.ts";
 import { open } from "../../../src/delivery/channel/history/open.ts";
 import { Positions } from "../../../src/delivery/channel/history/positions.ts";
 import { Starts } from "../../../src/delivery/channel/history/starts.ts";
-import { OrderBook } from "../../../src/delivery/channel/orders/book.ts";
+import { BanList } from "../../../src/delivery/bans/ban_list.ts";
 import { systemClock } from "../../../src/lib/clock.ts";
 import { keyOf, positionOf } from "../../../src/protocol/events/cursor.ts";
 import { channelStore } from "../../../src/addons/stores/mod.ts";
@@ -313,7 +313,7 @@ test("a node that takes a start signs it again with its own secret", async () =>
   ]);
 
   function verified(text, options) {
-    const starts = new Starts({ ...site.options, ...options }, systemClock, new OrderBook(), NO_BANS);
+    const starts = new Starts({ ...site.options, ...options }, systemClock, new BanList(), NO_BANS);
     return starts.verify(text, "croom:1", { connectionId: "any", userId: "guest" });
   }
 });
@@ -326,7 +326,7 @@ test.each([
   ["cannot be computed for a node without a secret", {}, {}, false],
 ])("a start %s", async (_title, ofSigner, ofVerifier, counts) => {
   const [signer, verifier] = [ofSigner, ofVerifier].map((options) =>
-    new Starts({ clusterName: "flotilla", dev: false, ...options }, systemClock, new OrderBook(), NO_BANS)
+    new Starts({ clusterName: "flotilla", dev: false, ...options }, systemClock, new BanList(), NO_BANS)
   );
   const start = { offset: offsetOf(7, 3), time: Date.now() };
   const text = signer.sign(start, "croom", "ann");
@@ -336,7 +336,7 @@ test.each([
 });
 
 test("a start expires before the store forgets a ban", async () => {
-  const starts = new Starts({ clusterName: "flotilla", dev: true }, systemClock, new OrderBook(), NO_BANS);
+  const starts = new Starts({ clusterName: "flotilla", dev: true }, systemClock, new BanList(), NO_BANS);
   const text = starts.sign({ offset: offsetOf(7, 3), time: Date.now() - 29.5 * 86_400_000 }, "croom", "ann");
   expect(await starts.verify(text, "croom", { connectionId: "any", userId: "ann" })).toBeUndefined();
 });

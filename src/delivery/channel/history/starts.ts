@@ -7,9 +7,9 @@ import type { Clock } from "../../../lib/clock.ts";
 import { countOf, eraOf, offsetOf } from "../../../lib/offset.ts";
 import { type Secret, secretsOf } from "../../../lib/secret.ts";
 import { channelAudience } from "../audiences.ts";
-import type { OrderBook } from "../orders/book.ts";
-import type { Subject } from "../orders/contract.ts";
-import { BAN_KEPT_MS, type BanTimes } from "./ban_times.ts";
+import type { BanList } from "../../bans/ban_list.ts";
+import type { Subject } from "../../bans/contract.ts";
+import { BAN_KEPT_MS, type BanTimes } from "../../bans/ban_times.ts";
 
 /** 96 bits. Only a node can check a guess. */
 const SIGNATURE_CHARS = 16;
@@ -48,20 +48,20 @@ export class Starts {
   /** The first key signs. All are accepted, as the secrets are between nodes. */
   readonly #keys: readonly string[];
   readonly #clock: Pick<Clock, "now" | "wallTime">;
-  readonly #orders: Pick<OrderBook, "concerning">;
+  readonly #bans: Pick<BanList, "concerning">;
   readonly #banTimes: Pick<BanTimes, "latest">;
 
   constructor(
     { clusterName, secret, dev }: StartsOptions,
     clock: Pick<Clock, "now" | "wallTime">,
-    orders: Pick<OrderBook, "concerning">,
+    bans: Pick<BanList, "concerning">,
     banTimes: Pick<BanTimes, "latest">,
   ) {
     // Without a secret, anybody could compute the key. Such a node has no peers, so it can make one up.
     const secrets = secretsOf(secret ?? (dev ? "dev" : crypto.randomUUID()));
     this.#keys = secrets.map((each) => JSON.stringify(["flotilla starts", clusterName, each]));
     this.#clock = clock;
-    this.#orders = orders;
+    this.#bans = bans;
     this.#banTimes = banTimes;
   }
 
@@ -91,9 +91,9 @@ export class Starts {
     if (userId !== null && time <= await this.#banTimes.latest(userId, audience)) return true;
     // The store may not have the latest bans yet.
     const signedAt = this.#clock.now() - (this.#clock.wallTime() - time);
-    return this.#orders.concerning(subject, -Infinity).some(({ order, issuedAt }) => {
-      if ("channel" in order && channelAudience(order.channel) !== audience) return false;
-      return order.time === undefined ? signedAt < issuedAt : time <= order.time;
+    return this.#bans.concerning(subject, -Infinity).some(({ ban, issuedAt }) => {
+      if ("channel" in ban && channelAudience(ban.channel) !== audience) return false;
+      return ban.time === undefined ? signedAt < issuedAt : time <= ban.time;
     });
   }
 }

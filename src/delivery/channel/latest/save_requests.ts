@@ -2,7 +2,7 @@
 import { SAVE_VALUES } from "../../../peers/link/capabilities.ts";
 import type { Links, Session } from "../../../peers/link/contract.ts";
 import type { ListRequests } from "../member_queries.ts";
-import { type Hosts, PASSED_MS_MAX } from "../orders/contract.ts";
+import { type Hosts, PASSED_MS_MAX } from "../../bans/contract.ts";
 
 interface Context {
   readonly links: Pick<Links, "nodeId" | "sessions">;

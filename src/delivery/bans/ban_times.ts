@@ -2,21 +2,21 @@
  * Keeps in the store when a user was last banned, from everything or from one channel. Nodes forget a ban after minutes,
  * but a signed start lives for weeks. Each time is the `order` of an empty log.
  */
-import { hex, utf8 } from "../../../lib/bytes.ts";
-import { type Clock, sleep } from "../../../lib/clock.ts";
-import { hasCode, reasonOf } from "../../../lib/errors.ts";
-import type { Logger } from "../../../lib/logger.ts";
-import { writeToErase } from "../../../store/log/erasing.ts";
-import { TEXT_TYPE } from "../../../store/log/options.ts";
-import { RETRY_MS } from "../../../store/log/reading.ts";
-import { isPassing, offsetOfAppend } from "../../../store/log/refusals.ts";
+import { hex, utf8 } from "../../lib/bytes.ts";
+import { type Clock, sleep } from "../../lib/clock.ts";
+import { hasCode, reasonOf } from "../../lib/errors.ts";
+import type { Logger } from "../../lib/logger.ts";
+import { writeToErase } from "../../store/log/erasing.ts";
+import { TEXT_TYPE } from "../../store/log/options.ts";
+import { RETRY_MS } from "../../store/log/reading.ts";
+import { isPassing, offsetOfAppend } from "../../store/log/refusals.ts";
 import {
   type Append,
   INTERNAL_PREFIX,
   type LogStore,
   type Query,
   timeOfOrder,
-} from "../../../store/log/store.ts";
+} from "../../store/log/store.ts";
 
 /** How long the store keeps the time of a ban: 30 days. */
 export const BAN_KEPT_MS = 2_592_000_000;

@@ -1,24 +1,18 @@
 /** Frames, in CBOR: `[QUESTION, number, sentAt]` and `[ANSWER, number, elapsedMs]`. */
-import type { Bytes } from "../../../lib/bytes.ts";
-import type { Clock } from "../../../lib/clock.ts";
-import { decodeCbor, encodeCbor } from "../../../lib/codec/cbor.ts";
-import { asTuple } from "../../../lib/codec/shape.ts";
-import {
-  CONTROL,
-  type Lane,
-  type Links,
-  type LinkService,
-  type Session,
-} from "../../../peers/link/contract.ts";
-import { TRANSIT_PORT } from "../../../peers/link/ports.ts";
-import { Requests } from "../../../peers/link/requests.ts";
-import { BATCHES_IN_FLIGHT_MAX } from "./courier.ts";
+import type { Bytes } from "../../lib/bytes.ts";
+import type { Clock } from "../../lib/clock.ts";
+import { decodeCbor, encodeCbor } from "../../lib/codec/cbor.ts";
+import { asTuple } from "../../lib/codec/shape.ts";
+import { CONTROL, type Lane, type Links, type LinkService, type Session } from "../../peers/link/contract.ts";
+import { TRANSIT_PORT } from "../../peers/link/ports.ts";
+import { Requests } from "../../peers/link/requests.ts";
+import { BATCHES_IN_FLIGHT_MAX } from "./sender.ts";
 
 const QUESTION = 0;
 const ANSWER = 1;
 
 /** Finds out how long a peer's frame was on its way. Uses the control lane, where nothing waits behind messages. */
-export class Transit implements LinkService {
+export class Ages implements LinkService {
   readonly #clock: Clock;
   readonly #questions: Requests<number>;
 
@@ -35,12 +29,12 @@ export class Transit implements LinkService {
   async timeOf(peer: Session, sentAt: number, timeoutMs: number): Promise<number> {
     const send = (number: number): void =>
       void peer.send(CONTROL, TRANSIT_PORT, encodeCbor([QUESTION, number, sentAt]));
-    const elapsedMs = await this.#questions.ask(peer, "ask for the age of orders", send, timeoutMs);
+    const elapsedMs = await this.#questions.ask(peer, "ask for the age of bans", send, timeoutMs);
     return this.#clock.now() - elapsedMs;
   }
 
   frame(peer: Session, _lane: Lane, frame: Bytes): void {
-    const [kind, number, ms] = asTuple(decodeCbor(frame), 3, "a frame about transit").map(Number) as [
+    const [kind, number, ms] = asTuple(decodeCbor(frame), 3, "a frame about ages").map(Number) as [
       number,
       number,
       number,

@@ -1,12 +1,12 @@
-/** The types and limits of orders: see "Orders" in ../README.md. */
+/** The types and limits of bans: see README.md. */
 
 export const HOUR_MS = 3_600_000;
-/** How long a node passes an order on, in ms: usually, and while a node that may lack it is not connected. */
+/** How long a node passes a ban on, in ms: usually, and while a node that may lack it is not connected. */
 export const PASSED_MS = 600_000;
 export const PASSED_MS_MAX: number = 24 * HOUR_MS;
-/** The maximum number of orders that a node remembers. */
-export const ORDERS_MAX = 10_000;
-/** The maximum number of connections that an order for a user spares. */
+/** The maximum number of bans that a node remembers. */
+export const BANS_MAX = 10_000;
+/** The maximum number of connections that a ban for a user spares. */
 export const EXCEPTIONS_MAX = 32;
 
 /** How long a call, and the publications behind it, wait for a node's answer, in ms. */
@@ -41,21 +41,21 @@ export type Addressee =
   | { readonly userId: string; readonly except?: readonly string[] };
 
 /** Travels as JSON. That for a user has the `time` which the store keeps for it, unless it is from a node of 0.5.0. */
-export type Order = Addressee & Effect & { readonly time?: number };
+export type Ban = Addressee & Effect & { readonly time?: number };
 
-/** An order that this node knows. */
-export interface KnownOrder {
+/** A ban that this node knows. */
+export interface KnownBan {
   readonly id: string;
-  readonly order: Order;
-  /** When the order was issued, as a moment of this node's clock. Rather too late than too early. */
+  readonly ban: Ban;
+  /** When the ban was issued, as a moment of this node's clock. Rather too late than too early. */
   readonly issuedAt: number;
-  /** The nodes that some node could not reach with the order. Only grows, so that nodes cannot pass it in circles. */
+  /** The nodes that some node could not reach with the ban. Only grows, so that nodes cannot pass it in circles. */
   missed: readonly string[];
-  /** How many connections the order has closed, removed or asked again on this node. */
+  /** How many connections the ban has closed, removed or asked again on this node. */
   count: number;
-  /** Resolves when the order has taken effect on this node. Undefined from then on. */
+  /** Resolves when the ban has taken effect on this node. Undefined from then on. */
   pending?: Promise<void> | undefined;
-  /** Resolves when the application has also answered what the order has asked. Undefined from then on. */
+  /** Resolves when the application has also answered what the ban has asked. Undefined from then on. */
   undecided?: Promise<void> | undefined;
 }
 
@@ -66,20 +66,20 @@ export interface Subject {
   readonly document?: string;
 }
 
-/** Carries out the orders for a subject that is no registered connection. */
+/** Carries out the bans for a subject that is no registered connection. */
 export interface Watcher {
-  /** Whether the caller of an order counts it as a connection. */
+  /** Whether the caller of a ban counts it as a connection. */
   readonly isCounted: boolean;
-  close(order: Addressee & Close): void;
+  close(ban: Addressee & Close): void;
   /** See `ConnectionSink.reauthorize`. */
   reauthorize(): Promise<void> | void;
 }
 
-/** What became of an order. */
-export interface Ordered {
+/** What became of a ban. */
+export interface BanResult {
   /** How many connections the nodes that answered have closed, removed or asked again. */
   readonly count: number;
-  /** How many nodes were not reached. They get the order when they are. */
+  /** How many nodes were not reached. They get the ban when they are. */
   readonly unknown: number;
 }
 

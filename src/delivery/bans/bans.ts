@@ -1,19 +1,19 @@
-import type { Directory } from "../../directory/directory.ts";
-import { hasCode } from "../../../lib/errors.ts";
-import { isConnectionId } from "../../../lib/ids.ts";
-import { within } from "../../../lib/within.ts";
-import { Scheduler } from "../../../lib/load/scheduler.ts";
-import { CLOSE } from "../../../lib/net/close_codes.ts";
-import { checkClose } from "../../router/checks.ts";
-import { type Audiences, channelAudience } from "../audiences.ts";
-import type { BanTimes } from "../history/ban_times.ts";
-import type { Histories } from "../history/histories.ts";
-import type { Memberships } from "../memberships.ts";
-import type { OwnerRequests } from "../owner_requests.ts";
-import type { OrderBook } from "./book.ts";
-import { ANSWER_WAIT_MS, type Close, type Effect, type Order, type Ordered } from "./contract.ts";
+import type { Directory } from "../directory/directory.ts";
+import { hasCode } from "../../lib/errors.ts";
+import { isConnectionId } from "../../lib/ids.ts";
+import { within } from "../../lib/within.ts";
+import { Scheduler } from "../../lib/load/scheduler.ts";
+import { CLOSE } from "../../lib/net/close_codes.ts";
+import { checkClose } from "../router/checks.ts";
+import { type Audiences, channelAudience } from "../channel/audiences.ts";
+import type { BanTimes } from "./ban_times.ts";
+import type { Histories } from "../channel/history/histories.ts";
+import type { Memberships } from "../channel/memberships.ts";
+import type { OwnerRequests } from "../channel/owner_requests.ts";
+import type { BanList } from "./ban_list.ts";
+import { ANSWER_WAIT_MS, type Ban, type BanResult, type Close, type Effect } from "./contract.ts";
 import { Effects } from "./effects.ts";
-import { Orders, type OrdersContext } from "./orders.ts";
+import { BanExchange, type ExchangeContext } from "./exchange.ts";
 
 /** What became of a call for one connection. */
 export interface Attempt {
@@ -22,12 +22,12 @@ export interface Attempt {
   /** Why the connection's node could not be asked. */
   readonly failure?: unknown;
   /** May settle later: a removal does not wait for the other nodes once the connection's own has answered. */
-  readonly ordered: Promise<Ordered>;
+  readonly result: Promise<BanResult>;
 }
 
-export interface BansContext extends OrdersContext {
+export interface BansContext extends ExchangeContext {
   readonly directory: Pick<Directory, "lookup" | "localConnection">;
-  readonly banList: OrderBook;
+  readonly banList: BanList;
   readonly banTimes: BanTimes;
   readonly channels: {
     readonly audiences: Audiences;
@@ -44,9 +44,9 @@ export interface BansContext extends OrdersContext {
  * place among the messages and the calls of `add()`.
  */
 export class Bans {
-  readonly list: OrderBook;
+  readonly list: BanList;
   readonly effects: Effects;
-  readonly exchange: Orders;
+  readonly exchange: BanExchange;
   readonly #context: BansContext;
   readonly #scheduler: Scheduler;
 
@@ -57,14 +57,14 @@ export class Bans {
     this.#scheduler = Scheduler.of(clock);
     this.list = banList;
     this.effects = new Effects({
-      book: banList,
+      list: banList,
       clock,
       directory,
       histories,
       audiences,
       remove: (outbox, name) => memberships.remove(outbox, name, "application"),
     });
-    this.exchange = new Orders(context, banList, this.effects, audiences);
+    this.exchange = new BanExchange(context, banList, this.effects, audiences);
   }
 
   /** The time of a sign-in, by which a ban knows whether it concerns a client. */
@@ -73,21 +73,21 @@ export class Bans {
   }
 
   /** Closes, removes or asks again for the connections of a user, `except` some. */
-  async ofUser(userId: string, effect: Effect, except: readonly string[] = []): Promise<Ordered> {
+  async ofUser(userId: string, effect: Effect, except: readonly string[] = []): Promise<BanResult> {
     if ("code" in effect) checkClose(effect.code, effect.reason);
     const { clock, banTimes, channels } = this.#context;
     const time = Math.floor(clock.wallTime());
-    const ordered = this.exchange.issue({ userId, time, ...effect, ...except.length > 0 && { except } });
+    const issued = this.exchange.issue({ userId, time, ...effect, ...except.length > 0 && { except } });
     const audience = "channel" in effect ? channelAudience(effect.channel) : undefined;
     const recorded = channels.histories.rules.isUsed ? banTimes.record(time, userId, audience) : undefined;
     // A script may end right after its ban, but a ban must also work while the store is away.
     const stored = recorded && within(clock, ANSWER_WAIT_MS, recorded, () => {});
-    const [result] = await this.#scheduler.after(Promise.all([ordered, stored]));
+    const [result] = await this.#scheduler.after(Promise.all([issued, stored]));
     return result;
   }
 
   /** Ends a shared document for all its clients. */
-  closeDocument(document: string): Promise<Ordered> {
+  closeDocument(document: string): Promise<BanResult> {
     return this.exchange.issue({ document, code: CLOSE.normal, reason: "" });
   }
 
@@ -120,7 +120,7 @@ export class Bans {
     );
   }
 
-  async #attempt(connectionId: string, ask: () => Promise<boolean>, order: () => Order): Promise<Attempt> {
+  async #attempt(connectionId: string, ask: () => Promise<boolean>, ban: () => Ban): Promise<Attempt> {
     const { directory } = this.#context;
     const { exchange } = this;
     const issuedAt = exchange.now();
@@ -137,15 +137,15 @@ export class Bans {
       if (hasCode(thrown, "invalid-option") || hasCode(thrown, "not-running")) throw thrown;
       failure = thrown;
     }
-    const issued = order();
-    const ordered = exchange.issue(issued, issuedAt, lowerFence);
+    const issued = ban();
+    const result = exchange.issue(issued, issuedAt, lowerFence);
     if ("rightsOnly" in issued && issued.rightsOnly) {
       lowerFence();
-      ordered.catch(() => {});
-      return { isDone, ordered };
+      result.catch(() => {});
+      return { isDone, result };
     }
-    isDone = (await ordered).count > 0 || isDone;
-    return isDone ? { isDone, ordered } : { isDone, failure, ordered };
+    isDone = (await result).count > 0 || isDone;
+    return isDone ? { isDone, result } : { isDone, failure, result };
   }
 }
 

@@ -1,11 +1,11 @@
-import { NameMap } from "../../../lib/collections/name_map.ts";
-import type { Unsubscribe } from "../../../lib/events.ts";
-import { CLOSE } from "../../../lib/net/close_codes.ts";
+import { NameMap } from "../../lib/collections/name_map.ts";
+import type { Unsubscribe } from "../../lib/events.ts";
+import { CLOSE } from "../../lib/net/close_codes.ts";
 import {
   type Addressee,
+  BANS_MAX,
   type Close,
-  type KnownOrder,
-  ORDERS_MAX,
+  type KnownBan,
   type Subject,
   type Watcher,
 } from "./contract.ts";
@@ -19,55 +19,55 @@ interface Watch {
   readonly watcher: Watcher;
 }
 
-/** Remembers the latest orders, so that each takes effect once, and also on handshakes and moves that were under way. */
-export class OrderBook {
-  /** By id, oldest first. Closes and the other orders are apart, so that a flood of one kind cannot displace the other. */
-  readonly #closes = new Map<string, KnownOrder>();
-  readonly #removals = new Map<string, KnownOrder>();
-  readonly #orders = new Index<KnownOrder>();
+/** Remembers the latest bans, so that each takes effect once, and also on handshakes and moves that were under way. */
+export class BanList {
+  /** By id, oldest first. Closes and the other bans are apart, so that a flood of one kind cannot displace the other. */
+  readonly #closes = new Map<string, KnownBan>();
+  readonly #removals = new Map<string, KnownBan>();
+  readonly #bans = new Index<KnownBan>();
   readonly #watches = new Index<Watch>();
   /** When the latest of the forgotten closes was issued. */
   #forgottenAt = -Infinity;
 
-  get(id: string): KnownOrder | undefined {
+  get(id: string): KnownBan | undefined {
     return this.#closes.get(id) ?? this.#removals.get(id);
   }
 
-  all(): KnownOrder[] {
+  all(): KnownBan[] {
     return [...this.#closes.values(), ...this.#removals.values()];
   }
 
-  add(known: KnownOrder): void {
-    const { id, order } = known;
-    ("code" in order ? this.#closes : this.#removals).set(id, known);
-    this.#orders.add(keyOf(order), known);
-    if (this.#closes.size + this.#removals.size > ORDERS_MAX) this.#forgetOne();
+  add(known: KnownBan): void {
+    const { id, ban } = known;
+    ("code" in ban ? this.#closes : this.#removals).set(id, known);
+    this.#bans.add(keyOf(ban), known);
+    if (this.#closes.size + this.#removals.size > BANS_MAX) this.#forgetOne();
   }
 
-  watchersOf(known: KnownOrder): Watcher[] {
-    return this.#watches.of([keyOf(known.order)])
+  watchersOf(known: KnownBan): Watcher[] {
+    return this.#watches.of([keyOf(known.ban)])
       .filter(({ subject, signedInAt }) => concerns(known, subject, signedInAt))
       .map(({ watcher }) => watcher);
   }
 
-  /** Returns the orders for `subject` that were issued after `signedInAt`, oldest first. */
-  concerning(subject: Subject, signedInAt: number): KnownOrder[] {
-    return this.#orders.of(keysOf(subject)).filter((known) => concerns(known, subject, signedInAt));
+  /** Returns the bans for `subject` that were issued after `signedInAt`, oldest first. */
+  concerning(subject: Subject, signedInAt: number): KnownBan[] {
+    return this.#bans.of(keysOf(subject)).filter((known) => concerns(known, subject, signedInAt));
   }
 
   /** Returns how to close a handshake that began at `startedAt`, or undefined if it may proceed. */
   closeOf(subject: Subject, startedAt: number): Close | undefined {
-    for (const { order } of this.concerning(subject, startedAt).reverse()) if ("code" in order) return order;
+    for (const { ban } of this.concerning(subject, startedAt).reverse()) if ("code" in ban) return ban;
     // A forgotten close may have been for this user.
     return subject.userId !== null && this.#forgottenAt > startedAt ? RETRY : undefined;
   }
 
   /** Whether `reauthorize()` was called for the subject's user after `signedInAt`. */
   isDoubted(subject: Subject, signedInAt: number): boolean {
-    return this.concerning(subject, signedInAt).some(({ order }) => "reauthorize" in order);
+    return this.concerning(subject, signedInAt).some(({ ban }) => "reauthorize" in ban);
   }
 
-  /** Has `watcher` carry out the further orders for `subject`. */
+  /** Has `watcher` carry out the further bans for `subject`. */
   watch(subject: Subject, signedInAt: number, watcher: Watcher): Unsubscribe {
     const watch = { subject, signedInAt, watcher };
     for (const key of keysOf(subject)) this.#watches.add(key, watch);
@@ -75,18 +75,18 @@ export class OrderBook {
   }
 
   #forgetOne(): void {
-    const orders = this.#closes.size > this.#removals.size ? this.#closes : this.#removals;
-    const oldest = orders.values().next().value as KnownOrder;
-    orders.delete(oldest.id);
-    this.#orders.delete(keyOf(oldest.order), oldest);
-    if (orders === this.#closes) this.#forgottenAt = Math.max(this.#forgottenAt, oldest.issuedAt);
+    const bans = this.#closes.size > this.#removals.size ? this.#closes : this.#removals;
+    const oldest = bans.values().next().value as KnownBan;
+    bans.delete(oldest.id);
+    this.#bans.delete(keyOf(oldest.ban), oldest);
+    if (bans === this.#closes) this.#forgottenAt = Math.max(this.#forgottenAt, oldest.issuedAt);
   }
 }
 
-/** Whether an order that is addressed to `subject` or its user applies to a sign-in at `signedInAt`. */
-export function concerns({ order, issuedAt }: KnownOrder, subject: Subject, signedInAt: number): boolean {
+/** Whether a ban that is addressed to `subject` or its user applies to a sign-in at `signedInAt`. */
+export function concerns({ ban, issuedAt }: KnownBan, subject: Subject, signedInAt: number): boolean {
   return signedInAt < issuedAt &&
-    !("userId" in order && order.except?.includes(subject.connectionId) === true);
+    !("userId" in ban && ban.except?.includes(subject.connectionId) === true);
 }
 
 function keyOf(addressee: Addressee): string {

@@ -1,49 +1,50 @@
-import { hex } from "../../../lib/bytes.ts";
-import type { Clock, Timer } from "../../../lib/clock.ts";
-import { FlotillaError, hasCode, shown } from "../../../lib/errors.ts";
-import type { Fence } from "../../../lib/fence.ts";
-import { nextMoment } from "../../../lib/moment.ts";
-import type { Random } from "../../../lib/random.ts";
-import { REAUTHORIZE } from "../../../peers/link/capabilities.ts";
-import type { Links, Session } from "../../../peers/link/contract.ts";
-import { CLOSE_REQUESTS_PORT, ORDERS_PORT } from "../../../peers/link/ports.ts";
-import { CLOSE, EXPIRED } from "../../../lib/net/close_codes.ts";
-import type { NodeRequestsContext } from "../../router/node_requests.ts";
-import { type Audiences, userAudience } from "../audiences.ts";
-import { ChannelRequests } from "../channel_requests.ts";
-import type { OrderBook } from "./book.ts";
+import { hex } from "../../lib/bytes.ts";
+import type { Clock, Timer } from "../../lib/clock.ts";
+import { FlotillaError, hasCode, shown } from "../../lib/errors.ts";
+import type { Fence } from "../../lib/fence.ts";
+import { nextMoment } from "../../lib/moment.ts";
+import type { Random } from "../../lib/random.ts";
+import { REAUTHORIZE } from "../../peers/link/capabilities.ts";
+import type { Links, Session } from "../../peers/link/contract.ts";
+import { CLOSE_REQUESTS_PORT, ORDERS_PORT } from "../../peers/link/ports.ts";
+import { CLOSE, EXPIRED } from "../../lib/net/close_codes.ts";
+import type { NodeRequestsContext } from "../router/node_requests.ts";
+import { type Audiences, userAudience } from "../channel/audiences.ts";
+import { ChannelRequests } from "../channel/channel_requests.ts";
+import type { BanList } from "./ban_list.ts";
 import {
   ANSWER_WAIT_MS,
+  type Ban,
+  type BanResult,
   type Close,
   type Hosts,
   HOUR_MS,
-  type KnownOrder,
-  type Order,
-  type Ordered,
+  type KnownBan,
   PASSED_MS,
   PASSED_MS_MAX,
 } from "./contract.ts";
-import { Courier, type Receipt, WAITING_ORDERS_MAX } from "./courier.ts";
+import { type Receipt, Sender, WAITING_BANS_MAX } from "./sender.ts";
 import type { Effects } from "./effects.ts";
-import { Transit } from "./transit.ts";
+import { Ages } from "./ages.ts";
 
 /** A request that times out leaves its queue, so this is far longer than a busy link needs, in ms. */
 const BATCH_TIMEOUT_MS = 60_000;
 const ID_BYTES = 12;
-/** Clocks may run at different speeds, and be coarse. So an order counts as this much younger than its sender says. */
+/** Clocks may run at different speeds, and be coarse. So a ban counts as this much younger than its sender says. */
 const DRIFT_SHARE = 0.0005;
 const COARSE_MS = 1;
 
-/** `sentAt` is a `Clock.now()` of the node `from`, and means nothing elsewhere. */
-interface Parcel {
+/** `sentAt` is a `Clock.now()` of the node `from`, and means nothing elsewhere. On the wire, a ban is an `order`. */
+interface SentBatch {
   readonly from: string;
   readonly sentAt: number;
-  readonly orders: readonly (Pick<KnownOrder, "id" | "order" | "missed"> & { readonly ageMs: number })[];
+  readonly orders:
+    readonly (Pick<KnownBan, "id" | "missed"> & { readonly order: Ban; readonly ageMs: number })[];
 }
 
-type OrderRequests = ChannelRequests<{
-  readonly pass: (parcel: Parcel) => Promise<Receipt>;
-  /** See `KnownOrder.undecided`. */
+type BanRequests = ChannelRequests<{
+  readonly pass: (batch: SentBatch) => Promise<Receipt>;
+  /** See `KnownBan.undecided`. */
   readonly decided: (id: string) => Promise<void> | undefined;
 }>;
 
@@ -52,7 +53,7 @@ type CloseRequests = ChannelRequests<{
   readonly close: (closes: readonly (Close & { readonly userId: string })[]) => number[];
 }>;
 
-export interface OrdersContext extends Omit<NodeRequestsContext, "port"> {
+export interface ExchangeContext extends Omit<NodeRequestsContext, "port"> {
   readonly links: Pick<Links, "nodeId" | "peer" | "register" | "session" | "sessions">;
   readonly random: Random;
   readonly hosts: Hosts;
@@ -63,42 +64,42 @@ export interface OrdersContext extends Omit<NodeRequestsContext, "port"> {
   };
 }
 
-/** Takes orders to all nodes, also to those that return later: see "Orders" in ../README.md. */
-export class Orders {
-  readonly #list: OrderBook;
+/** Takes bans to all nodes, also to those that return later: see README.md. */
+export class BanExchange {
+  readonly #list: BanList;
   readonly #effects: Effects;
-  readonly #context: OrdersContext;
+  readonly #context: ExchangeContext;
   readonly #clock: Clock;
   readonly #audiences: Pick<Audiences, "allNodesOf">;
-  readonly #transit: Transit;
-  readonly #requests: OrderRequests;
+  readonly #ages: Ages;
+  readonly #requests: BanRequests;
   readonly #closeRequests: CloseRequests;
-  readonly #couriers = new WeakMap<Session, Courier>();
-  /** The orders that a node may lack, and that no peer has got. */
-  readonly #unshared = new WeakSet<KnownOrder>();
+  readonly #senders = new WeakMap<Session, Sender>();
+  /** The bans that a node may lack, and that no peer has got. */
+  readonly #unshared = new WeakSet<KnownBan>();
   /** Each ends a call of `#wait()`. */
   readonly #waits = new Set<() => void>();
 
   constructor(
-    context: OrdersContext,
-    book: OrderBook,
+    context: ExchangeContext,
+    list: BanList,
     effects: Effects,
     audiences: Pick<Audiences, "allNodesOf">,
   ) {
-    this.#list = book;
+    this.#list = list;
     this.#effects = effects;
     this.#context = context;
     this.#clock = context.clock;
     this.#audiences = audiences;
-    this.#transit = new Transit(context.links, context.clock);
-    // The couriers limit what is in flight.
+    this.#ages = new Ages(context.links, context.clock);
+    // The senders limit what is in flight.
     const options = { ...context.options, waitingBytesMax: Infinity };
     this.#requests = new ChannelRequests({ ...context, options, port: ORDERS_PORT }, {
-      pass: (parcel: Parcel) => this.#receive(parcel),
-      decided: (id: string) => book.get(id)?.undecided,
+      pass: (batch: SentBatch) => this.#receive(batch),
+      decided: (id: string) => list.get(id)?.undecided,
     });
     this.#closeRequests = new ChannelRequests({ ...context, options, port: CLOSE_REQUESTS_PORT }, {
-      close: (closes: readonly Order[]) => closes.map((order) => this.#learn(order, this.now()).count),
+      close: (closes: readonly Ban[]) => closes.map((ban) => this.#learn(ban, this.now()).count),
     });
   }
 
@@ -107,7 +108,7 @@ export class Orders {
     return nextMoment(this.#clock);
   }
 
-  /** Makes this node's later publications wait for an order, until the returned function is called or the time is up. */
+  /** Makes this node's later publications wait for a ban, until the returned function is called or the time is up. */
   raiseFence(): () => void {
     const { fence, joined } = this.#context;
     const lowered = Promise.withResolvers<void>();
@@ -120,21 +121,21 @@ export class Orders {
     const { links } = this.#context;
     const session = links.session(nodeId);
     return links.peer(nodeId)?.status === "suspect" ||
-      (session !== undefined && this.#courierTo(session).isOverdue);
+      (session !== undefined && this.#senderTo(session).isOverdue);
   }
 
-  /** Resolves when all nodes have carried the order out, or have had their time. Rejects with `backpressure`, and on a guest that has reached no node with `node-lost`. */
+  /** Resolves when all nodes have carried the ban out, or have had their time. Rejects with `backpressure`, and on a guest that has reached no node with `node-lost`. */
   async issue(
-    order: Order,
+    ban: Ban,
     issuedAt: number = this.now(),
     lowerFence: () => void = this.raiseFence(),
-  ): Promise<Ordered> {
+  ): Promise<BanResult> {
     const { hosts, joined, links, options } = this.#context;
-    // Also defers the order. The caller may be a listener, which runs while a publication is delivered to the members.
+    // Also defers the ban. The caller may be a listener, which runs while a publication is delivered to the members.
     await joined();
-    const known = this.#learn(order, issuedAt), counts = new Map<string, number>();
+    const known = this.#learn(ban, issuedAt), counts = new Map<string, number>();
     const peers = [...links.sessions()].filter(({ nodeId }) => hosts.mayBeHost(nodeId));
-    const full = peers.find((peer) => this.#courierTo(peer).isFull), unreached = new Set<string>();
+    const full = peers.find((peer) => this.#senderTo(peer).isFull), unreached = new Set<string>();
     const answers = new Map(peers.map((peer) => [
       peer.nodeId,
       this.#send(peer, known)?.then((answer) => {
@@ -146,12 +147,12 @@ export class Orders {
       answers.get(nodeId)
     );
     void Promise.all([known.pending, ...prompt]).then(lowerFence);
-    if (!await this.#wait(ANSWER_WAIT_MS, Promise.all(answers.values())) && "userId" in order) {
-      const owners = await this.#audiences.allNodesOf(userAudience(order.userId));
+    if (!await this.#wait(ANSWER_WAIT_MS, Promise.all(answers.values())) && "userId" in ban) {
+      const owners = await this.#audiences.allNodesOf(userAudience(ban.userId));
       await this.#wait(options.deliveryTimeoutMs, Promise.all(owners.map((nodeId) => answers.get(nodeId))));
     }
     await known.pending;
-    if ("reauthorize" in order) await this.#decisions(known, counts);
+    if ("reauthorize" in ban) await this.#decisions(known, counts);
     counts.set(links.nodeId, known.count);
     // Rejects if this node has stopped meanwhile.
     await joined();
@@ -164,7 +165,7 @@ export class Orders {
       }
     }
     if (full !== undefined) {
-      const why = `${WAITING_ORDERS_MAX} calls are waiting for node ${shown(full.nodeId)}; try again later`;
+      const why = `${WAITING_BANS_MAX} calls are waiting for node ${shown(full.nodeId)}; try again later`;
       throw new FlotillaError("backpressure", `cannot close or remove connections: ${why}`);
     }
     // An outage that hides unknown nodes counts only if no known one is missing.
@@ -199,12 +200,12 @@ export class Orders {
         { calls },
       );
     }
-    for (const requests of [this.#transit, this.#requests, this.#closeRequests]) requests.stop();
+    for (const requests of [this.#ages, this.#requests, this.#closeRequests]) requests.stop();
     for (const end of this.#waits) end();
   }
 
   /** Waits until the application has answered on the nodes that have asked it. `counts` are the peers' answers. */
-  #decisions({ id, undecided }: KnownOrder, counts: ReadonlyMap<string, number>): Promise<unknown> {
+  #decisions({ id, undecided }: KnownBan, counts: ReadonlyMap<string, number>): Promise<unknown> {
     const { links, options } = this.#context;
     const asking = [...counts].filter(([nodeId, count]) =>
       count > 0 && links.session(nodeId)?.capabilities.has(REAUTHORIZE)
@@ -213,51 +214,51 @@ export class Orders {
     return this.#wait(options.deliveryTimeoutMs, Promise.allSettled([undecided, ...decisions]));
   }
 
-  /** Carries out an order that is new to this node. */
-  #learn(order: Order, issuedAt: number, id: string = hex(this.#context.random.bytes(ID_BYTES))): KnownOrder {
-    const known = { id, order, issuedAt, missed: this.#context.hosts.unreached(PASSED_MS_MAX), count: 0 };
+  /** Carries out a ban that is new to this node. */
+  #learn(ban: Ban, issuedAt: number, id: string = hex(this.#context.random.bytes(ID_BYTES))): KnownBan {
+    const known = { id, ban, issuedAt, missed: this.#context.hosts.unreached(PASSED_MS_MAX), count: 0 };
     this.#list.add(known);
     this.#effects.carryOut(known);
     return known;
   }
 
-  #send(peer: Session, known: KnownOrder): ReturnType<Courier["send"]> | undefined {
-    if ("document" in known.order && !peer.capabilities.has(REAUTHORIZE)) return undefined;
-    // Until the greeting, `orderFor()` would make a close of it. `met()` sends it later.
-    if ("reauthorize" in known.order && peer.settings === undefined) return undefined;
-    const courier = this.#courierTo(peer);
-    return courier.isFull ? undefined : courier.send(known);
+  #send(peer: Session, known: KnownBan): ReturnType<Sender["send"]> | undefined {
+    if ("document" in known.ban && !peer.capabilities.has(REAUTHORIZE)) return undefined;
+    // Until the greeting, `banFor()` would make a close of it. `met()` sends it later.
+    if ("reauthorize" in known.ban && peer.settings === undefined) return undefined;
+    const sender = this.#senderTo(peer);
+    return sender.isFull ? undefined : sender.send(known);
   }
 
-  #courierTo(peer: Session): Courier {
-    const courier = this.#couriers.get(peer) ??
-      new Courier(this.#clock, (orders) => this.#deliver(peer, orders));
-    this.#couriers.set(peer, courier);
-    return courier;
+  #senderTo(peer: Session): Sender {
+    const sender = this.#senders.get(peer) ??
+      new Sender(this.#clock, (bans) => this.#deliver(peer, bans));
+    this.#senders.set(peer, sender);
+    return sender;
   }
 
-  async #deliver(peer: Session, batch: readonly KnownOrder[]): Promise<Receipt> {
-    if (!peer.live) throw new FlotillaError("node-lost", "cannot pass orders on: the session has ended");
+  async #deliver(peer: Session, batch: readonly KnownBan[]): Promise<Receipt> {
+    if (!peer.live) throw new FlotillaError("node-lost", "cannot pass bans on: the session has ended");
     const sentAt = this.#clock.now();
-    const orders = batch.map(({ id, order, missed, issuedAt }) => ({
+    const orders = batch.map(({ id, ban, missed, issuedAt }) => ({
       id,
-      order: orderFor(peer, order),
+      order: banFor(peer, ban),
       missed,
       ageMs: sentAt - issuedAt,
     }));
-    const parcel = { from: this.#context.links.nodeId, sentAt, orders };
-    const receipt = await this.#requests.call(peer.nodeId, "pass", parcel, { timeoutMs: BATCH_TIMEOUT_MS });
+    const sent = { from: this.#context.links.nodeId, sentAt, orders };
+    const receipt = await this.#requests.call(peer.nodeId, "pass", sent, { timeoutMs: BATCH_TIMEOUT_MS });
     for (const known of batch) this.#unshared.delete(known);
     return receipt;
   }
 
-  async #receive(parcel: Parcel): Promise<Receipt> {
+  async #receive(batch: SentBatch): Promise<Receipt> {
     const { hosts, links } = this.#context, receivedAt = this.now();
-    const isNews = parcel.orders.some(({ id }) => this.#list.get(id) === undefined);
-    const sentAt = isNews ? await this.#sendingTime(parcel, receivedAt) : receivedAt;
-    const all = parcel.orders.map(({ id, order, missed, ageMs }) => {
+    const isNews = batch.orders.some(({ id }) => this.#list.get(id) === undefined);
+    const sentAt = isNews ? await this.#sendingTime(batch, receivedAt) : receivedAt;
+    const all = batch.orders.map(({ id, order: ban, missed, ageMs }) => {
       const issuedAt = Math.min(sentAt - ageMs * (1 - DRIFT_SHARE) + COARSE_MS, receivedAt);
-      const earlier = this.#list.get(id), known = earlier ?? this.#learn(order, issuedAt, id);
+      const earlier = this.#list.get(id), known = earlier ?? this.#learn(ban, issuedAt, id);
       const added = addMissed(known, missed);
       for (const nodeId of earlier === undefined ? missed : added) {
         const peer = links.session(nodeId);
@@ -270,17 +271,17 @@ export class Orders {
   }
 
   /**
-   * Returns when a parcel was sent, on this node's clock. It may have waited for a cut link or a paused process, and a user
+   * Returns when a batch was sent, on this node's clock. It may have waited for a cut link or a paused process, and a user
    * may have been let back in meanwhile. So this asks the sender how long ago that was.
    */
-  async #sendingTime({ from, sentAt }: Parcel, receivedAt: number): Promise<number> {
+  async #sendingTime({ from, sentAt }: SentBatch, receivedAt: number): Promise<number> {
     const timeoutMs = this.#context.options.peerTimeoutMs,
       peer = this.#context.links.session(from) as Session;
     try {
-      return Math.min(await this.#transit.timeOf(peer, sentAt, timeoutMs), receivedAt);
+      return Math.min(await this.#ages.timeOf(peer, sentAt, timeoutMs), receivedAt);
     } catch (thrown) {
       if (hasCode(thrown, "not-running")) throw thrown;
-      // The next session may bring the same orders with a known age.
+      // The next session may bring the same bans with a known age.
       await this.#wait(Math.ceil(receivedAt + timeoutMs - this.#clock.now()));
       return receivedAt;
     }
@@ -302,13 +303,13 @@ export class Orders {
 }
 
 /** A node that cannot ask again closes the user's connections, so that they sign in again. */
-function orderFor({ capabilities }: Session, order: Order): Order {
-  if (!("reauthorize" in order && "userId" in order) || capabilities.has(REAUTHORIZE)) return order;
-  return { userId: order.userId, code: CLOSE.unauthorized, reason: EXPIRED };
+function banFor({ capabilities }: Session, ban: Ban): Ban {
+  if (!("reauthorize" in ban && "userId" in ban) || capabilities.has(REAUTHORIZE)) return ban;
+  return { userId: ban.userId, code: CLOSE.unauthorized, reason: EXPIRED };
 }
 
 /** Returns those of `nodeIds` that are new. */
-function addMissed(known: KnownOrder, nodeIds: readonly string[]): string[] {
+function addMissed(known: KnownBan, nodeIds: readonly string[]): string[] {
   const added = nodeIds.filter((nodeId) => !known.missed.includes(nodeId));
   if (added.length > 0) known.missed = [...known.missed, ...added];
   return added;

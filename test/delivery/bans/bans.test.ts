@@ -1,6 +1,6 @@
 /** Closes and removals in virtual time: they reach nodes that return, once, and spare what is newer. */
 import { describe, expect, test } from "bun:test";
-import { OrderBook } from "../../../src/delivery/channel/orders/book.ts";
+import { BanList } from "../../../src/delivery/bans/ban_list.ts";
 import { silentLogger } from "../../../src/lib/logger.ts";
 import { codeOf } from "../../support/code_of.ts";
 import { FakeSink } from "../../support/fake_sink.ts";
@@ -185,8 +185,8 @@ describe("a late removal", () => {
 });
 
 test("a flood of removals does not make a node forget a close", () => {
-  const book = new OrderBook(), eve = { connectionId: "tab", userId: "eve" };
-  const add = (id, order) => book.add({ id, order, issuedAt: 1, missed: [], count: 0 });
+  const book = new BanList(), eve = { connectionId: "tab", userId: "eve" };
+  const add = (id, ban) => book.add({ id, ban, issuedAt: 1, missed: [], count: 0 });
   add("ban", { userId: "eve", code: 4_001, reason: "" });
   for (let id = 0; id < 20_000; id++) add(`${id}`, { connectionId: `${id}`, channel: "room" });
   expect([book.closeOf(eve, 0)?.code, book.closeOf(eve, 2), book.all().length]).toEqual([
