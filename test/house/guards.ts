@@ -273,7 +273,7 @@ export const GUARDS: readonly Guard[] = [
   {
     harm: "a client survives user().close() in an unfinished handshake",
     file: "src/delivery/bans/exchange.ts",
-    guard: "this.book.add(known);",
+    guard: "this.#list.add(known);",
     instead: "",
     testFile: "test/delivery/channel/revocation.test.ts",
     testName: "user().close() refuses a client whose authenticate is still running, on any node",
