@@ -28,7 +28,7 @@ test("an actor changes between nodes of release 0.5 and of this one, and keeps i
   const folder = releaseFolder(RELEASE_0_5);
   const older = {
     ...await import(join(folder, "mod.ts")),
-    ...await import(join(folder, "src/addons/actors/mod.ts")),
+    ...await import(join(folder, "src/actors/mod.ts")),
   };
   const losses = [];
   await using site = await Site.start(1, kindsOf(current, "new", losses), { idleMs: 50 });
