@@ -146,7 +146,7 @@ test("the table has each route and each protocol", () => {
   const protocols = readdirSync(source, { recursive: true }).filter((file) =>
     file.endsWith("mod.ts") && readFileSync(new URL(file, source), "utf8").includes("ServedProtocol")
   );
-  expect(protocols.map((file) => file.split("/")[0]).sort()).toEqual(PROTOCOLS);
+  expect(protocols.map((file) => file.split("/")[1]).sort()).toEqual(PROTOCOLS);
 });
 
 describe.each(CLIENTS)("%s", (_, _routes, open) => {
