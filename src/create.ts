@@ -38,7 +38,7 @@ import { MemoryRaftStorage, type RaftStorage } from "./raft/storage/storage.ts";
 import { WitnessNode } from "./raft/witness/witness_node.ts";
 import { ClusterRouter } from "./delivery/router/router.ts";
 import { demandStateStore } from "./store/in_memory.ts";
-import { openRedis } from "./store/open.ts";
+import { planOf } from "./store/plan.ts";
 import type { ClusterTransport, ListedNode, NodeLister } from "./peers/transport.ts";
 
 /** A node that `serve` and `flotillaRoutes` accept. */
@@ -52,8 +52,9 @@ export function createCluster(options: ClusterOptions): ServableCluster {
 /** Like `createCluster()`. `index` replaces that of `engine`. */
 export function createNode(options: ClusterOptions, index?: NameIndex): ServableCluster {
   const resolved = resolveOptions(options);
-  const { dataDir, raft, guest } = resolved;
-  const isRemembered = options.nodeId === undefined && dataDir !== undefined && raft && !guest;
+  const { dataDir } = resolved;
+  const isRemembered = options.nodeId === undefined && dataDir !== undefined &&
+    planOf(resolved).state === "raft";
   const claim = isRemembered ? claimFile(dataDir) : undefined;
   try {
     const nodeId = claim?.nodeId ?? resolved.nodeId;
@@ -72,6 +73,7 @@ function assemble(
 ): ServableCluster {
   const { nodeId, clock, random, logger } = resolved;
   const context = { nodeId, clock, random, logger };
+  const plan = planOf(resolved);
   const outdated = outdatedRuntime();
   if (outdated !== undefined) {
     logger.warn("this runtime is too old, so connections may fail: upgrade it", outdated);
@@ -85,9 +87,9 @@ function assemble(
   const links = new ClusterLinks(transport, linkOptionsOf(paced), context);
   if (isSlow) links.greeting.capabilities.add(SLOW_HEARTBEATS);
   // Guests come and go, so they stay off the ring.
-  if (resolved.guest) links.greeting.capabilities.delete(QUIET_LINKS);
-  const redis = resolved.engine === undefined ? undefined : openRedis(resolved);
-  const index = givenIndex ?? (redis && new RedisIndex(redis, resolved));
+  if (plan.role === "guest") links.greeting.capabilities.delete(QUIET_LINKS);
+  const redisIndex = plan.hasIndex && givenIndex === undefined ? new RedisIndex(resolved) : undefined;
+  const index = givenIndex ?? redisIndex;
   const circles = index && new Circles({ links, index, clock, logger });
   const directory = new Directory({ links, ...context, options: paced, circles });
   const outboxes = new Outboxes(clock, resolved);
@@ -102,13 +104,13 @@ function assemble(
   const mayOverlookNodes = (): boolean =>
     usesBroker || resolved.bootstrapExpect !== undefined ||
     (isListed && isLister(transport) && transport.listed().length === 0);
-  const raft = !resolved.raft || resolved.guest
+  const raft = plan.state !== "raft"
     ? undefined
-    : resolved.witness === nodeId
+    : plan.role === "witness"
     ? witnessNode(links, resolved)
     : raftNode(links, transport, resolved, () => directory.joining && mayOverlookNodes(), claim);
-  const parts = { links, directory, router, outboxes, raft, redis, options: paced };
-  const cluster = resolved.guest ? new Guest(parts) : new ClusterManager(parts);
+  const parts = { links, directory, router, outboxes, raft, index: redisIndex, options: paced };
+  const cluster = plan.role === "guest" ? new Guest(parts) : new ClusterManager(parts);
   return servable(cluster, transport, resolved, address);
 }
 

@@ -26,7 +26,7 @@ import { GREETING_PORT, MOVES_PORT, NODE_REQUESTS_PORT, STATUS_PORT } from "../p
 import type { RaftPart } from "../raft/contract.ts";
 import { Consumers } from "../store/consumer/consumers.ts";
 import type { Store } from "../store/contract.ts";
-import type { Runs } from "../store/leases/runs.ts";
+import { Leases } from "../store/leases/leases.ts";
 import { openStore, type StoreParts } from "../store/open.ts";
 import { Arrivals, type MoveRequests } from "./arrivals.ts";
 import type { ClusterEvents } from "./contract.ts";
@@ -51,8 +51,8 @@ export interface ClusterParts {
   readonly outboxes: Outboxes;
   /** This node's Raft component. Undefined if the node takes no part in Raft. */
   readonly raft?: RaftPart | undefined;
-  /** The store of the logs, if it is in a Redis that other parts use too. Default: the one that the options name. */
-  readonly redis?: StoreParts["redis"];
+  /** The index of `engine`, which is given the node's Redis. Only `createCluster()` sets it. */
+  readonly index?: StoreParts["index"];
   readonly options: ResolvedOptions;
 }
 
@@ -79,7 +79,7 @@ export interface Node {
   readonly logs: Store["logs"];
   readonly consumers: Consumers;
   /** Which nodes the store takes to be alive, and which of them holds a lease. */
-  readonly leases: Runs;
+  readonly leases: Leases;
 
   readonly directory: Directory;
   readonly outboxes: Outboxes;
@@ -158,7 +158,15 @@ export function wireNode(parts: ClusterParts, isDiscovering: () => boolean): Nod
     bans.exchange.met(session);
   };
 
-  const consumers: Consumers = wireConsumers(logs, channels, options, () => lifecycle);
+  const leases = new Leases({
+    ...options,
+    isGuest: options.guest,
+    timeoutMs: options.peerTimeoutMs,
+    store: logs.store,
+    views: logs.archive.backlogs,
+    hasJoined: () => lifecycle.hasJoined,
+  });
+  const consumers: Consumers = wireConsumers(logs, leases, channels, options, () => lifecycle);
   const { rules } = channels.histories;
   const retention = !rules.hasAny || !takesClients(options) ? undefined : new QuietRetention({
     ...common,
@@ -230,7 +238,7 @@ export function wireNode(parts: ClusterParts, isDiscovering: () => boolean): Nod
     shortages: new Shortages(clock, logger),
     endpoint: new Endpoint(statuses, options),
     logs,
-    leases: consumers.runs,
+    leases,
     outboxes,
     replies: new Replies(clock),
     arrivals,
@@ -242,16 +250,16 @@ export function wireNode(parts: ClusterParts, isDiscovering: () => boolean): Nod
 
 function wireConsumers(
   logs: Store["logs"],
+  leases: Leases,
   { audiences }: Channels,
   options: ResolvedOptions,
   lifecycle: () => Lifecycle,
 ): Consumers {
   return new Consumers({
     ...options,
-    hasJoined: () => lifecycle().hasJoined,
+    leases,
     joined: () => lifecycle().joined("use consumers"),
     isGuest: options.guest,
-    timeoutMs: options.peerTimeoutMs,
     store: logs.store,
     views: logs.archive.backlogs,
     appendBytesMax: logs.appendBytesMax,

@@ -1,17 +1,17 @@
 import type { EngineContext } from "./redis/state/engine_node.ts";
 import type { ClusterLinks } from "../peers/link/links.ts";
 import type { EmbeddedLogStore } from "./embedded/store.ts";
-import type { RedisLogStore, RedisLogStoreOptions } from "./redis/logs/store.ts";
+import type { RedisLogStore } from "./redis/logs/store.ts";
+import type { Redis, RedisOptions } from "./redis/redis.ts";
 import type { Front } from "./front.ts";
 import type { KeepingOptions } from "./in_memory.ts";
 import type { RedisNote } from "./move/redis_note.ts";
 
-type RedisOptions = Omit<RedisLogStoreOptions, "url" | "option" | "bytesMax">;
+type ConnectionOptions = Omit<RedisOptions, "url" | "option" | "bytesMax">;
 
 /** The part of `ResolvedOptions` that concerns stored data. */
 export interface StoreOptions
-  extends RedisOptions, Omit<EngineContext, "links" | "store" | "isJoining">, KeepingOptions {
-  readonly engine?: string | undefined;
+  extends ConnectionOptions, Omit<EngineContext, "links" | "redis" | "isJoining">, KeepingOptions {
   readonly voterReplaceAfterMs: number;
 }
 
@@ -20,14 +20,15 @@ export interface StoreContext extends StoreOptions {
   readonly links: ClusterLinks;
   /** Exists with a Redis, too: as a member of Raft, this node must apply all that the other members propose. */
   readonly embedded: EmbeddedLogStore;
-  readonly redis: RedisLogStore | undefined;
+  readonly redis: Redis | undefined;
   readonly front: Front;
   /** Undefined unless this node keeps embedded logs in a folder. */
   readonly note: RedisNote | undefined;
 }
 
 export interface MoveContext extends StoreContext {
-  readonly redis: RedisLogStore;
+  readonly redis: Redis;
+  readonly redisLogs: RedisLogStore;
   readonly places: EmbeddedLogStore["places"];
   /** How long an absent member holds the move back, because it may return without a Redis. */
   readonly absentMs: number;

@@ -1,7 +1,38 @@
 /** All that a node knows of its stored data. Only this folder knows whether they are in Raft, in Redis, or moving. */
 import type { Warning } from "../lib/warning.ts";
 import type { RaftPart } from "../raft/contract.ts";
-import type { NodeLogs } from "./node_logs.ts";
+import type { Histogram } from "../lib/load/tally.ts";
+import type { StateArchive } from "../raft/annex.ts";
+import type { Places } from "./embedded/places.ts";
+import type { LogArchive, Unreached } from "./log/archive.ts";
+import type { Logs } from "./log/logs.ts";
+
+/** A node's logs, with what histories, consumers, backups and operators need to know of their store. */
+export interface NodeLogs extends Logs {
+  readonly archive: LogArchive;
+  /** Tells which peers keep their logs in another store. */
+  readonly places: Pick<Places, "isApart" | "changed">;
+  /** Counts this node's writes by what became of them. */
+  readonly writes: Readonly<Record<"answered" | "full" | "failed", number>>;
+  /** How full this node's copy of the logs is. Undefined if it has none. */
+  readonly fill: { readonly bytes: number; readonly bytesMax: number } | undefined;
+  /** The share that is used of the store's fullest limit. Undefined if this node knows no limit. */
+  readonly fullness: number | undefined;
+  /** See `Redis.boundaries`. Undefined without a Redis. */
+  readonly boundaries: Readonly<Record<"clean" | "lossy", number>> | undefined;
+  /** Undefined without a Redis. */
+  readonly roundTripMs: Histogram | undefined;
+  /** See `EditableLogs.former`. */
+  readonly former: Pick<NodeLogs, "store" | "archive"> | undefined;
+  /** Returns undefined if the cluster has no shared state. Throws `unsupported` if only other nodes have it. */
+  stateArchive(action: string): StateArchive | undefined;
+  /** Throws `invalid-option` if only memory would keep logs, and the options do not allow that. */
+  demandStore(action: string): void;
+  /** Like `demandStore()`, for the keys of the shared state. */
+  demandStateStore(action: string): void;
+  /** See `LogArchive.unreached`. Includes the members that have missed a move. */
+  unreached(): Promise<Unreached>;
+}
 
 export interface Store {
   readonly logs: NodeLogs;
@@ -20,7 +51,7 @@ export interface Store {
   probe(): void;
   /** Called repeatedly during a shutdown. Returns whether this node can stop without losing anything. */
   leave(): boolean;
-  /** See `RedisLogStore.leave`. Must be called after the last write, and before the links stop. */
+  /** See `Redis.leave`. Must be called after the last write, and before the links stop. */
   handOver(): Promise<void> | undefined;
   /** Stops the logs. The caller stops `state` later, because Raft must outlive the links. */
   stop(): Promise<void>;

@@ -3,16 +3,13 @@ import { FlotillaError } from "../lib/errors.ts";
 import type { LogsOptions } from "./log/contract.ts";
 import { SOCKET_IO_PREFIX } from "./log/names.ts";
 import type { Write } from "./log/store.ts";
+import { planOf, type PlanOptions } from "./plan.ts";
 
 const ALLOWING = "to lose such data when the nodes stop, set allowInMemory (--allow-in-memory)";
 
 /** The part of `ResolvedOptions` that says whether data outlive the nodes. */
-export interface KeepingOptions {
-  readonly nodeId: string;
+export interface KeepingOptions extends PlanOptions {
   readonly allowInMemory: boolean;
-  readonly raft: boolean;
-  readonly guest: boolean;
-  readonly witness?: string | undefined;
   readonly dataDir?: string | undefined;
   readonly logs: LogsOptions;
 }
@@ -44,12 +41,13 @@ export function logRefusals(
 }
 
 function lacksLogStore(options: KeepingOptions): boolean {
-  return lacksFolder(options) && (options.logs.store ?? "embedded") === "embedded";
+  return lacksFolder(options) && planOf(options).logs === "embedded";
 }
 
-function lacksFolder({ nodeId, allowInMemory, raft, guest, witness, dataDir }: KeepingOptions): boolean {
-  const hasCopy = raft && !guest && witness !== nodeId;
-  return hasCopy && dataDir === undefined && !allowInMemory;
+function lacksFolder(options: KeepingOptions): boolean {
+  if (options.dataDir !== undefined || options.allowInMemory) return false;
+  const { role, state } = planOf(options);
+  return role === "member" && state === "raft";
 }
 
 function missingLogStore(action: string): FlotillaError {

@@ -1,4 +1,4 @@
-/** Chooses where a node keeps its logs and its shared state, and connects the parts. */
+/** Creates the parts that the plan names for a node's logs and its shared state, and connects them. */
 import { EngineNode } from "./redis/state/engine_node.ts";
 import { Placement, RAFT_PLACE } from "./redis/state/placement.ts";
 import { everyInStep, type Timer } from "../lib/clock.ts";
@@ -9,7 +9,10 @@ import type { ClusterLinks } from "../peers/link/links.ts";
 import { RAFT_PORT } from "../peers/link/ports.ts";
 import { HEAD_BYTES } from "./embedded/head.ts";
 import { EmbeddedLogStore } from "./embedded/store.ts";
-import { resolveLogsOptions } from "./log/options.ts";
+import { type ResolvedLogsOptions, resolveLogsOptions } from "./log/options.ts";
+import type { RedisAccess } from "./redis/calls/access.ts";
+import { LOG_SCRIPTS } from "./redis/logs/scripts.ts";
+import { Redis } from "./redis/redis.ts";
 import { RedisLogStore } from "./redis/logs/store.ts";
 import type { RaftPart } from "../raft/contract.ts";
 import type { StoreContext, StoreOptions } from "./context.ts";
@@ -18,7 +21,8 @@ import { Front } from "./front.ts";
 import { logRefusals } from "./in_memory.ts";
 import { RedisNote } from "./move/redis_note.ts";
 import { Selector } from "./move/selector.ts";
-import { NodeLogs } from "./node_logs.ts";
+import { StoreLogs } from "./store_logs.ts";
+import { planOf } from "./plan.ts";
 
 /** How often a node looks for warnings to log, in ms. */
 const LOOK_MS = 1_000;
@@ -28,7 +32,7 @@ export interface StoreParts {
   readonly links: ClusterLinks;
   readonly directory: { readonly joining: boolean };
   readonly raft?: RaftPart | undefined;
-  readonly redis?: RedisLogStore | undefined;
+  readonly index?: { use(redis: RedisAccess): void } | undefined;
   readonly options: StoreOptions;
 }
 
@@ -37,17 +41,23 @@ export function openStore(
   parts: StoreParts,
   node: { readonly fence: Fence; hasJoined(): boolean; isRunning(): boolean },
 ): Store {
-  const { links, directory, raft, options } = parts, { hasJoined } = node;
-  const { clock, random, logger, dataDir, guest: isGuest, proposalTimeoutMs: timeoutMs } = options;
-  const isWitness = options.witness === links.nodeId, redis = parts.redis ?? openRedis(options);
+  const { links, directory, raft, index, options } = parts;
+  const { hasJoined } = node;
+  const { clock, random, logger, dataDir, proposalTimeoutMs: timeoutMs } = options;
+  const plan = planOf(options);
+  const isGuest = plan.role === "guest";
+  const limits = resolveLogsOptions(options.logs, dataDir);
 
-  const engine = parts.redis === undefined || options.raft
-    ? undefined
-    : new EngineNode({ ...options, links, store: parts.redis, isJoining: () => directory.joining });
+  const redis = plan.logs === "redis" ? openRedis(options, limits) : undefined;
+  const redisLogs = redis && new RedisLogStore(redis);
+  if (redis !== undefined) index?.use(redis);
+  const engine = redis !== undefined && plan.state === "redis" && raft === undefined
+    ? new EngineNode({ ...options, links, redis, isJoining: () => directory.joining })
+    : undefined;
   const state: RaftPart | undefined = raft ?? engine;
   // Peers send Raft frames even to nodes that do not run Raft. A service without handlers discards them.
   if (raft === undefined) links.register(RAFT_PORT, {});
-  const placement = state === undefined || isGuest || isWitness
+  const placement = state === undefined || plan.role !== "member"
     ? undefined
     : engine?.placement ?? new Placement({
       links,
@@ -58,7 +68,6 @@ export function openStore(
       isDraining: (nodeId) => state.knowledge.describe(nodeId).draining,
     });
 
-  const limits = resolveLogsOptions(options.logs, dataDir);
   const capacity = { bytesMax: limits.bytesMax, headBytesMax: limits.countMax * HEAD_BYTES };
   const forPeers = redis && ((): Front["inner"] => front.inner);
   const embedded = new EmbeddedLogStore({
@@ -71,15 +80,17 @@ export function openStore(
     front: forPeers,
     refusalOf: logRefusals(options),
   });
-  const front: Front = new Front(embedded, redis, clock, logger);
+  const front: Front = new Front(embedded, redisLogs, clock, logger);
   const note = dataDir === undefined ? undefined : embedded.copy && new RedisNote(dataDir, logger);
   if (redis === undefined) note?.demandNone();
-  const context: StoreContext = { ...options, links, embedded, redis, front, note }, { places } = embedded;
+  const context: StoreContext = { ...options, links, embedded, redis, front, note };
+  const { places } = embedded;
   front.fence = node.fence;
   // With an engine, no member of Raft is expected back.
   const absentMs = engine !== undefined ? 0 : options.voterReplaceAfterMs;
   const leads = (): boolean => raft?.isLeader === true && node.isRunning();
-  const selector = redis && new Selector({ ...context, redis, places, absentMs, hasJoined, leads });
+  const selector = redis && redisLogs &&
+    new Selector({ ...context, redis, redisLogs, places, absentMs, hasJoined, leads });
   redis?.join({
     links,
     clock,
@@ -89,7 +100,7 @@ export function openStore(
   });
   links.greeting.capabilities.add(ERA_FLOOR);
 
-  const logs = new NodeLogs(context, limits, engine?.archive);
+  const logs = new StoreLogs(context, limits, engine?.archive);
   let looks: Timer | undefined;
   return {
     logs,
@@ -99,7 +110,10 @@ export function openStore(
     warnings: () => [placement?.warning, relayedWarning(state?.warning), ...logs.warnings(selector?.warning)],
     outage: () => redis?.failure,
     async start() {
-      looks = everyInStep(clock, LOOK_MS, () => (placement?.check(), logs.look()));
+      looks = everyInStep(clock, LOOK_MS, () => {
+        placement?.check();
+        logs.look();
+      });
       await Promise.all([front.start(), selector?.start(), state?.start()]);
     },
     probe: () => front.health.check(),
@@ -112,9 +126,8 @@ export function openStore(
   };
 }
 
-/** Returns the Redis that `engine` or `logs.store` names, or undefined for the embedded store. Does not connect yet. */
-export function openRedis(options: StoreOptions): RedisLogStore | undefined {
-  const { store: url, bytesMax } = resolveLogsOptions(options.logs, options.dataDir);
+/** Opens the Redis that `engine` or `logs.store` names. Does not connect yet. */
+function openRedis(options: StoreOptions, { store: url, bytesMax }: ResolvedLogsOptions): Redis {
   const option = url === options.engine ? "engine" : "logs.store";
-  return url === "embedded" ? undefined : new RedisLogStore({ ...options, url, option, bytesMax });
+  return new Redis({ ...options, url, option, bytesMax }, LOG_SCRIPTS);
 }

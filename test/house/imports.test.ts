@@ -42,6 +42,9 @@ const RAFT = [
   "raft",
 ];
 
+/** The layers of src/store/redis below the shared state and the index, from low to high. */
+const REDIS = ["redis calls", "redis losses", "redis", "redis logs"];
+
 /** A room that may import `lib` may import these too, unless it is one of `PURE`. */
 const TOOLS = ["runtime", "net"];
 const PURE = ["runtime", "raft core", "raft state"];
@@ -61,8 +64,9 @@ const BELOW_NODE = [
   "stream",
   "log",
   "embedded",
-  "redis",
+  ...REDIS,
   "backup",
+  "leases",
   "consumer",
   "engine",
   "store door",
@@ -75,7 +79,7 @@ const BEHIND_THE_DOOR = [
   "store",
   "engine",
   "embedded",
-  "redis",
+  ...REDIS,
   ...RAFT.filter((room) => room !== "raft contract"),
 ];
 
@@ -139,7 +143,12 @@ const ROOMS: readonly Room[] = [
     may: ["lib", "load", "link", "log", "raft contract"],
     because: "keeps logs in Raft, which it knows only by its contract",
   },
-  { room: "redis", may: ["lib", "load", "link", "log"], because: "keeps logs in Redis" },
+  ...REDIS.map((room, index) => ({
+    room,
+    may: ["lib", "load", "link", "log", ...REDIS.slice(0, index)],
+    because:
+      "the logs, the shared state and the index share the calls to Redis, so the calls know none of them",
+  })),
   {
     room: "backup",
     may: ["lib", "load", "log", "embedded"],
@@ -147,8 +156,14 @@ const ROOMS: readonly Room[] = [
     because: "copies the stores through their contracts, in the encoding of the embedded one",
   },
   {
-    room: "consumer",
+    room: "leases",
     may: ["lib", "load", "log"],
+    types: ["consumer"],
+    because: "serves actors as well as consumers, and only stores the notes of the latter",
+  },
+  {
+    room: "consumer",
+    may: ["lib", "load", "log", "leases"],
     because:
       "works through the contract of the store, and knows neither the links nor other nodes' connections",
   },
@@ -194,6 +209,7 @@ const ROOMS: readonly Room[] = [
       "circle",
       "log",
       "embedded",
+      "redis calls",
       "redis",
       "raft state",
       "raft contract",
@@ -430,10 +446,10 @@ const ROOM_PATTERNS: readonly (readonly [RegExp, string])[] = [
   [/^src\/create\w*\.ts$/, "create"],
   [/^src\/node\/contract\.ts$/, "node contract"],
   [/^src\/raft\/(contract|options|annex)\.ts$/, "raft contract"],
-  [/^src\/store\/(contract|open|options)\.ts$/, "store door"],
   [/^src\/delivery\/bans\/.*/, "channel"],
+  [/^src\/store\/(contract|open|options|plan)\.ts$/, "store door"],
   [/^src\/store\/move\/.*/, "store"],
-  [/^src\/store\/leases\/.*/, "consumer"],
+  [/^src\/store\/redis\/(calls|losses|logs)\/.*/, "redis $1"],
   [/^src\/store\/redis\/(state|index)\/.*/, "engine"],
   [/^src\/peers\/transport\.ts$/, "transport"],
   [/^src\/(raft|protocol)\/(\w+)\/.*/, "$1 $2"],

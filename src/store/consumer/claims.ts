@@ -5,7 +5,7 @@
 import { OrderedNameMap } from "../../lib/collections/name_map.ts";
 import { type Deadline, Deadlines } from "../../lib/load/deadlines.ts";
 import { encodeEvent, type EventFields, type Filter, homeOf, KINDS } from "../log/events.ts";
-import { type Context, randomId } from "./context.ts";
+import { type Context, randomId } from "../leases/context.ts";
 import type { Roster } from "../leases/roster.ts";
 
 /** How many writes may be on their way. Further changes wait, and those that undo each other are never sent. */

@@ -7,28 +7,19 @@ import { type Addressing, encodeEntry } from "../log/entry.ts";
 import { type Filter, filterOf, KINDS, type Terms } from "../log/events.ts";
 import { patiently } from "../log/reading.ts";
 import { Claims, INTERNAL_CHANNEL, type Place, type Places } from "./claims.ts";
-import { allOf, randomId, tellGap } from "./context.ts";
+import { randomId } from "../leases/context.ts";
+import { allOf, tellGap } from "./context.ts";
 import type { ConsumeOptions, Consumer, ConsumerHandler, ConsumerInfo } from "./contract.ts";
-import {
-  type Card,
-  CARD_VERSION,
-  CONSUMER,
-  FAILURE,
-  LEASE,
-  Notes,
-  ORDER,
-  PASSED,
-  STEWARD,
-} from "../leases/notes.ts";
+import { CONSUMER, FAILURE, LEASE, Notes, ORDER, PASSED, STEWARD } from "../leases/notes.ts";
 import { checkConsumerName, HANDLER_MS_DEFAULT, termsOf } from "./options.ts";
 import { giveOrder } from "./orders.ts";
 import { OwnConsumer, type OwnContext } from "./own_consumer.ts";
 import { Redaction } from "./redaction.ts";
 import { reinstateLost } from "./reinstate.ts";
 import { Reports } from "./reports.ts";
-import { Roster } from "../leases/roster.ts";
+import type { Roster } from "../leases/roster.ts";
 import type { Runner } from "./runner.ts";
-import { Runs } from "../leases/runs.ts";
+import type { Leases } from "../leases/leases.ts";
 import { infosOf, sizesOf, warningOf } from "./sizes.ts";
 import { Steward, type StewardContext } from "./steward.ts";
 
@@ -49,21 +40,18 @@ export interface Listeners {
 }
 
 export interface ConsumersContext extends OwnContext, StewardContext {
-  readonly nodeId: string;
+  /** The consumers start and stop them, because their events decide when the node may leave. */
+  readonly leases: Leases;
   readonly isGuest: boolean;
-  /** After so many ms of silence, a node loses its leases. */
-  readonly timeoutMs: number;
   readonly appendBytesMax: number;
   readonly places: Places;
   readonly listeners: Listeners;
-  hasJoined(): boolean;
   /** Throws `invalid-option` if only memory would keep the waiting events. */
   demandStore(action: string): void;
 }
 
 export class Consumers {
   readonly redaction: Redaction;
-  readonly runs: Runs;
   readonly #context: ConsumersContext;
   readonly #roster: Roster;
   readonly #claims: Claims;
@@ -81,20 +69,21 @@ export class Consumers {
     this.#context = context;
     this.redaction = new Redaction(context);
     this.#reports = new Reports(context, () => this.#roster.bell.ring());
-    this.#roster = new Roster(context, {
-      card: () => this.#card,
-      leases: () =>
-        this.#hasLeft ? [] : [
-          STEWARD,
-          ...this.runs.leases,
-          ...this.#current.filter(({ wantsLease }) => wantsLease).map(({ name }) => name),
-        ],
+    this.#roster = context.leases.roster;
+    context.leases.participant = {
+      needsCard: () => this.#roster.notes.consumers.size > 0 && (!context.isGuest || this.#own.size > 0),
+      details: () => ({
+        holders: this.#claims.holders,
+        runs: this.#current.map(({ name, runner }) => [name, runner.ownFailure]),
+      }),
+      hasLeft: () => this.#hasLeft,
+      isDone: () => this.#isDone,
+      leases:
+        () => [STEWARD, ...this.#current.filter(({ wantsLease }) => wantsLease).map(({ name }) => name)],
       changes: () => [...this.#current.flatMap(({ changes }) => changes), ...this.#exposures],
-      hasJoined: context.hasJoined,
       changed: () => this.#review(),
       removed: () => this.#renewClaims(true),
-    }, context.timeoutMs);
-    this.runs = new Runs(context, this.#roster);
+    };
     this.#claims = new Claims(context, this.#roster, {
       ...context.places,
       all: () => [context.places.all(), this.#internalPlaces].values().flatMap((places) => places),
@@ -107,7 +96,7 @@ export class Consumers {
     this.#state = "running";
     this.#context.listeners.published = this.#published;
     for (const own of this.#own.values()) void own.register();
-    this.#roster.start();
+    this.#context.leases.start();
     this.#context.joined().then(this.#roster.bell.ring, () => {});
   }
 
@@ -244,8 +233,7 @@ export class Consumers {
   stop(): void {
     this.#state = "stopped";
     Object.assign(this.#context.listeners, { entered: undefined, left: undefined, published: undefined });
-    for (const part of [this.#roster, this.#claims, this.#reports]) part.stop();
-    this.runs.changed(true);
+    for (const part of [this.#claims, this.#reports, this.#context.leases]) part.stop();
     this.#steward?.end();
     for (const own of this.#own.values()) {
       void own.stop();
@@ -285,24 +273,6 @@ export class Consumers {
     return [...this.#own.values()].filter(({ isCurrent }) => isCurrent);
   }
 
-  get #card(): Omit<Card, "beat"> | undefined {
-    const { nodeId, isGuest } = this.#context;
-    const stays = this.runs.leases.length > 0;
-    if (
-      (this.#roster.notes.consumers.size === 0 && !stays) || this.#isDone ||
-      (isGuest && this.#own.size === 0)
-    ) {
-      return undefined;
-    }
-    return {
-      version: CARD_VERSION,
-      nodeId,
-      ...stays && { stays },
-      holders: this.#claims.holders,
-      runs: this.#current.map(({ name, runner }) => [name, runner.ownFailure]),
-    };
-  }
-
   #review(): void {
     const roster = this.#roster, { notes } = roster;
     if (this.#state !== "running") return;
@@ -318,7 +288,6 @@ export class Consumers {
       this.#steward = isSteward ? new Steward(this.#context, roster) : undefined;
     }
     this.#steward?.work();
-    this.runs.changed();
   }
 
   #renewClaims(wasRemoved: boolean): void {

@@ -1,7 +1,7 @@
 /** Tells the node that runs a consumer to end its pause, and perhaps to skip the event that fails alone. */
 import { FlotillaError, shown } from "../../lib/errors.ts";
 import { BOARD } from "../log/backlogs.ts";
-import { type Context, randomId } from "./context.ts";
+import { type Context, randomId } from "../leases/context.ts";
 import { Notes, ORDER, type Order } from "../leases/notes.ts";
 
 /** Resolves when the board has the order. Rejects with `not-found`, `conflict` or `unsupported`. */

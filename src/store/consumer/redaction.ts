@@ -4,7 +4,8 @@ import { Scheduler } from "../../lib/load/scheduler.ts";
 import { BOARD, QUIETLY, shardOf } from "../log/backlogs.ts";
 import { decodeEntry } from "../log/entry.ts";
 import { decodeEvent, homeOf, isPresence, KINDS } from "../log/events.ts";
-import { allOf, type Context, randomId } from "./context.ts";
+import { type Context, randomId } from "../leases/context.ts";
+import { allOf } from "./context.ts";
 import type { EventSummary } from "./contract.ts";
 import { FAILURE, Notes, ORDER, type Order } from "../leases/notes.ts";
 

@@ -1,6 +1,7 @@
 import { BOARD, QUIETLY } from "../log/backlogs.ts";
 import { patiently } from "../log/reading.ts";
-import { type Context, randomId, tellGap } from "./context.ts";
+import { type Context, randomId } from "../leases/context.ts";
+import { tellGap } from "./context.ts";
 import { CONSUMER, Notes } from "../leases/notes.ts";
 
 /**

@@ -7,7 +7,7 @@ import { Deque } from "../../lib/collections/deque.ts";
 import { OrderedNameMap } from "../../lib/collections/name_map.ts";
 import { decodeEvent, encodeEvent, homeOf, KINDS } from "../log/events.ts";
 import { RETRY_MS } from "../log/reading.ts";
-import { type Context, randomId } from "./context.ts";
+import { type Context, randomId } from "../leases/context.ts";
 
 /** How many bytes may wait on this node. Each message counts with `REPORT_BYTES` more. */
 export const REPORTS_BYTES_MAX: number = 16 * 1_048_576;

@@ -7,7 +7,7 @@ import { reasonOf } from "../../lib/errors.ts";
 import type { Unsubscribe } from "../../lib/events.ts";
 import { BOARD, type NoteChange, QUIETLY } from "../log/backlogs.ts";
 import { Bell } from "../consumer/bell.ts";
-import { type Context, randomId } from "../consumer/context.ts";
+import { type Context, randomId } from "./context.ts";
 import { type Card, LEASE, NODE, Notes, VANISHED } from "./notes.ts";
 
 const BEAT_MS_MAX = 1_000;

@@ -14,14 +14,16 @@ import type { TransferContext } from "./transfer.ts";
 const ROUND_ITEMS = 4_000;
 const ROUND_BYTES = 4_194_304;
 
-type Context = Pick<TransferContext, "table" | "confirm"> & { readonly redis: RedisLogStore };
+type Context = Pick<TransferContext, "table" | "confirm"> & { readonly redisLogs: RedisLogStore };
 
 /** Can be repeated, also by another leader. */
 export async function copyConsumers(context: Context): Promise<void> {
-  const { table, redis, confirm } = context, target = redis.moveTarget;
+  const { table, redisLogs, confirm } = context, target = redisLogs.moveTarget;
   if (table.backlogs.length === 0) return;
   const found = await Promise.all(Array.from({ length: BUCKETS }, (_, shard) => target.tokenOf(shard)));
-  const old = new Map((await redis.archive.backlogs.board(true)).notes.map(({ key, value }) => [key, value]));
+  const old = new Map(
+    (await redisLogs.archive.backlogs.board(true)).notes.map(({ key, value }) => [key, value]),
+  );
   // A leader that is replaced after this point finds other tokens, so it cannot empty a shard that is in use.
   await confirm();
   const token = String(Math.max(...found.map(Number)) + 1);
@@ -40,13 +42,13 @@ export async function copyConsumers(context: Context): Promise<void> {
     await Promise.all(parts);
   }
   const notes = boardOf(table).notes.map((note) => ({ ...note, expected: old.get(note.key) ?? "" }));
-  await redis.write(BOARD, { kind: "post", notes });
+  await redisLogs.write(BOARD, { kind: "post", notes });
 }
 
-async function copyBacklog({ table, redis }: Context, backlog: Head, token: string): Promise<void> {
+async function copyBacklog({ table, redisLogs }: Context, backlog: Head, token: string): Promise<void> {
   const consumer = consumerOf(backlog),
     query = { shard: 0, consumer, limit: ROUND_ITEMS, bytesMax: ROUND_BYTES };
-  await redis.write(QUIETLY, { kind: "enrol", consumer, terms: backlog.order as string });
+  await redisLogs.write(QUIETLY, { kind: "enrol", consumer, terms: backlog.order as string });
   for (let after = "";;) {
     const { dropped, start, events, end } = pendingOf(table, { ...query, after });
     const gap = { kind: KINDS.gap, channel: consumer, text: `gap_${start}` };
@@ -55,14 +57,14 @@ async function copyBacklog({ table, redis }: Context, backlog: Head, token: stri
       : [{ id: "", time: backlog.oldestAt, bytes: encodeEvent(gap) }, ...events];
     const byShard = Map.groupBy(all, ({ bytes }) => bucketOf(homeOf(decodeEvent(bytes))));
     await Promise.all(
-      Array.from(byShard, ([shard, events]) => redis.moveTarget.fill(shard, token, { consumer, events })),
+      Array.from(byShard, ([shard, events]) => redisLogs.moveTarget.fill(shard, token, { consumer, events })),
     );
     if (end === start) return;
     after = end;
   }
 }
 
-export async function copyOnceKeys({ table, redis }: Context): Promise<void> {
+export async function copyOnceKeys({ table, redisLogs }: Context): Promise<void> {
   let round: Promise<void>[] = [], count = 0;
   for (const head of table.all().filter(({ role }) => role === "once")) {
     const keys: OnceKey[] = [];
@@ -70,7 +72,7 @@ export async function copyOnceKeys({ table, redis }: Context): Promise<void> {
       keys.push({ ...decodeRemembered(bytes), time });
       return true;
     });
-    round.push(redis.moveTarget.remember(head.name.slice(ONCE_PREFIX.length), keys));
+    round.push(redisLogs.moveTarget.remember(head.name.slice(ONCE_PREFIX.length), keys));
     count += keys.length + 1;
     if (count < ROUND_ITEMS) continue;
     await Promise.all(round);

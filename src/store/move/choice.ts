@@ -93,10 +93,12 @@ export class Choice {
   }
 
   async #hasConflicts(): Promise<boolean> {
-    const { embedded, redis } = this.#context;
+    const { embedded, redisLogs } = this.#context;
     const heads = embedded.copy?.table.all().filter((head) => exists(head) && head.role === "log") ?? [];
     for (let at = 0; at < heads.length; at += SURVEY_LOGS) {
-      const round = heads.slice(at, at + SURVEY_LOGS).map(({ name }) => redis.moveTarget.inspect(0, name));
+      const round = heads.slice(at, at + SURVEY_LOGS).map(({ name }) =>
+        redisLogs.moveTarget.inspect(0, name)
+      );
       if ((await Promise.all(round)).includes(undefined)) return true;
     }
     return false;
@@ -104,8 +106,8 @@ export class Choice {
 
   /** A Redis that does not answer must not stop the logs. */
   async #hasMovedSince(): Promise<boolean> {
-    const { embedded, redis } = this.#context,
-      marker = await redis.moveTarget.marker().catch(() => undefined);
+    const { embedded, redisLogs } = this.#context,
+      marker = await redisLogs.moveTarget.marker().catch(() => undefined);
     return marker !== undefined && marker.generation === embedded.copy?.generation &&
       marker.time >= this.#latestWrite;
   }
@@ -121,7 +123,7 @@ export class Choice {
 
   /** Whether a cluster has used the logs in Redis at `time` or later. */
   async #isWrittenSince(time: number): Promise<boolean> {
-    const { moveTarget, archive } = this.#context.redis;
+    const { moveTarget, archive } = this.#context.redisLogs;
     if (((await moveTarget.marker())?.time ?? -1) >= time) return true;
     for (const prefix of ALL_PREFIXES) {
       for (let after: string | undefined = ""; after !== undefined;) {

@@ -71,8 +71,8 @@ export class Mover {
   }
 
   async #move(): Promise<void> {
-    const { copy, places, redis, clock, logger, leads } = this.#context;
-    const target = redis.moveTarget, since = clock.now();
+    const { copy, places, redisLogs, clock, logger, leads } = this.#context;
+    const target = redisLogs.moveTarget, since = clock.now();
     const table = await copy.current((table) => table), { generation } = copy;
     const confirm = (): Promise<void> =>
       copy.current((current) => {
@@ -95,7 +95,7 @@ export class Mover {
         if (isLasting && !isFrozen(table)) await transfer.withdraw(await this.#namesInRedis());
         throw thrown;
       }).finally(() => transfer.end());
-      for (const copy of [copyConsumers, copyOnceKeys]) await copy({ table, redis, confirm });
+      for (const copy of [copyConsumers, copyOnceKeys]) await copy({ table, redisLogs, confirm });
       await confirm();
       const time = Math.floor(clock.wallTime()), { eraFloor } = table.counters;
       await target.setMarker({ move, time, generation, eraFloor, generations });
@@ -107,7 +107,7 @@ export class Mover {
 
   /** Resolves when the logs are frozen and Redis has them. */
   async #copyAll(transfer: Transfer, table: LogTable, demandSteadyRedis: () => Promise<void>): Promise<void> {
-    const { redis, places, clock, logger } = this.#context;
+    const { redis, redisLogs, places, clock, logger } = this.#context;
     const own = logNamesIn(table), wasFrozen = isFrozen(table);
     const demandNoWarning = (): void => {
       const unproven = this.#context.sameRedis.unprovenMembers.sort().join(", ");
@@ -138,13 +138,13 @@ export class Mover {
     }
     await transfer.copy([...transfer.changed]);
     const earlyStops = table.earlyStops.size === 0 ? [] : table.all().filter((head) => !exists(head));
-    await Promise.all(earlyStops.map(({ name }) => redis.write(name, { kind: "stop" })));
+    await Promise.all(earlyStops.map(({ name }) => redisLogs.write(name, { kind: "stop" })));
   }
 
   async #namesInRedis(): Promise<string[]> {
-    const { redis } = this.#context, query = { prefix: "", after: "", limit: Number.MAX_SAFE_INTEGER };
-    const internal = redis.list({ ...query, prefix: INTERNAL_PREFIX });
-    return (await Promise.all([redis.list(query, false), internal, redis.list(query, true)])).flat();
+    const { redisLogs } = this.#context, query = { prefix: "", after: "", limit: Number.MAX_SAFE_INTEGER };
+    const internal = redisLogs.list({ ...query, prefix: INTERNAL_PREFIX });
+    return (await Promise.all([redisLogs.list(query, false), internal, redisLogs.list(query, true)])).flat();
   }
 
   async #enter(stage: Stage): Promise<void> {

@@ -40,12 +40,12 @@ export class SameRedis {
 
   /** Must be called regularly. */
   look(): void {
-    const { places, redis, clock } = this.#context, now = clock.now(), differs = this.#others.length > 0;
+    const { places, redisLogs, clock } = this.#context, now = clock.now(), differs = this.#others.length > 0;
     this.#differsSince = differs ? Math.min(this.#differsSince, now) : Infinity;
     if (now < this.#dueAt || (this.#id !== undefined && !differs)) return;
     this.#dueAt = Infinity;
     // The store itself reports why Redis does not answer.
-    redis.moveTarget.id().then((redisId) => places.announce({ redisId: this.#id = redisId }), () => {})
+    redisLogs.moveTarget.id().then((redisId) => places.announce({ redisId: this.#id = redisId }), () => {})
       .then(() => this.#dueAt = clock.now() + READ_MS);
   }
 }

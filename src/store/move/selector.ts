@@ -64,7 +64,7 @@ export class Selector {
 
   async start(): Promise<void> {
     this.#context.front.use(undefined);
-    await this.#context.redis.start();
+    await this.#context.redisLogs.start();
     if (this.#isStopped) return;
     this.#moverLooks = this.#mover && every(this.#context.clock, MOVER_LOOK_MS, () => this.#mover?.look());
     this.#lookEvery(LOOK_MS);
@@ -74,7 +74,7 @@ export class Selector {
     this.#isStopped = true;
     this.#looks?.cancel();
     this.#moverLooks?.cancel();
-    return this.#context.redis.stop();
+    return this.#context.redisLogs.stop();
   }
 
   #lookEvery(ms: number): void {
@@ -100,15 +100,15 @@ export class Selector {
 
   /** The marker completes a move, so a node without a leader need not wait for the last stage. */
   async #findsMarker(now: number): Promise<boolean> {
-    const { embedded: { copy }, redis } = this.#context, move = copy?.table.move;
+    const { embedded: { copy }, redisLogs } = this.#context, move = copy?.table.move;
     if (move === undefined || !isFrozen(copy?.table) || copy?.host.obstacle() === undefined) return false;
     if (now < this.#askedAt + RETRY_MS) return false;
     this.#askedAt = now;
-    return await redis.moveTarget.hasAll(move.createdAt);
+    return await redisLogs.moveTarget.hasAll(move.createdAt);
   }
 
   async #follow(now: number): Promise<void> {
-    const { front, embedded, places, redis, logger, absentMs } = this.#context;
+    const { front, embedded, places, redisLogs, logger, absentMs } = this.#context;
     const { copy } = embedded, before = places.own as Place;
     if (before === "moved") return;
     const hasMoved = stageOf(copy?.table) === "moved" ||
@@ -120,7 +120,7 @@ export class Selector {
     const isSettled = before === "redis" || (before === "embedded" && now <= this.#hostedAt + absentMs);
     const place = hasMoved ? "moved" : isSettled ? before : await this.#choice.next();
     const entersRedis = place !== before && (place === "redis" || place === "moved");
-    const marker = entersRedis ? await redis.moveTarget.marker() : undefined;
+    const marker = entersRedis ? await redisLogs.moveTarget.marker() : undefined;
     if (this.#isStopped) return;
     this.#failure = undefined;
     if (place !== before && (entersRedis || place === "embedded")) this.#context.note?.set(place === "redis");
@@ -130,26 +130,26 @@ export class Selector {
       front.use(embedded);
     }
     if (!entersRedis) return;
-    front.use(marker === undefined ? redis : continuing(redis, marker));
+    front.use(marker === undefined ? redisLogs : continuing(redisLogs, marker));
     this.#lookEvery(SETTLED_LOOK_MS);
     if (before === "embedded") logger.info("the logs are in Redis now");
   }
 }
 
 /** Until a bucket may have lost writes, it has the generation of the embedded store. So readers see no break. */
-function continuing(redis: RedisLogStore, { generations, generation, eraFloor }: Marker): Side {
+function continuing(redisLogs: RedisLogStore, { generations, generation, eraFloor }: Marker): Side {
   const continued = (name: string, slice: Slice): Slice =>
     slice.generation === generations[bucketOf(name)]
       ? { ...slice, generation, eraFloor, lostAt: undefined, isIntact: undefined }
       : slice;
   return {
-    archive: redis.archive,
-    write: (name, write) => redis.write(name, write),
-    list: (query) => redis.list(query),
-    watch: (name, changed) => redis.watch(name, changed),
-    read: (name, query) => redis.read(name, query).then((slice) => continued(name, slice)),
+    archive: redisLogs.archive,
+    write: (name, write) => redisLogs.write(name, write),
+    list: (query) => redisLogs.list(query),
+    watch: (name, changed) => redisLogs.watch(name, changed),
+    read: (name, query) => redisLogs.read(name, query).then((slice) => continued(name, slice)),
     peek(name, query) {
-      const slice = redis.peek(name, query);
+      const slice = redisLogs.peek(name, query);
       return slice && continued(name, slice);
     },
   };

@@ -3,7 +3,7 @@ import { expect } from "bun:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { countOf, eraOf } from "../../../src/lib/offset.ts";
 import { bucketOf, bucketPrefix } from "../../../src/store/redis/calls/keys.ts";
-import type { RedisLogStoreOptions } from "../../../src/store/redis/logs/store.ts";
+import type { RedisOptions } from "../../../src/store/redis/redis.ts";
 import type { LogStore } from "../../../src/store/log/store.ts";
 import { codeOf } from "../../support/code_of.ts";
 import { askRedis, type RedisGroup } from "../../support/redis.ts";
@@ -41,7 +41,7 @@ export function watchFor(store: LogStore, name: string, text: string): () => Pro
 /** Kills the master of a log whose replica lacks the last entry, while a store keeps appending. */
 export async function survivesFailover(
   group: RedisGroup,
-  options: Partial<RedisLogStoreOptions> = {},
+  options: Partial<RedisOptions> = {},
 ): Promise<void> {
   await using stores = await openRedisStores(group.url, { clusterName: CLUSTER_NAME, ...options });
   const { a, b } = stores, name = "/channels/chat", master = await group.masterOf(keyOf(name));

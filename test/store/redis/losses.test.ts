@@ -180,7 +180,10 @@ describe.skipIf(withoutBrokers)("losses in Redis", () => {
     await read(stores.a, "/room");
     expect(await keysLike("flotilla:checkpoint-1:*:[pr][re][oc]*:/room")).toEqual([]);
     expect(eraOf((await repeat("s")).offset)).toBe(eraOf(offset));
-    expect([textsOf(await read(stores.b, "/room")), stores.a.warnings]).toEqual([["p", "q", "r", "s"], []]);
+    expect([textsOf(await read(stores.b, "/room")), stores.a.redis.warnings]).toEqual([
+      ["p", "q", "r", "s"],
+      [],
+    ]);
   });
 
   test("a log that lacks any of its keys begins a new era, and tells a reader who has missed entries", async () => {

@@ -102,11 +102,11 @@ describe.skipIf(withoutBrokers)("a failover behind one address", () => {
       await askRedis(second.url, "REPLICAOF", "127.0.0.1", `${await freePort()}`);
       address.target = second.url;
       const seesLast = watchFor(b, "log", "last");
-      await until("the outage", () => /replica/.test(b.outage ?? ""), PATIENCE_MS);
+      await until("the outage", () => /replica/.test(b.redis.outage ?? ""), PATIENCE_MS);
       await append(b, "log", ["last"]);
       address.target = first.url;
       await seesLast();
-      await until("the end of the outage", () => b.outage === undefined, PATIENCE_MS);
+      await until("the end of the outage", () => b.redis.outage === undefined, PATIENCE_MS);
     },
     2 * FAILOVER_MS_MAX,
   );

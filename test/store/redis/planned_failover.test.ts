@@ -125,7 +125,7 @@ describe.skipIf(withoutBrokers)("a planned failover with Sentinel", () => {
     const { a } = held.use(
       await openRedisStores(url.replace(/\?.*/, "?sentinel_username=u&sentinel_password=p")),
     );
-    await until("the warning", () => warnings.push(...a.warnings) > 0, FAILOVER_MS_MAX);
+    await until("the warning", () => warnings.push(...a.redis.warnings) > 0, FAILOVER_MS_MAX);
     expect(warnings[0]).toMatch(/planned failover.*SUBSCRIBE/);
     await failOver(sentinels[0]);
     await until(

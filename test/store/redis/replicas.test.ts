@@ -114,7 +114,7 @@ describe.skipIf(withoutBrokers)("by default", () => {
     await until("the WAIT", () => isWaiting(master), FAILOVER_MS_MAX);
     const [, id] = /id=(\d+) .*cmd=wait/.exec(await askRedis(master.url, "CLIENT", "LIST"));
     await askRedis(master.url, "CLIENT", "KILL", "ID", id);
-    expect([await code, a.warnings]).toEqual(["timeout", []]);
+    expect([await code, a.redis.warnings]).toEqual(["timeout", []]);
     replica.server.resume();
     const waits = await waitsOf(master);
     await append(a, "log", ["third"]);

@@ -1,8 +1,8 @@
-/** How other data in the same Redis share the connections of the log store, its order of calls and its generations. */
+/** How the parts that keep data in Redis share its connections, its order of calls and its generations. */
 import type { Clock } from "../../../lib/clock.ts";
 import type { Unsubscribe } from "../../../lib/events.ts";
 import type { Links, Session } from "../../../peers/link/contract.ts";
-import type { Step } from "../logs/steps.ts";
+import type { Step } from "./step.ts";
 
 export interface Subscription<Message = string> {
   readonly channel: string;
@@ -38,7 +38,7 @@ export interface RedisAccess {
   subscribe(subscription: Subscription): Unsubscribe;
 }
 
-/** What the store needs of its node. It is here, because the package's types must not reach those of node-redis. */
+/** What `Redis` needs of its node. It is here, because the package's types must not reach those of node-redis. */
 export interface PeerLinksContext {
   readonly links: Pick<Links, "incarnation" | "greeting" | "register" | "sessions">;
   readonly clock: Clock;

@@ -14,16 +14,15 @@ import {
 } from "../../../lib/errors.ts";
 import { whyFailed } from "../../../lib/net/redis/redis.ts";
 import type { Space } from "./access.ts";
-import { type Appended, type Appends, Part, type PlainStep } from "../logs/appends.ts";
 import type { runScript, ScriptResult } from "./call_tcp.ts";
-import { Continuity, type Expectation } from "../losses/continuity.ts";
+import { Continuity, type Expectation } from "./continuity.ts";
 import { countChange, Inflow, isTight, shareBytesOf, SHED_BYTES } from "./crowding.ts";
 import { isHistory, type Written } from "../../log/store.ts";
 import { BACKLOGS_KEY, bucketKeys, logKeys, spareKey } from "./keys.ts";
+import { type Appended, type LogScripts, Part, type PlainStep, type ShortCalls } from "./log_scripts.ts";
 import type { Master, Masters } from "./masters.ts";
-import { LENGTH_BYTES, NOTICE_BYTES_MAX } from "../logs/notice.ts";
-import { APPEND_SCRIPT, SCRIPT, scriptOf } from "../logs/script.ts";
-import type { Reply, Step } from "../logs/steps.ts";
+import { scriptOf } from "./script_start.ts";
+import type { Reply, Step } from "./step.ts";
 import type { Tenants } from "./tenants.ts";
 import { RETRY_MS, type Surroundings, type Topology } from "./topology.ts";
 
@@ -41,7 +40,9 @@ export interface BucketOptions extends Surroundings {
   readonly topology: Topology;
   readonly masters: Masters;
   readonly runScript: typeof runScript;
-  readonly appends: Appends;
+  /** For the buckets of logs. A space has a script of its own. */
+  readonly scripts: Pick<LogScripts, "full" | "append">;
+  readonly appends: ShortCalls;
   /** Undefined for the space in which the owner is found. */
   readonly tenants: Pick<Tenants, "isOwner" | "admit"> | undefined;
   /** A random name of the store object. */
@@ -138,7 +139,7 @@ export class Bucket {
       // The short script has one share for all buckets.
       const isFlooding = this.#floodShare > 0 && shareBytesOf(master, now, this.#floodShare) !== undefined;
       const isShort = !this.#mustFence && !this.#needsFullScript && !isFlooding && !isTight(master) &&
-        arePlain(call);
+        this.#options.appends.accepts(call);
       const part = isShort ? this.#partOf(master, call) : undefined;
       this.#needsFullScript = false;
       return await (part === undefined ? this.#send(master, call) : this.#append(master, call, part));
@@ -244,7 +245,7 @@ export class Bucket {
   }
 
   #runScript(master: Master, call: readonly Waiting[], expected: Expectation): Promise<ScriptResult> {
-    const { clock, storeId, bytesMax, database, runScript } = this.#options;
+    const { clock, storeId, bytesMax, database, runScript, scripts } = this.#options;
     const keys = [...this.#keys];
     /** By name: the number of each log in this call, counted from 1 as in Lua. */
     const logs = new Map<string, number>();
@@ -266,7 +267,8 @@ export class Bucket {
       if (ownKey !== undefined) steps[index] = { ...steps[index], own: keys.push(this.prefix + ownKey) };
     });
     if (this.#spaceScript === undefined) keys.push(this.prefix + BACKLOGS_KEY);
-    const script = this.#spaceScript ?? (call.every(({ step }) => step.isAppend) ? APPEND_SCRIPT : SCRIPT);
+    const script = this.#spaceScript ??
+      (call.every(({ step }) => step.isAppend) ? scripts.append : scripts.full);
     // Redis is slow at parsing, so fields that are not set are left out.
     return runScript(master.client, script, keys, {
       number: ++this.#calls,
@@ -323,14 +325,6 @@ export class Bucket {
       reject(failure(step, code, reason));
     }
   }
-}
-
-/** Whether the short script can take the steps. It puts all entries into notices. */
-function arePlain(call: readonly Waiting[]): boolean {
-  let bytes = 0;
-  return call.every(({ step }) =>
-    step.plain !== undefined && (bytes += step.bytes + LENGTH_BYTES) <= NOTICE_BYTES_MAX
-  );
 }
 
 /** The code `timeout` is only for writes whose outcome is unknown. */

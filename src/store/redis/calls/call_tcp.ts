@@ -3,7 +3,7 @@ import { Buffer } from "node:buffer";
 import { createHash } from "node:crypto";
 import { reasonOf } from "../../../lib/errors.ts";
 import type { RedisClient } from "../../../lib/net/redis/redis.ts";
-import type { Verdict } from "../logs/steps.ts";
+import type { Verdict } from "./step.ts";
 
 const hashes = new Map<string, string>();
 /** 36 is the type of strings in Redis's protocol. The connection has its own limit for silence. */

@@ -4,7 +4,7 @@
  */
 import type { RedisAccess, RunStep } from "./access.ts";
 import { clusterPrefix } from "./keys.ts";
-import { plainStep } from "../logs/steps.ts";
+import { plainStep } from "./step.ts";
 
 const CANARIES = 32;
 const LIFE_MS = 86_400_000;

@@ -6,7 +6,7 @@ import { type RedisClient, type RedisServer, unlessForbidden } from "../../../li
 import { RemoteClock } from "../../log/remote_clock.ts";
 import { LINGER_BYTES_MAX, type TimeBounds } from "../../log/store.ts";
 import { fullnessOf, type Memory, shareBytesOf } from "./crowding.ts";
-import { Markers } from "../losses/markers.ts";
+import { Markers } from "./markers.ts";
 import { Pipeline } from "./pipeline.ts";
 import { Replicas } from "./replicas.ts";
 import { Histogram } from "../../../lib/load/tally.ts";

@@ -5,6 +5,8 @@
 import { ERAS_PER_MS } from "../../../lib/offset.ts";
 
 export const STAMP_FORMAT = 1;
+/** After it has read this many bytes, the script leaves the remaining steps to the next call. */
+export const ANSWER_BYTES_MAX = 4_194_304;
 /** How long a call that was given up is kept from running late, in milliseconds. */
 const FENCE_MS = 600_000;
 /** Of how many earlier epochs a bucket remembers the count of writes. */
@@ -170,3 +172,16 @@ return { cjson.encode(answers), table.concat(readParts), call.generation, epoch,
   isOutOfMemory and 1 or 0, hasFoundEviction and 1 or 0, shedName or '', now,
   boundaries.generation, boundaries.eraFloor, boundaries.lostAt, boundaries.doubt and 1 or 0 }
 `;
+
+/** Returns the script of a `Space`. */
+export function scriptOf(lua: string): string {
+  return `${START}
+local steps, OWN = {}, { unpack(KEYS, 8) }
+${lua}
+local answers = {}
+for index, step in ipairs(call.steps) do
+  answers[index] = steps[step.kind](step)
+  if readBytes > ${ANSWER_BYTES_MAX} then break end
+end
+${FINISH}`;
+}

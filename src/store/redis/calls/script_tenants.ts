@@ -1,5 +1,5 @@
 /** The Lua that decides which cluster owns the data. See "The owner" in README.md. */
-import { WRITERS_KEY } from "../losses/writers.ts";
+import { WRITERS_KEY } from "./writers.ts";
 
 /** A secret that no node has shown for this many milliseconds is no longer that of its cluster, if that still runs. */
 const TENANT_MS = 60_000;

@@ -11,8 +11,8 @@ import { asWarning, type Warning } from "../../../lib/warning.ts";
 import type { RedisAccess, RunStep } from "./access.ts";
 import { clusterPrefix } from "./keys.ts";
 import { type Attendance, type Attended, TENANTS_KEYS, TENANTS_LUA } from "./script_tenants.ts";
-import { plainStep } from "../logs/steps.ts";
-import { WRITERS_LUA } from "../losses/writers.ts";
+import { plainStep } from "./step.ts";
+import { WRITERS_LUA } from "./writers.ts";
 
 const FINGERPRINT_BYTES = 4;
 const FOREIGN_STORE: Warning = asWarning(

@@ -1,4 +1,4 @@
-/** The index of ../../../peers/circle in Redis, on the connections of the log store. */
+/** The index of ../../../peers/circle in Redis. */
 import type {
   ConnectionCount,
   IndexAnswer,
@@ -11,7 +11,7 @@ import type {
 import type { Secret } from "../../../lib/secret.ts";
 import type { RedisAccess, RunStep } from "../calls/access.ts";
 import { clusterPrefix } from "../calls/keys.ts";
-import { plainStep, type Step } from "../logs/steps.ts";
+import { plainStep, type Step } from "../calls/step.ts";
 import { slotOf } from "../../../lib/net/redis/redis_shards.ts";
 import type { FieldsOf } from "./fields.ts";
 import { INDEX_KEYS, INDEX_LUA } from "./script.ts";
@@ -27,38 +27,50 @@ export interface RedisIndexOptions {
 
 export class RedisIndex implements NameIndex {
   readonly #options: RedisIndexOptions;
-  readonly #open: (shard: number) => RunStep;
+  readonly #tags: string[] = [];
+  #redis: Pick<RedisAccess, "open"> | undefined;
   /** Also has the leases. */
-  readonly #first: RunStep;
+  #first: RunStep | undefined;
   #node = "";
 
-  constructor(access: Pick<RedisAccess, "open">, options: RedisIndexOptions) {
-    const tags: string[] = [];
+  constructor(options: RedisIndexOptions) {
     this.#options = options;
-    this.#open = (shard) => {
-      const prefix = `${clusterPrefix(options.clusterName)}index:{${tagOf(shard, tags)}}:`;
-      return access.open({ prefix, keys: INDEX_KEYS, lua: INDEX_LUA });
-    };
-    this.#first = this.#open(0);
+  }
+
+  /** Must be called before the node starts. The directory needs the index before the store has opened Redis. */
+  use(redis: Pick<RedisAccess, "open">): void {
+    this.#redis = redis;
   }
 
   async open(incarnation: string): Promise<IndexShard[]> {
     const { clusterName, secret } = this.#options;
     const [isCluster, fieldsOf] = await Promise.all([
-      this.#first(indexStep({ kind: "layout" }, (answer) => answer === 1)),
+      this.#firstShard()(indexStep({ kind: "layout" }, (answer) => answer === 1)),
       import("./fields.ts").then(({ fieldsUnder }) => fieldsUnder(clusterName, secret)),
     ]);
     this.#node = incarnation;
     return Array.from(
       { length: isCluster ? INDEX_SHARDS : 1 },
-      (_, shard) => new RedisShard(shard === 0 ? this.#first : this.#open(shard), incarnation, fieldsOf),
+      (_, shard) =>
+        new RedisShard(shard === 0 ? this.#firstShard() : this.#openShard(shard), incarnation, fieldsOf),
     );
   }
 
   attend({ connections, change }: ConnectionCount, ageMs: number): Promise<NodeLease[]> {
-    return this.#first(
+    return this.#firstShard()(
       indexStep({ kind: "attend", node: this.#node, count: `${connections},${change}`, ageMs }, leasesIn),
     );
+  }
+
+  #firstShard(): RunStep {
+    this.#first ??= this.#openShard(0);
+    return this.#first;
+  }
+
+  #openShard(shard: number): RunStep {
+    if (this.#redis === undefined) throw new Error("the index has no Redis");
+    const prefix = `${clusterPrefix(this.#options.clusterName)}index:{${tagOf(shard, this.#tags)}}:`;
+    return this.#redis.open({ prefix, keys: INDEX_KEYS, lua: INDEX_LUA });
   }
 }
 

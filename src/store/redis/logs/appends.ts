@@ -4,64 +4,22 @@
  * KEYS are, for all buckets or logs in turn: the stamps, the keys `restore`, the heads, the backlogs, the expiries, the
  * other four keys of each log, and the `once` keys. ARGV[1] has numbers as doubles, and the entries; the texts follow.
  */
-import type { Clock } from "../../../lib/clock.ts";
 import { offsetOf } from "../../../lib/offset.ts";
 import { LINGER_BYTES_MAX, type LogSettings } from "../../log/store.ts";
-import type { evaluate } from "../calls/call_tcp.ts";
-import type { Settled } from "../losses/continuity.ts";
 import { countChange, shareBytesOf } from "../calls/crowding.ts";
 import { BACKLOGS_KEY, logKeys, onceKey } from "../calls/keys.ts";
 import type { Master } from "../calls/masters.ts";
+import type { Appended, AppendsOptions, Part, ShortCalls } from "../calls/log_scripts.ts";
+import { LENGTH_BYTES, NOTICE_BYTES_MAX } from "./notice.ts";
 import { SHORT_SCRIPT } from "./script_short.ts";
-import { cachedFields, type PlainAppend, type Step } from "./steps.ts";
+import type { Step } from "../calls/step.ts";
+import { cachedFields } from "./steps.ts";
 
 /** A call takes no further bucket once it has this many appends or bytes, so that it blocks Redis only briefly. */
 const CALL_APPENDS_MAX = 256;
 const CALL_BYTES_MAX = 1_048_576;
 /** How many numbers a call, a bucket and an append have. */
 const NUMBERS = { call: 7, bucket: 5, append: 11 };
-
-export interface AppendsOptions {
-  readonly clock: Pick<Clock, "now">;
-  readonly evaluate: typeof evaluate;
-  readonly storeId: string;
-  readonly bytesMax: number;
-  readonly database: number;
-}
-
-export type PlainStep = Step & { readonly name: string; readonly plain: PlainAppend };
-
-/** The appends of one bucket. No literal, because it waits: see "Garbage" in bench/README.md. */
-export class Part implements Settled {
-  readonly prefix: string;
-  readonly epoch: number;
-  readonly writes: number;
-  readonly eraFloor: number;
-  /** Counts the calls of the bucket, for its fences. */
-  readonly number: number;
-  readonly appends: readonly PlainStep[];
-
-  constructor(
-    prefix: string,
-    { epoch, writes, eraFloor }: Settled,
-    number: number,
-    appends: readonly PlainStep[],
-  ) {
-    this.prefix = prefix;
-    this.epoch = epoch;
-    this.writes = writes;
-    this.eraFloor = eraFloor;
-    this.number = number;
-    this.appends = appends;
-  }
-}
-
-export interface Appended {
-  /** The stamp's count of writes, or 0 if the script has left the bucket alone. */
-  readonly writes: number;
-  /** Those of the first appends. The others were not made. */
-  readonly offsets: readonly string[];
-}
 
 interface Call {
   readonly parts: Part[];
@@ -70,13 +28,23 @@ interface Call {
   bytes: number;
 }
 
-export class Appends {
+export class Appends implements ShortCalls {
   readonly #options: AppendsOptions;
   /** The calls that take further parts. */
   readonly #open = new Map<Master, Call>();
 
   constructor(options: AppendsOptions) {
     this.#options = options;
+  }
+
+  /** The short script puts all entries into notices, so they must fit into one. */
+  accepts(call: readonly { readonly step: Step }[]): boolean {
+    let bytes = 0;
+    for (const { step } of call) {
+      if (step.plain === undefined) return false;
+      bytes += step.bytes + LENGTH_BYTES;
+    }
+    return bytes <= NOTICE_BYTES_MAX;
   }
 
   /** Shares a call with the parts that `Pipeline` has let go together with this one. Rejects like a command. */

@@ -24,7 +24,7 @@ import {
 import type { Memory } from "../calls/crowding.ts";
 import { bucketOf, BUCKETS, historyPattern } from "../calls/keys.ts";
 import { Relief } from "./relief.ts";
-import { plainStep, type Step } from "./steps.ts";
+import { plainStep, type Step } from "../calls/step.ts";
 
 /** The hold of the first bucket says whether the store is claimed. It is set first and released last. */
 const [FIRST = 0, ...OTHERS] = Array.from({ length: BUCKETS }, (_, bucket) => bucket);

@@ -3,15 +3,8 @@ import { countOf, eraOf } from "../../../lib/offset.ts";
 import type { Exported, LogImage, LogSummary, Piece } from "../../log/archive.ts";
 import type { LogSettings, Written } from "../../log/store.ts";
 import { INDEXED_KEY } from "../calls/keys.ts";
-import {
-  idOfOffset,
-  offsetOfId,
-  plainStep,
-  type ProducerAnswer,
-  readStep,
-  settingsFields,
-  type Step,
-} from "./steps.ts";
+import { plainStep, type Step } from "../calls/step.ts";
+import { idOfOffset, offsetOfId, type ProducerAnswer, readStep, settingsFields } from "./steps.ts";
 
 interface ExportAnswer extends Pick<LogImage, "appendedAt" | "writtenAt" | "isHeld" | "order"> {
   readonly producers?: readonly (readonly [idJson: string, latestJson: string])[];

@@ -29,7 +29,7 @@ import {
   TIME_BYTES,
 } from "../calls/keys.ts";
 import { BOARD_LUA, ID_BYTES } from "./script_backlogs.ts";
-import { plainStep, type Reply, type Step } from "./steps.ts";
+import { plainStep, type Reply, type Step } from "../calls/step.ts";
 
 /** The number is the version of the notes. */
 const BOARD_KEY = "board:1";

@@ -7,7 +7,8 @@ import { imageFields } from "./archive_steps.ts";
 import { backlogStep, storedForm } from "./backlogs.ts";
 import type { RunInBucket } from "./backlogs.ts";
 import { bucketOf, bucketPrefix, BUCKETS, onceKey } from "../calls/keys.ts";
-import { idOfOffset, offsetOfId, plainStep } from "./steps.ts";
+import { plainStep } from "../calls/step.ts";
+import { idOfOffset, offsetOfId } from "./steps.ts";
 
 const MARKER_FORMAT = 1;
 const MARKER_LUA = `

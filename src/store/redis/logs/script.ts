@@ -14,12 +14,10 @@ import { ARCHIVE } from "./script_archive.ts";
 import { BACKLOG_STEPS, RECORDING } from "./script_backlogs.ts";
 import { EDITS } from "./script_edits.ts";
 import { EDITED_FORMAT, FORMAT } from "./script_head.ts";
-import { FINISH, START } from "../calls/script_start.ts";
+import { ANSWER_BYTES_MAX, FINISH, START } from "../calls/script_start.ts";
 import { UPKEEP } from "./script_upkeep.ts";
 import { VERDICTS } from "../losses/script_verdict.ts";
 
-/** After it has read this many bytes, the script leaves the remaining steps to the next call. */
-const ANSWER_BYTES_MAX = 4_194_304;
 /** How many names of expired logs each new log removes from the index. */
 const SWEPT_NAMES_MAX = 8;
 
@@ -396,16 +394,3 @@ export const SCRIPT: string = START + UPKEEP + LOGS + NOTICES + RECORDING + APPE
   VERDICTS + ARCHIVE + BACKLOG_STEPS + RUN;
 /** Redis creates all functions of a script anew for each call, so calls that only append leave most of them out. */
 export const APPEND_SCRIPT: string = START + UPKEEP + LOGS + NOTICES + RECORDING + APPENDS + RUN;
-
-/** Returns the script of a `Space`. */
-export function scriptOf(lua: string): string {
-  return `${START}
-local steps, OWN = {}, { unpack(KEYS, 8) }
-${lua}
-local answers = {}
-for index, step in ipairs(call.steps) do
-  answers[index] = steps[step.kind](step)
-  if readBytes > ${ANSWER_BYTES_MAX} then break end
-end
-${FINISH}`;
-}

@@ -12,7 +12,7 @@ import {
 import { VERDICTS_PORT } from "../../../peers/link/ports.ts";
 import type { PeerLinksContext } from "../calls/access.ts";
 import type { Handover, Peers, Verdicts } from "./verdicts.ts";
-import type { Writers } from "./writers.ts";
+import type { Writers } from "../calls/writers.ts";
 
 /** Has a Redis for its logs, reports to its verdicts, and has the port `VERDICTS_PORT`. */
 const CAPABILITY = "redis-verdicts";

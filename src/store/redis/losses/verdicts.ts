@@ -4,9 +4,9 @@ import type { Logger } from "../../../lib/logger.ts";
 import { onAbort } from "../../../lib/on_abort.ts";
 import type { PeerLinksContext, RunStep } from "../calls/access.ts";
 import { type Bucket, failure } from "../calls/bucket.ts";
-import type { BucketState } from "./continuity.ts";
-import { plainStep, type Step } from "../logs/steps.ts";
-import type { Writers } from "./writers.ts";
+import type { BucketState } from "../calls/continuity.ts";
+import { plainStep, type Step } from "../calls/step.ts";
+import type { Writers } from "../calls/writers.ts";
 
 /** The first and the longest pause between two reports to a bucket, in ms. */
 const PAUSE_MS = { first: 25, max: 400 };

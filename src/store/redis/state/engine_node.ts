@@ -6,7 +6,7 @@ import { JOIN_MS_MAX } from "../../../lib/limits.ts";
 import type { Logger } from "../../../lib/logger.ts";
 import { asWarning, type Warning } from "../../../lib/warning.ts";
 import type { Links } from "../../../peers/link/contract.ts";
-import type { RedisLogStore } from "../logs/store.ts";
+import type { Redis } from "../redis.ts";
 import type { StateArchive } from "../../../raft/annex.ts";
 import {
   NO_KNOWLEDGE,
@@ -42,7 +42,7 @@ const APART =
 
 export interface EngineContext {
   readonly links: Pick<Links, "nodeId" | "incarnation" | "greeting" | "register" | "sessions">;
-  readonly store: RedisLogStore;
+  readonly redis: Redis;
   readonly clock: Clock;
   readonly logger: Logger;
   readonly clusterName: string;
@@ -77,10 +77,10 @@ export class EngineNode implements RaftPart {
 
   /** Must run before the links start. */
   constructor(context: EngineContext) {
-    const { links, store, clock, logger, guest, isJoining } = this.#context = context, { nodeId } = links;
+    const { links, redis, clock, logger, guest, isJoining } = this.#context = context, { nodeId } = links;
     this.events = new Emitter(logger);
     this.#isWanted = !guest;
-    const remote = this.#remote = new RemoteState(store, context.clusterName, links.incarnation);
+    const remote = this.#remote = new RemoteState(redis, context.clusterName, links.incarnation);
     remote.onHead = (head, before) => this.#answered(head, before);
     const mirror = this.#mirror = new Mirror(remote, (change) => this.events.emit("statechange", change));
     this.#leadership = new Leadership({
@@ -164,7 +164,7 @@ export class EngineNode implements RaftPart {
   }
 
   async start(): Promise<void> {
-    await this.#context.store.start();
+    await this.#context.redis.start();
     if (this.#phase !== "new") return;
     this.#phase = "running";
     if (!this.#isWanted) return;

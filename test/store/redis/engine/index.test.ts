@@ -5,7 +5,8 @@ import { INDEX_SHARDS, RedisIndex } from "../../../../src/store/redis/index/redi
 import { systemClock } from "../../../../src/lib/clock.ts";
 import { silentLogger } from "../../../../src/lib/logger.ts";
 import { systemRandom } from "../../../../src/lib/random.ts";
-import { RedisLogStore } from "../../../../src/store/redis/logs/store.ts";
+import { LOG_SCRIPTS } from "../../../../src/store/redis/logs/scripts.ts";
+import { Redis } from "../../../../src/store/redis/redis.ts";
 import { FakeSink } from "../../../support/fake_sink.ts";
 import { longTest } from "../../../support/long_test.ts";
 import { askRedis, startRedis, startRedisCluster, withoutBrokers } from "../../../support/redis.ts";
@@ -20,10 +21,12 @@ const KEY = (name) => `flotilla:flotilla:index:{10}:${name}:1`;
 async function indexOn(held, url, incarnation, secret = SECRET) {
   const options = { clusterName: "flotilla", secret };
   const context = { clock: systemClock, random: systemRandom, logger: silentLogger };
-  const store = new RedisLogStore({ url, bytesMax: 1e6, ...options, ...context });
-  held.defer(() => store.stop());
-  await store.start();
-  const index = new RedisIndex(store, options), shards = await index.open(incarnation);
+  const redis = new Redis({ url, bytesMax: 1e6, ...options, ...context }, LOG_SCRIPTS);
+  held.defer(() => redis.stop());
+  await redis.start();
+  const index = new RedisIndex(options);
+  index.use(redis);
+  const shards = await index.open(incarnation);
   const run = (kind, ...names) => shards[0].run(names.map((name) => ({ kind, name })));
   return { index, shards, run, shard: shards[0] };
 }

@@ -1,7 +1,7 @@
 /** What one node knows about a bucket's stamp. From that, the script tells whether Redis has lost writes. */
-import type { ScriptResult } from "../calls/call_tcp.ts";
-import type { Master } from "../calls/masters.ts";
-import { READ_STAMP } from "../calls/script_start.ts";
+import type { ScriptResult } from "./call_tcp.ts";
+import type { Master } from "./masters.ts";
+import { READ_STAMP } from "./script_start.ts";
 
 /** What a call tells the script. */
 export interface Expectation extends Partial<Pick<Master, "serverId" | "runId" | "isOriginal">> {

@@ -11,6 +11,7 @@ import { Logs } from "./log/logs.ts";
 import type { ResolvedLogsOptions } from "./log/options.ts";
 import type { StateArchive } from "../raft/annex.ts";
 import type { StoreContext } from "./context.ts";
+import type { NodeLogs } from "./contract.ts";
 import type { Front } from "./front.ts";
 import { demandLogStore, demandStateStore } from "./in_memory.ts";
 
@@ -20,8 +21,8 @@ const SPLIT_WARNING =
   "the nodes keep histories in different stores, so each has only a part of the messages: " +
   "give all the same logs.store (--logs)";
 
-/** A node's logs, with what histories, consumers, backups and operators need to know of their store. */
-export class NodeLogs extends Logs {
+/** Answers for whichever store is in use. */
+export class StoreLogs extends Logs implements NodeLogs {
   readonly archive: LogArchive;
   readonly places: Places;
   readonly writes: Front["writes"];
@@ -38,23 +39,19 @@ export class NodeLogs extends Logs {
     this.writes = context.front.writes;
   }
 
-  /** How full this node's copy of the logs is. Undefined if it has none. */
   get fill(): { readonly bytes: number; readonly bytesMax: number } | undefined {
     return this.places.own === "embedded" ? this.#context.embedded.fill : undefined;
   }
 
-  /** The share that is used of the store's fullest limit. Undefined if this node knows no limit. */
   get fullness(): number | undefined {
     const shares = Object.values(this.archive.fullness);
     return shares.length === 0 ? undefined : Math.max(...shares);
   }
 
-  /** See `RedisLogStore.boundaries`. Undefined without a Redis. */
   get boundaries(): Readonly<Record<"clean" | "lossy", number>> | undefined {
     return this.#context.redis?.boundaries;
   }
 
-  /** Undefined without a Redis. */
   get roundTripMs(): Histogram | undefined {
     return this.#context.redis?.roundTripMs;
   }
@@ -77,7 +74,6 @@ export class NodeLogs extends Logs {
     return this.#context.embedded.lacksRedis ? asWarning(MOVED) : undefined;
   }
 
-  /** See `EditableLogs.former`. */
   get former(): Pick<NodeLogs, "store" | "archive"> | undefined {
     const store = this.#context.embedded;
     if (this.places.own !== "redis" || !store.hasLogs) return undefined;
@@ -91,9 +87,9 @@ export class NodeLogs extends Logs {
     return embedded.archive.unreached().catch(() => this.archive.unreached());
   }
 
-  /** Returns undefined if the cluster has no shared state. Throws `unsupported` if only other nodes have it. */
   stateArchive(action: string): StateArchive | undefined {
-    const { links, embedded } = this.#context, state = this.#stateInRedis ?? embedded.state;
+    const { links, embedded } = this.#context;
+    const state = this.#stateInRedis ?? embedded.state;
     const member = [...links.sessions()].find(({ capabilities }) =>
       capabilities.has(LOGS_CAPABILITY) || capabilities.has(STATE_IN_REDIS)
     );
@@ -102,12 +98,10 @@ export class NodeLogs extends Logs {
     throw new FlotillaError("unsupported", `cannot ${action}: ${why}`);
   }
 
-  /** Throws `invalid-option` if only memory would keep logs, and the options do not allow that. */
   demandStore(action: string): void {
     demandLogStore(this.#context, action);
   }
 
-  /** Like `demandStore()`, for the keys of the shared state. */
   demandStateStore(action: string): void {
     demandStateStore(this.#context, action);
   }

@@ -2,8 +2,8 @@
  * The nodes and guests that may have seen writes which this node has not, so that a verdict needs their reports. They
  * are this node's peers, and all that have a lease in Redis.
  */
-import type { RunStep } from "../calls/access.ts";
-import { plainStep } from "../logs/steps.ts";
+import type { RunStep } from "./access.ts";
+import { plainStep } from "./step.ts";
 
 /** The name of the hash ends in the version of its format. */
 export const WRITERS_KEY = "writers:1";
