@@ -1,7 +1,8 @@
 import type { Clock } from "../lib/clock.ts";
+import { BoundedMap } from "../lib/collections/bounded_map.ts";
 import { Deque } from "../lib/collections/deque.ts";
 import { FlotillaError } from "../lib/errors.ts";
-import { NameMap, OrderedNameMap } from "../lib/collections/name_map.ts";
+import { NameMap } from "../lib/collections/name_map.ts";
 import { openAccount } from "../lib/load/ledger.ts";
 import { failed, type Request, type Result } from "../protocol/commands.ts";
 import { type Frame, type RequestFrames, sizeOf } from "../protocol/contract.ts";
@@ -44,7 +45,7 @@ export class Replies {
    * For each client whose retry has arrived before the original request: when the retry's connection opened. The
    * original may still wait on an older connection, and a busy node may evict the reply in the meantime.
    */
-  readonly #retriedOn = new OrderedNameMap<number>();
+  readonly #retriedOn = new BoundedMap<number>(RETRYING_CLIENTS_MAX);
 
   constructor(clock: Pick<Clock, "now">) {
     this.#clock = clock;
@@ -85,7 +86,7 @@ export class Replies {
     if (this.#retriedOn.size > 0 && connectedAt < (this.#retriedOn.get(client) ?? -Infinity)) {
       return Promise.resolve(lost("the client has a newer connection"));
     }
-    if (ageMs > 0) this.#recordRetry(client, connectedAt);
+    if (ageMs > 0) this.#retriedOn.set(client, connectedAt);
     const frame = answer().then((result) => this.#answered(remembered, encode(number, result)));
     const remembered: Remembered = {
       id,
@@ -113,14 +114,6 @@ export class Replies {
     // the replies to a burst of requests could fill gigabytes.
     this.#forgetOld();
     return reply;
-  }
-
-  #recordRetry(client: string, connectedAt: number): void {
-    this.#retriedOn.delete(client);
-    this.#retriedOn.set(client, connectedAt);
-    if (this.#retriedOn.size <= RETRYING_CLIENTS_MAX) return;
-    const [oldest] = this.#retriedOn;
-    if (oldest !== undefined) this.#retriedOn.delete(oldest[0]);
   }
 
   #forgetOld(): void {

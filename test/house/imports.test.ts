@@ -308,8 +308,8 @@ const ROOMS: readonly Room[] = [
   },
   {
     room: "socket_io",
-    may: ["lib", "load"],
-    types: ["node contract", "log"],
+    may: ["lib", "load", "log"],
+    types: ["node contract"],
     because: "connects Socket.IO servers through the public methods of a cluster",
   },
   { room: "vite", may: ["lib", "server"], types: ["gateway"], because: "attaches a node to Vite's server" },

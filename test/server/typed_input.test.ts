@@ -146,7 +146,7 @@ describe("request bodies", () => {
     ['{"a": True}', '"T" at line 1, column 7'],
     ['{"a": 1', "end at line 1, column 8"],
     ["{}\n{}", '"{" at line 2, column 1'],
-    ["[".repeat(100_000), "end at line 1, column 100001"],
+    ["[".repeat(100_000), '"[" at line 1, column 1001'],
   ].map(([text, place]) => [place, text]))("the fault in a JSON text is found: %s", (place, text) => {
     expect(jsonFault(text)).toBe(`unexpected ${place}`);
   });

@@ -7,7 +7,7 @@ import { Commits } from "./commits.ts";
 import { type ActorClass, type Context, kindOf, lost, settlesWithin } from "./context.ts";
 import { Handlers, RUNNING_MAX } from "./handlers.ts";
 import { Holding, type Need } from "./holding.ts";
-import { EMPTY_MS, Journal, type Tenure } from "./journal.ts";
+import { Journal, type Tenure } from "./journal.ts";
 import { Members } from "./members.ts";
 import { type Batch, type Data, ownData, type Receipt } from "./peers.ts";
 import { State } from "./state.ts";
@@ -56,7 +56,6 @@ export class Instance implements Backing {
   /** Rejects the requests whose handlers run. */
   #requests: Set<(failure: unknown) => void> | undefined;
   #usedAt: number;
-  #touchedAt: number;
   /** How many losses of the store this node had seen when the instance last checked its journal. */
   #losses: number;
   #hasWrittenLate = false;
@@ -65,7 +64,7 @@ export class Instance implements Backing {
     this.#context = context;
     this.#host = host;
     this.key = key;
-    this.#usedAt = this.#touchedAt = context.clock.now();
+    this.#usedAt = context.clock.now();
     this.journal = new Journal(context, key, tenure);
     this.#losses = lossesOf(context);
     this.turn = new Turn(context.clock, () => this.changed());
@@ -275,9 +274,7 @@ export class Instance implements Backing {
       this.#usedAt = now;
     }
     if (now >= this.#usedAt + this.#context.idleMs) void this.stop();
-    if (!journal.expires || now < this.#touchedAt + EMPTY_MS / 4) return;
-    this.#touchedAt = now;
-    journal.touch();
+    journal.keepAlive();
   }
 
   /** Takes no more calls, lets the handlers finish, and commits. Never rejects. */

@@ -1,7 +1,7 @@
 import { Backoff } from "../../lib/backoff.ts";
 import { every, type Timer } from "../../lib/clock.ts";
 import { type FlotillaError, hasCode } from "../../lib/errors.ts";
-import { RETRY_MS } from "../../store/log/reading.ts";
+import { RETRY_MS } from "../../store/log/patience.ts";
 import { type Context, kindOf, lost } from "./context.ts";
 import type { Need } from "./holding.ts";
 import { type Host, Instance } from "./instance.ts";

@@ -1,34 +1,43 @@
 /**
- * An actor's log, which is also its lock: see README.md. A _record_ takes one entry, or several pieces if it is longer
- * than an append may be. Numbers are varints, and the content type names the version of this format.
+ * An actor's log, which is also its lock: see README.md. It has the records of ../../store/log/records.ts.
  *
- *   entry = kind: 1 byte | epoch | run of the host | index | number of pieces | piece of the body
+ *   head = kind: 1 byte | epoch: varint | run of the host
  *
  * A _release_ is a claim for `NOBODY`.
  */
-import { getUint32, joinBytes } from "../../lib/bytes.ts";
-import { sleep } from "../../lib/clock.ts";
-import { ByteReader, ByteWriter } from "../../lib/codec/varint.ts";
-import { FlotillaError, shown } from "../../lib/errors.ts";
+import { type Bytes, getUint32 } from "../../lib/bytes.ts";
+import { ByteReader, type ByteWriter } from "../../lib/codec/varint.ts";
+import { type FlotillaError, shown } from "../../lib/errors.ts";
 import { eraOf } from "../../lib/offset.ts";
 import { ACTORS_PREFIX } from "../../store/log/archive.ts";
 import { writeToErase } from "../../store/log/erasing.ts";
+import { type KeepAlive, keepAlive } from "../../store/log/keep_alive.ts";
 import { floorOf } from "../../store/log/losses.ts";
-import { RETRY_MS } from "../../store/log/reading.ts";
-import { isPassing, offsetOfAppend } from "../../store/log/refusals.ts";
+import { patiently, whenRefused } from "../../store/log/patience.ts";
+import {
+  cutRecord,
+  entryOfPiece,
+  isLastPiece,
+  Joiner,
+  readPiece,
+  type RecordPiece,
+  unknownFormat,
+} from "../../store/log/records.ts";
+import { offsetOfAppend } from "../../store/log/refusals.ts";
 import type { Append, LogSettings, Query, Slice, Written } from "../../store/log/store.ts";
 import { type Context, lost } from "./context.ts";
 
 export const PREFIX: string = ACTORS_PREFIX;
 const CONTENT_TYPE = "application/x-flotilla-actor.1";
 /** How long the journal of an actor without storage and alarm stays, in ms. Deleting it would not be fenced. */
-export const EMPTY_MS = 3_600_000;
+const EMPTY_MS = 3_600_000;
 const KINDS = { claim: 1, changes: 2, snapshot: 3 } as const;
 /** A run that is on no board, so any node may claim the actor without asking. */
 const NOBODY = "nobody";
 /** For so many ms after a loss in the store, an actor without records may be one whose whole journal was lost. */
 const AFTER_LOSS_MS = 3_600_000;
 const HEAD_BYTES_MAX = 64;
+const NO_BODY: RecordPiece = { index: 0, count: 1, bytes: new Uint8Array() };
 const KEPT: LogSettings = { contentType: CONTENT_TYPE };
 const EXPIRING: LogSettings = { ...KEPT, ttlMs: EMPTY_MS };
 const LAST_ENTRY: Query = { direction: "backward", limit: 1, bytesMax: 1, isFresh: true };
@@ -47,9 +56,7 @@ export interface Tenure {
 
 interface Entry extends Tenure {
   readonly kind: number;
-  readonly index: number;
-  readonly count: number;
-  readonly piece: Uint8Array;
+  readonly piece: RecordPiece;
 }
 
 /** How a record is kept. */
@@ -69,19 +76,28 @@ interface Replayed {
   readonly mayLack?: boolean;
 }
 
-const writer = new ByteWriter();
-
 function decodeEntry(bytes: Uint8Array): Entry {
-  const reader = new ByteReader(bytes, "an entry of an actor"), kind = reader.byte(), epoch = reader.varint();
-  const run = reader.text(HEAD_BYTES_MAX), index = reader.varint(), count = reader.varint();
-  return { kind, epoch, run, index, count, piece: reader.rest() };
+  const reader = new ByteReader(bytes, "an entry of an actor");
+  const kind = reader.byte();
+  const epoch = reader.varint();
+  const run = reader.text(HEAD_BYTES_MAX);
+  return { kind, epoch, run, piece: readPiece(reader) };
+}
+
+function encodeEntry({ kind, epoch, run, piece }: Entry): Bytes {
+  const writeHead = (entry: ByteWriter): void => {
+    entry.byte(kind);
+    entry.varint(epoch);
+    entry.text(run);
+  };
+  return entryOfPiece(writeHead, piece);
 }
 
 async function read({ cluster }: Context, key: string, query: Query): Promise<Slice> {
-  const slice = await cluster.node.logs.store.read(PREFIX + key, query), type = slice.info?.contentType;
+  const slice = await cluster.node.logs.store.read(PREFIX + key, query);
+  const type = slice.info?.contentType;
   if (type === undefined || type === CONTENT_TYPE) return slice;
-  const why = `its format ${shown(type)} is of a later release; upgrade this node`;
-  throw new FlotillaError("unsupported", `cannot load the actor ${shown(key)}: ${why}`);
+  throw unknownFormat(`load the actor ${shown(key)}`, type);
 }
 
 /** Resolves with the latest claim on an actor and the size of its journal, or with undefined if it has no journal. */
@@ -102,7 +118,9 @@ async function replay(
   own: Tenure | undefined,
   take: (body: Uint8Array, isSnapshot: boolean) => void,
 ): Promise<Replayed> {
-  let tenure: Tenure | undefined, pieces: Uint8Array[] = [], size = 0;
+  const joiner = new Joiner();
+  let tenure: Tenure | undefined;
+  let size = 0;
   // The store takes a host's append only right behind its previous one. So nothing is missing before this offset.
   let wholeTo: string | undefined;
   for (let offset: string | undefined;;) {
@@ -111,17 +129,18 @@ async function replay(
     if (isCompacted && offset !== undefined) return { stop: "compacted", bytes: size };
     if (entries.length === 0) return { stop: "end", bytes: size };
     for (const { bytes, offset: end, time } of entries) {
-      const entry = decodeEntry(bytes), { kind, index, piece } = entry;
-      [offset, size] = [end, size + bytes.length];
+      const entry = decodeEntry(bytes);
+      const { kind, piece } = entry;
+      offset = end;
+      size += bytes.length;
       if (tenure === undefined || kind === KINDS.claim) tenure = entry;
       if (entry.epoch !== tenure.epoch || entry.run !== tenure.run) continue;
       if (entry.epoch === own?.epoch && entry.run === own.run) {
         return { stop: "claim", bytes: size, mayLack: isLossAfter(slice, wholeTo, time) };
       }
       if (kind !== KINDS.claim || entry.run === NOBODY) wholeTo = end;
-      if (index === 0) pieces = [];
-      if (kind === KINDS.claim || index !== pieces.length || pieces.push(piece) < entry.count) continue;
-      take(joinBytes(pieces), kind === KINDS.snapshot);
+      const body = joiner.add(piece);
+      if (body !== undefined && kind !== KINDS.claim) take(body, kind === KINDS.snapshot);
     }
   }
 }
@@ -154,6 +173,7 @@ export class Journal implements Tenure {
   readonly #key: string;
   /** Tells this instance's appends from those of another one, which has the same epoch after a loss in the store. */
   readonly #checksum: number;
+  readonly #keepLog: KeepAlive;
   #sequence = 0;
 
   constructor(context: Context, key: string, { epoch, run }: Tenure) {
@@ -162,6 +182,8 @@ export class Journal implements Tenure {
     this.epoch = epoch;
     this.run = run;
     this.#checksum = getUint32(context.cluster.node.random.bytes(4), 0);
+    const { clock, cluster } = context;
+    this.#keepLog = keepAlive(cluster.node.logs.store, PREFIX + key, clock, { touchedAt: clock.now() });
   }
 
   /** Resolves with false if another node was first. */
@@ -176,8 +198,8 @@ export class Journal implements Tenure {
     await this.#append(this.#claimFor(NOBODY), this.expires ? EXPIRING : KEPT, true);
   }
 
-  #claimFor(run: string): Omit<Entry, "epoch"> {
-    return { kind: KINDS.claim, run, index: 0, count: 1, piece: new Uint8Array() };
+  #claimFor(run: string): Entry {
+    return { kind: KINDS.claim, epoch: this.epoch, run, piece: NO_BODY };
   }
 
   /** Passes on the records before this instance's claim. Resolves with false if the store may have lost some. */
@@ -190,55 +212,44 @@ export class Journal implements Tenure {
 
   /** Resolves when the store has the record. A snapshot replaces all earlier ones. */
   async commit(body: Uint8Array, { isSnapshot, isEmpty, mayOverfill }: Terms): Promise<void> {
-    const size = Math.max(this.#context.cluster.node.logs.appendBytesMax - HEAD_BYTES_MAX, 1);
-    const count = Math.ceil(body.length / size), kind = isSnapshot ? KINDS.snapshot : KINDS.changes;
+    const pieces = cutRecord(body, this.#context.cluster.node.logs.appendBytesMax - HEAD_BYTES_MAX);
+    const kind = isSnapshot ? KINDS.snapshot : KINDS.changes;
     const settings = isEmpty ? EXPIRING : KEPT;
+    const lastSettings = isSnapshot ? { ...settings, retain: { entries: pieces.length } } : settings;
     if (isSnapshot) this.bytes = 0;
-    for (let index = 0; index < count; index++) {
-      const last = isSnapshot ? { ...settings, retain: { entries: count } } : settings;
-      const piece = body.subarray(index * size, (index + 1) * size);
-      const entry = { kind, run: this.run, index, count, piece };
-      if (!await this.#append(entry, index === count - 1 ? last : KEPT, mayOverfill)) {
-        throw this.#fenced();
-      }
+    for (const piece of pieces) {
+      const entry = { kind, epoch: this.epoch, run: this.run, piece };
+      const isKept = await this.#append(entry, isLastPiece(piece) ? lastSettings : KEPT, mayOverfill);
+      if (!isKept) throw this.#fenced();
     }
     this.expires = isEmpty;
   }
 
-  touch(): void {
-    this.#context.cluster.node.logs.store.write(PREFIX + this.#key, { kind: "touch" }).catch(() => {});
+  /** Must be called regularly while the instance runs. */
+  keepAlive(): void {
+    if (this.expires) this.#keepLog(EMPTY_MS);
   }
 
   /** Resolves with false if the store has fenced this instance. Tries for as long as this node's run is alive. */
   async #append(
-    { kind, run, index, count, piece }: Omit<Entry, "epoch">,
+    unencoded: Entry,
     settings: LogSettings,
     mayOverfill: boolean,
   ): Promise<boolean> {
     const { clock, cluster: { node: { logs: { store }, leases: runs } } } = this.#context;
     const producer = { id: "host", epoch: this.epoch, sequence: this.#sequence++, checksum: this.#checksum };
-    writer.byte(kind);
-    writer.varint(this.epoch);
-    writer.text(run);
-    writer.varint(index);
-    writer.varint(count);
-    writer.rest(piece);
-    const entry = writer.take();
+    const { kind, piece } = unencoded;
+    const entry = encodeEntry(unencoded);
     // To find room for the piece that sets `retain`, a full store would drop the snapshot's earlier pieces.
-    const makesRoom = (settings.retain !== undefined && count > 1) || undefined;
+    const makesRoom = (settings.retain !== undefined && piece.count > 1) || undefined;
     const fields = { settings, replacesSettings: true, makesRoom };
     const append: Append = { kind: "append", entries: [entry], producer, ...fields };
     const name = PREFIX + this.#key;
-    let written: Written | undefined;
-    while (written === undefined) {
+    const write = (): Promise<Written> => {
       if (runs.own !== this.run) throw lost(this.#key, "its host has lost touch with the store");
-      try {
-        written = await (mayOverfill ? writeToErase(store, name, append) : store.write(name, append));
-      } catch (thrown) {
-        if (!isPassing(thrown)) throw thrown;
-        await sleep(clock, RETRY_MS);
-      }
-    }
+      return mayOverfill ? writeToErase(store, name, append) : store.write(name, append);
+    };
+    const written = await patiently(clock, write, whenRefused);
     const { outcome, producer: latest } = written;
     if (outcome === "full") offsetOfAppend(written, `store the actor ${shown(this.#key)}`);
     if (kind !== KINDS.claim) this.bytes += entry.length;

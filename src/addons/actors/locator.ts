@@ -1,5 +1,7 @@
 import { Backoff } from "../../lib/backoff.ts";
 import { sleep } from "../../lib/clock.ts";
+import { BoundedMap } from "../../lib/collections/bounded_map.ts";
+import { OrderedNameMap } from "../../lib/collections/name_map.ts";
 import { FlotillaError, hasCode, reasonOf, shown } from "../../lib/errors.ts";
 import { randomBelow } from "../../lib/random.ts";
 import { isPassing } from "../../store/log/refusals.ts";
@@ -29,8 +31,8 @@ export class Locator {
   readonly #context: Context;
   readonly #instances: Instances;
   /** The nodeIds, by key. */
-  readonly #known = new Map<string, string>();
-  readonly #searches = new Map<string, Search>();
+  readonly #known = new BoundedMap<string>(KNOWN_MAX);
+  readonly #searches = new OrderedNameMap<Search>();
 
   constructor(context: Context, instances: Instances) {
     this.#context = context;
@@ -100,7 +102,6 @@ export class Locator {
         why = reasonOf(thrown);
       });
       if (host === undefined) continue;
-      if (this.#known.size >= KNOWN_MAX) this.#known.clear();
       if (host !== nodeId) this.#known.set(key, host);
       return host;
     }

@@ -3,12 +3,12 @@
  * for its alarm, which may by then be later or cancelled. One that the actor's state does not name makes the actor purge
  * its deleted values.
  */
-import { Bell } from "../../store/consumer/bell.ts";
+import { Bell } from "../../lib/bell.ts";
 import { hex } from "../../lib/bytes.ts";
 import { reasonOf, shown } from "../../lib/errors.ts";
 import { ACTORS_RESTORED } from "../../store/log/archive.ts";
 import { writeToErase } from "../../store/log/erasing.ts";
-import { patiently } from "../../store/log/reading.ts";
+import { patiently } from "../../store/log/patience.ts";
 import { offsetOfAppend } from "../../store/log/refusals.ts";
 import type { Create, Written } from "../../store/log/store.ts";
 import { type Context, settlesWithin } from "./context.ts";

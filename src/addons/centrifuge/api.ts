@@ -14,7 +14,7 @@ import { errorResponse } from "../../server/sockets/errors.ts";
 import { failureOf, refusal } from "./codes.ts";
 import { messagesIn, positionOf, readHistory, unrecoverable } from "./history.ts";
 import { decodeJson, encodeJson, JSON_CODEC } from "./json.ts";
-import { isJson } from "./json_scanner.ts";
+import { isJson } from "../../lib/codec/json_scanner.ts";
 import { presenceOf, publicationOf, statsOf } from "./pushes.ts";
 import {
   FAILURE,

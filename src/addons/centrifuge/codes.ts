@@ -2,7 +2,7 @@
 import { type ErrorCode, FlotillaError, hasCode, reasonOf } from "../../lib/errors.ts";
 import { withoutDetails } from "../../store/log/refusals.ts";
 import { CLOSE, EXPIRED } from "../../lib/net/close_codes.ts";
-import { isJson } from "./json_scanner.ts";
+import { isJson } from "../../lib/codec/json_scanner.ts";
 import type { Failure } from "./schema.ts";
 
 export const ERROR = {

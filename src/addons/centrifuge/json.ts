@@ -8,12 +8,12 @@ import {
   afterSpace,
   endOfItems,
   endOfValue,
-  INVALID,
+  isFault,
   isJson,
   JSON_DEPTH_MAX,
   OPEN_LIST,
   OPEN_OBJECT,
-} from "./json_scanner.ts";
+} from "../../lib/codec/json_scanner.ts";
 import {
   COMMAND,
   EMULATION,
@@ -115,7 +115,7 @@ class Reader {
   }
 
   #checked(end: number): number {
-    if (end === INVALID) throw notJson();
+    if (isFault(end)) throw notJson();
     return this.end = end;
   }
 }

@@ -5,7 +5,7 @@ import type { Frame } from "../../protocol/contract.ts";
 import { type BinaryReader, type BinaryWriter, wire } from "../../lib/runtime/packages/protobuf.ts";
 import { type Codec, FRAME_COMMANDS_MAX, malformed } from "./codec.ts";
 import { textIn } from "./json.ts";
-import { isJson } from "./json_scanner.ts";
+import { isJson } from "../../lib/codec/json_scanner.ts";
 import {
   COMMAND,
   EMULATION,

@@ -1,3 +1,4 @@
+import { BoundedMap } from "../../lib/collections/bounded_map.ts";
 import type { Node } from "../../node/node.ts";
 import type { ByteBudget } from "../../lib/byte_budget.ts";
 import { OrderedNameMap } from "../../lib/collections/name_map.ts";
@@ -40,8 +41,7 @@ export class Budget {
   readonly #node: Node;
   readonly #scheduler: Scheduler;
   readonly #loads = new Slots(LOAD_SLOTS);
-  /** The least recently used comes first. */
-  readonly #shares = new OrderedNameMap<TimeShare>();
+  readonly #shares = new BoundedMap<TimeShare>(TIME_SHARES_MAX);
 
   constructor(node: Node, memoryBytesMax: number | undefined, userBytesPerHour: number) {
     this.#node = node;
@@ -150,10 +150,7 @@ export class Budget {
 
   #shareOf(holder: string): TimeShare {
     const share = this.#shares.get(holder) ?? new TimeShare(this.#node.clock, BURST_MS);
-    this.#shares.delete(holder);
     this.#shares.set(holder, share);
-    const [oldest] = this.#shares;
-    if (this.#shares.size > TIME_SHARES_MAX && oldest !== undefined) this.#shares.delete(oldest[0]);
     return share;
   }
 

@@ -3,8 +3,9 @@ import { sleep, type Timer } from "../../lib/clock.ts";
 import { FlotillaError, hasCode, reasonOf, shown } from "../../lib/errors.ts";
 import { STEPS_PER_MS } from "../../lib/load/time_share.ts";
 import { Changes } from "../../store/log/changes.ts";
-import { patiently, RETRY_MS } from "../../store/log/reading.ts";
 import { type Doc, type Document, Y } from "../../lib/runtime/packages/yjs.ts";
+import { keepAlive } from "../../store/log/keep_alive.ts";
+import { patiently, RETRY_MS } from "../../store/log/patience.ts";
 import { type Context, inTime } from "./context.ts";
 import { type Reason, refusal } from "./reasons.ts";
 import { Additions } from "./additions.ts";
@@ -375,14 +376,13 @@ export class Copy {
   }
 
   async #follow(): Promise<void> {
-    const { cluster: { node: { clock, logger, logs } }, keepMs = Infinity } = this.#context,
-      { signal } = this;
+    const { cluster: { node: { clock, logger, logs } }, keepMs = Infinity } = this.#context;
+    const { signal } = this;
     const silenceMs = Math.min(SILENCE_MS, keepMs / 4);
-    for (let touchedAt = -Infinity, hasFailed = false; !signal.aborted;) {
-      if (keepMs < Infinity && clock.now() >= touchedAt + keepMs / 4) {
-        touchedAt = clock.now();
-        logs.store.write(PREFIX + this.name, { kind: "touch" }).catch(() => touchedAt = -Infinity);
-      }
+    const keepLog = keepAlive(logs.store, PREFIX + this.name, clock);
+    let hasFailed = false;
+    while (!signal.aborted) {
+      keepLog(keepMs);
       this.#reopen();
       try {
         await this.catchUp(hasFailed || !await this.#changes.next(signal, silenceMs));

@@ -1,5 +1,6 @@
-import { FlotillaError, shown } from "../../lib/errors.ts";
+import { shown } from "../../lib/errors.ts";
 import { eraOf } from "../../lib/offset.ts";
+import { unknownFormat } from "../../store/log/records.ts";
 import type { LogInfo, LogStore, Query, Slice } from "../../store/log/store.ts";
 import { type Doc, Y } from "../../lib/runtime/packages/yjs.ts";
 import { Assembler, CONTENT_TYPE, KINDS, type LogRecord, type Saved, savedIn, updatesIn } from "./records.ts";
@@ -60,8 +61,7 @@ export async function inspectLog<Result>(
 
 function demandKnownFormat(name: string, { contentType }: LogInfo): void {
   if (`${contentType}.`.startsWith(`${CONTENT_TYPE}.`)) return;
-  const why = `its format ${shown(contentType)} is of a later release; upgrade this node`;
-  throw new FlotillaError("unsupported", `cannot read the log ${shown(name)}: ${why}`);
+  throw unknownFormat(`read the log ${shown(name)}`, contentType);
 }
 
 /** Reads the records of a document's log from its start, once. */

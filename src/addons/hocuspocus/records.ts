@@ -1,15 +1,14 @@
 /**
- * The stored form of a document's log. A _record_ takes one entry, or several _pieces_ if it is longer than an append
- * may be. Records of other writers may lie between its pieces. Numbers are varints.
+ * The stored form of a document's log: the records of ../../store/log/records.ts. Those of other writers may lie between
+ * the pieces of one.
  *
- *   entry = kind: 1 byte | writer | index | number of pieces | piece of the body
- *
- * The content type of the log names the version of this format.
+ *   head = kind: 1 byte | writer: varint
  */
 import type { Bytes } from "../../lib/bytes.ts";
-import { hex, joinBytes, unhex } from "../../lib/bytes.ts";
+import { hex, unhex } from "../../lib/bytes.ts";
 import { ByteReader, ByteWriter } from "../../lib/codec/varint.ts";
 import { countOf } from "../../lib/offset.ts";
+import { cutRecord, entryOfPiece, isLastPiece, Joiner, readPiece } from "../../store/log/records.ts";
 import type { StoredEntry } from "../../store/log/store.ts";
 
 export const PREFIX = "./documents/";
@@ -74,14 +73,11 @@ export function wasErasedBetween(earlier: string, later: string): boolean {
 }
 
 export function piecesOf(kind: number, writer: number, body: Uint8Array, entryBytesMax: number): Bytes[] {
-  const size = Math.max(entryBytesMax - HEAD_BYTES_MAX, 1), count = Math.ceil(body.length / size) || 1;
-  const entry = new ByteWriter();
-  return Array.from({ length: count }, (_, index) => {
+  const writeHead = (entry: ByteWriter): void => {
     entry.byte(kind);
-    for (const number of [writer, index, count]) entry.varint(number);
-    entry.rest(body.subarray(index * size, (index + 1) * size));
-    return entry.take();
-  });
+    entry.varint(writer);
+  };
+  return cutRecord(body, entryBytesMax - HEAD_BYTES_MAX).map((piece) => entryOfPiece(writeHead, piece));
 }
 
 export function bodyOf(updates: readonly Uint8Array[]): Bytes {
@@ -120,7 +116,7 @@ export function savedIn({ kind, body, offset }: LogRecord): Saved | undefined {
 /** Joins the pieces of one log. */
 export class Assembler {
   /** By writer, oldest first. */
-  readonly #unfinished = new Map<number, { readonly after: string; readonly pieces: Uint8Array[] }>();
+  readonly #unfinished = new Map<number, { readonly after: string; readonly joiner: Joiner }>();
 
   /** The position before the oldest record whose last piece is missing. The log must not be trimmed beyond it. */
   get unfinishedAfter(): string | undefined {
@@ -129,22 +125,19 @@ export class Assembler {
 
   /** Takes the entry after the position `after`. Returns the record that it completes. Throws `malformed`. */
   take({ bytes, offset }: StoredEntry, after: string): LogRecord | undefined {
-    const reader = new ByteReader(bytes, WHAT), kind = reader.byte(), writer = reader.varint();
-    const index = reader.varint(),
-      count = reader.varint(),
-      piece = reader.rest(),
-      isLast = index === count - 1;
-    const begun = index === 0 ? { after, pieces: [] } : this.#unfinished.get(writer);
-    if (index === 0 || isLast) this.#unfinished.delete(writer);
+    const reader = new ByteReader(bytes, WHAT);
+    const kind = reader.byte();
+    const writer = reader.varint();
+    const piece = readPiece(reader);
+    const isFirst = piece.index === 0;
+    const isLast = isLastPiece(piece);
+    const begun = isFirst ? { after, joiner: new Joiner() } : this.#unfinished.get(writer);
+    if (isFirst || isLast) this.#unfinished.delete(writer);
     // Otherwise a writer that has crashed between two pieces would hold back every trim.
     if (isLast && kind === KINDS.snapshot) this.#unfinished.clear();
-    // A piece is repeated if its first append had no answer.
-    if (begun?.pieces.length !== index) return undefined;
-    if (isLast) {
-      return { kind, writer, body: index === 0 ? piece : joinBytes([...begun.pieces, piece]), offset };
-    }
-    begun.pieces.push(piece);
-    this.#unfinished.set(writer, begun);
-    return undefined;
+    if (begun === undefined) return undefined;
+    if (!isLast) this.#unfinished.set(writer, begun);
+    const body = begun.joiner.add(piece);
+    return body === undefined ? undefined : { kind, writer, body, offset };
   }
 }

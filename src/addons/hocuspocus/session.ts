@@ -1,5 +1,6 @@
 import type { Outbox, SendOutcome } from "../../delivery/connection/outbox.ts";
 import type { ConnectionDetails, ConnectionSink } from "../../delivery/connection/sink.ts";
+import { BoundedMap } from "../../lib/collections/bounded_map.ts";
 import { DECISION_MS_MAX } from "../../server/gateway/with_deadline.ts";
 import { type Bytes, concatBytes, hex } from "../../lib/bytes.ts";
 import { every, type Timer } from "../../lib/clock.ts";
@@ -99,7 +100,7 @@ export class Session implements SocketEvents, Visitor, Watcher {
   /** By address. */
   readonly #parts = new Map<string, Part>();
   /** A provider goes on sending to these addresses. Hocuspocus would collect that, and then close the socket. */
-  readonly #ended = new Set<string>();
+  readonly #ended = new BoundedMap<true>(ENDED_MAX);
   readonly #opening: Semaphore;
   readonly #life: Timer;
   #earlyBytes = 0;
@@ -337,8 +338,7 @@ export class Session implements SocketEvents, Visitor, Watcher {
     const { address } = frame, reason = textIn(frame), part = this.#parts.get(address);
     const code = Object.hasOwn(REASONS, reason) ? REASONS[reason as Reason] : undefined;
     this.#parts.delete(address);
-    if (this.#ended.size >= ENDED_MAX) this.#ended.clear();
-    this.#ended.add(address);
+    this.#ended.set(address, true);
     part?.settled.resolve();
     if (part !== undefined) delete part.open;
     part?.takeToken?.(undefined);

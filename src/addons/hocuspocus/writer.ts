@@ -2,8 +2,8 @@ import { getUint48 } from "../../lib/bytes.ts";
 import { sleep } from "../../lib/clock.ts";
 import { FlotillaError, hasCode, reasonOf, shown } from "../../lib/errors.ts";
 import { storeHasRoomFor } from "../../lib/load/growth.ts";
-import { RETRY_MS } from "../../store/log/reading.ts";
-import { isPassing, offsetOfAppend } from "../../store/log/refusals.ts";
+import { patiently, whenRefused } from "../../store/log/patience.ts";
+import { offsetOfAppend } from "../../store/log/refusals.ts";
 import type { Append, LogSettings } from "../../store/log/store.ts";
 import type { Context } from "./context.ts";
 import { refusal } from "./reasons.ts";
@@ -131,21 +131,26 @@ export class Writer {
   }
 
   async #insist<Result>(call: () => Promise<Result>): Promise<Result> {
-    const { clock, logger } = this.#context.cluster.node, { name, signal } = this.#author;
-    for (let hasWarned = false;;) {
+    const { clock, logger } = this.#context.cluster.node;
+    const { name, signal } = this.#author;
+    const attempt = (): Promise<Result> => {
       signal.throwIfAborted();
+      return call();
+    };
+    let hasWarned = false;
+    for (;;) {
       try {
-        return await call();
+        return await patiently(clock, attempt, (thrown) => whenRefused(thrown) || signal.aborted);
       } catch (thrown) {
         if (hasCode(thrown, "conflict") || hasCode(thrown, "not-running") || signal.aborted) throw thrown;
-        if (!isPassing(thrown) && !hasWarned) {
-          hasWarned = true;
+        if (!hasWarned) {
           logger.warn("edits of a document are not saved yet", {
             document: shown(name),
             reason: reasonOf(thrown),
           });
         }
-        await sleep(clock, isPassing(thrown) ? RETRY_MS : REFUSED_MS);
+        hasWarned = true;
+        await sleep(clock, REFUSED_MS);
       }
     }
   }

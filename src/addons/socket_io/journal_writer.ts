@@ -1,14 +1,14 @@
 import type { Bytes } from "../../lib/bytes.ts";
-import { type Clock, sleep } from "../../lib/clock.ts";
+import type { Clock } from "../../lib/clock.ts";
 import { encodeCbor } from "../../lib/codec/cbor.ts";
 import { type ErrorCode, FlotillaError } from "../../lib/errors.ts";
+import { OUTAGE_MS } from "../../lib/limits.ts";
 import type { Log, LogOptions } from "../../store/log/contract.ts";
+import { type GivesUp, patiently } from "../../store/log/patience.ts";
 
 const BATCH_BYTES = 131_072;
 const QUEUE_BYTES_MAX = 8_388_608;
-/** How long an append is repeated while the store is out of service, and the pause between attempts, in ms. */
-const PATIENCE_MS = 30_000;
-const RETRY_MS = 250;
+/** Beyond the codes of `isPassing()`, this has `node-lost`: a batch may be stored twice. */
 const PASSING: readonly ErrorCode[] = ["no-leader", "unavailable", "timeout", "backpressure", "node-lost"];
 
 /** An event has a `sequence` from 1, and its target as JSON in `key`. A session has 0, and its private id. */
@@ -87,16 +87,15 @@ export class JournalWriter {
 
   async #append(entry: Bytes): Promise<void> {
     const clock = this.#clock;
-    for (const deadline = clock.now() + PATIENCE_MS;; await sleep(clock, RETRY_MS)) {
-      try {
-        // If the log had expired, `append()` would create one that keeps everything.
-        if (clock.now() - this.#usedAt > this.#options.ttlMs / 4) await this.#log.create(this.#options);
-        await this.#log.append(entry);
-        this.#usedAt = clock.now();
-        return;
-      } catch (thrown) {
-        if (!PASSING.includes((thrown as FlotillaError).code) || clock.now() > deadline) throw thrown;
-      }
-    }
+    const deadline = clock.now() + OUTAGE_MS;
+    const append = async (): Promise<void> => {
+      // If the log had expired, `append()` would create one that keeps everything.
+      if (clock.now() - this.#usedAt > this.#options.ttlMs / 4) await this.#log.create(this.#options);
+      await this.#log.append(entry);
+      this.#usedAt = clock.now();
+    };
+    const givesUp: GivesUp = (thrown) =>
+      !PASSING.includes((thrown as FlotillaError).code) || clock.now() > deadline;
+    await patiently(clock, append, givesUp);
   }
 }

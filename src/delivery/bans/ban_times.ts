@@ -3,13 +3,13 @@
  * but a signed start lives for weeks. Each time is the `order` of an empty log.
  */
 import { hex, utf8 } from "../../lib/bytes.ts";
-import { type Clock, sleep } from "../../lib/clock.ts";
+import type { Clock } from "../../lib/clock.ts";
 import { hasCode, reasonOf } from "../../lib/errors.ts";
 import type { Logger } from "../../lib/logger.ts";
 import { writeToErase } from "../../store/log/erasing.ts";
 import { TEXT_TYPE } from "../../store/log/options.ts";
-import { RETRY_MS } from "../../store/log/reading.ts";
-import { isPassing, offsetOfAppend } from "../../store/log/refusals.ts";
+import { patiently, whenRefused } from "../../store/log/patience.ts";
+import { offsetOfAppend } from "../../store/log/refusals.ts";
 import {
   type Append,
   INTERNAL_PREFIX,
@@ -41,7 +41,12 @@ export class BanTimes {
     const append: Append = { kind: "append", entries: [], settings: SETTINGS, order };
     const name = await nameOf(userId, audience);
     try {
-      await this.#write(name, append);
+      const written = await patiently(
+        this.#clock,
+        () => writeToErase(this.#store, name, append),
+        whenRefused,
+      );
+      if (written.outcome !== "out-of-order") offsetOfAppend(written, "store the time of a ban");
     } catch (thrown) {
       if (hasCode(thrown, "not-running")) return;
       this.#logger.warn("cannot store the time of a ban: repeat the ban before you admit the user again", {
@@ -55,19 +60,6 @@ export class BanTimes {
   async latest(userId: string, audience: string): Promise<number> {
     const times = await Promise.all([this.#read(userId), this.#read(userId, audience)]);
     return Math.max(...times);
-  }
-
-  async #write(name: string, append: Append): Promise<void> {
-    for (;;) {
-      try {
-        const written = await writeToErase(this.#store, name, append);
-        if (written.outcome !== "out-of-order") offsetOfAppend(written, "store the time of a ban");
-        return;
-      } catch (thrown) {
-        if (!isPassing(thrown)) throw thrown;
-        await sleep(this.#clock, RETRY_MS);
-      }
-    }
   }
 
   async #read(userId: string, audience?: string): Promise<number> {

@@ -1,3 +1,4 @@
+import { BoundedMap } from "../../lib/collections/bounded_map.ts";
 import { CONTROL, type Session } from "../../peers/link/contract.ts";
 import { MEMBERS_PORT } from "../../peers/link/ports.ts";
 
@@ -29,7 +30,7 @@ export class Partitions {
    * Maps the nodeId of each lost peer to its incarnation (the id of its process). A new session alone does not
    * remove the entry, because the peer may stop before it has said whether it had joined.
    */
-  readonly #unreachable = new Map<string, string>();
+  readonly #unreachable = new BoundedMap<string>(UNREACHABLE_MAX);
 
   constructor(onHealed: () => void) {
     this.#onHealed = onHealed;
@@ -57,7 +58,5 @@ export class Partitions {
   /** Must be called when a session has ended, unless the peer has shut down after delivering everything. */
   lost({ nodeId, incarnation }: Session): void {
     this.#unreachable.set(nodeId, incarnation);
-    const [oldest = ""] = this.#unreachable.keys();
-    if (this.#unreachable.size > UNREACHABLE_MAX) this.#unreachable.delete(oldest);
   }
 }

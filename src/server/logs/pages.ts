@@ -1,9 +1,10 @@
 /** Reads a log in pages for the callers of the HTTP routes, and keeps it alive while they read. */
+import { BoundedMap } from "../../lib/collections/bounded_map.ts";
 import type { Node } from "../../node/node.ts";
-import { OrderedNameMap } from "../../lib/collections/name_map.ts";
 import { FlotillaError, shown } from "../../lib/errors.ts";
 import { eraOf, raised, ZERO_OFFSET } from "../../lib/offset.ts";
 import { Scheduler } from "../../lib/load/scheduler.ts";
+import { type KeepAlive, keepAlive } from "../../store/log/keep_alive.ts";
 import { floorOfLog, readAfter } from "../../store/log/losses.ts";
 import { endOf, SLICE_BYTES, SLICE_ENTRIES } from "../../store/log/reading.ts";
 import type { LogInfo, Query, Slice, StoredEntry } from "../../store/log/store.ts";
@@ -31,7 +32,7 @@ export interface Page extends Pick<Slice, "entries" | "start" | "isStopRequested
 
 export class Pages {
   readonly #node: Node;
-  readonly #touchedAt = new OrderedNameMap<number>();
+  readonly #keptAlive = new BoundedMap<KeepAlive>(TOUCHES_MAX);
 
   constructor(node: Node) {
     this.#node = node;
@@ -82,11 +83,13 @@ export class Pages {
   }
 
   #touch(name: string, { ttlMs }: LogInfo): void {
-    const { clock, logs } = this.#node, now = clock.now();
-    if (ttlMs === undefined || now - (this.#touchedAt.get(name) ?? -Infinity) < ttlMs * TOUCH_SHARE) return;
-    if (this.#touchedAt.size >= TOUCHES_MAX) this.#touchedAt.clear();
-    this.#touchedAt.set(name, now);
-    logs.store.write(name, { kind: "touch" }).catch(() => this.#touchedAt.delete(name));
+    if (ttlMs === undefined) return;
+    let keepLog = this.#keptAlive.get(name);
+    if (keepLog === undefined) {
+      keepLog = keepAlive(this.#node.logs.store, name, this.#node.clock, { share: TOUCH_SHARE });
+      this.#keptAlive.set(name, keepLog);
+    }
+    keepLog(ttlMs);
   }
 }
 

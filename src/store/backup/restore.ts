@@ -10,8 +10,8 @@ import {
   type LogImage,
   type Piece,
 } from "../log/archive.ts";
+import { patiently } from "../log/patience.ts";
 import { type NamedPiece, PIECE_ENTRY_BYTES } from "../log/pieces.ts";
-import { patiently } from "../log/reading.ts";
 import { isHistory, PRODUCER_LOST } from "../log/store.ts";
 import type { KeyValue, StateArchive } from "../../raft/annex.ts";
 import { collectAfter } from "../../lib/runtime/garbage.ts";

@@ -5,7 +5,7 @@ import type { Warning } from "../../lib/warning.ts";
 import { BOARD, type NoteChange, QUIETLY } from "../log/backlogs.ts";
 import { type Addressing, encodeEntry } from "../log/entry.ts";
 import { type Filter, filterOf, KINDS, type Terms } from "../log/events.ts";
-import { patiently } from "../log/reading.ts";
+import { patiently } from "../log/patience.ts";
 import { Claims, INTERNAL_CHANNEL, type Place, type Places } from "./claims.ts";
 import { randomId } from "../leases/context.ts";
 import { allOf, tellGap } from "./context.ts";

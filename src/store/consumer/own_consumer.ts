@@ -2,7 +2,7 @@
 import { FlotillaError, reasonOf, shown } from "../../lib/errors.ts";
 import { asWarning, type Warning } from "../../lib/warning.ts";
 import { BOARD, type NoteChange, QUIETLY } from "../log/backlogs.ts";
-import { Bell } from "./bell.ts";
+import { Bell } from "../../lib/bell.ts";
 import { type Context, randomId } from "../leases/context.ts";
 import { tellGap } from "./context.ts";
 import { type Card, CONSUMER, FAILURE, Notes } from "../leases/notes.ts";

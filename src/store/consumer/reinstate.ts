@@ -1,5 +1,5 @@
 import { BOARD, QUIETLY } from "../log/backlogs.ts";
-import { patiently } from "../log/reading.ts";
+import { patiently } from "../log/patience.ts";
 import { type Context, randomId } from "../leases/context.ts";
 import { tellGap } from "./context.ts";
 import { CONSUMER, Notes } from "../leases/notes.ts";

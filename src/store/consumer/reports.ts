@@ -2,11 +2,11 @@
  * Passes the messages of channels without history to the store, after they were published. One round is on its way at a
  * time, with one write for each channel, so a write that must be repeated keeps the order of its channel.
  */
-import { sleep } from "../../lib/clock.ts";
 import { Deque } from "../../lib/collections/deque.ts";
 import { OrderedNameMap } from "../../lib/collections/name_map.ts";
+import { FlotillaError } from "../../lib/errors.ts";
 import { decodeEvent, encodeEvent, homeOf, KINDS } from "../log/events.ts";
-import { RETRY_MS } from "../log/reading.ts";
+import { patiently } from "../log/patience.ts";
 import { type Context, randomId } from "../leases/context.ts";
 
 /** How many bytes may wait on this node. Each message counts with `REPORT_BYTES` more. */
@@ -126,11 +126,14 @@ export class Reports {
 
   /** A repeated event has the same id. Any refusal may pass, even `unsupported`: an operator can mend Redis's policy. */
   async #insist(channel: string, entries: readonly Uint8Array[]): Promise<void> {
-    const { store, clock } = this.#context, name = homeOf({ kind: KINDS.passed, channel, text: "" });
-    const write = (): Promise<boolean> =>
-      store.write(name, { kind: "tell", holder: "", entries })
-        .then(({ outcome }) => outcome === "done", () => false);
-    while (!await write() && !this.#hasStopped) await sleep(clock, RETRY_MS);
+    const { store, clock } = this.#context;
+    const name = homeOf({ kind: KINDS.passed, channel, text: "" });
+    const write = async (): Promise<void> => {
+      const { outcome } = await store.write(name, { kind: "tell", holder: "", entries });
+      if (outcome !== "done") throw new FlotillaError("unavailable", `cannot report a message: ${outcome}`);
+    };
+    // It fails only when this node stops, and then nobody waits for it.
+    await patiently(clock, write, () => this.#hasStopped).catch(() => {});
   }
 }
 

@@ -6,7 +6,7 @@ import { onAbort } from "../../lib/on_abort.ts";
 import { eventsName, QUIETLY, type StoredEvent } from "../log/backlogs.ts";
 import { type Filter, filterOf, type Terms } from "../log/events.ts";
 import { type Batch, BATCH_EVENTS_MAX, batchesOf, type Page } from "./batches.ts";
-import { Bell } from "./bell.ts";
+import { Bell } from "../../lib/bell.ts";
 import { INTERNAL_CHANNEL } from "./claims.ts";
 import type { Context } from "../leases/context.ts";
 import { allOf } from "./context.ts";

@@ -6,7 +6,7 @@ import type { Timer } from "../../lib/clock.ts";
 import { reasonOf } from "../../lib/errors.ts";
 import type { Unsubscribe } from "../../lib/events.ts";
 import { BOARD, type NoteChange, QUIETLY } from "../log/backlogs.ts";
-import { Bell } from "../consumer/bell.ts";
+import { Bell } from "../../lib/bell.ts";
 import { type Context, randomId } from "./context.ts";
 import { type Card, LEASE, NODE, Notes, VANISHED } from "./notes.ts";
 

@@ -3,7 +3,7 @@ import type { Clock } from "../../lib/clock.ts";
 import { Scheduler } from "../../lib/load/scheduler.ts";
 import type { BacklogViews } from "./backlogs.ts";
 import type { Fullness } from "./fullness.ts";
-import { patiently } from "./reading.ts";
+import { patiently } from "./patience.ts";
 import {
   INTERNAL_PREFIX,
   type LatestAppend,

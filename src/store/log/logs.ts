@@ -24,7 +24,8 @@ import {
   settingsOf,
   TEXT_TYPE,
 } from "./options.ts";
-import { RETRY_MS, slicesOf } from "./reading.ts";
+import { RETRY_MS } from "./patience.ts";
+import { slicesOf } from "./reading.ts";
 import { checkAppendBytes, isPassing, offsetOfAppend } from "./refusals.ts";
 import {
   EARLY_STOP_MS,

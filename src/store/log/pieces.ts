@@ -3,7 +3,7 @@ import type { Clock } from "../../lib/clock.ts";
 import { FlotillaError, shown } from "../../lib/errors.ts";
 import { countOf, eraOf } from "../../lib/offset.ts";
 import type { Exported, LogArchive, LogImage, LogSummary, Piece } from "./archive.ts";
-import { patiently } from "./reading.ts";
+import { patiently } from "./patience.ts";
 import type { LogStore, Query, StoredEntry } from "./store.ts";
 
 const PIECE_ENTRIES = 2_000;

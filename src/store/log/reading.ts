@@ -1,17 +1,16 @@
-import { type Clock, sleep } from "../../lib/clock.ts";
+import type { Clock } from "../../lib/clock.ts";
 import { CompactedError } from "../../lib/compacted.ts";
 import { FlotillaError, shown } from "../../lib/errors.ts";
-import { OUTAGE_MS } from "../../lib/limits.ts";
 import { eraOf, raised, ZERO_OFFSET } from "../../lib/offset.ts";
 import { collectAfter } from "../../lib/runtime/garbage.ts";
 import { Changes } from "./changes.ts";
+import { keepAlive } from "./keep_alive.ts";
 import { floorOfLog, readAfter } from "./losses.ts";
-import { isPassing } from "./refusals.ts";
+import { afterOutage, patiently } from "./patience.ts";
 import type { LogStore, Query, Slice } from "./store.ts";
 
 /** How long a reader waits for its log to be created, in ms. */
 export const CREATION_MS = 10_000;
-export const RETRY_MS = 200;
 /** After this much silence, a reader makes sure that its node is not cut off. */
 const SILENCE_MS = 15_000;
 /** The size of what a reader gets at once. */
@@ -35,32 +34,20 @@ export function endOf({ entries, start }: Pick<Slice, "entries" | "start">): str
   return entries.at(-1)?.offset ?? start;
 }
 
-/** Repeats a call while the store is out of service, for `OUTAGE_MS` at most, or until `signal` fires. */
-export async function patiently<Result>(
-  clock: Clock,
-  call: () => Promise<Result>,
-  signal?: AbortSignal,
-): Promise<Result> {
-  for (const deadline = clock.now() + OUTAGE_MS;; await sleep(clock, RETRY_MS)) {
-    try {
-      return await call();
-    } catch (thrown) {
-      if (!isPassing(thrown) || clock.now() >= deadline || signal?.aborted === true) throw thrown;
-    }
-  }
-}
-
 /** Yields the slices of a log, which have entries unless the log is empty. Ends and throws as `Log.read()` does. */
 export async function* slicesOf(
   store: LogStore,
   clock: Clock,
   reading: Reading,
 ): AsyncGenerator<ReadSlice, void> {
-  const { name, isLive, signal } = reading, changes = new Changes(store, name, clock);
+  const { name, isLive, signal } = reading;
+  const changes = new Changes(store, name, clock);
+  const keepLog = keepAlive(store, name, clock);
   const refusal = (code: FlotillaError["code"], why: string): FlotillaError =>
     new FlotillaError(code, `cannot read the log ${shown(name)}: ${why}`);
   const creationDeadline = clock.now() + (isLive ? CREATION_MS : 0);
-  let offset = reading.after, isFresh = true, touchedAt = -Infinity;
+  let offset = reading.after;
+  let isFresh = true;
   /** The reader has heard of all losses below this era. Undefined for a new one, to which no earlier loss is news. */
   let heard = offset === undefined || offset === ZERO_OFFSET ? undefined : eraOf(offset);
   let needsVerdict = heard !== undefined;
@@ -75,7 +62,8 @@ export async function* slicesOf(
         isFresh,
         needsVerdict,
       };
-      const slice = await patiently(clock, () => readAfter(store, name, query), signal), { info } = slice;
+      const slice = await patiently(clock, () => readAfter(store, name, query), afterOutage(clock, signal));
+      const { info } = slice;
       const floor = floorOfLog(slice);
       const isGap = slice.isCompacted || floor > (heard ?? floor);
       const isLast = !isLive || (info !== undefined && info.state !== "open");
@@ -93,11 +81,7 @@ export async function* slicesOf(
         await changes.next(signal, creationDeadline - clock.now());
         continue;
       }
-      const { ttlMs = Infinity } = info;
-      if (ttlMs < Infinity && clock.now() - touchedAt > ttlMs / 4) {
-        touchedAt = clock.now();
-        store.write(name, { kind: "touch" }).catch(() => {});
-      }
+      keepLog(info.ttlMs);
       // A reader of an empty log gets a position, too.
       const isNews = slice.entries.length > 0 || offset === undefined;
       offset = endOf(slice);

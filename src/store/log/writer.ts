@@ -2,7 +2,7 @@ import { type Bytes, hex } from "../../lib/bytes.ts";
 import { type Clock, every, type Timer } from "../../lib/clock.ts";
 import { FlotillaError, shown } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
-import { patiently } from "./reading.ts";
+import { patiently } from "./patience.ts";
 import { offsetOfAppend } from "./refusals.ts";
 import type { Append, Closing, LogSettings, LogStore } from "./store.ts";
 

@@ -2,7 +2,7 @@
 import { expect, test } from "bun:test";
 import fc from "fast-check";
 import { JSON_CODEC } from "../../../src/addons/centrifuge/json.ts";
-import { isJson } from "../../../src/addons/centrifuge/json_scanner.ts";
+import { isJson } from "../../../src/lib/codec/json_scanner.ts";
 import { PROTOBUF_CODEC } from "../../../src/addons/centrifuge/protobuf.ts";
 import { Centrifuge } from "centrifuge/build/protobuf";
 import { utf8 } from "../../../src/lib/bytes.ts";
