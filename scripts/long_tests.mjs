@@ -198,7 +198,7 @@ export const LONG_TESTS = {
     "loses its connection gets timeout",
     "has a flag and a variable",
   ],
-  "test/store/redis/verdicts.test.ts": ["a loss is told once", "a backup of Redis"],
+  "test/store/redis/loss_checks.test.ts": ["a loss is told once", "a backup of Redis"],
   "test/store/redis/providers.test.ts": [],
   "test/delivery/latest/latest.test.ts": [
     "current value once",

@@ -228,7 +228,7 @@ export const LIMITS = {
     ["the pause for which `Retry-After` or `retryAfterMs` asks", time(constant("RETRY_AFTER_MS_MAX")), "the next attempt comes then"],
     ["a batch", `${count(constant("BATCH_EVENTS_MAX"))} events; ${bytes(constant("BATCH_BYTES", "consumer/batches.ts"))}`, "the rest follows"],
     ["messages without history that wait on a node for the store", bytes(constant("REPORTS_BYTES_MAX")), "`gap`"],
-    ["users, members and channels on a node that wait for `leaveDelayMs`", count(constant("WAITING_MAX", "consumer/claims.ts")), "further ones depart at once"],
+    ["users, members and channels on a node that wait for `leaveDelayMs`", count(constant("WAITING_MAX", "consumer/presence_records.ts")), "further ones depart at once"],
   ],
   "Webhooks and calls to a backend": [
     ["`timeoutMs` of `webhook`", time(constant("WEBHOOK_TIMEOUT_MS_DEFAULT")), "the events are posted again"],
@@ -262,7 +262,7 @@ export const LIMITS = {
     ["one `WAIT` for [a replica](redis.md#waiting-for-replicas); a write may first wait for the previous one", time(constant("REPLICAS_WAIT_MS_MAX")), "writes go on without; with a number in `redisReplicas`, `timeout`"],
     ["calls that wait for Redis", bytes(constant("REDIS_WAITING_BYTES_MAX")), "`backpressure`"],
     ["new entries that reach the other nodes without a read", bytes(constant("NOTICE_BYTES_MAX", "logs/notice.ts")), "each node reads them from Redis"],
-    ["calls that wait for the end of a [move](redis.md#moving-to-redis)", `${bytes(constant("WAITING_BYTES_MAX", "store/front.ts"))}; \`proposalTimeoutMs\` and ${time(constant("JOIN_MS_MAX"))}`, "`backpressure`; `unavailable`"],
+    ["calls that wait for the end of a [move](redis.md#moving-to-redis)", `${bytes(constant("WAITING_BYTES_MAX", "store/active_store.ts"))}; \`proposalTimeoutMs\` and ${time(constant("JOIN_MS_MAX"))}`, "`backpressure`; `unavailable`"],
   ],
 };
 

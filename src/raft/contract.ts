@@ -2,7 +2,7 @@
 import type { Bytes } from "../lib/bytes.ts";
 import type { Emitter } from "../lib/events.ts";
 import type { Names } from "../lib/unknown_names.ts";
-import type { Annex, AnnexHost } from "./annex.ts";
+import type { StateMachine, StateMachineHost } from "./state_machine.ts";
 
 export interface WaitOptions {
   /**
@@ -52,8 +52,8 @@ export interface RaftPart {
   /** Whether this node is still getting the data of a running cluster. */
   readonly isCatchingUp?: boolean;
   view(): RaftView;
-  /** Makes Raft replicate `annex`, too. Must be called before `start()`. A witness has no annex. */
-  attach?(annex: Annex): AnnexHost;
+  /** Makes Raft replicate `stateMachine`, too. Must be called before `start()`. A witness has none. */
+  attach?(stateMachine: StateMachine): StateMachineHost;
   start(): Promise<void>;
   /** Tells the cluster not to count on this node any more. `leave()` follows later. */
   beginToStop?(): void;

@@ -12,7 +12,7 @@ import { Handover } from "./member/score.ts";
 import { mayEnable } from "./membership/capabilities.ts";
 import type { Membership } from "./membership/membership.ts";
 import type { Roster } from "./membership/roster.ts";
-import { type Errands, errandsOf } from "./membership/steward.ts";
+import { type Errands, errandsOf } from "./membership/errands.ts";
 import { stays } from "./peers/identity.ts";
 import type { PeerTable } from "./peers/peer_table.ts";
 import { type Command, encodeEnvelope } from "./state/commands.ts";

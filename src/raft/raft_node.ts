@@ -12,8 +12,8 @@ import type { Random } from "../lib/random.ts";
 import { asWarning, type Warning } from "../lib/warning.ts";
 import type { Lane, Links, LinkService, Session } from "../peers/link/contract.ts";
 import { RAFT_PORT } from "../peers/link/ports.ts";
-import type { Annex, AnnexDraft, AnnexHost } from "./annex.ts";
-import { annexHost } from "./annex_host.ts";
+import type { StateMachine, StateMachineDraft, StateMachineHost } from "./state_machine.ts";
+import { stateMachineHost } from "./state_machine_host.ts";
 import type {
   NodeKnowledge,
   RaftEvents,
@@ -30,7 +30,7 @@ import { Reads } from "./map/reads.ts";
 import { NodeReplicatedMap } from "./map/replicated_map.ts";
 import type { CallContext } from "./map/waits.ts";
 import { Watches } from "./map/watches.ts";
-import { demandReadable, openAnnex, type RaftMember } from "./member/member.ts";
+import { demandReadable, openStateMachine, type RaftMember } from "./member/member.ts";
 import { Pulse } from "./member/pulse.ts";
 import { patienceOf } from "./member/score.ts";
 import { membersWithout, needsUpgrade, stateCapabilities } from "./membership/capabilities.ts";
@@ -115,7 +115,7 @@ export class RaftNode implements LinkService, RaftPart {
   readonly #catchingUp: CatchingUp;
   readonly #risks: Risks;
   readonly #reopening: Reopening<RaftStorage>;
-  #annex: Annex | undefined;
+  #stateMachine: StateMachine | undefined;
   #witness: SharedWitness | undefined;
   #state: "new" | "running" | "stopped" = "new";
   /** The timer that runs the pending work at the end of this turn of the event loop. */
@@ -167,7 +167,7 @@ export class RaftNode implements LinkService, RaftPart {
       peers,
       voterReplaceAfterMs,
       capabilities: () =>
-        capabilities().filter((name) => name !== this.#annex?.capability && name !== MARKS_CAPABILITY),
+        capabilities().filter((name) => name !== this.#stateMachine?.capability && name !== MARKS_CAPABILITY),
       roster,
       membership,
     });
@@ -235,9 +235,9 @@ export class RaftNode implements LinkService, RaftPart {
     this.#state = "running";
     const storage = await this.#context.openStorage(false);
     if (this.#isStopped()) return storage.close();
-    if (this.#annex !== undefined && storage.durable && storage.shelf === undefined) {
-      this.#context.links.greeting.capabilities.delete(this.#annex.capability);
-      this.#annex = undefined;
+    if (this.#stateMachine !== undefined && storage.durable && storage.shelf === undefined) {
+      this.#context.links.greeting.capabilities.delete(this.#stateMachine.capability);
+      this.#stateMachine = undefined;
     }
     this.#membership.open(this.#checked(storage));
     if (this.#context.witness !== undefined) this.#useWitness(this.#context.witness);
@@ -245,11 +245,11 @@ export class RaftNode implements LinkService, RaftPart {
     this.#schedule();
   }
 
-  /** Loads the annex, and returns `storage`. Closes it and throws `malformed` if its content cannot be used. */
+  /** Loads the state machine, and returns `storage`. Closes it and throws `malformed` if its content cannot be used. */
   #checked(storage: RaftStorage): RaftStorage {
     try {
       demandReadable(storage);
-      if (this.#annex !== undefined) openAnnex(this.#annex, storage);
+      if (this.#stateMachine !== undefined) openStateMachine(this.#stateMachine, storage);
       return storage;
     } catch (thrown) {
       storage.close();
@@ -257,17 +257,17 @@ export class RaftNode implements LinkService, RaftPart {
     }
   }
 
-  attach(annex: Annex): AnnexHost {
-    this.#annex = annex;
-    this.#context.links.greeting.capabilities.add(annex.capability);
-    return annexHost({
-      capability: annex.capability,
+  attach(stateMachine: StateMachine): StateMachineHost {
+    this.#stateMachine = stateMachine;
+    this.#context.links.greeting.capabilities.add(stateMachine.capability);
+    return stateMachineHost({
+      capability: stateMachine.capability,
       voterReplaceAfterMs: this.#options.voterReplaceAfterMs,
       membership: this.#membership,
       peers: this.#peers,
       proposer: this.#proposer,
       reads: this.#reads,
-      isRunning: () => this.#state === "running" && this.#annex === annex,
+      isRunning: () => this.#state === "running" && this.#stateMachine === stateMachine,
       lacksMajority: () => this.#roster.lacksMajority(),
       obstacle: () => this.#obstacle(),
       demandCapability: (capability, action) => this.demandCapability(capability, action),
@@ -465,11 +465,12 @@ export class RaftNode implements LinkService, RaftPart {
       this.#membership.forks.admits(session, clusterId, message)
     ) {
       if (
-        message.type === "snapshot" && this.#annex !== undefined && active.needsAnnexFor(message.snapshot)
+        message.type === "snapshot" && this.#stateMachine !== undefined &&
+        active.needsStateMachineFor(message.snapshot)
       ) {
-        const install = (draft: AnnexDraft | undefined): boolean =>
+        const install = (draft: StateMachineDraft | undefined): boolean =>
           this.#install(session, active, message, draft);
-        return this.#membership.fetch.start(this.#annex, session, install);
+        return this.#membership.fetch.start(this.#stateMachine, session, install);
       }
       active.step(message);
       this.#restIfLed(active, message);
@@ -490,8 +491,13 @@ export class RaftNode implements LinkService, RaftPart {
     if (type === "heartbeat") this.#pulse.rest(this.#restTicks * (isLearner ? LEARNER_PATIENCE : 1));
   }
 
-  /** Installs the snapshot of a fetched annex, in place of the older one in `message`. Returns whether it did. */
-  #install(session: Session, member: RaftMember, message: SnapshotMessage, draft?: AnnexDraft): boolean {
+  /** Installs the snapshot of a fetched state machine, in place of the older one in `message`. Returns whether it did. */
+  #install(
+    session: Session,
+    member: RaftMember,
+    message: SnapshotMessage,
+    draft?: StateMachineDraft,
+  ): boolean {
     const isWanted = draft !== undefined && this.#state === "running" && this.#membership.active === member;
     try {
       return isWanted && member.install({ ...message, snapshot: decodeSnapshot(draft.snapshot) }, draft);
@@ -587,7 +593,7 @@ export class RaftNode implements LinkService, RaftPart {
     const { active } = this.#membership;
     this.#risks.beat(active, this.#roster.hasWitness);
     if (active?.leads === true) this.#duties.attend(active);
-    this.#annex?.beat(active?.leads === true);
+    this.#stateMachine?.beat(active?.leads === true);
     this.#schedule();
   }
 
@@ -601,7 +607,7 @@ export class RaftNode implements LinkService, RaftPart {
       this.#schedule();
     };
     return {
-      annex: () => this.#annex,
+      stateMachine: () => this.#stateMachine,
       send: (message) => this.#send(message),
       flush: (to) => this.#peers.byRaftId(to)?.session.flush?.(),
       applied: (applied) => {

@@ -1,9 +1,9 @@
-import type { EngineContext } from "./redis/state/engine_node.ts";
+import type { RedisStateContext } from "./redis/state/redis_state.ts";
 import type { ClusterLinks } from "../peers/link/links.ts";
 import type { EmbeddedLogStore } from "./embedded/store.ts";
 import type { RedisLogStore } from "./redis/logs/store.ts";
 import type { Redis, RedisOptions } from "./redis/redis.ts";
-import type { Front } from "./front.ts";
+import type { ActiveStore } from "./active_store.ts";
 import type { KeepingOptions } from "./in_memory.ts";
 import type { RedisNote } from "./move/redis_note.ts";
 
@@ -11,7 +11,7 @@ type ConnectionOptions = Omit<RedisOptions, "url" | "option" | "bytesMax">;
 
 /** The part of `ResolvedOptions` that concerns stored data. */
 export interface StoreOptions
-  extends ConnectionOptions, Omit<EngineContext, "links" | "redis" | "isJoining">, KeepingOptions {
+  extends ConnectionOptions, Omit<RedisStateContext, "links" | "redis" | "isJoining">, KeepingOptions {
   readonly voterReplaceAfterMs: number;
 }
 
@@ -21,7 +21,7 @@ export interface StoreContext extends StoreOptions {
   /** Exists with a Redis, too: as a member of Raft, this node must apply all that the other members propose. */
   readonly embedded: EmbeddedLogStore;
   readonly redis: Redis | undefined;
-  readonly front: Front;
+  readonly activeStore: ActiveStore;
   /** Undefined unless this node keeps embedded logs in a folder. */
   readonly note: RedisNote | undefined;
 }
@@ -29,7 +29,7 @@ export interface StoreContext extends StoreOptions {
 export interface MoveContext extends StoreContext {
   readonly redis: Redis;
   readonly redisLogs: RedisLogStore;
-  readonly places: EmbeddedLogStore["places"];
+  readonly locations: EmbeddedLogStore["locations"];
   /** How long an absent member holds the move back, because it may return without a Redis. */
   readonly absentMs: number;
   hasJoined(): boolean;

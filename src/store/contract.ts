@@ -2,8 +2,8 @@
 import type { Warning } from "../lib/warning.ts";
 import type { RaftPart } from "../raft/contract.ts";
 import type { Histogram } from "../lib/load/tally.ts";
-import type { StateArchive } from "../raft/annex.ts";
-import type { Places } from "./embedded/places.ts";
+import type { StateArchive } from "../raft/state_machine.ts";
+import type { LogLocations } from "./embedded/locations.ts";
 import type { LogArchive, Unreached } from "./log/archive.ts";
 import type { Logs } from "./log/logs.ts";
 
@@ -11,7 +11,7 @@ import type { Logs } from "./log/logs.ts";
 export interface NodeLogs extends Logs {
   readonly archive: LogArchive;
   /** Tells which peers keep their logs in another store. */
-  readonly places: Pick<Places, "isApart" | "changed">;
+  readonly locations: Pick<LogLocations, "isApart" | "changed">;
   /** Counts this node's writes by what became of them. */
   readonly writes: Readonly<Record<"answered" | "full" | "failed", number>>;
   /** How full this node's copy of the logs is. Undefined if it has none. */

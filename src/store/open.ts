@@ -1,6 +1,6 @@
 /** Creates the parts that the plan names for a node's logs and its shared state, and connects them. */
-import { EngineNode } from "./redis/state/engine_node.ts";
-import { Placement, RAFT_PLACE } from "./redis/state/placement.ts";
+import { RedisState } from "./redis/state/redis_state.ts";
+import { IN_RAFT, Placement } from "./redis/state/placement.ts";
 import { everyInStep, type Timer } from "../lib/clock.ts";
 import { relayedWarning } from "../lib/warning.ts";
 import type { Fence } from "../lib/fence.ts";
@@ -17,7 +17,7 @@ import { RedisLogStore } from "./redis/logs/store.ts";
 import type { RaftPart } from "../raft/contract.ts";
 import type { StoreContext, StoreOptions } from "./context.ts";
 import type { Store } from "./contract.ts";
-import { Front } from "./front.ts";
+import { ActiveStore } from "./active_store.ts";
 import { logRefusals } from "./in_memory.ts";
 import { RedisNote } from "./move/redis_note.ts";
 import { Selector } from "./move/selector.ts";
@@ -52,7 +52,7 @@ export function openStore(
   const redisLogs = redis && new RedisLogStore(redis);
   if (redis !== undefined) index?.use(redis);
   const engine = redis !== undefined && plan.state === "redis" && raft === undefined
-    ? new EngineNode({ ...options, links, redis, isJoining: () => directory.joining })
+    ? new RedisState({ ...options, links, redis, isJoining: () => directory.joining })
     : undefined;
   const state: RaftPart | undefined = raft ?? engine;
   // Peers send Raft frames even to nodes that do not run Raft. A service without handlers discards them.
@@ -64,12 +64,12 @@ export function openStore(
       logger,
       isGuest,
       hasJoined,
-      place: () => RAFT_PLACE,
+      location: () => IN_RAFT,
       isDraining: (nodeId) => state.knowledge.describe(nodeId).draining,
     });
 
   const capacity = { bytesMax: limits.bytesMax, headBytesMax: limits.countMax * HEAD_BYTES };
-  const forPeers = redis && ((): Front["inner"] => front.inner);
+  const forPeers = redis && ((): ActiveStore["inner"] => activeStore.inner);
   const embedded = new EmbeddedLogStore({
     links,
     raft,
@@ -77,26 +77,26 @@ export function openStore(
     random,
     capacity,
     timeoutMs,
-    front: forPeers,
+    activeStore: forPeers,
     refusalOf: logRefusals(options),
   });
-  const front: Front = new Front(embedded, redisLogs, clock, logger);
+  const activeStore: ActiveStore = new ActiveStore(embedded, redisLogs, clock, logger);
   const note = dataDir === undefined ? undefined : embedded.copy && new RedisNote(dataDir, logger);
   if (redis === undefined) note?.demandNone();
-  const context: StoreContext = { ...options, links, embedded, redis, front, note };
-  const { places } = embedded;
-  front.fence = node.fence;
+  const context: StoreContext = { ...options, links, embedded, redis, activeStore, note };
+  const { locations } = embedded;
+  activeStore.fence = node.fence;
   // With an engine, no member of Raft is expected back.
   const absentMs = engine !== undefined ? 0 : options.voterReplaceAfterMs;
   const leads = (): boolean => raft?.isLeader === true && node.isRunning();
   const selector = redis && redisLogs &&
-    new Selector({ ...context, redis, redisLogs, places, absentMs, hasJoined, leads });
+    new Selector({ ...context, redis, redisLogs, locations, absentMs, hasJoined, leads });
   redis?.join({
     links,
     clock,
     isGuest,
     timeoutMs: options.peerTimeoutMs,
-    usesRedis: (peer) => places.hasRedis(peer),
+    usesRedis: (peer) => locations.hasRedis(peer),
   });
   links.greeting.capabilities.add(ERA_FLOOR);
 
@@ -114,10 +114,10 @@ export function openStore(
         placement?.check();
         logs.look();
       });
-      await Promise.all([front.start(), selector?.start(), state?.start()]);
+      await Promise.all([activeStore.start(), selector?.start(), state?.start()]);
     },
-    probe: () => front.health.check(),
-    leave: () => embedded.leave() && !logs.isWriting && !front.isHolding,
+    probe: () => activeStore.health.check(),
+    leave: () => embedded.leave() && !logs.isWriting && !activeStore.isHolding,
     handOver: () => redis?.leave(),
     async stop() {
       looks?.cancel();

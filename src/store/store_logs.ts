@@ -5,14 +5,14 @@ import type { Histogram } from "../lib/load/tally.ts";
 import type { LogArchive, Unreached } from "./log/archive.ts";
 import { LOGS_CAPABILITY } from "./embedded/calls.ts";
 import { MOVED } from "./embedded/move.ts";
-import type { Places } from "./embedded/places.ts";
+import type { LogLocations } from "./embedded/locations.ts";
 import { warningsOf } from "./log/fullness.ts";
 import { Logs } from "./log/logs.ts";
 import type { ResolvedLogsOptions } from "./log/options.ts";
-import type { StateArchive } from "../raft/annex.ts";
+import type { StateArchive } from "../raft/state_machine.ts";
 import type { StoreContext } from "./context.ts";
 import type { NodeLogs } from "./contract.ts";
-import type { Front } from "./front.ts";
+import type { ActiveStore } from "./active_store.ts";
 import { demandLogStore, demandStateStore } from "./in_memory.ts";
 
 /** A store that stays near a limit is reported in the log this often at most, in ms. */
@@ -24,23 +24,23 @@ const SPLIT_WARNING =
 /** Answers for whichever store is in use. */
 export class StoreLogs extends Logs implements NodeLogs {
   readonly archive: LogArchive;
-  readonly places: Places;
-  readonly writes: Front["writes"];
+  readonly locations: LogLocations;
+  readonly writes: ActiveStore["writes"];
   readonly #context: StoreContext;
   readonly #stateInRedis: StateArchive | undefined;
   readonly #warnedAt = new Map<string, number>();
 
   constructor(context: StoreContext, limits: ResolvedLogsOptions, stateInRedis: StateArchive | undefined) {
-    super({ ...context, ...limits, store: context.front });
+    super({ ...context, ...limits, store: context.activeStore });
     this.#stateInRedis = stateInRedis;
     this.#context = context;
-    this.archive = context.front.inner.archive;
-    this.places = context.embedded.places;
-    this.writes = context.front.writes;
+    this.archive = context.activeStore.inner.archive;
+    this.locations = context.embedded.locations;
+    this.writes = context.activeStore.writes;
   }
 
   get fill(): { readonly bytes: number; readonly bytesMax: number } | undefined {
-    return this.places.own === "embedded" ? this.#context.embedded.fill : undefined;
+    return this.locations.own === "embedded" ? this.#context.embedded.fill : undefined;
   }
 
   get fullness(): number | undefined {
@@ -58,11 +58,11 @@ export class StoreLogs extends Logs implements NodeLogs {
 
   /** `ofMove` is `Selector.warning`. */
   warnings(ofMove: Warning | undefined): (Warning | undefined)[] {
-    const { links, witness, embedded, redis, front } = this.#context;
+    const { links, witness, embedded, redis, activeStore } = this.#context;
     const isSplit = witness !== links.nodeId &&
-      this.places.peers.some((peer) => this.places.isApart(peer) && peer.settings?.has("history"));
+      this.locations.peers.some((peer) => this.locations.isApart(peer) && peer.settings?.has("history"));
     return [
-      embedded.state?.isHeld === true ? asWarning(RESTORING) : redis?.outage ?? front.health.warning,
+      embedded.state?.isHeld === true ? asWarning(RESTORING) : redis?.outage ?? activeStore.health.warning,
       ofMove ?? this.#lackOfRedis,
       isSplit ? asWarning(SPLIT_WARNING) : undefined,
       ...redis?.warnings ?? [],
@@ -76,14 +76,14 @@ export class StoreLogs extends Logs implements NodeLogs {
 
   get former(): Pick<NodeLogs, "store" | "archive"> | undefined {
     const store = this.#context.embedded;
-    if (this.places.own !== "redis" || !store.hasLogs) return undefined;
+    if (this.locations.own !== "redis" || !store.hasLogs) return undefined;
     return { store, archive: store.archive };
   }
 
   /** Members that have missed a move still have the logs in their files. Redis alone needs no leader. */
   unreached(): Promise<Unreached> {
     const { embedded, redis } = this.#context;
-    if (redis === undefined || this.places.own !== "moved") return this.archive.unreached();
+    if (redis === undefined || this.locations.own !== "moved") return this.archive.unreached();
     return embedded.archive.unreached().catch(() => this.archive.unreached());
   }
 

@@ -351,7 +351,7 @@ const ROOMS: readonly Room[] = [
       "gateway",
       "server",
     ],
-    because: "runs actors on logs, the board and node requests",
+    because: "runs actors on logs, the lease table and node requests",
   },
   {
     room: "events",
@@ -445,7 +445,7 @@ const ROOM_PATTERNS: readonly (readonly [RegExp, string])[] = [
   [/^transports\/.*/, "transports"],
   [/^src\/create\w*\.ts$/, "create"],
   [/^src\/node\/contract\.ts$/, "node contract"],
-  [/^src\/raft\/(contract|options|annex)\.ts$/, "raft contract"],
+  [/^src\/raft\/(contract|options|state_machine)\.ts$/, "raft contract"],
   [/^src\/delivery\/bans\/.*/, "channel"],
   [/^src\/store\/(contract|open|options|plan)\.ts$/, "store door"],
   [/^src\/store\/move\/.*/, "store"],
@@ -535,13 +535,13 @@ describe("stored data", () => {
     CORE.filter((file) => pattern.test(mask(textOf(file)).code));
 
   test("only one file creates the stores and the engine", () => {
-    expect(filesWith(/new (EmbeddedLogStore|RedisLogStore|EngineNode|Front)\(/)).toEqual([
+    expect(filesWith(/new (EmbeddedLogStore|RedisLogStore|RedisState|ActiveStore)\(/)).toEqual([
       "src/store/open.ts",
     ]);
   });
 
   test("no code asks for the class of a store or of the shared state", () => {
-    expect(filesWith(/instanceof (EmbeddedLogStore|RedisLogStore|EngineNode|RaftNode)\b/)).toEqual([]);
+    expect(filesWith(/instanceof (EmbeddedLogStore|RedisLogStore|RedisState|RaftNode)\b/)).toEqual([]);
   });
 
   test("only the decoder of a peer's error reads a condition from a message", () => {

@@ -1,6 +1,6 @@
 /** What operators do. A step that returns false does not apply to the cluster as it is. */
 
-import { LOAN_MS } from "../../src/store/embedded/loans.ts";
+import { TRANSFER_MS } from "../../src/store/embedded/snapshot_transfers.ts";
 
 const NODES_MAX = 5;
 export const STORE_BYTES = 2 * 1_048_576;
@@ -76,7 +76,7 @@ export const STEPS = {
     const away = world.shuffled(world.running).slice(1, 2);
     await world.stop(...away);
     // Raft keeps its entries for that long after a peer has fetched the logs.
-    await world.clock.advance(LOAN_MS + 200);
+    await world.clock.advance(TRANSFER_MS + 200);
     const room = world.pick(world.running).cluster.channel("big:pictures"), picture = new Uint8Array(100_000);
     for (let bytes = 0; bytes < 3.5 * STORE_BYTES; bytes += picture.length) {
       await world.settle(room.publish(picture));

@@ -14,7 +14,7 @@ import { decodeFrame, encodeFrame, type Plan, type RaftFrame } from "../../src/r
 import type { Identity } from "../../src/raft/peers/identity.ts";
 import { PeerTable } from "../../src/raft/peers/peer_table.ts";
 import { type Configuration, configurationOf, EMPTY_CONF_STATE } from "../../src/raft/core/configuration.ts";
-import { errandsOf, type Estate, removalOf } from "../../src/raft/membership/steward.ts";
+import { errandsOf, type Estate, removalOf } from "../../src/raft/membership/errands.ts";
 import { Invitations } from "../../src/raft/membership/invitations.ts";
 import type { MemberHolder } from "../../src/raft/member/member.ts";
 import type { MemberRecord } from "../../src/raft/state/commands.ts";

@@ -1,6 +1,6 @@
 /** Checks `choose()` against the table in src/store/move/README.md. */
 import { describe, expect, test } from "bun:test";
-import type { Place } from "../../src/store/embedded/places.ts";
+import type { LogLocation } from "../../src/store/embedded/locations.ts";
 import { choose, type Facts, type Question } from "../../src/store/move/rules.ts";
 import { textOf } from "../support/source.ts";
 
@@ -17,13 +17,13 @@ const NEW_NODE: Facts = {
   awaitsLeader: false,
   wasCutOff: false,
 };
-const WITHOUT_OPTION = { place: "embedded", hasRedis: false, isMember: true } as const;
-const STILL_EMBEDDED = { place: "embedded", hasRedis: true, isMember: true } as const;
-const ON_REDIS = { place: "redis", hasRedis: true, isMember: true } as const;
-const UNSURE = { place: "unsure", hasRedis: true, isMember: true } as const;
+const WITHOUT_OPTION = { location: "embedded", hasRedis: false, isMember: true } as const;
+const STILL_EMBEDDED = { location: "embedded", hasRedis: true, isMember: true } as const;
+const ON_REDIS = { location: "redis", hasRedis: true, isMember: true } as const;
+const UNSURE = { location: "unsure", hasRedis: true, isMember: true } as const;
 
 /** The facts that differ from `NEW_NODE`, the answers in the order of the questions, and the result. */
-type Case = readonly [Partial<Facts>, Partial<Record<Question, boolean>>, Place];
+type Case = readonly [Partial<Facts>, Partial<Record<Question, boolean>>, LogLocation];
 
 /** By the first cell of the table's row. The first case of a row also has the facts of later rows, which must not count. */
 const ROWS: Readonly<Record<string, readonly Case[]>> = {
@@ -76,13 +76,13 @@ const TOO_EARLY: readonly Case[] = [
   [{ wasCutOff: true }, { redisHadLogsLately: false }, "empty"],
 ];
 
-function check([given, answers, place]: Case): void {
+function check([given, answers, location]: Case): void {
   let facts: Facts = { ...NEW_NODE, ...given };
   for (const [needs, answer] of Object.entries(answers)) {
     expect([facts, choose(facts)]).toEqual([facts, { needs }]);
     facts = { ...facts, [needs]: answer };
   }
-  expect([facts, choose(facts)]).toEqual([facts, place]);
+  expect([facts, choose(facts)]).toEqual([facts, location]);
 }
 
 describe("a node with a Redis in its options", () => {

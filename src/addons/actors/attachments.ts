@@ -58,7 +58,7 @@ export class Attachment {
     this.id = hex(context.cluster.node.random.bytes(10));
   }
 
-  /** Undefined while this node has no card. */
+  /** Undefined while this node has no heartbeat. */
   get hello(): Hello | undefined {
     const { connectionId, userId, holder, info, url, headers, hasMoved } = this.arrival,
       run = this.#context.cluster.node.leases.own;

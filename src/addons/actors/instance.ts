@@ -251,7 +251,7 @@ export class Instance implements Backing {
 
   // --- Upkeep ---
 
-  /** Ends the connections whose nodes have left the board. */
+  /** Ends the connections whose nodes have left the lease table. */
   async dropEndedRuns(): Promise<void> {
     const runs = this.#context.cluster.node.leases;
     for (const run of new Set(Array.from(this.state.senders.values(), (sender) => sender[1]))) {

@@ -32,7 +32,7 @@ const CONTENT_TYPE = "application/x-flotilla-actor.1";
 /** How long the journal of an actor without storage and alarm stays, in ms. Deleting it would not be fenced. */
 const EMPTY_MS = 3_600_000;
 const KINDS = { claim: 1, changes: 2, snapshot: 3 } as const;
-/** A run that is on no board, so any node may claim the actor without asking. */
+/** A run that is in no lease table, so any node may claim the actor without asking. */
 const NOBODY = "nobody";
 /** For so many ms after a loss in the store, an actor without records may be one whose whole journal was lost. */
 const AFTER_LOSS_MS = 3_600_000;
@@ -46,7 +46,7 @@ const SLICE = {
   limit: 2_000,
   bytesMax: 1_048_576,
   isFresh: false,
-  needsVerdict: true,
+  awaitsLossCheck: true,
 } as const;
 
 export interface Tenure {

@@ -132,7 +132,9 @@ export class Locator {
     return isHost ? cluster.nodeId : undefined;
   }
 
-  /** Resolves with the node of a run if that runs the actor. Waits for a silent node until it has left the board. */
+  /**
+   * Resolves with the node of a run if that runs the actor. Waits for a silent node until it has left the lease table.
+   */
   async #runner(key: string, run: string, deadline: number): Promise<string | undefined> {
     const { clock, peers, cluster: { node: { leases: runs } } } = this.#context;
     for (; clock.now() < deadline; await runs.nextLook()) {

@@ -22,7 +22,7 @@ export class ActorNode {
   readonly #context: Context;
   readonly #locator: Locator;
   readonly #wakeUps: WakeUps;
-  /** This node's run, and the runs on the board, at the latest look. */
+  /** This node's run, and the runs in the lease table, at the latest look. */
   #run: string | undefined;
   #listed: ReadonlyMap<string, unknown> = new Map();
 

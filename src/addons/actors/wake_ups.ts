@@ -100,7 +100,7 @@ export class WakeUps {
     this.bell = new Bell(context.clock);
   }
 
-  /** Must be called after each look at the board. */
+  /** Must be called after each look at the lease table. */
   review(): void {
     if (!this.#hasLease) return this.bell.ring();
     if (!this.#isRunning) void this.#run();

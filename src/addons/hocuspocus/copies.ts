@@ -214,7 +214,7 @@ export class Copies {
     });
     await inTime(clock, PEERS_MS, "reach the other nodes", relaying.confirmed).catch(() => {});
     copy.signal.throwIfAborted();
-    const release = consumers.claim(name);
+    const release = consumers.recordPresence(name);
     this.#relays.set(document, relaying);
     tally.documents = this.#open.add(copy).size;
     copy.signal.addEventListener("abort", () => {

@@ -1,5 +1,5 @@
 /** Brings the application's database up to date when a save has failed, or its node has crashed before it. */
-import { INTERNAL_CHANNEL } from "../../store/consumer/claims.ts";
+import { INTERNAL_CHANNEL } from "../../store/consumer/presence_records.ts";
 import { Backoff } from "../../lib/backoff.ts";
 import type { Timer } from "../../lib/clock.ts";
 import { reasonOf, shown } from "../../lib/errors.ts";
@@ -50,7 +50,7 @@ export class Saves {
     const retry = this.#retries.get(name) ??
       {
         pauses: new Backoff(random, Math.min(PAUSE_MS.first, longestMs), longestMs),
-        release: consumers.claim(name),
+        release: consumers.recordPresence(name),
       };
     this.#retries.set(name, retry);
     retry.timer?.cancel();

@@ -117,7 +117,7 @@ export class Writer {
       settings: this.#settings ??= { contentType, ttlMs: keepMs },
       replacesSettings: true,
       mediaType: contentType,
-      order,
+      version: order,
     };
     const written = await cluster.node.logs.store.write(PREFIX + name, append);
     if (written.outcome === "done") return written.offset;

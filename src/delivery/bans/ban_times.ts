@@ -15,7 +15,7 @@ import {
   INTERNAL_PREFIX,
   type LogStore,
   type Query,
-  timeOfOrder,
+  timeOfVersion,
 } from "../../store/log/store.ts";
 
 /** How long the store keeps the time of a ban: 30 days. */
@@ -37,8 +37,8 @@ export class BanTimes {
 
   /** Without `audience`, the ban is from everything. Repeats the write while the store is away. Never rejects. */
   async record(time: number, userId: string, audience?: string): Promise<void> {
-    const order = time.toString(16).padStart(12, "0");
-    const append: Append = { kind: "append", entries: [], settings: SETTINGS, order };
+    const version = time.toString(16).padStart(12, "0");
+    const append: Append = { kind: "append", entries: [], settings: SETTINGS, version };
     const name = await nameOf(userId, audience);
     try {
       const written = await patiently(
@@ -63,8 +63,8 @@ export class BanTimes {
   }
 
   async #read(userId: string, audience?: string): Promise<number> {
-    const { order = "" } = await this.#store.read(await nameOf(userId, audience), END);
-    return timeOfOrder(order);
+    const { version = "" } = await this.#store.read(await nameOf(userId, audience), END);
+    return timeOfVersion(version);
   }
 }
 

@@ -2,7 +2,7 @@ import type { Circles } from "../../peers/circle/circles.ts";
 import { MEMBERS_TABLE, SUBSCRIPTIONS_TABLE } from "../../peers/circle/contract.ts";
 import type { LocalConnection } from "../connection/local_connection.ts";
 import type { Outbox } from "../connection/outbox.ts";
-import type { Place } from "../../store/consumer/claims.ts";
+import type { Place } from "../../store/consumer/presence_records.ts";
 import type { Listeners } from "../../store/consumer/consumers.ts";
 import type { Directory } from "../directory/directory.ts";
 import type { ByteBudget } from "../../lib/byte_budget.ts";

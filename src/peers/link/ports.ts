@@ -29,6 +29,6 @@ export const PLACEMENT_PORT = 20;
 /** Only to peers with the capability in circle/peers.ts. */
 export const CIRCLES_PORT = 22;
 /** Only to peers with the capability in log/redis/peer_links.ts. */
-export const VERDICTS_PORT = 23;
+export const LOSS_CHECKS_PORT = 23;
 export const ORDERS_PORT = 24;
 export const TRANSIT_PORT = 25;

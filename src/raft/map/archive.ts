@@ -1,6 +1,6 @@
 import { FlotillaError, restoring } from "../../lib/errors.ts";
 import { UPKEEP } from "../../peers/link/capabilities.ts";
-import type { AnnexHost, StateArchive } from "../annex.ts";
+import type { StateArchive, StateMachineHost } from "../state_machine.ts";
 import type { Command } from "../state/commands.ts";
 import { explainTooLarge } from "../state/results.ts";
 import type { MapContext, MapCopy } from "./replicated_map.ts";
@@ -10,7 +10,7 @@ const ROUND_KEYS = 500;
 
 export function stateArchive(
   { proposer, reads, holder }: Pick<MapContext, "proposer" | "reads" | "holder">,
-  enable: AnnexHost["enable"],
+  enable: StateMachineHost["enable"],
 ): StateArchive {
   const current = async (): Promise<MapCopy> => {
     await reads.barrier();

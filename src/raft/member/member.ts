@@ -4,7 +4,7 @@
 import { FlotillaError, reasonOf } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
 import { randomBelow } from "../../lib/random.ts";
-import type { Annex, AnnexCommand, AnnexDraft } from "../annex.ts";
+import type { StateMachine, StateMachineCommand, StateMachineDraft } from "../state_machine.ts";
 import type { RaftRole } from "../contract.ts";
 import { memberIds } from "../core/configuration.ts";
 import { voterIds } from "../core/quorum.ts";
@@ -27,7 +27,7 @@ const SNAPSHOT_BYTES = 4 * 1_048_576;
 /** How many entries before a snapshot stay in the log, for followers that are slightly behind. */
 const KEPT_ENTRIES = 2_048;
 const KEPT_BYTES = 2 * 1_048_576;
-/** How many bytes of entries stay in the log at most, for a peer that is fetching the annex. */
+/** How many bytes of entries stay in the log at most, for a peer that is fetching the state machine. */
 const LENT_BYTES = 64 * 1_048_576;
 /** Maximum bytes of entries in one append, so that the message fits into a datagram. */
 const MESSAGE_BYTES_MAX = 32_768;
@@ -39,7 +39,7 @@ const INFLIGHT_BYTES_MAX = 1_048_576;
 
 /** The callbacks that a node provides to its Raft member. */
 export interface MemberHost {
-  annex(): Annex | undefined;
+  stateMachine(): StateMachine | undefined;
   send(message: Message): void;
   /** Makes the messages to a member leave now, instead of at the end of the turn. */
   flush(to: RaftId): void;
@@ -83,8 +83,8 @@ export class RaftMember {
   #marks: readonly Mark[];
   #entriesSince = 0;
   #bytesSince = 0;
-  /** The annex for the snapshot that the core is being offered. */
-  #draft: AnnexDraft | undefined;
+  /** The state machine for the snapshot that the core is being offered. */
+  #draft: StateMachineDraft | undefined;
 
   /**
    * Starts the member whose data are in `storage`, which must belong to a cluster. Throws `malformed` if the
@@ -222,14 +222,14 @@ export class RaftMember {
     this.raw.step(message);
   }
 
-  /** Whether this member can install a leader's snapshot only together with the leader's annex. */
-  needsAnnexFor({ index, term, data }: Snapshot): boolean {
+  /** Whether this member can install a leader's snapshot only together with the content of the leader's state machine. */
+  needsStateMachineFor({ index, term, data }: Snapshot): boolean {
     if (index <= this.raw.status().commit || this.raw.termAt(index) === term) return false;
-    return annexIndexOf(data) > this.#state.annexIndex;
+    return machineIndexOf(data) > this.#state.machineIndex;
   }
 
-  /** Like `step()` and `work()`, for a snapshot and its annex. Returns whether they were installed. */
-  install(message: SnapshotMessage, draft: AnnexDraft): boolean {
+  /** Like `step()` and `work()`, for a snapshot and its state machine. Returns whether they were installed. */
+  install(message: SnapshotMessage, draft: StateMachineDraft): boolean {
     this.step(message);
     this.#draft = draft;
     try {
@@ -256,7 +256,7 @@ export class RaftMember {
       );
       this.#sendNow(early);
       if (ready.snapshot !== undefined) {
-        if (this.#draft === undefined) this.#host.annex()?.save(true);
+        if (this.#draft === undefined) this.#host.stateMachine()?.save(true);
         else this.#draft.install();
         this.#draft = undefined;
       }
@@ -267,33 +267,33 @@ export class RaftMember {
       for (const { context, index } of ready.readStates) this.#host.readable(context, index);
       this.raw.advance();
     }
-    this.#host.annex()?.save(false);
+    this.#host.stateMachine()?.save(false);
     this.#compact();
-    this.#host.annex()?.tidy(this);
+    this.#host.stateMachine()?.tidy(this);
   }
 
   /** See `AppliedLog`. */
   dropThrough(index: number): void {
     if (index < this.storage.firstIndex()) return;
     const snapshot = this.snapshot();
-    this.#host.annex()?.save(true);
+    this.#host.stateMachine()?.save(true);
     this.storage.compact(snapshot, Math.min(index, snapshot.index));
   }
 
   /**
    * Returns a copy of the state with all log entries applied, including those not known to be committed. A
    * re-formed cluster starts from this copy, because the old cluster may have committed these entries. `rest` has
-   * the commands that the annex must apply to match the copy.
+   * the commands that the state machine must apply to match the copy.
    */
-  wholeState(): { state: ReplicatedState; term: number; index: number; rest: AnnexCommand[] } {
-    const rest: AnnexCommand[] = [];
+  wholeState(): { state: ReplicatedState; term: number; index: number; rest: StateMachineCommand[] } {
+    const rest: StateMachineCommand[] = [];
     const { lastIndex } = this.raw.status(), state = ReplicatedState.restore(this.#state.snapshot());
     for (let applied = this.#applied; applied < lastIndex;) {
       const entries = this.storage.entries(applied + 1, lastIndex + 1, SNAPSHOT_BYTES) ?? [];
       if (entries.length === 0) break;
       for (const entry of entries) {
         const command = entry.type === "normal" &&
-          forAnnex(entry.index, state.apply(entry.index, entry.data), state);
+          forStateMachine(entry.index, state.apply(entry.index, entry.data), state);
         if (command) rest.push(command);
         applied = entry.index;
       }
@@ -351,8 +351,8 @@ export class RaftMember {
     this.#bytesSince += entry.data.byteLength;
     if (entry.data.byteLength === 0) return;
     const applied = this.#state.apply(entry.index, entry.data),
-      command = forAnnex(entry.index, applied, this.#state);
-    if (command !== undefined) this.#host.annex()?.apply(command);
+      command = forStateMachine(entry.index, applied, this.#state);
+    if (command !== undefined) this.#host.stateMachine()?.apply(command);
     this.#host.applied(applied);
   }
 
@@ -365,11 +365,11 @@ export class RaftMember {
     const term = this.raw.termAt(index);
     if (term === undefined) return;
     const snapshot = { index, term, confState: this.#confState, data: this.#state.snapshot() };
-    const annex = this.#host.annex();
-    annex?.save(true);
+    const stateMachine = this.#host.stateMachine();
+    stateMachine?.save(true);
     const through = Math.min(
       this.#dispensable(index, index + 1 - KEPT_ENTRIES, KEPT_BYTES),
-      this.#dispensable(index, Math.min(annex?.lentAt ?? index, index) + 1, LENT_BYTES),
+      this.#dispensable(index, Math.min(stateMachine?.transferredAt ?? index, index) + 1, LENT_BYTES),
     );
     this.storage.compact(snapshot, through);
   }
@@ -391,30 +391,30 @@ export class RaftMember {
   }
 }
 
-/** Returns the command for the annex, if the state has just executed one. */
-function forAnnex(
+/** Returns the command for the state machine, if the state has just executed one. */
+function forStateMachine(
   index: number,
   { envelope, result, repeated }: Applied,
   state: ReplicatedState,
-): AnnexCommand | undefined {
-  if (envelope?.command.kind !== "annex" && state.annexIndex === index) {
+): StateMachineCommand | undefined {
+  if (envelope?.command.kind !== "annex" && state.machineIndex === index) {
     return { index, data: new Uint8Array() };
   }
   if (envelope?.command.kind !== "annex" || repeated || result?.kind !== "done") return undefined;
   return { index, data: envelope.command.data };
 }
 
-/** Returns the `annexIndex` of an encoded state. Throws `malformed`. */
-export function annexIndexOf(state: Uint8Array): number {
-  return ReplicatedState.restore(state).annexIndex;
+/** Returns the `machineIndex` of an encoded state. Throws `malformed`. */
+export function machineIndexOf(state: Uint8Array): number {
+  return ReplicatedState.restore(state).machineIndex;
 }
 
-/** Loads the annex from `storage`. Throws `malformed` if it lacks what the stored snapshot needs. */
-export function openAnnex(annex: Annex, storage: RaftStorage): void {
+/** Loads the state machine from `storage`. Throws `malformed` if it lacks what the stored snapshot needs. */
+export function openStateMachine(stateMachine: StateMachine, storage: RaftStorage): void {
   try {
-    annex.open(storage.shelf);
+    stateMachine.open(storage.shelf);
     const snapshot = storage.snapshot();
-    if (snapshot === undefined || annex.applied >= annexIndexOf(snapshot.data)) {
+    if (snapshot === undefined || stateMachine.applied >= machineIndexOf(snapshot.data)) {
       return storage.shelf?.migrate();
     }
     throw new FlotillaError("malformed", "they are older than the snapshot");

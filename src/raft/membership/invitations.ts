@@ -13,7 +13,7 @@ import type { PeerTable } from "../peers/peer_table.ts";
 import type { Post } from "../peers/post.ts";
 import { decodeSnapshot, encodeSnapshot } from "../storage/log_codec.ts";
 import { snapshotFault } from "../storage/stored_member.ts";
-import type { Retirement } from "./steward.ts";
+import type { Retirement } from "./errands.ts";
 
 /**
  * The minimum time between two `welcome` frames to the same peer, in ms. These frames can be large, because

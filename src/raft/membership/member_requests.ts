@@ -10,7 +10,7 @@ import type { RaftMember } from "../member/member.ts";
 import { stays } from "../peers/identity.ts";
 import type { PeerTable } from "../peers/peer_table.ts";
 import type { Roster } from "./roster.ts";
-import { changeOf, removalOf } from "./steward.ts";
+import { changeOf, removalOf } from "./errands.ts";
 
 const REQUESTS_MAX = 256;
 /** How long a leaving node waits to hand over leadership and to be removed from the cluster, in ms. */

@@ -7,10 +7,10 @@ import { FlotillaError, reasonOf } from "../../lib/errors.ts";
 import type { Logger } from "../../lib/logger.ts";
 import type { Random } from "../../lib/random.ts";
 import type { Session } from "../../peers/link/contract.ts";
-import type { Annex, AnnexDraft } from "../annex.ts";
+import type { StateMachine, StateMachineDraft } from "../state_machine.ts";
 import type { RaftId, Snapshot } from "../core/types.ts";
-import { AnnexFetch } from "../member/annex_fetch.ts";
-import { annexIndexOf, type MemberHolder, type MemberHost, RaftMember } from "../member/member.ts";
+import { StateMachineFetch } from "../member/state_machine_fetch.ts";
+import { machineIndexOf, type MemberHolder, type MemberHost, RaftMember } from "../member/member.ts";
 import type { Ticks } from "../options.ts";
 import type { Plan, RaftFrame } from "../peers/frames.ts";
 import { type Expectation, gistOf, type Identity } from "../peers/identity.ts";
@@ -25,7 +25,7 @@ import { FORK_WARNING } from "./forks.ts";
 import { ageOf, Founder } from "./founder.ts";
 import { foundingSnapshot } from "./founding_snapshot.ts";
 import { Invitations, readWelcome, whyRetired } from "./invitations.ts";
-import type { Retirement } from "./steward.ts";
+import type { Retirement } from "./errands.ts";
 import { meetings, twinOf, YOUNG_MS } from "./strangers.ts";
 
 /** The smallest change of this node's score that is announced. */
@@ -82,7 +82,7 @@ export interface MembershipContext {
 }
 
 export class Membership implements MemberHolder {
-  readonly fetch: AnnexFetch;
+  readonly fetch: StateMachineFetch;
   readonly forks: ForkWatch;
   readonly #context: MembershipContext;
   readonly #founder: Founder;
@@ -128,7 +128,7 @@ export class Membership implements MemberHolder {
       send: (to, frame) => this.#send(to, frame),
       form: (plan) => this.#form(plan),
     });
-    this.fetch = new AnnexFetch(logger, (thrown) => this.storageFailed(thrown));
+    this.fetch = new StateMachineFetch(logger, (thrown) => this.storageFailed(thrown));
     this.forks = new ForkWatch(this, context);
     this.#invitations = new Invitations(this, context);
   }
@@ -381,10 +381,10 @@ export class Membership implements MemberHolder {
 
   /**
    * Handles a `welcome` frame, which tells this node that it has been added to the sender's cluster. If the cluster
-   * has an annex, fetches it first, and is called again with the `draft`. Returns whether this node has joined.
+   * has a state machine, fetches it first, and is called again with the `draft`. Returns whether this node has joined.
    */
-  #welcomed(session: Session, frame: RaftFrame & { kind: "welcome" }, draft?: AnnexDraft): boolean {
-    const storage = this.#storage, { nodeId } = session, annex = this.#context.host.annex();
+  #welcomed(session: Session, frame: RaftFrame & { kind: "welcome" }, draft?: StateMachineDraft): boolean {
+    const storage = this.#storage, { nodeId } = session, stateMachine = this.#context.host.stateMachine();
     if (storage === undefined || !this.#founder.mayJoin(frame.clusterId)) return false;
     // After its removal from a cluster, this node ignores `welcome` frames until it restarts. The exception
     // is a welcome to a new cluster that this node has agreed to form.
@@ -403,13 +403,17 @@ export class Membership implements MemberHolder {
       const ours = endOf(this.identity()), theirs = { term: snapshot.term, index: snapshot.index };
       if (!frame.lineage.includes(storage.clusterId) || compareEnds(ours, theirs) > 0) return false;
     }
-    if (annex !== undefined && draft === undefined && annexIndexOf(snapshot.data) > 0) {
-      const join = (fetched: AnnexDraft | undefined): boolean =>
+    if (stateMachine !== undefined && draft === undefined && machineIndexOf(snapshot.data) > 0) {
+      const join = (fetched: StateMachineDraft | undefined): boolean =>
         fetched !== undefined && this.#welcomed(session, { ...frame, snapshot: fetched.snapshot }, fetched);
-      this.fetch.start(annex, session, join);
+      this.fetch.start(stateMachine, session, join);
       return false;
     }
-    this.#begin(frame.clusterId, snapshot, () => draft === undefined ? annex?.clear() : draft.install());
+    this.#begin(
+      frame.clusterId,
+      snapshot,
+      () => draft === undefined ? stateMachine?.clear() : draft.install(),
+    );
     if (this.#suspended === undefined) {
       this.#context.logger.info("joined a cluster", { cluster: frame.clusterId, by: nodeId });
     }
@@ -450,7 +454,7 @@ export class Membership implements MemberHolder {
     this.#leave(reason);
     this.#storage = undefined;
     try {
-      host.annex()?.open(undefined);
+      host.stateMachine()?.open(undefined);
       storage.setAside();
     } catch (thrown) {
       return this.storageFailed(thrown);
@@ -465,7 +469,7 @@ export class Membership implements MemberHolder {
   #startOver(reason: string): void {
     this.#leave(reason);
     try {
-      this.#context.host.annex()?.clear();
+      this.#context.host.stateMachine()?.clear();
       this.#storage?.reset();
     } catch (thrown) {
       return this.storageFailed(thrown);
@@ -535,7 +539,8 @@ export class Membership implements MemberHolder {
     this.#begin(
       clusterId,
       foundingSnapshot(plan, records, clock.wallTime(), former, capabilities, isRecovery),
-      (annex) => former === undefined ? annex.clear() : annex.reform(former.wholeState().rest),
+      (stateMachine) =>
+        former === undefined ? stateMachine.clear() : stateMachine.reform(former.wholeState().rest),
     );
     if (this.#storage?.clusterId !== clusterId) return false;
     logger.info("formed a cluster", {
@@ -568,14 +573,14 @@ export class Membership implements MemberHolder {
     return { raftId, nodeId, publicUrl, incarnation, status: draining ? "draining" : "up", witness: false };
   }
 
-  /** Becomes a member of `clusterId`, with the state of `snapshot`. `prepare` makes the annex match it. */
-  #begin(clusterId: string, snapshot: Snapshot, prepare: (annex: Annex) => void): void {
-    const storage = this.#storage, annex = this.#context.host.annex();
+  /** Becomes a member of `clusterId`, with the state of `snapshot`. `prepare` makes the state machine match it. */
+  #begin(clusterId: string, snapshot: Snapshot, prepare: (stateMachine: StateMachine) => void): void {
+    const storage = this.#storage, stateMachine = this.#context.host.stateMachine();
     if (storage === undefined) return;
     if (this.#member !== undefined) this.#context.host.left("the cluster was re-formed");
     this.#founder.reset();
     try {
-      if (annex !== undefined) prepare(annex);
+      if (stateMachine !== undefined) prepare(stateMachine);
       storage.begin(clusterId, snapshot);
     } catch (thrown) {
       return this.storageFailed(thrown);

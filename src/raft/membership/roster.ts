@@ -13,7 +13,7 @@ import type { PeerTable } from "../peers/peer_table.ts";
 import type { PresentWitness, SharedWitness } from "../witness/shared_witness.ts";
 import { compareEnds, endOf } from "./formation.ts";
 import type { Membership } from "./membership.ts";
-import type { PresentNode } from "./steward.ts";
+import type { PresentNode } from "./errands.ts";
 
 export interface RosterContext {
   readonly links: Pick<Links, "nodeId" | "incarnation" | "peer">;

@@ -65,11 +65,11 @@ export type Command =
   | { readonly kind: "remove-member"; readonly raftId: number }
   /** Sent by the leader when all members have a capability (../membership/capabilities.ts). */
   | { readonly kind: "enable"; readonly capability: string }
-  /** A command for the annex (../annex.ts). The state only notes the index of its entry. */
+  /** A command for the state machine (../state_machine.ts). The state only notes the index of its entry. */
   | { readonly kind: "annex"; readonly data: Uint8Array }
-  /** Sent by a leader once in its term (marks.ts). For an annex with content, it is a command without data. */
+  /** Sent by a leader once in its term (marks.ts). For a state machine with content, it is a command without data. */
   | { readonly kind: "mark"; readonly term: number; readonly time: number; readonly id: number }
-  /** The steps of a restore: see `StateArchive` in ../annex.ts. A refused step has the result `conflict`. */
+  /** The steps of a restore: see `StateArchive` in ../state_machine.ts. A refused step has the result `conflict`. */
   | { readonly kind: "begin-restore"; readonly token: number; readonly floor: number }
   | {
     readonly kind: "restore-key";

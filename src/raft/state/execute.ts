@@ -63,17 +63,17 @@ export function execute(parts: Parts, index: number, command: Command): Effect {
     case "enable":
       parts.capabilities.add(command.capability);
       // The next write must not wait for the leader's first mark to get a new era.
-      if (command.capability === MARKS_CAPABILITY && parts.annexIndex > 0) parts.annexIndex = index;
+      if (command.capability === MARKS_CAPABILITY && parts.machineIndex > 0) parts.machineIndex = index;
       return done(parts);
     case "mark": {
       const { term, time, id } = command;
       parts.capabilities.add(MARKS_CAPABILITY);
       parts.marks = [...parts.marks, { index, term, time, id }].slice(-MARKS_MAX);
-      if (parts.annexIndex > 0) parts.annexIndex = index;
+      if (parts.machineIndex > 0) parts.machineIndex = index;
       return done(parts);
     }
     case "annex":
-      parts.annexIndex = index;
+      parts.machineIndex = index;
       return done(parts);
     case "begin-restore":
       if (parts.values.size > 0 && parts.restore === 0) return REFUSED_RESTORE;

@@ -15,8 +15,8 @@ export interface Parts {
   readonly members: Members;
   /** The capabilities that the leader has enabled, oldest first. */
   readonly capabilities: Set<string>;
-  /** The index of the last command for the annex; 0 if there was none. */
-  annexIndex: number;
+  /** The index of the last command for the state machine; 0 if there was none. */
+  machineIndex: number;
   /** The latest marks, oldest first. */
   marks: readonly Mark[];
   /** The token of the restore that holds back other writes to the map; 0 if there is none. */

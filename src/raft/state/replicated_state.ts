@@ -86,7 +86,7 @@ export class ReplicatedState {
       sessions: new Sessions(),
       members,
       capabilities: new Set(formation.capabilities),
-      annexIndex: 0,
+      machineIndex: 0,
       marks: [],
       restore: 0,
     });
@@ -111,9 +111,9 @@ export class ReplicatedState {
     return this.#parts.capabilities;
   }
 
-  /** The index of the last command for the annex; 0 if there was none. */
-  get annexIndex(): number {
-    return this.#parts.annexIndex;
+  /** The index of the last command for the state machine; 0 if there was none. */
+  get machineIndex(): number {
+    return this.#parts.machineIndex;
   }
 
   /** The latest marks, oldest first. */
@@ -154,7 +154,7 @@ export class ReplicatedState {
    * re-formed from.
    */
   get hasUserData(): boolean {
-    return this.revision > 0 || this.#parts.leases.everGranted || this.annexIndex > 0;
+    return this.revision > 0 || this.#parts.leases.everGranted || this.machineIndex > 0;
   }
 
   /**

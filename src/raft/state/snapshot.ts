@@ -88,28 +88,28 @@ export interface SnapshotFields {
   readonly members: readonly MemberRecord[];
   readonly removedMembers: readonly number[];
   readonly capabilities: readonly string[];
-  readonly annexIndex?: number;
+  readonly machineIndex?: number;
   readonly marks?: readonly Mark[];
   readonly restore?: number;
 }
 
 const FORMAT = whole("the format of a snapshot", 1, 5);
-const ANNEX_INDEX = whole("the index of a command", 0);
+const MACHINE_INDEX = whole("the index of a command", 0);
 const MARKS = list(MARK);
 const CAPABILITIES = list(CAPABILITY);
 
 /**
- * Format 2 appends the capabilities, format 3 also `annexIndex`, format 4 also the marks, and format 5 also `restore`.
+ * Format 2 appends the capabilities, format 3 also `machineIndex`, format 4 also the marks, and format 5 also `restore`.
  * A state has the lowest format that holds it, so that earlier releases can read it.
  */
 const SNAPSHOT: Codec<SnapshotFields> = {
   write: (writer, fields) => {
-    const { annexIndex = 0, marks = [], restore = 0 } = fields;
+    const { machineIndex = 0, marks = [], restore = 0 } = fields;
     const format = restore > 0
       ? 5
       : marks.length > 0
       ? 4
-      : annexIndex > 0
+      : machineIndex > 0
       ? 3
       : fields.capabilities.length > 0
       ? 2
@@ -117,7 +117,7 @@ const SNAPSHOT: Codec<SnapshotFields> = {
     FORMAT.write(writer, format);
     COMMON.write(writer, fields);
     if (format >= 2) CAPABILITIES.write(writer, fields.capabilities);
-    if (format >= 3) ANNEX_INDEX.write(writer, annexIndex);
+    if (format >= 3) MACHINE_INDEX.write(writer, machineIndex);
     if (format >= 4) MARKS.write(writer, marks);
     if (format >= 5) RESTORE.write(writer, restore);
   },
@@ -125,13 +125,13 @@ const SNAPSHOT: Codec<SnapshotFields> = {
     const format = FORMAT.read(reader), common = COMMON.read(reader);
     const capabilities = format >= 2 ? CAPABILITIES.read(reader) : [];
     demand(format !== 2 || capabilities.length > 0, "an empty list of capabilities");
-    const annexIndex = format >= 3 ? ANNEX_INDEX.read(reader) : 0,
+    const machineIndex = format >= 3 ? MACHINE_INDEX.read(reader) : 0,
       marks = format >= 4 ? MARKS.read(reader) : [];
     demand(
-      (format !== 3 || annexIndex > 0) && (format !== 4 || marks.length > 0),
+      (format !== 3 || machineIndex > 0) && (format !== 4 || marks.length > 0),
       "a needlessly high format",
     );
-    return { ...common, capabilities, annexIndex, marks, restore: format >= 5 ? RESTORE.read(reader) : 0 };
+    return { ...common, capabilities, machineIndex, marks, restore: format >= 5 ? RESTORE.read(reader) : 0 };
   },
 };
 
@@ -158,7 +158,7 @@ export function encodeSnapshot(parts: Parts): Bytes {
     members: [...members.all()],
     removedMembers: [...members.removed()],
     capabilities: [...capabilities],
-    annexIndex: parts.annexIndex,
+    machineIndex: parts.machineIndex,
     marks: parts.marks,
     restore: parts.restore,
   });
@@ -167,7 +167,7 @@ export function encodeSnapshot(parts: Parts): Bytes {
 /** Decodes a snapshot. Throws `malformed` for bytes that `encodeSnapshot()` would not write. */
 export function decodeSnapshot(bytes: Uint8Array): Parts {
   const read = decode(SNAPSHOT, bytes, "a snapshot");
-  const { clusterId, lineage, revision, lastToken, everGranted, annexIndex = 0, marks = [], restore = 0 } =
+  const { clusterId, lineage, revision, lastToken, everGranted, machineIndex = 0, marks = [], restore = 0 } =
     read;
   demand(lineage.length <= LINEAGE_MAX, `a lineage of ${lineage.length} clusters`);
 
@@ -207,7 +207,7 @@ export function decodeSnapshot(bytes: Uint8Array): Parts {
     sessions,
     members,
     capabilities,
-    annexIndex,
+    machineIndex,
     marks,
     restore,
   };

@@ -13,7 +13,7 @@ import { demandDatabase, demandNoOrphan, demandRoom, fileNameOf, preparedPath } 
 import { type FileClaim, isBusy, makePrivate } from "./folder.ts";
 import type { Connect } from "./sqlite_keeper.ts";
 import { migrate } from "./sqlite_migration.ts";
-import { APPLICATION_ID, createMember, readMember, SHELF_FORMAT, TRIM_FORMAT } from "./sqlite_tables.ts";
+import { APPLICATION_ID, createMember, readMember, TABLE_FILE_FORMAT, TRIM_FORMAT } from "./sqlite_tables.ts";
 import { type OpenSqlite, SqliteStorage } from "./sqlite_storage.ts";
 import type { RaftStorage } from "./storage.ts";
 import { drawRaftId, memberWith, type StoredMember } from "./stored_member.ts";
@@ -177,8 +177,8 @@ function loadMember(db: DatabaseSync, nodeId: string, random: Random): StoredMem
       `it has format ${format}, but this version of Flotilla reads formats 1 to ${TRIM_FORMAT}: start the release that wrote it`,
     );
   }
-  // A shelf may have gigabytes, and has checksums of its own.
-  for (const scope of format >= SHELF_FORMAT ? ["member", "entry", "snapshot"] : ["1"]) {
+  // A table file may have gigabytes, and has checksums of its own.
+  for (const scope of format >= TABLE_FILE_FORMAT ? ["member", "entry", "snapshot"] : ["1"]) {
     const check = db.prepare(`PRAGMA quick_check(${scope})`).get()?.["quick_check"];
     if (check !== "ok") throw new FlotillaError("malformed", `SQLite reports damage: ${String(check)}`);
   }

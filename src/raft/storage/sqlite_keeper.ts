@@ -6,7 +6,7 @@ import type { Logger } from "../../lib/logger.ts";
 import type { HardState, Snapshot } from "../core/types.ts";
 import { encodeEntry, encodeSnapshot } from "./log_codec.ts";
 import { asidePath, writeWhole } from "./sqlite_file.ts";
-import { SqliteShelf } from "./sqlite_shelf.ts";
+import { SqliteTableFile } from "./sqlite_table_file.ts";
 import { copyMember } from "./sqlite_tables.ts";
 import type { Keeper, Writable } from "./storage.ts";
 import type { StoredMember } from "./stored_member.ts";
@@ -15,7 +15,7 @@ import type { StoredMember } from "./stored_member.ts";
 export type Connect = (path: string) => DatabaseSync;
 
 export class SqliteKeeper implements Keeper {
-  readonly shelf: SqliteShelf;
+  readonly shelf: SqliteTableFile;
   readonly #db: DatabaseSync;
   readonly #path: string;
   readonly #connect: Connect;
@@ -56,7 +56,7 @@ export class SqliteKeeper implements Keeper {
     this.#setHardState = db.prepare("UPDATE member SET term = ?, vote = ?, commit_index = ?");
     this.#setOffset = db.prepare("UPDATE member SET offset_index = ?, offset_term = ?");
     this.#setIdentity = db.prepare("UPDATE member SET raft_id = ?, cluster_id = ?");
-    this.shelf = new SqliteShelf(path, db, logger, {
+    this.shelf = new SqliteTableFile(path, db, logger, {
       add: (change) => this.#add("write logs", change),
       commit: () => this.#commit("write logs", this.#wanted, () => undefined),
       outside: (work) => {

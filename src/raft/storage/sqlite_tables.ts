@@ -14,8 +14,8 @@ export const APPLICATION_ID = 0x466c6f74;
  * has the first or the second format; sqlite_migration.ts tells them apart.
  */
 export const FORMAT = 2;
-/** The format of a file that also has the tables of sqlite_shelf.ts, with the encodings of src/store/embedded. */
-export const SHELF_FORMAT = 3;
+/** The format of a file that also has the tables of sqlite_table_file.ts, with the encodings of src/store/embedded. */
+export const TABLE_FILE_FORMAT = 3;
 /** The same tables, once a command for the logs was applied. Formats 4 and 5 only add commands and fields to format 3. */
 export const TRIM_FORMAT = 5;
 

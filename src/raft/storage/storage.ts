@@ -1,7 +1,7 @@
 /** The storage of a member: its log, votes and snapshot, in memory and optionally on disk. */
 import { FlotillaError } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
-import type { Shelf } from "../annex.ts";
+import type { TableFile } from "../state_machine.ts";
 import type { MemoryStorage } from "../core/memory_storage.ts";
 import type { Ready } from "../core/ready.ts";
 import type { Storage } from "../core/storage.ts";
@@ -33,7 +33,7 @@ export interface RaftStorage extends Storage {
   /** Whether the content survives the end of the process. */
   readonly durable: boolean;
   /** Where the embedded store keeps the logs. A durable storage without it keeps its cluster from having them. */
-  readonly shelf?: Shelf | undefined;
+  readonly shelf?: TableFile | undefined;
   /** Identifies this member: a random number from 1 to 2^48, drawn when the storage was created or reset. */
   readonly raftId: RaftId;
   /**
@@ -72,7 +72,7 @@ export interface RaftStorage extends Storage {
  * throws, its change may or may not be stored, and all later calls throw too.
  */
 export interface Keeper {
-  readonly shelf?: Shelf;
+  readonly shelf?: TableFile;
   /** Stores the content of a `Ready`. `lastIndex`: the last index of the log before this change. */
   write(ready: Writable, lastIndex: number): void;
   /**
@@ -111,7 +111,7 @@ export class MirroredStorage implements RaftStorage {
     this.#mirror = mirrorOf(member);
   }
 
-  get shelf(): Shelf | undefined {
+  get shelf(): TableFile | undefined {
     return this.#keeper?.shelf;
   }
 

@@ -51,8 +51,8 @@ export class Pages {
       isReturning = offset !== undefined && offset !== "now" && offset !== ZERO_OFFSET;
     let slice = await (offset === "now" ? store.read(name, TAIL) : readAfter(store, name, query));
     // Neither an alarm nor the last page comes before the verdict.
-    if (isReturning && slice.isInDoubt === true && (slice.isCompacted || slice.info?.state !== "open")) {
-      slice = await readAfter(store, name, { ...query, needsVerdict: true });
+    if (isReturning && slice.isCheckingLoss === true && (slice.isCompacted || slice.info?.state !== "open")) {
+      slice = await readAfter(store, name, { ...query, awaitsLossCheck: true });
     }
     const page = pageOf(name, slice, isReturning && eraOf(offset) < floorOfLog(slice));
     this.#touch(name, page.info);

@@ -75,18 +75,18 @@ export async function append(
   const action = `append to the log ${shown(name)}`,
     malformed = (why: string): FlotillaError => new FlotillaError("malformed", `cannot ${action}: ${why}`);
   const close = closingIn(headers), contentType = headers.get("content-type") ?? "";
-  const order = headers.get("stream-seq") ?? undefined,
+  const version = headers.get("stream-seq") ?? undefined,
     holdMs = holdIn(headers),
     hasNoData = (close ?? holdMs) !== undefined && body.byteLength === 0;
   const entries = entriesOf(body, contentType, limits);
   if (!hasNoData && entries.length === 0) throw malformed("the body is empty, or an empty array");
   if (!hasNoData && contentType === "") throw malformed("send the log's type as Content-Type");
-  if (order !== undefined && order.length > STREAM_SEQ_CHARS_MAX) {
-    throw malformed(`Stream-Seq may have at most ${STREAM_SEQ_CHARS_MAX} characters, not ${order.length}`);
+  if (version !== undefined && version.length > STREAM_SEQ_CHARS_MAX) {
+    throw malformed(`Stream-Seq may have at most ${STREAM_SEQ_CHARS_MAX} characters, not ${version.length}`);
   }
   const producer = producerIn(headers, entries),
     mediaType = hasNoData ? undefined : mediaTypeOf(contentType);
-  const write: Append = { kind: "append", entries, mediaType, producer, order, holdMs, close };
+  const write: Append = { kind: "append", entries, mediaType, producer, version, holdMs, close };
   let written = await store.write(name, write);
   // Producers send several batches at once. They repeat one that came too early, but not at the start of an epoch.
   for (const pauseMs of OVERTAKING_MS) {
@@ -107,7 +107,7 @@ export async function append(
     case "wrong-type":
       return refuse(409, `its type is not ${shown(contentType)}; HEAD shows it`, noGap);
     case "out-of-order":
-      return refuse(409, `Stream-Seq ${shown(order)} does not sort after all earlier ones`);
+      return refuse(409, `Stream-Seq ${shown(version)} does not sort after all earlier ones`);
     case "fenced":
       return refuse(403, `its producer has the higher epoch ${latest?.epoch}`, {
         "producer-epoch": `${latest?.epoch}`,

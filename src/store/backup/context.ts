@@ -4,7 +4,7 @@ import type { Random } from "../../lib/random.ts";
 import { ALL_PREFIXES, type LogArchive, type LogSummary, surveyAll } from "../log/archive.ts";
 import { SOCKET_IO_PREFIX } from "../log/names.ts";
 import type { LogStore } from "../log/store.ts";
-import type { StateArchive } from "../../raft/annex.ts";
+import type { StateArchive } from "../../raft/state_machine.ts";
 
 /** What backups need of a node. `action` completes "cannot …" in errors. */
 export interface BackupContext {

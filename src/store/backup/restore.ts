@@ -13,7 +13,7 @@ import {
 import { patiently } from "../log/patience.ts";
 import { type NamedPiece, PIECE_ENTRY_BYTES } from "../log/pieces.ts";
 import { isHistory, PRODUCER_LOST } from "../log/store.ts";
-import type { KeyValue, StateArchive } from "../../raft/annex.ts";
+import type { KeyValue, StateArchive } from "../../raft/state_machine.ts";
 import { collectAfter } from "../../lib/runtime/garbage.ts";
 import { applicationLogs, type BackupContext } from "./context.ts";
 import type { BackupSummary, RestoreOptions } from "./contract.ts";
@@ -111,7 +111,7 @@ class Restore {
       if (await this.#isHeld()) await archive?.release(token);
       throw hasData(found);
     }
-    await this.#step((archive) => archive.claim(token));
+    await this.#step((archive) => archive.lock(token));
     await this.#unloadAll();
   }
 
@@ -178,7 +178,7 @@ class Restore {
   async #release(values: readonly KeyValue[]): Promise<void> {
     const token = this.#token;
     // Finds out whether the store has lost the hold, and with it logs that were loaded.
-    await this.#step((archive) => archive.claim(token));
+    await this.#step((archive) => archive.lock(token));
     if (await this.#state?.load(token, values) === false) throw overtaken();
     await this.#step((archive) => archive.release(token));
     if (await this.#state?.release(token) === false) throw overtaken();

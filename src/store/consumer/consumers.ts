@@ -2,17 +2,17 @@
 import { sleep } from "../../lib/clock.ts";
 import { FlotillaError, notRunning, shown } from "../../lib/errors.ts";
 import type { Warning } from "../../lib/warning.ts";
-import { BOARD, type NoteChange, QUIETLY } from "../log/backlogs.ts";
+import { LEASE_TABLE, type NoteChange, QUIETLY } from "../log/backlogs.ts";
 import { type Addressing, encodeEntry } from "../log/entry.ts";
 import { type Filter, filterOf, KINDS, type Terms } from "../log/events.ts";
 import { patiently } from "../log/patience.ts";
-import { Claims, INTERNAL_CHANNEL, type Place, type Places } from "./claims.ts";
+import { INTERNAL_CHANNEL, type Place, type Places, PresenceRecords } from "./presence_records.ts";
 import { randomId } from "../leases/context.ts";
 import { allOf, tellGap } from "./context.ts";
 import type { ConsumeOptions, Consumer, ConsumerHandler, ConsumerInfo } from "./contract.ts";
-import { CONSUMER, FAILURE, LEASE, Notes, ORDER, PASSED, STEWARD } from "../leases/notes.ts";
+import { COMMAND, CONSUMER, COORDINATOR, FAILURE, LEASE, Notes, PASSED } from "../leases/notes.ts";
 import { checkConsumerName, HANDLER_MS_DEFAULT, termsOf } from "./options.ts";
-import { giveOrder } from "./orders.ts";
+import { giveCommand } from "./commands.ts";
 import { OwnConsumer, type OwnContext } from "./own_consumer.ts";
 import { Redaction } from "./redaction.ts";
 import { reinstateLost } from "./reinstate.ts";
@@ -21,7 +21,7 @@ import type { Roster } from "../leases/roster.ts";
 import type { Runner } from "./runner.ts";
 import type { Leases } from "../leases/leases.ts";
 import { infosOf, sizesOf, warningOf } from "./sizes.ts";
-import { Steward, type StewardContext } from "./steward.ts";
+import { Coordinator, type CoordinatorContext } from "./coordinator.ts";
 
 export const CONSUMERS_MAX = 64;
 /** How long a shutdown waits for the handlers, and then for the store, in ms. */
@@ -39,7 +39,7 @@ export interface Listeners {
     | undefined;
 }
 
-export interface ConsumersContext extends OwnContext, StewardContext {
+export interface ConsumersContext extends OwnContext, CoordinatorContext {
   /** The consumers start and stop them, because their events decide when the node may leave. */
   readonly leases: Leases;
   readonly isGuest: boolean;
@@ -54,13 +54,13 @@ export class Consumers {
   readonly redaction: Redaction;
   readonly #context: ConsumersContext;
   readonly #roster: Roster;
-  readonly #claims: Claims;
+  readonly #presence: PresenceRecords;
   readonly #reports: Reports;
   /** By name. */
   readonly #own = new Map<string, OwnConsumer>();
   readonly #internalPlaces = new Set<Place>();
-  #steward: Steward | undefined;
-  #claimsVersion = "";
+  #coordinator: Coordinator | undefined;
+  #recordsVersion = "";
   #reviewed = new Notes();
   #state: "new" | "running" | "stopped" = "new";
   #leftAt = Infinity;
@@ -71,20 +71,20 @@ export class Consumers {
     this.#reports = new Reports(context, () => this.#roster.bell.ring());
     this.#roster = context.leases.roster;
     context.leases.participant = {
-      needsCard: () => this.#roster.notes.consumers.size > 0 && (!context.isGuest || this.#own.size > 0),
+      needsHeartbeat: () => this.#roster.notes.consumers.size > 0 && (!context.isGuest || this.#own.size > 0),
       details: () => ({
-        holders: this.#claims.holders,
+        holders: this.#presence.holders,
         runs: this.#current.map(({ name, runner }) => [name, runner.ownFailure]),
       }),
       hasLeft: () => this.#hasLeft,
       isDone: () => this.#isDone,
       leases:
-        () => [STEWARD, ...this.#current.filter(({ wantsLease }) => wantsLease).map(({ name }) => name)],
+        () => [COORDINATOR, ...this.#current.filter(({ wantsLease }) => wantsLease).map(({ name }) => name)],
       changes: () => [...this.#current.flatMap(({ changes }) => changes), ...this.#exposures],
       changed: () => this.#review(),
-      removed: () => this.#renewClaims(true),
+      removed: () => this.#renewRecords(true),
     };
-    this.#claims = new Claims(context, this.#roster, {
+    this.#presence = new PresenceRecords(context, this.#roster, {
       ...context.places,
       all: () => [context.places.all(), this.#internalPlaces].values().flatMap((places) => places),
     });
@@ -132,8 +132,8 @@ export class Consumers {
     return { name, ready: own.ready, stop: () => this.#stopOwn(own) };
   }
 
-  /** Claims a name in `INTERNAL_CHANNEL` until the result is called, once. */
-  claim(name: string): () => void {
+  /** Records the presence of a name in `INTERNAL_CHANNEL` until the result is called, once. */
+  recordPresence(name: string): () => void {
     const place: Place = { channel: INTERNAL_CHANNEL, userId: name }, { listeners } = this.#context;
     this.#internalPlaces.add(place);
     listeners.entered?.(place);
@@ -157,9 +157,9 @@ export class Consumers {
     const { store } = this.#context, notes = await this.#look();
     if (!notes.consumers.has(consumer)) return false;
     await store.write(QUIETLY, { kind: "enrol", consumer, terms: "" });
-    await store.write(BOARD, {
+    await store.write(LEASE_TABLE, {
       kind: "post",
-      notes: [CONSUMER, LEASE, FAILURE, ORDER, PASSED].map((key) => notes.change(key + consumer, "")),
+      notes: [CONSUMER, LEASE, FAILURE, COMMAND, PASSED].map((key) => notes.change(key + consumer, "")),
     });
     return true;
   }
@@ -172,14 +172,14 @@ export class Consumers {
       throw new FlotillaError("invalid-option", `cannot skip the event ${shown(id)}: ${rule}`);
     }
     await this.#context.joined();
-    await giveOrder(this.#context, consumer, id);
+    await giveCommand(this.#context, consumer, id);
   }
 
   /** See `Cluster.retryConsumer`. */
   async retry(consumer: string): Promise<void> {
     checkConsumerName(consumer);
     await this.#context.joined();
-    await giveOrder(this.#context, consumer);
+    await giveCommand(this.#context, consumer);
   }
 
   /** Gives all consumers a gap. */
@@ -221,7 +221,10 @@ export class Consumers {
     return (this.#isDone && !this.#roster.isPosting) || now >= this.#leftAt + limitMs;
   }
 
-  /** Takes this node's card back after the deadline of a shutdown, if that is quick. A card that stays would cause a gap. */
+  /**
+   * Takes this node's heartbeat back after the deadline of a shutdown, if that is quick. A heartbeat that stays would
+   * cause a gap.
+   */
   async hurry(): Promise<void> {
     if (this.#roster.notes.exposed.length === 0) return;
     const { clock } = this.#context;
@@ -233,8 +236,8 @@ export class Consumers {
   stop(): void {
     this.#state = "stopped";
     Object.assign(this.#context.listeners, { entered: undefined, left: undefined, published: undefined });
-    for (const part of [this.#claims, this.#reports, this.#context.leases]) part.stop();
-    this.#steward?.end();
+    for (const part of [this.#presence, this.#reports, this.#context.leases]) part.stop();
+    this.#coordinator?.end();
     for (const own of this.#own.values()) {
       void own.stop();
       own.runner.interrupt();
@@ -243,7 +246,7 @@ export class Consumers {
 
   async #look(): Promise<Notes> {
     await this.#context.joined();
-    return new Notes(await this.#context.views.board(true));
+    return new Notes(await this.#context.views.leaseTable(true));
   }
 
   async #stopOwn(own: OwnConsumer): Promise<void> {
@@ -256,7 +259,7 @@ export class Consumers {
     return this.#leftAt < Infinity && this.#own.size === 0;
   }
 
-  /** A node that leaves messages behind leaves its card, too, so that their consumers get a gap. */
+  /** A node that leaves messages behind leaves its heartbeat, too, so that their consumers get a gap. */
   get #isDone(): boolean {
     return this.#hasLeft && this.#reports.isIdle;
   }
@@ -278,26 +281,26 @@ export class Consumers {
     if (this.#state !== "running") return;
     void reinstateLost(this.#context, this.#reviewed, notes);
     this.#reviewed = notes;
-    if (notes.claimsVersion !== this.#claimsVersion) this.#renewClaims(false);
-    this.#claims.resume();
+    if (notes.recordsVersion !== this.#recordsVersion) this.#renewRecords(false);
+    this.#presence.resume();
     this.#reviewReports();
     for (const own of this.#own.values()) own.review();
-    const isSteward = roster.holds(STEWARD) && notes.consumers.size > 0;
-    if (!isSteward || this.#steward?.shards !== notes.shards) {
-      this.#steward?.end();
-      this.#steward = isSteward ? new Steward(this.#context, roster) : undefined;
+    const isCoordinator = roster.holds(COORDINATOR) && notes.consumers.size > 0;
+    if (!isCoordinator || this.#coordinator?.shards !== notes.shards) {
+      this.#coordinator?.end();
+      this.#coordinator = isCoordinator ? new Coordinator(this.#context, roster) : undefined;
     }
-    this.#steward?.work();
+    this.#coordinator?.work();
   }
 
-  #renewClaims(wasRemoved: boolean): void {
-    const { notes } = this.#roster, { listeners } = this.#context, claims = this.#claims;
+  #renewRecords(wasRemoved: boolean): void {
+    const { notes } = this.#roster, { listeners } = this.#context, presence = this.#presence;
     const filters = [...notes.consumers].flatMap(([name, { terms }]) => filtersFor(name, terms, /[jop]/i));
-    this.#claimsVersion = notes.claimsVersion;
-    if (filters.length === 0 && claims.holders.length === 0) return;
-    claims.renew(filters, wasRemoved);
-    listeners.entered = filters.length === 0 ? undefined : (place) => claims.entered(place);
-    listeners.left = filters.length === 0 ? undefined : (place, isFinal) => claims.left(place, isFinal);
+    this.#recordsVersion = notes.recordsVersion;
+    if (filters.length === 0 && presence.holders.length === 0) return;
+    presence.renew(filters, wasRemoved);
+    listeners.entered = filters.length === 0 ? undefined : (place) => presence.entered(place);
+    listeners.left = filters.length === 0 ? undefined : (place, isFinal) => presence.left(place, isFinal);
   }
 
   /** This node's own consumers count at once, because their registration is ahead of any report. */

@@ -1,11 +1,11 @@
 /** One call of `consume()` on this node: keeps the consumer registered, and runs its handler while it has the lease. */
 import { FlotillaError, reasonOf, shown } from "../../lib/errors.ts";
 import { asWarning, type Warning } from "../../lib/warning.ts";
-import { BOARD, type NoteChange, QUIETLY } from "../log/backlogs.ts";
+import { LEASE_TABLE, type NoteChange, QUIETLY } from "../log/backlogs.ts";
 import { Bell } from "../../lib/bell.ts";
 import { type Context, randomId } from "../leases/context.ts";
 import { tellGap } from "./context.ts";
-import { type Card, CONSUMER, FAILURE, Notes } from "../leases/notes.ts";
+import { CONSUMER, FAILURE, type Heartbeat, Notes } from "../leases/notes.ts";
 import type { Roster } from "../leases/roster.ts";
 import { Runner, type Task } from "./runner.ts";
 
@@ -29,7 +29,7 @@ export class OwnConsumer {
   readonly #pause: Bell;
   /** The id of the latest registration that this node has seen. */
   #seenId: string | undefined;
-  /** Since when the board has had other terms, and no node that runs them. */
+  /** Since when the lease table has had other terms, and no node that runs them. */
   #orphanedAt = Infinity;
   #isRegistering = false;
   #isStopping = false;
@@ -59,24 +59,27 @@ export class OwnConsumer {
 
   /** The cause of a failure may be on this node alone. So it steps back for a node that has none. */
   get wantsLease(): boolean {
-    const isFit = ({ runs }: Card): boolean =>
+    const isFit = ({ runs }: Heartbeat): boolean =>
       runs.some(([name, failure]) => name === this.name && failure === null);
-    const { notes, card } = this.#roster;
-    return !this.runner.isStuck || ![...notes.cards.values()].some((each) => each !== card && isFit(each));
+    const { notes, heartbeat } = this.#roster;
+    return !this.runner.isStuck ||
+      ![...notes.heartbeats.values()].some((each) => each !== heartbeat && isFit(each));
   }
 
-  /** What it takes for the board to have the consumer's latest failure. */
+  /** What it takes for the lease table to have the consumer's latest failure. */
   get changes(): NoteChange[] {
     const { notes } = this.#roster, { isRunning, failure } = this.runner;
     const change = notes.change(FAILURE + this.name, failure === null ? "" : JSON.stringify(failure));
     return isRunning && change.value !== change.expected ? [change] : [];
   }
 
-  /** Must be called after each look at the board. */
+  /** Must be called after each look at the lease table. */
   review(): void {
     const { notes, timeoutMs, steadySince } = this.#roster, now = this.#context.clock.now();
     const registration = notes.consumers.get(this.name);
-    const isRun = [...notes.cards.values()].some(({ runs }) => runs.some(([name]) => name === this.name));
+    const isRun = [...notes.heartbeats.values()].some(({ runs }) =>
+      runs.some(([name]) => name === this.name)
+    );
     this.#seenId = registration?.id ?? this.#seenId;
     this.#orphanedAt = this.isCurrent || isRun ? Infinity : Math.min(this.#orphanedAt, now);
     this.runner.review();
@@ -127,10 +130,10 @@ export class OwnConsumer {
     const context = this.#context, { store, views } = context, { name: consumer, terms } = this;
     await store.write(QUIETLY, { kind: "enrol", consumer, terms });
     await context.joined();
-    const notes = new Notes(await views.board(true)), found = notes.consumers.get(consumer);
+    const notes = new Notes(await views.leaseTable(true)), found = notes.consumers.get(consumer);
     if (found?.terms === terms) return;
     if (found === undefined && this.#seenId !== undefined) await tellGap(context, this.#seenId, consumer);
     const value = JSON.stringify({ terms, id: randomId(context) });
-    await store.write(BOARD, { kind: "post", notes: [notes.change(CONSUMER + consumer, value)] });
+    await store.write(LEASE_TABLE, { kind: "post", notes: [notes.change(CONSUMER + consumer, value)] });
   }
 }

@@ -1,13 +1,13 @@
 /** Erases events from the backlogs. One search runs at a time, for all calls that have waited for it. */
 import { FlotillaError } from "../../lib/errors.ts";
 import { Scheduler } from "../../lib/load/scheduler.ts";
-import { BOARD, QUIETLY, shardOf } from "../log/backlogs.ts";
+import { LEASE_TABLE, QUIETLY, shardOf } from "../log/backlogs.ts";
 import { decodeEntry } from "../log/entry.ts";
 import { decodeEvent, homeOf, isPresence, KINDS } from "../log/events.ts";
 import { type Context, randomId } from "../leases/context.ts";
 import { allOf } from "./context.ts";
 import type { EventSummary } from "./contract.ts";
-import { FAILURE, Notes, ORDER, type Order } from "../leases/notes.ts";
+import { COMMAND, type Command, FAILURE, Notes } from "../leases/notes.ts";
 
 const PAGE = { limit: 500, bytesMax: 262_144 };
 const SEARCHES = 32;
@@ -43,7 +43,7 @@ export class Redaction {
   }
 
   async #searchAll(all: readonly Unwanted[]): Promise<void> {
-    const { consumers, shards } = new Notes(await this.#context.views.board(true));
+    const { consumers, shards } = new Notes(await this.#context.views.leaseTable(true));
     const touched = [
       ...new Set(
         all.flatMap((each) =>
@@ -77,16 +77,19 @@ export class Redaction {
     );
   }
 
-  /** A failure names its event, and may quote it. The order makes the runner look again, and forget it too. */
+  /** A failure names its event, and may quote it. The command makes the runner look again, and forget it too. */
   async #forgetFailures(wasErased: (event: EventSummary) => boolean): Promise<void> {
-    const { store, views } = this.#context, board = new Notes(await views.board(true));
-    const notes = [...board.consumers.keys()].flatMap((name) => {
-      const event = board.failureOf(name)?.event;
+    const { store, views } = this.#context, leaseTable = new Notes(await views.leaseTable(true));
+    const notes = [...leaseTable.consumers.keys()].flatMap((name) => {
+      const event = leaseTable.failureOf(name)?.event;
       if (!event || !wasErased(event)) return [];
-      const order: Order = { ...board.orderOf(name), id: randomId(this.#context) };
-      return [board.change(FAILURE + name, ""), board.change(ORDER + name, JSON.stringify(order))];
+      const order: Command = { ...leaseTable.commandOf(name), id: randomId(this.#context) };
+      return [
+        leaseTable.change(FAILURE + name, ""),
+        leaseTable.change(COMMAND + name, JSON.stringify(order)),
+      ];
     });
-    if (notes.length > 0) await store.write(BOARD, { kind: "post", notes });
+    if (notes.length > 0) await store.write(LEASE_TABLE, { kind: "post", notes });
   }
 
   /** Looks at as many events as the backlog has now, because later ones may come faster than they are read. */

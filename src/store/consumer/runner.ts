@@ -7,13 +7,13 @@ import { eventsName, QUIETLY, type StoredEvent } from "../log/backlogs.ts";
 import { type Filter, filterOf, type Terms } from "../log/events.ts";
 import { type Batch, BATCH_EVENTS_MAX, batchesOf, type Page } from "./batches.ts";
 import { Bell } from "../../lib/bell.ts";
-import { INTERNAL_CHANNEL } from "./claims.ts";
+import { INTERNAL_CHANNEL } from "./presence_records.ts";
 import type { Context } from "../leases/context.ts";
 import { allOf } from "./context.ts";
 import type { ConsumerEvent, ConsumerHandler } from "./contract.ts";
 import type { Failure, Notes } from "../leases/notes.ts";
 import { eventOf, gapFor, summaryOf } from "./options.ts";
-import { giveOrder } from "./orders.ts";
+import { giveCommand } from "./commands.ts";
 
 /** How much one round reads, from all shards together, and at least from each. */
 const ROUND = { events: 4_096, bytes: 4_194_304 };
@@ -44,8 +44,8 @@ export interface Task {
   readonly handler: ConsumerHandler;
 }
 
-/** The board, as a runner sees it. */
-export interface Board {
+/** The lease table, as a runner sees it. */
+export interface LeaseTable {
   /** Whether this node has the lease right now. */
   mayRun(): boolean;
   notes(): Notes;
@@ -78,7 +78,7 @@ export class Runner {
   readonly finished: Promise<void>;
   readonly #context: Context;
   readonly #task: Task;
-  readonly #board: Board;
+  readonly #leaseTable: LeaseTable;
   readonly #wants: Filter;
   readonly #bell: Bell;
   /** By shard: the cursors that the store does not have yet. */
@@ -88,17 +88,17 @@ export class Runner {
   #batchEvents = BATCH_EVENTS_MAX;
   #pauseMs = 0;
   #pausedUntil = 0;
-  /** The latest order that the runner has acted on. */
+  /** The latest command that the runner has acted on. */
   #orderId = "";
   /** Since when the event of `failure` has failed alone. */
   #aloneSince = 0;
   #dueAt = 0;
   #isFinishing = false;
 
-  constructor(context: Context, task: Task, board: Board) {
+  constructor(context: Context, task: Task, leaseTable: LeaseTable) {
     this.#context = context;
     this.#task = task;
-    this.#board = board;
+    this.#leaseTable = leaseTable;
     const terms = JSON.parse(task.terms) as Terms, wants = filterOf(task.name, terms);
     // The store records these events for the pattern `*`, too.
     this.#wants = (kind, channel) =>
@@ -109,10 +109,10 @@ export class Runner {
 
   /** Must be called when `mayRun()` or the notes may have changed. */
   review(): void {
-    const mayRun = this.#board.mayRun(), notes = this.#board.notes(), { shards } = notes;
+    const mayRun = this.#leaseTable.mayRun(), notes = this.#leaseTable.notes(), { shards } = notes;
     if (!mayRun && this.#context.clock.now() > this.#pausedUntil + STUCK_MS.forgotten) this.ownFailure = null;
     if (!mayRun || this.#tenure?.shards !== shards) this.interrupt();
-    if (this.#hasNewOrder) this.#bell.ring();
+    if (this.#hasNewCommand) this.#bell.ring();
     if (!mayRun || this.#tenure !== undefined || this.#isFinishing) return;
     const due = new Set<number>(),
       changed = (shard: number) => (): void => {
@@ -159,8 +159,8 @@ export class Runner {
     this.#bell.ring();
   }
 
-  get #hasNewOrder(): boolean {
-    return this.#board.notes().orderOf(this.#task.name).id !== this.#orderId;
+  get #hasNewCommand(): boolean {
+    return this.#leaseTable.notes().commandOf(this.#task.name).id !== this.#orderId;
   }
 
   /** Goes on where the consumer's last node has stopped. */
@@ -179,8 +179,8 @@ export class Runner {
     const { clock } = this.#context;
     while (!this.#isFinishing) {
       const tenure = this.#tenure, now = clock.now();
-      if (this.#hasNewOrder) {
-        this.#orderId = this.#board.notes().orderOf(this.#task.name).id;
+      if (this.#hasNewCommand) {
+        this.#orderId = this.#leaseTable.notes().commandOf(this.#task.name).id;
         this.#pausedUntil = Math.min(this.#pausedUntil, now);
       }
       const dueAt = tenure === undefined
@@ -204,7 +204,7 @@ export class Runner {
     this.#dueAt = startedAt + Math.max(PACE_MS.min, shards.length * PACE_MS.shard);
     const { pages, isComplete } = await this.#readAll(tenure, shards, cursors), readAt = clock.now();
     if (this.#tenure !== tenure) return;
-    const { skipped } = this.#board.notes().orderOf(this.#task.name);
+    const { skipped } = this.#leaseTable.notes().commandOf(this.#task.name);
     const current = (stored: StoredEvent): ConsumerEvent | undefined => {
       const event = eventOf(stored, this.#wants);
       if (event === undefined || tenure.ahead.has(event.id)) return undefined;
@@ -245,11 +245,11 @@ export class Runner {
   }
 
   #mayCall(tenure: Tenure): boolean {
-    return !this.#isFinishing && this.#tenure === tenure && this.#board.mayRun();
+    return !this.#isFinishing && this.#tenure === tenure && this.#leaseTable.mayRun();
   }
 
   #recover(): void {
-    if (this.failure !== null) this.#board.failureChanged();
+    if (this.failure !== null) this.#leaseTable.failureChanged();
     this.failure = this.ownFailure = null;
     this.#pauseMs = 0;
   }
@@ -276,12 +276,12 @@ export class Runner {
       pauseMs: Math.round(this.#pausedUntil - now),
       ...thrown instanceof FlotillaError ? { reason: reasonOf(thrown) } : describeThrown(thrown),
     });
-    this.#board.failureChanged();
+    this.#leaseTable.failureChanged();
     if (event === null || event.type === "gap" || aloneMs < skipAfterMs || isBusy) return;
     // An outage may have ended just before the next event, and only on some replicas of a backend.
     const failures = overtaken?.id === event.id ? overtaken.failures + 1 : 0;
     if (failures === OVERTAKEN_FAILURES) {
-      await giveOrder(this.#context, consumer, event.id)
+      await giveCommand(this.#context, consumer, event.id)
         .catch((thrown) => logger.debug("cannot skip an event yet", { consumer, reason: reasonOf(thrown) }));
     } else if (failures > 0 || await this.#tryNext(tenure, new Map([...tenure.cursors, ...cursors]))) {
       tenure.overtaken = { id: event.id, failures };
@@ -307,7 +307,7 @@ export class Runner {
     if (next === undefined || !this.#mayCall(tenure)) return false;
     const fault = await this.#call([next], tenure.end.signal);
     if (fault === undefined) tenure.ahead.add(next.id);
-    else if (this.#heed(fault.thrown)) this.#board.failureChanged();
+    else if (this.#heed(fault.thrown)) this.#leaseTable.failureChanged();
     return fault === undefined;
   }
 

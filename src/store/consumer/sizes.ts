@@ -38,14 +38,14 @@ export function shareOf(parts: readonly number[], limit: number): number {
 
 export function infosOf(notes: Notes, sizes: Sizes): ConsumerInfo[] {
   return Array.from(notes.consumers, ([name, registration]) => {
-    const terms = JSON.parse(registration.terms) as Terms, card = notes.tenantOf(name);
+    const terms = JSON.parse(registration.terms) as Terms, heartbeat = notes.tenantOf(name);
     const backlog = Object.hasOwn(sizes, name) ? sizes[name] : undefined;
     const failure = notes.failureOf(name);
     return {
       name,
       events: typesOf(terms),
       channels: terms.channels.includes("*") ? null : terms.channels,
-      nodeId: card?.nodeId ?? null,
+      nodeId: heartbeat?.nodeId ?? null,
       failure: failure?.reason ?? null,
       failingEvent: failure?.event ?? null,
       backlog: backlog ?? { events: 0, bytes: 0, bytesMax: terms.bytesMax, ageMs: 0, dropped: 0 },

@@ -81,7 +81,7 @@ export class EmbeddedArchive implements LogArchive {
     this.#heldIn = this.#copy.host.clusterId;
   }
 
-  async claim(token: number): Promise<boolean> {
+  async lock(token: number): Promise<boolean> {
     return await this.#run(HOLD_NAME, { kind: "claim", token }) && this.#copy.host.clusterId === this.#heldIn;
   }
 
@@ -122,7 +122,7 @@ export class EmbeddedArchive implements LogArchive {
   async #report(): Promise<Report> {
     return await this.#copy.current((table) => ({
       members: this.#copy.host.members(),
-      files: table.shelf?.unwipedFiles() ?? [],
+      files: table.tableFile?.unwipedFiles() ?? [],
       withinMs: scrubMs(table),
     }));
   }

@@ -1,15 +1,16 @@
 /**
- * How a copy of the logs keeps what ../log/backlogs.ts describes. All of it is in heads, so it is stored and lent like any log.
+ * How a copy of the logs keeps what ../log/backlogs.ts describes. All of it is in heads, so it is stored and
+ * transferred like any log.
  *
- * - The board is one head. Its `order` has the notes as JSON.
+ * - The lease table is one head. Its `order` has the notes as JSON.
  * - A backlog is a log of events, whose offsets are their ids and cursors. Its `order` has the terms, and its `holdMs` is
  *   the position that was acknowledged. An erased event is a tombstone.
- * - A claim is a head whose name says what is claimed. Its `order` has the holders, separated by spaces.
+ * - A presence record is a head whose name says who is present. Its `order` has the holders, separated by spaces.
  */
 import { countOf } from "../../lib/offset.ts";
-import { BOARD, EVENT_BYTES } from "../log/backlogs.ts";
+import { EVENT_BYTES, LEASE_TABLE } from "../log/backlogs.ts";
 import { type EventFields, type Filter, filterOf, type Terms } from "../log/events.ts";
-import { BACKLOG_PREFIX, CLAIM_PREFIX, type Head, messagesOf, offsetAt } from "./head.ts";
+import { BACKLOG_PREFIX, type Head, messagesOf, offsetAt, PRESENCE_PREFIX } from "./head.ts";
 import type { LogTable } from "./table.ts";
 
 interface Rules {
@@ -45,24 +46,24 @@ export function positionOf(backlog: Head, cursor: string): number {
 }
 
 export function notesOf(table: LogTable): Map<string, string> {
-  return new Map(JSON.parse(table.get(BOARD)?.order ?? "[]") as [string, string][]);
+  return new Map(JSON.parse(table.get(LEASE_TABLE)?.order ?? "[]") as [string, string][]);
 }
 
 /** No userId has a control character. */
-export function claimName({ kind, channel, text }: EventFields): string {
-  return `${CLAIM_PREFIX}${kind.toLowerCase()}${text}\0${channel}`;
+export function presenceName({ kind, channel, text }: EventFields): string {
+  return `${PRESENCE_PREFIX}${kind.toLowerCase()}${text}\0${channel}`;
 }
 
 export function arrivalOf({ name }: Pick<Head, "name">): EventFields {
-  const at = CLAIM_PREFIX.length, end = name.indexOf("\0");
+  const at = PRESENCE_PREFIX.length, end = name.indexOf("\0");
   return { kind: name.charAt(at), text: name.slice(at + 1, end), channel: name.slice(end + 1) };
 }
 
-export function holdersOf(claim: Head | undefined): string[] {
-  return claim?.order?.split(" ") ?? [];
+export function holdersOf(presence: Head | undefined): string[] {
+  return presence?.order?.split(" ") ?? [];
 }
 
 /** In no particular order. */
-export function claimsIn(table: LogTable): Head[] {
-  return table.all().filter(({ role, name }) => role === "consumers" && name.startsWith(CLAIM_PREFIX));
+export function presenceIn(table: LogTable): Head[] {
+  return table.all().filter(({ role, name }) => role === "consumers" && name.startsWith(PRESENCE_PREFIX));
 }

@@ -3,9 +3,9 @@ import { BYTES, FLAG, list, record } from "../../lib/codec/codec.ts";
 import {
   type BacklogSize,
   type BacklogViews,
-  type Board,
   type Census,
   type CensusQuery,
+  type LeaseTable,
   NOT_ENROLLED,
   type Pending,
   type PendingQuery,
@@ -22,11 +22,11 @@ import type { LogTable } from "./table.ts";
 
 const action = "read the backlogs of the consumers";
 
-export const BOARD_TOPIC: Topic<boolean, Board> = {
+export const LEASE_TABLE_TOPIC: Topic<boolean, LeaseTable> = {
   number: 24,
   action,
   argument: FLAG,
-  result: record<Omit<Board, "generation">>({
+  result: record<Omit<LeaseTable, "generation">>({
     shards: NUMBER,
     notes: list(record({ key: TEXT, value: TEXT })),
   }),
@@ -67,11 +67,11 @@ export const CENSUS: Topic<CensusQuery, Census> = {
   }),
 };
 
-export const EMPTY_BOARD: Board = { shards: 1, notes: [] };
+export const EMPTY_LEASE_TABLE: LeaseTable = { shards: 1, notes: [] };
 
 export function viewsOf(copy: LogCopy): BacklogViews {
   return {
-    board: async (isFresh) => isFresh ? await copy.current(boardOf) : boardOf(copy.table),
+    leaseTable: async (isFresh) => isFresh ? await copy.current(leaseTableOf) : leaseTableOf(copy.table),
     pending: (query) => copy.current((table) => pendingOf(table, query)),
     census: ({ withHolders }) =>
       copy.current((table) => {
@@ -79,13 +79,13 @@ export function viewsOf(copy: LogCopy): BacklogViews {
         return {
           generation: copy.generation,
           backlogs: table.backlogs.map(summaryOf),
-          holders: withHolders ? table.claimIndex.holders : [],
+          holders: withHolders ? table.presenceIndex.holders : [],
         };
       }),
   };
 }
 
-export function boardOf(table: LogTable): Board {
+export function leaseTableOf(table: LogTable): LeaseTable {
   demandLogs(table, action);
   return { shards: 1, notes: Array.from(notesOf(table), ([key, value]) => ({ key, value })) };
 }

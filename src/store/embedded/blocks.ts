@@ -1,17 +1,18 @@
 /**
- * Keeps the entries of logs in blocks: the newest in memory, and the others on the shelf, if there is one. An entry's
- * _position_ counts from 1 through the life of its log. A block is a run of `time | length | bytes`, with varints.
+ * Keeps the entries of logs in blocks: the newest in memory, and the others in the table file, if there is one. An
+ * entry's _position_ counts from 1 through the life of its log. A block is a run of `time | length | bytes`, with
+ * varints.
  */
 import { type Bytes, getUint32, setUint32 } from "../../lib/bytes.ts";
 import { Checksum } from "../../lib/codec/checksum.ts";
 import { ByteReader, ByteWriter } from "../../lib/codec/varint.ts";
 import { FlotillaError, shown } from "../../lib/errors.ts";
-import type { Shelf } from "../../raft/annex.ts";
+import type { TableFile } from "../../raft/state_machine.ts";
 
 /** A block takes no further entries beyond this size. Finding an entry can mean reading its block up to there. */
 const BLOCK_BYTES = 8_192;
 const ENTRY_HEAD_BYTES_MAX = 12;
-/** For how many logs the block that was last read from the shelf stays in memory. */
+/** For how many logs the block that was last read from the table file stays in memory. */
 const CACHED_MAX = 512;
 
 export interface Block {
@@ -31,9 +32,9 @@ export interface Block {
 
 export interface Owner {
   readonly name: string;
-  /** Identifies the blocks on this node's shelf. */
+  /** Identifies the blocks in this node's table file. */
   readonly key: number;
-  /** The blocks that are not on the shelf, oldest first. */
+  /** The blocks that are not in the table file, oldest first. */
   blocks: Block[] | undefined;
 }
 
@@ -41,11 +42,11 @@ export interface Owner {
 export type Visitor = (position: number, time: number, bytes: Uint8Array) => boolean;
 
 export class Blocks {
-  readonly #shelf: Shelf | undefined;
+  readonly #tableFile: TableFile | undefined;
   readonly #cache = new Map<number, Block>();
 
-  constructor(shelf: Shelf | undefined) {
-    this.#shelf = shelf;
+  constructor(tableFile: TableFile | undefined) {
+    this.#tableFile = tableFile;
   }
 
   /** Copies an entry to the end of a log. */
@@ -97,7 +98,7 @@ export class Blocks {
     if (blocks !== undefined && position >= (blocks[0]?.first ?? Infinity)) return search(blocks, position);
     const cached = this.#cache.get(key);
     if (cached !== undefined && cached.first <= position && position <= cached.last) return cached;
-    const row = this.#shelf?.block(key, position), content = row && unsealed(row.bytes);
+    const row = this.#tableFile?.block(key, position), content = row && unsealed(row.bytes);
     const reader = content && new ByteReader(content, "a block"), first = reader?.varint() ?? Infinity;
     if (row === undefined || reader === undefined || first > position) {
       const why = "it is damaged in dataDir: move this node's files away, and it copies the logs from a peer";
@@ -109,16 +110,16 @@ export class Blocks {
     return block;
   }
 
-  /** Moves the blocks of a log from memory to the shelf. Does nothing if there is no shelf. */
-  shelve(owner: Owner): void {
-    if (this.#shelf === undefined) return;
-    for (const block of owner.blocks ?? []) this.#shelf.putBlock(owner.key, block.last, rowOf(block));
+  /** Moves the blocks of a log from memory to the table file. Does nothing if there is no table file. */
+  moveToFile(owner: Owner): void {
+    if (this.#tableFile === undefined) return;
+    for (const block of owner.blocks ?? []) this.#tableFile.putBlock(owner.key, block.last, rowOf(block));
     owner.blocks = undefined;
   }
 
   /**
    * Replaces `block` with one that begins at position `first`, and has the entries that `edit` returns. Views of the old
-   * block stay as they are. Does not commit the shelf.
+   * block stay as they are. Does not commit the table file.
    */
   rewrite(
     owner: Owner,
@@ -135,8 +136,8 @@ export class Blocks {
     const bytes = content.take(), next = blockOf(first, last, bytes);
     if (at >= 0) return void owner.blocks?.splice(at, 1, next);
     this.#cache.delete(owner.key);
-    this.#shelf?.dropBlocks(owner.key, last, last, 1);
-    this.#shelf?.putBlock(owner.key, last, rowOf(next));
+    this.#tableFile?.dropBlocks(owner.key, last, last, 1);
+    this.#tableFile?.putBlock(owner.key, last, rowOf(next));
   }
 
   uncache(owner: Owner): void {

@@ -180,7 +180,7 @@ const APPEND = {
   replacesSettings: optional(FLAG),
   mediaType: optional(TEXT),
   producer: optional(record<ProducerMark>({ id: TEXT, ...MARK, previous: optional(PREVIOUS) })),
-  order: optional(TEXT),
+  version: optional(TEXT),
   holdMs: LIMIT,
   close: CLOSE,
 };
@@ -232,7 +232,7 @@ function readChange(reader: ByteReader): Change {
     replacesSettings: APPEND.replacesSettings.read(reader),
     mediaType: APPEND.mediaType.read(reader),
     producer: APPEND.producer.read(reader),
-    order: APPEND.order.read(reader),
+    version: APPEND.version.read(reader),
     holdMs: APPEND.holdMs.read(reader),
     close: APPEND.close.read(reader),
   };
@@ -269,7 +269,7 @@ export const WRITTEN: Codec<Written> = record<Omit<Written, "deleted" | "isCrowd
   producer: optional(record<LatestAppend>({ ...MARK, offset: TEXT, firstChecksum: optional(NUMBER) })),
 });
 
-export const QUERY: Codec<Query> = record<Omit<Query, "mayLag" | "needsVerdict">>({
+export const QUERY: Codec<Query> = record<Omit<Query, "mayLag" | "awaitsLossCheck">>({
   direction: oneOf("direction", ["forward", "backward"]),
   offset: optional(TEXT),
   limit: NUMBER,
@@ -278,8 +278,8 @@ export const QUERY: Codec<Query> = record<Omit<Query, "mayLag" | "needsVerdict">
   isLive: optional(FLAG),
 });
 
-type OnlyInRedis = "appendedAt" | "lostAt" | "isIntact" | "isInDoubt" | "clockShiftMs";
-const FIRST_SLICE = record<Omit<Slice, "eraFloor" | "order" | OnlyInRedis>>({
+type OnlyInRedis = "appendedAt" | "lostAt" | "isIntact" | "isCheckingLoss" | "clockShiftMs";
+const FIRST_SLICE = record<Omit<Slice, "eraFloor" | "version" | OnlyInRedis>>({
   info: optional(record<LogInfo>({
     ...SETTINGS_FIELDS,
     state: STATE,
@@ -296,9 +296,9 @@ const FIRST_SLICE = record<Omit<Slice, "eraFloor" | "order" | OnlyInRedis>>({
   isCompacted: FLAG,
   generation: NUMBER,
 });
-/** Only nodes with `ERA_FLOOR` can read that field, and only those with `STORE_TIME` the order. */
+/** Only nodes with `ERA_FLOOR` can read that field, and only those with `STORE_TIME` the version. */
 export const SLICE: Codec<Slice> = extended(
   FIRST_SLICE,
-  extended(record({ eraFloor: NUMBER }), record({ order: TEXT }), ({ order }) => order !== undefined),
+  extended(record({ eraFloor: NUMBER }), record({ version: TEXT }), ({ version }) => version !== undefined),
   (slice) => "eraFloor" in slice,
 );

@@ -5,14 +5,21 @@ import { ERAS_PER_MS } from "../../lib/offset.ts";
 import { type Random, randomBelow } from "../../lib/random.ts";
 import { TRIM, UPKEEP } from "../../peers/link/capabilities.ts";
 import type { Session } from "../../peers/link/contract.ts";
-import type { Annex, AnnexCommand, AnnexDraft, AnnexHost, AppliedLog, Shelf } from "../../raft/annex.ts";
-import { BOARD, eventsName, isBacklogWrite } from "../log/backlogs.ts";
+import type {
+  AppliedLog,
+  StateMachine,
+  StateMachineCommand,
+  StateMachineDraft,
+  StateMachineHost,
+  TableFile,
+} from "../../raft/state_machine.ts";
+import { eventsName, isBacklogWrite, LEASE_TABLE } from "../log/backlogs.ts";
 import type { ListQuery, Query, Slice, Written } from "../log/store.ts";
 import { type Calls, LOGS_CAPABILITY } from "./calls.ts";
 import { BATCH, type Capacity, makesRoom, type NamedChange } from "./codecs.ts";
 import { Execution } from "./execute.ts";
 import { Fetch } from "./fetch.ts";
-import { Loans } from "./loans.ts";
+import { SnapshotTransfers } from "./snapshot_transfers.ts";
 import { demandLogs, isFrozen, movedAway } from "./move.ts";
 import { Scrub } from "./scrub.ts";
 import { sliceOf } from "./slices.ts";
@@ -32,7 +39,7 @@ const UNLIMITED: Capacity = { bytesMax: Number.MAX_SAFE_INTEGER, headBytesMax: N
 type Results = readonly (Written | undefined)[];
 
 export interface CopyContext {
-  readonly attach: (annex: Annex) => AnnexHost;
+  readonly attach: (stateMachine: StateMachine) => StateMachineHost;
   readonly calls: Calls;
   readonly clock: Clock;
   readonly random: Random;
@@ -42,19 +49,19 @@ export interface CopyContext {
   readonly changed: (name: string | undefined) => void;
 }
 
-/** The logs on a member of Raft, as its annex. */
-export class LogCopy implements Annex {
+/** The logs on a member of Raft, as its state machine. */
+export class LogCopy implements StateMachine {
   readonly capability: string = LOGS_CAPABILITY;
-  readonly host: AnnexHost;
+  readonly host: StateMachineHost;
   readonly writes: WriteQueue;
   readonly #context: CopyContext;
-  readonly #loans: Loans;
+  readonly #transfers: SnapshotTransfers;
   readonly #sweep: Sweep;
   #table: LogTable;
   #fetch: Fetch | undefined;
   #scrub: Scrub;
   #isTidyDue = false;
-  /** Whether the shelf's format was raised, and is not committed yet. */
+  /** Whether the table file's format was raised, and is not committed yet. */
   #hasNewFormat = false;
   /** The batch that this node has proposed, and its results once it is applied. */
   #proposed: { readonly id: number; results?: Results } | undefined;
@@ -69,7 +76,7 @@ export class LogCopy implements Annex {
     this.#scrub = this.#newScrub();
     this.host = context.attach(this);
     this.writes = new WriteQueue(clock, context.timeoutMs, (changes) => this.#propose(changes));
-    this.#loans = new Loans(calls, this.host, () => this.#table, clock);
+    this.#transfers = new SnapshotTransfers(calls, this.host, () => this.#table, clock);
     this.#sweep = new Sweep(clock);
   }
 
@@ -153,25 +160,25 @@ export class LogCopy implements Annex {
   }
 
   #newScrub(): Scrub {
-    return new Scrub(this.#table, this.#context.clock, () => this.lentAt);
+    return new Scrub(this.#table, this.#context.clock, () => this.transferredAt);
   }
 
-  // --- The interface `Annex` ---
+  // --- The interface `StateMachine` ---
 
   get applied(): number {
     return this.#table.counters.applied;
   }
 
-  get lentAt(): number {
-    return this.#loans.lentAt;
+  get transferredAt(): number {
+    return this.#transfers.transferredAt;
   }
 
-  open(shelf: Shelf | undefined): void {
+  open(tableFile: TableFile | undefined): void {
     this.#fetch?.abandon();
-    this.#replace(() => this.#table = new LogTable(shelf, this.#context.clock));
+    this.#replace(() => this.#table = new LogTable(tableFile, this.#context.clock));
   }
 
-  apply({ index, data }: AnnexCommand): void {
+  apply({ index, data }: StateMachineCommand): void {
     if (index <= this.applied) return;
     this.#fetch?.discard();
     if (data.byteLength === 0) return this.#beginTerm(index);
@@ -181,17 +188,17 @@ export class LogCopy implements Annex {
     const wasHeld = this.#table.hold !== undefined;
     const results = batch.changes.map((change) => execution.run(change));
     this.#table.counters.applied = index;
-    const isRaised = this.#table.shelf?.raiseFormat() === true;
+    const isRaised = this.#table.tableFile?.raiseFormat() === true;
     this.#hasNewFormat ||= isRaised;
     if (execution.hasErased) {
-      // Rewritten blocks are in the shelf's transaction, and must not be committed without their heads.
+      // Rewritten blocks are in the table file's transaction, and must not be committed without their heads.
       this.#table.stage();
       this.#scrub.request();
     }
     if (wasHeld && this.#table.hold === undefined) this.#context.changed(undefined);
     if (own !== undefined) own.results = results;
     for (const { name, change } of batch.changes) {
-      if (!isBacklogWrite(change) || name === BOARD) this.#context.changed(name);
+      if (!isBacklogWrite(change) || name === LEASE_TABLE) this.#context.changed(name);
     }
     if (execution.recorder.hasRecorded) this.#context.changed(eventsName(0));
   }
@@ -212,7 +219,7 @@ export class LogCopy implements Annex {
     this.#replace(() => this.#table.replace({ applied: 0, lastEra: 0, eraFloor: 0 }, []));
   }
 
-  reform(rest: readonly AnnexCommand[]): void {
+  reform(rest: readonly StateMachineCommand[]): void {
     this.#fetch?.discard();
     this.#replace(() => {
       // The new era begins before `rest`. Other nodes may have committed other entries in its place.
@@ -225,7 +232,7 @@ export class LogCopy implements Annex {
     });
   }
 
-  async fetch(from: Session): Promise<AnnexDraft> {
+  async fetch(from: Session): Promise<StateMachineDraft> {
     const fetch = this.#fetch = new Fetch(this.#table, this.#context.calls, from);
     const end = (how: () => void): void => {
       this.#fetch = undefined;
@@ -251,7 +258,7 @@ export class LogCopy implements Annex {
   }
 
   beat(leads: boolean): void {
-    this.#loans.beat();
+    this.#transfers.beat();
     this.#isTidyDue = true;
     this.#table.freeLingering(this.#context.clock.now());
     // Afterwards, reads need no leader. Clients return just when a node has died, which may have been the leader.
@@ -270,13 +277,13 @@ export class LogCopy implements Annex {
 
   #beginTerm(index: number): void {
     const { counters } = this.#table;
-    this.#table.shelf?.raiseFormat();
+    this.#table.tableFile?.raiseFormat();
     counters.termFloor = counters.lastEra + 1;
     counters.applied = index;
   }
 
   #replace(change: () => unknown): void {
-    this.#loans.endAll();
+    this.#transfers.endAll();
     this.#hasCaughtUp = false;
     change();
     this.#scrub = this.#newScrub();

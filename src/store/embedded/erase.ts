@@ -6,7 +6,7 @@ import type { LogTable } from "./table.ts";
 
 const ERASED = Uint8Array.of(TOMBSTONE);
 
-/** Returns the offsets that named a message. The table must be staged before the shelf commits. */
+/** Returns the offsets that named a message. The table must be staged before the table file commits. */
 export function eraseMessages(table: LogTable, head: Head, offsets: readonly string[]): string[] {
   const positions = offsets.filter((offset) => offsetAt(head, countOf(offset)) === offset).map(countOf);
   const left = new Set(positions.filter((at) => at > head.dropped && at <= head.count).sort((a, b) => a - b));
@@ -15,7 +15,7 @@ export function eraseMessages(table: LogTable, head: Head, offsets: readonly str
     const block = table.blocks.blockAt(head, next);
     table.blocks.rewrite(head, block, block.first, (position, bytes) => {
       if (!left.delete(position) || !isMessage({ bytes })) return bytes;
-      for (const borrower of table.borrowers) borrower.keep(head, position, bytes);
+      for (const receiver of table.receivers) receiver.keep(head, position, bytes);
       erased.push(offsetAt(head, position));
       head.bytes -= bytes.byteLength;
       head.tombstones++;

@@ -256,7 +256,7 @@ export class Execution {
       head.appendedAt = time;
     }
     head.writtenAt = Math.max(head.writtenAt, time);
-    head.order = append.order ?? head.order;
+    head.order = append.version ?? head.order;
     if (append.producer !== undefined) this.#remember(head, append.producer);
     if (append.holdMs !== undefined) {
       head.holdMs = append.holdMs;
@@ -353,7 +353,7 @@ export class Execution {
 function refusalOf(
   head: Head | undefined,
   { contentType }: LogSettings,
-  { producer, mediaType, order, holdMs }: Append,
+  { producer, mediaType, version, holdMs }: Append,
   known: Producer | undefined,
 ): Written["outcome"] | undefined {
   const latest = known !== undefined && known.epoch === producer?.epoch ? known.sequence : -1;
@@ -365,7 +365,9 @@ function refusalOf(
   if (holdMs !== undefined && producer?.previous === -1 && (head?.heldAt ?? 0) > 0 && known === undefined) {
     return "held";
   }
-  return order !== undefined && head?.order !== undefined && order <= head.order ? "out-of-order" : undefined;
+  return version !== undefined && head?.order !== undefined && version <= head.order
+    ? "out-of-order"
+    : undefined;
 }
 
 function close(head: Head, { failure }: Closing): void {

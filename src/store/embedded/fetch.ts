@@ -5,7 +5,7 @@ import { FlotillaError } from "../../lib/errors.ts";
 import type { Session } from "../../peers/link/contract.ts";
 import type { Calls, Topic } from "./calls.ts";
 import { exists, HEAD, type Head, type HeadFields, offsetAt } from "./head.ts";
-import { CLOSE, ENTRIES, HEADS, LOAN_MS, OPEN, SNAPSHOT, type Wanted } from "./loans.ts";
+import { CLOSE, ENTRIES, HEADS, OPEN, SNAPSHOT, TRANSFER_MS, type Wanted } from "./snapshot_transfers.ts";
 import type { Counters, LogTable } from "./table.ts";
 
 /**
@@ -54,7 +54,7 @@ export class Fetch {
     }
   }
 
-  /** Replaces the table's content with the copy. Does not commit the shelf. */
+  /** Replaces the table's content with the copy. Does not commit the table file. */
   install(): void {
     this.#isOver = true;
     for (const [head, { blocks }] of this.#continued) {
@@ -65,27 +65,27 @@ export class Fetch {
 
   /** Removes what was copied. Idempotent. Throws `storage-failed`. */
   discard(): void {
-    const { shelf } = this.#table, isOver = this.#isOver;
+    const { tableFile } = this.#table, isOver = this.#isOver;
     this.#isOver = true;
-    if (isOver || shelf === undefined || this.#heads.length === 0) return;
+    if (isOver || tableFile === undefined || this.#heads.length === 0) return;
     for (const head of this.#heads) {
       const own = this.#continued.get(head);
       if (own === undefined) this.#table.discard(head.key);
       // The log's next entries will get these positions.
       else if (own.count < head.count) {
-        shelf.dropBlocks(own.key, own.count + 1, head.count, Number.MAX_SAFE_INTEGER);
+        tableFile.dropBlocks(own.key, own.count + 1, head.count, Number.MAX_SAFE_INTEGER);
       }
     }
-    shelf.commit();
+    tableFile.commit();
   }
 
-  /** Ends the fetch without touching the shelf, which may have failed. The next table removes the leftovers. */
+  /** Ends the fetch without touching the table file, which may have failed. The next table removes the leftovers. */
   abandon(): void {
     this.#isOver = true;
   }
 
   async #ask<Argument, Result>(topic: Topic<Argument, Result>, argument: Argument): Promise<Result> {
-    const result = await this.#calls.call(this.#peer, topic, argument, LOAN_MS);
+    const result = await this.#calls.call(this.#peer, topic, argument, TRANSFER_MS);
     if (this.#isOver) {
       throw new FlotillaError("aborted", `cannot ${topic.action}: this node's copy has changed`);
     }
@@ -103,7 +103,7 @@ export class Fetch {
 
   /** Stores a piece of entries, and returns which ones are still missing. */
   #store(piece: Uint8Array, wanted: readonly Wanted[]): Wanted[] {
-    const reader = new ByteReader(piece, "entries of logs"), { blocks, shelf } = this.#table;
+    const reader = new ByteReader(piece, "entries of logs"), { blocks, tableFile } = this.#table;
     const missing: Wanted[] = [];
     if (reader.done) throw reader.malformed("is empty");
     for (const each of wanted) {
@@ -112,10 +112,10 @@ export class Fetch {
       while (from <= each.to && !reader.done) {
         blocks.append(head, from++, reader.varint(), reader.bytes(Infinity));
       }
-      blocks.shelve(head);
+      blocks.moveToFile(head);
       if (from <= each.to) missing.push({ ...each, from });
     }
-    shelf?.commit();
+    tableFile?.commit();
     return missing;
   }
 }

@@ -1,7 +1,7 @@
 /** The _head_ of a log is all that a node knows of it besides its entries. It stays in memory. */
 import { type Codec, FLAG, list, nullable, record, whole } from "../../lib/codec/codec.ts";
 import { countOf, eraOf, offsetOf } from "../../lib/offset.ts";
-import { BOARD } from "../log/backlogs.ts";
+import { LEASE_TABLE } from "../log/backlogs.ts";
 import { type LogInfo, type LogSettings, PASSING_PRODUCER_MS } from "../log/store.ts";
 import type { Block } from "./blocks.ts";
 import { extended, NUMBER, optional, SETTINGS, STATE, TEXT } from "./codecs.ts";
@@ -15,10 +15,10 @@ const CLEARED_HEAD_BYTES = 256;
 /** Old entries are dropped this much later at most, so that a steady log does not need a command for each one. */
 const AGE_SLACK_MS_MAX = 60_000;
 
-/** The names of the heads that have the `once` keys of a history, a consumer's backlog, and a claim. */
+/** The names of the heads that have the `once` keys of a history, a consumer's backlog, and a presence record. */
 export const ONCE_PREFIX = "/once";
-export const BACKLOG_PREFIX: string = `${BOARD}/backlogs/`;
-export const CLAIM_PREFIX: string = `${BOARD}/claims/`;
+export const BACKLOG_PREFIX: string = `${LEASE_TABLE}/backlogs/`;
+export const PRESENCE_PREFIX: string = `${LEASE_TABLE}/claims/`;
 
 export interface Producer {
   readonly id: string;
@@ -162,7 +162,7 @@ export function headOf(
     notices: fields.notices ?? 0,
     editedAt: fields.editedAt ?? 0,
     key,
-    role: name.startsWith(BOARD) ? "consumers" : name.startsWith(ONCE_PREFIX) ? "once" : "log",
+    role: name.startsWith(LEASE_TABLE) ? "consumers" : name.startsWith(ONCE_PREFIX) ? "once" : "log",
     blocks: undefined,
     freed: fields.dropped ?? 0,
     wiped: 0,

@@ -7,7 +7,7 @@ import { STORE_TIME } from "../../peers/link/capabilities.ts";
 import type { Session } from "../../peers/link/contract.ts";
 import type { LogArchive, LogSummary } from "../log/archive.ts";
 import type { ListQuery, LogStore, Query, Slice, Write, Written } from "../log/store.ts";
-import { BOARD_TOPIC, CENSUS, PENDING } from "./backlog_views.ts";
+import { CENSUS, LEASE_TABLE_TOPIC, PENDING } from "./backlog_views.ts";
 import { type Calls, NOTHING, peerError, type Topic } from "./calls.ts";
 import {
   CHANGES,
@@ -107,11 +107,11 @@ export class Hosting {
     }
     calls.handle(READ, async ({ name, query }, from) => {
       const whole = await copy().read(name, query);
-      return from.capabilities.has(STORE_TIME) ? whole : { ...whole, order: undefined };
+      return from.capabilities.has(STORE_TIME) ? whole : { ...whole, version: undefined };
     });
     calls.handle(TIME, () => answerOf(copy().timeOf?.("")));
     calls.handle(SURVEY, (query) => copy().archive.survey(query));
-    calls.handle(BOARD_TOPIC, (isFresh) => copy().archive.backlogs.board(isFresh));
+    calls.handle(LEASE_TABLE_TOPIC, (isFresh) => copy().archive.backlogs.leaseTable(isFresh));
     calls.handle(PENDING, (query) => copy().archive.backlogs.pending(query));
     calls.handle(CENSUS, (query) => copy().archive.backlogs.census(query));
     calls.handle(LIST, (query) => copy().list(query));

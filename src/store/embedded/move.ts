@@ -1,6 +1,6 @@
 /**
  * What a copy of the logs knows of a move to Redis: see store/move/README.md. The move is a head of its own, so it is stored
- * and lent like any log. Its `order` is the stage, and its `createdAt` is the id of the move.
+ * and transferred like any log. Its `order` is the stage, and its `createdAt` is the id of the move.
  */
 import { type FlotillaError, StoreError } from "../../lib/errors.ts";
 import type { Written } from "../log/store.ts";

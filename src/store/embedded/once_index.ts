@@ -1,6 +1,6 @@
 /**
- * Finds the `once` keys of a history. They are the entries of a log of their own, so they are stored, lent and dropped
- * like any entries. The index is only a cache of that log, and no result depends on what it has.
+ * Finds the `once` keys of a history. They are the entries of a log of their own, so they are stored, transferred and
+ * dropped like any entries. The index is only a cache of that log, and no result depends on what it has.
  */
 import { type Codec, decode, record } from "../../lib/codec/codec.ts";
 import { NameMap } from "../../lib/collections/name_map.ts";

@@ -1,15 +1,15 @@
 /** Executes the writes of ../log/backlogs.ts on a copy of the logs, and records the events of one batch. */
-import { type BacklogWrite, BOARD, type NoteChange } from "../log/backlogs.ts";
+import { type BacklogWrite, LEASE_TABLE, type NoteChange } from "../log/backlogs.ts";
 import { TOMBSTONE } from "../log/deletions.ts";
 import { decodeEvent, encodeEvent, type EventFields, isPresence } from "../log/events.ts";
 import type { Written } from "../log/store.ts";
 import {
   arrivalOf,
-  claimName,
-  claimsIn,
   holdersOf,
   notesOf,
   positionOf,
+  presenceIn,
+  presenceName,
   rulesOf,
   sizeOf,
 } from "./backlog_heads.ts";
@@ -17,7 +17,7 @@ import { appendDeletion, eraseMessages } from "./erase.ts";
 import { BACKLOG_PREFIX, type Head } from "./head.ts";
 import type { LogTable } from "./table.ts";
 
-const SWEPT_CLAIMS_MAX = 1_000;
+const SWEPT_RECORDS_MAX = 1_000;
 const SETTINGS = { contentType: "" };
 const DONE: Written = { outcome: "done", offset: "", isClosed: false };
 const UNFINISHED: Written = { ...DONE, outcome: "gap" };
@@ -47,7 +47,7 @@ export class Recorder {
     else if (write.kind === "sweep") return this.#sweep(write.holder);
     else if (write.kind === "tell") {
       for (const event of this.#table.backlogs.length === 0 ? [] : write.entries.map(decodeEvent)) {
-        if (isPresence(event.kind)) this.#claim(event, write.holder);
+        if (isPresence(event.kind)) this.#presence(event, write.holder);
         else this.record(event);
       }
     } else return this.#shorten(write);
@@ -78,7 +78,7 @@ export class Recorder {
       if (value === "") notes.delete(key);
       else notes.set(key, value);
     }
-    this.#set(BOARD, notes.size === 0 ? "" : JSON.stringify([...notes]));
+    this.#set(LEASE_TABLE, notes.size === 0 ? "" : JSON.stringify([...notes]));
   }
 
   #enrol(name: string, terms: string): void {
@@ -87,15 +87,15 @@ export class Recorder {
     const wasWanted = old && rulesOf(old).wants;
     this.#set(name, terms, old === undefined ? this.#eras.begin() : 0);
     const backlog = table.get(name);
-    if (table.backlogs.length === 0) { for (const claim of claimsIn(table)) table.delete(claim); }
+    if (table.backlogs.length === 0) { for (const presence of presenceIn(table)) table.delete(presence); }
     if (backlog === undefined) return;
-    for (const arrival of sorted(claimsIn(table)).reverse().map(arrivalOf)) {
+    for (const arrival of sorted(presenceIn(table)).reverse().map(arrivalOf)) {
       if (wasWanted?.(arrival.kind, arrival.channel) !== true) this.record(arrival, [backlog]);
     }
   }
 
-  #claim(event: EventFields, holder: string): void {
-    const name = claimName(event), before = holdersOf(this.#table.get(name));
+  #presence(event: EventFields, holder: string): void {
+    const name = presenceName(event), before = holdersOf(this.#table.get(name));
     const after = before.filter((each) => each !== holder);
     if (event.kind === event.kind.toLowerCase()) after.push(holder);
     if (after.length === before.length) return;
@@ -104,11 +104,11 @@ export class Recorder {
   }
 
   #sweep(holder: string): Written {
-    const held = this.#table.claimIndex.heldBy(holder, SWEPT_CLAIMS_MAX + 1);
-    for (const arrival of held.slice(0, SWEPT_CLAIMS_MAX).map((name) => arrivalOf({ name }))) {
-      this.#claim({ ...arrival, kind: arrival.kind.toUpperCase() }, holder);
+    const held = this.#table.presenceIndex.heldBy(holder, SWEPT_RECORDS_MAX + 1);
+    for (const arrival of held.slice(0, SWEPT_RECORDS_MAX).map((name) => arrivalOf({ name }))) {
+      this.#presence({ ...arrival, kind: arrival.kind.toUpperCase() }, holder);
     }
-    return held.length > SWEPT_CLAIMS_MAX ? UNFINISHED : DONE;
+    return held.length > SWEPT_RECORDS_MAX ? UNFINISHED : DONE;
   }
 
   #shorten(write: Extract<BacklogWrite, { kind: "ack" | "shed" | "redact" }>): Written {

@@ -1,6 +1,6 @@
 /**
- * Executes the steps of a restore on a copy of the logs. The hold is a head of its own, so it is stored and lent like
- * any log. Its `order` is the token, and it is `closed` once the store is claimed.
+ * Executes the steps of a restore on a copy of the logs. The hold is a head of its own, so it is stored and transferred
+ * like any log. Its `order` is the token, and it is `closed` once the store is locked.
  */
 import { countOf, eraOf } from "../../lib/offset.ts";
 import type { LogImage, Piece } from "../log/archive.ts";

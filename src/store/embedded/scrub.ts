@@ -4,7 +4,7 @@
  */
 import type { Clock } from "../../lib/clock.ts";
 import { hasCode } from "../../lib/errors.ts";
-import type { AppliedLog } from "../../raft/annex.ts";
+import type { AppliedLog } from "../../raft/state_machine.ts";
 import { LINGER_MS } from "../log/store.ts";
 import type { Head } from "./head.ts";
 import type { LogTable } from "./table.ts";
@@ -24,17 +24,17 @@ export function scrubMs({ bytes, headBytes }: LogTable): number {
 export class Scrub {
   readonly #table: LogTable;
   readonly #clock: Pick<Clock, "now">;
-  readonly #lentAt: () => number;
+  readonly #transferredAt: () => number;
   #steps: Generator<void, void, AppliedLog> | undefined;
   #isWanted = false;
   #hasBegun = false;
   #shrunkAt = 0;
 
-  /** `lentAt` is as in `Annex`. */
-  constructor(table: LogTable, clock: Pick<Clock, "now">, lentAt: () => number) {
+  /** `transferredAt` is as in `StateMachine`. */
+  constructor(table: LogTable, clock: Pick<Clock, "now">, transferredAt: () => number) {
     this.#table = table;
     this.#clock = clock;
-    this.#lentAt = lentAt;
+    this.#transferredAt = transferredAt;
   }
 
   request(): void {
@@ -55,30 +55,30 @@ export class Scrub {
     if (this.#steps !== undefined || this.#clock.now() < this.#shrunkAt + SHRINK_MS) return;
     this.#shrunkAt = this.#clock.now();
     if (this.#table.hasDeletedLogs) this.#table.flush();
-    this.#table.shelf?.shrink();
+    this.#table.tableFile?.shrink();
   }
 
   *#run(): Generator<void, void, AppliedLog> {
     const table = this.#table;
-    table.shelf?.raiseFormat();
-    table.shelf?.commit();
+    table.tableFile?.raiseFormat();
+    table.tableFile?.commit();
     // By then, what was dropped has stopped lingering, and repeated proposals of the messages are in the log.
     yield* this.#wait(LINGER_MS);
     const { applied } = yield;
     yield* this.#wait(FOLLOW_MS);
     let blocks = 0;
     for (const head of table.all()) {
-      while (table.borrowers.size > 0) yield;
+      while (table.receivers.size > 0) yield;
       if (head.wiped >= head.freed || table.get(head.name) !== head) continue;
       this.#cutFirstBlock(head);
       if (++blocks % STEP_BLOCKS === 0) yield void table.flush();
     }
     // A block and the head that says where it begins must be committed together.
     table.flush();
-    while (table.borrowers.size > 0 || this.#lentAt() < applied || !table.flush()) yield;
+    while (table.receivers.size > 0 || this.#transferredAt() < applied || !table.flush()) yield;
     table.blocks.clearCache();
     (yield).dropThrough(applied);
-    for (const _ of table.shelf?.wipe() ?? []) yield;
+    for (const _ of table.tableFile?.wipe() ?? []) yield;
   }
 
   #cutFirstBlock(head: Head): void {

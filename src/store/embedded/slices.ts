@@ -31,7 +31,7 @@ export function sliceOf(table: LogTable, name: string, query: Query, generation:
     isCompacted,
     generation,
     eraFloor,
-    order: head.order,
+    version: head.order,
   };
 }
 

@@ -4,14 +4,21 @@ import type { Unsubscribe } from "../../lib/events.ts";
 import { type Random, randomBelow } from "../../lib/random.ts";
 import { MAKES_ROOM, STORE_TIME, TRIM, UPKEEP } from "../../peers/link/capabilities.ts";
 import type { Links, Session } from "../../peers/link/contract.ts";
-import type { StateArchive } from "../../raft/annex.ts";
+import type { StateArchive } from "../../raft/state_machine.ts";
 import type { RaftPart } from "../../raft/contract.ts";
 import type { LogArchive } from "../log/archive.ts";
-import { type BacklogViews, BOARD, type Board } from "../log/backlogs.ts";
+import { type BacklogViews, LEASE_TABLE, type LeaseTable } from "../log/backlogs.ts";
 import type { ListQuery, LogStore, Query, Slice, TimeBounds, Write, Written } from "../log/store.ts";
 import { Watchers } from "../log/watchers.ts";
 import { EmbeddedArchive } from "./archive.ts";
-import { BOARD_TOPIC, boardOf, CENSUS, EMPTY_BOARD, PENDING, viewsOf } from "./backlog_views.ts";
+import {
+  CENSUS,
+  EMPTY_LEASE_TABLE,
+  LEASE_TABLE_TOPIC,
+  leaseTableOf,
+  PENDING,
+  viewsOf,
+} from "./backlog_views.ts";
 import { Calls, type Topic } from "./calls.ts";
 import { type Capacity, makesRoom, type NamedChange } from "./codecs.ts";
 import { LogCopy } from "./copy.ts";
@@ -30,7 +37,7 @@ import {
   WRITE_TO_ERASE,
 } from "./hosting.ts";
 import { isFrozen, movedAway } from "./move.ts";
-import { Places } from "./places.ts";
+import { LogLocations } from "./locations.ts";
 import { surveyOf } from "./slices.ts";
 import { EmbeddedTime } from "./time.ts";
 import { WriteQueue } from "./write_queue.ts";
@@ -49,7 +56,7 @@ export interface EmbeddedContext {
   /** How long a call waits for a leader, in ms. */
   readonly timeoutMs: number;
   /** On a node with a Redis: returns the store that chooses between this one and Redis. Peers then use that. */
-  readonly front?: (() => Hosted & { readonly usesRedis: boolean }) | undefined;
+  readonly activeStore?: (() => Hosted & { readonly usesRedis: boolean }) | undefined;
   /** Returns why a write is refused, whether it comes from this node or from a peer. Default: none is. */
   readonly refusalOf?: ((name: string, write: Write) => FlotillaError | undefined) | undefined;
 }
@@ -57,7 +64,7 @@ export interface EmbeddedContext {
 /** The store in Raft. It uses this node's copy while that is in service, and otherwise the copy of a peer: its _host_. */
 export class EmbeddedLogStore implements LogStore {
   readonly archive: LogArchive;
-  readonly places: Places;
+  readonly locations: LogLocations;
   readonly #context: EmbeddedContext;
   readonly #calls: Calls;
   readonly #copy: LogCopy | undefined;
@@ -92,15 +99,15 @@ export class EmbeddedLogStore implements LogStore {
       isWhole: () => this.#isWhole,
     });
     const copy = this.#copy, hosted = copy && hostedOf(copy, watchers, time, context);
-    this.places = new Places(
+    this.locations = new LogLocations(
       links,
       calls,
-      context.front !== undefined,
+      context.activeStore !== undefined,
       () => copy && (isFrozen(copy.table) ? "moved" : "embedded"),
     );
     this.#hosting = new Hosting(
       calls,
-      () => this.#isHosting && this.#canHost ? context.front?.() ?? hosted : undefined,
+      () => this.#isHosting && this.#canHost ? context.activeStore?.() ?? hosted : undefined,
     );
     this.#writes = new WriteQueue(clock, timeoutMs, (changes) => this.#submit(changes));
     const survey: LogArchive["survey"] = (query) =>
@@ -120,7 +127,8 @@ export class EmbeddedLogStore implements LogStore {
         (host) => this.#call(host, topic, query),
       );
     const backlogs: BacklogViews = {
-      board: (isFresh) => isFresh ? view(BOARD_TOPIC, true, (views) => views.board(true)) : this.#glance(),
+      leaseTable: (isFresh) =>
+        isFresh ? view(LEASE_TABLE_TOPIC, true, (views) => views.leaseTable(true)) : this.#glance(),
       pending: (query) => view(PENDING, query, (views) => views.pending(query)),
       census: (query) => view(CENSUS, query, (views) => views.census(query)),
     };
@@ -239,11 +247,11 @@ export class EmbeddedLogStore implements LogStore {
     return this.#watchers.add(name, changed);
   }
 
-  /** Returns the board without waiting for a copy. The watchers are told when one appears. */
-  async #glance(): Promise<Board> {
+  /** Returns the lease table without waiting for a copy. The watchers are told when one appears. */
+  async #glance(): Promise<LeaseTable> {
     const table = this.#copy?.table, host = this.#chooseHost();
-    if (host !== undefined) return await this.#call(host, BOARD_TOPIC, false);
-    return table?.get(BOARD) === undefined ? EMPTY_BOARD : boardOf(table);
+    if (host !== undefined) return await this.#call(host, LEASE_TABLE_TOPIC, false);
+    return table?.get(LEASE_TABLE) === undefined ? EMPTY_LEASE_TABLE : leaseTableOf(table);
   }
 
   #submit(changes: readonly NamedChange[]): Promise<readonly (Written | FlotillaError)[]> {
@@ -285,16 +293,16 @@ export class EmbeddedLogStore implements LogStore {
   }
 
   get #canHost(): boolean {
-    return this.#ownCopy !== undefined || this.#context.front?.().usesRedis === true;
+    return this.#ownCopy !== undefined || this.#context.activeStore?.().usesRedis === true;
   }
 
   get #hosts(): Session[] {
-    return this.places.peers.filter((peer) => this.places.isHost(peer));
+    return this.locations.peers.filter((peer) => this.locations.isHost(peer));
   }
 
   /** Whether the logs are in a Redis that this node can reach only through its peers. */
   get lacksRedis(): boolean {
-    return this.#context.front === undefined && isFrozen(this.#copy?.table);
+    return this.#context.activeStore === undefined && isFrozen(this.#copy?.table);
   }
 
   get #ownCopy(): LogCopy | undefined {
@@ -321,8 +329,8 @@ export class EmbeddedLogStore implements LogStore {
         if (!hasCode(thrown, "unavailable") && !isHostGone) throw thrown;
         // No other copy would answer during a restore.
         if (hasCondition(thrown, "restoring")) throw thrown;
-        if (hasCondition(thrown, "moved") && this.#context.front !== undefined) throw thrown;
-        failure = host !== undefined && this.places.hasRedis(host) && hasCode(thrown, "unavailable")
+        if (hasCondition(thrown, "moved") && this.#context.activeStore !== undefined) throw thrown;
+        failure = host !== undefined && this.locations.hasRedis(host) && hasCode(thrown, "unavailable")
           ? thrown
           : undefined;
         if (host !== undefined) this.#shun(host);
@@ -352,7 +360,9 @@ export class EmbeddedLogStore implements LogStore {
   /** Returns the host to use, or undefined if there is none or none is needed. Moves the watches if it has changed. */
   #chooseHost(): Session | undefined {
     const before = this.#host, isNeeded = this.#ownCopy === undefined;
-    if (isNeeded ? before !== undefined && this.places.isHost(before) : before === undefined) return before;
+    if (isNeeded ? before !== undefined && this.locations.isHost(before) : before === undefined) {
+      return before;
+    }
     const all = isNeeded ? this.#hosts : [], others = all.filter((host) => host !== this.#shunned);
     const hosts = others.length > 0 ? others : all;
     const host = this.#host = hosts[hosts.length > 1 ? randomBelow(this.#context.random, hosts.length) : 0];

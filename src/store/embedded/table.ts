@@ -1,12 +1,12 @@
-/** One node's copy of all logs: their heads, their entries, and what of both is not on the shelf yet. */
+/** One node's copy of all logs: their heads, their entries, and what of both is not in the table file yet. */
 import type { Clock } from "../../lib/clock.ts";
 import { type Codec, decode, record } from "../../lib/codec/codec.ts";
 import { Deque } from "../../lib/collections/deque.ts";
 import { NameMap } from "../../lib/collections/name_map.ts";
 import { OrderedKeys } from "../../lib/collections/ordered_keys.ts";
 import { FlotillaError, shown } from "../../lib/errors.ts";
-import type { Shelf } from "../../raft/annex.ts";
-import { BOARD } from "../log/backlogs.ts";
+import type { TableFile } from "../../raft/state_machine.ts";
+import { LEASE_TABLE } from "../log/backlogs.ts";
 import { NOTICE, TOMBSTONE } from "../log/deletions.ts";
 import {
   isHistory,
@@ -17,12 +17,11 @@ import {
   type LogSettings,
 } from "../log/store.ts";
 import { Blocks, sealed, unsealed } from "./blocks.ts";
-import { ClaimIndex } from "./claim_index.ts";
+import { PresenceIndex } from "./presence_index.ts";
 import { extended, NUMBER } from "./codecs.ts";
 import { EarlyStops } from "./early_stops.ts";
 import {
   BACKLOG_PREFIX,
-  CLAIM_PREFIX,
   dueAt,
   entryBytesOf,
   type Era,
@@ -31,10 +30,11 @@ import {
   type Head,
   headBytesOf,
   headOf,
+  PRESENCE_PREFIX,
 } from "./head.ts";
 import { OnceIndex } from "./once_index.ts";
 
-/** The shelf is written when so much has changed. Raft's log keeps the changes durable until then. */
+/** The table file is written when so much has changed. Raft's log keeps the changes durable until then. */
 const UNSAVED_BYTES_MAX = 1_048_576;
 const UNSAVED_HEADS_MAX = 1_000;
 /** How many blocks one write deletes at most, so that deleting a long log does not block the node. */
@@ -85,7 +85,7 @@ export const HOLD_NAME = "/restore";
 export const MOVE_NAME = "/move";
 
 /** A peer that copies the logs as they were at an earlier moment. */
-export interface Borrower {
+export interface Receiver {
   /** Called before a head changes. */
   freeze(head: Head): void;
   /** Called before a tombstone replaces an entry. */
@@ -93,7 +93,7 @@ export interface Borrower {
 }
 
 export class LogTable {
-  readonly shelf: Shelf | undefined;
+  readonly tableFile: TableFile | undefined;
   readonly blocks: Blocks;
   counters: Counters = { applied: 0, lastEra: 0, eraFloor: 0 };
   /** What `Capacity` limits. */
@@ -102,13 +102,13 @@ export class LogTable {
   /** The heads that time can change. */
   readonly timed: Set<Head> = new Set();
   /** While a peer copies the logs, no entry is freed. */
-  readonly borrowers: Set<Borrower> = new Set();
+  readonly receivers: Set<Receiver> = new Set();
   hold: Head | undefined;
   move: Head | undefined;
   /** The backlogs of the consumers, sorted by name. */
   backlogs: readonly Head[] = [];
   readonly onceIndex: OnceIndex;
-  readonly claimIndex: ClaimIndex = new ClaimIndex();
+  readonly presenceIndex: PresenceIndex = new PresenceIndex();
   /** While this is set, it collects the names of the logs that change. */
   changedNames: Set<string> | undefined;
   readonly earlyStops: EarlyStops = new EarlyStops();
@@ -119,24 +119,24 @@ export class LogTable {
   #names = new OrderedKeys();
   #unlistedNames = new OrderedKeys();
   #lastKey = COUNTERS_KEY;
-  /** The heads that differ from the shelf, by key. Null for a deleted one. */
+  /** The heads that differ from the table file, by key. Null for a deleted one. */
   readonly #unsaved = new Map<number, Head | null>();
   #unsavedBytes = 0;
   #savedAt = 0;
-  /** The heads with dropped entries that a borrower has kept from being freed. */
+  /** The heads with dropped entries that a receiver has kept from being freed. */
   readonly #trimmed = new Set<Head>();
-  /** For a key on the shelf, up to which position its blocks can be deleted. */
+  /** For a key in the table file, up to which position its blocks can be deleted. */
   readonly #garbage = new Map<number, number>();
   /** The latest settings, which most logs can share. */
   #settings: LogSettings | undefined;
 
-  /** Loads the content of `shelf`. Throws `malformed` or `storage-failed`. */
-  constructor(shelf: Shelf | undefined, clock: Pick<Clock, "now">) {
-    this.shelf = shelf;
-    this.blocks = new Blocks(shelf);
+  /** Loads the content of `tableFile`. Throws `malformed` or `storage-failed`. */
+  constructor(tableFile: TableFile | undefined, clock: Pick<Clock, "now">) {
+    this.tableFile = tableFile;
+    this.blocks = new Blocks(tableFile);
     this.onceIndex = new OnceIndex(this.blocks);
     this.#clock = clock;
-    if (shelf !== undefined) this.#load(shelf);
+    if (tableFile !== undefined) this.#load(tableFile);
   }
 
   get(name: string): Head | undefined {
@@ -200,14 +200,14 @@ export class LogTable {
     if (head === this.hold) this.hold = undefined;
     if (!exists(head)) this.earlyStops.delete(head);
     this.timed.delete(head);
-    if (this.shelf === undefined) return;
+    if (this.tableFile === undefined) return;
     this.#unsaved.set(head.key, null);
     this.#garbage.set(head.key, Number.MAX_SAFE_INTEGER);
   }
 
   /** Must be called before a head in the table changes. Until `endChange()`, the table's sizes leave it out. */
   beginChange(head: Head): void {
-    for (const borrower of this.borrowers) borrower.freeze(head);
+    for (const receiver of this.receivers) receiver.freeze(head);
     this.#count(head, -1);
   }
 
@@ -216,14 +216,14 @@ export class LogTable {
     this.#count(head, 1);
     if (head.heldAt > 0 || dueAt(head) < Infinity) this.timed.add(head);
     else this.timed.delete(head);
-    if (this.shelf !== undefined) this.#unsaved.set(head.key, head);
+    if (this.tableFile !== undefined) this.#unsaved.set(head.key, head);
   }
 
-  /** The board counts as a log, so that a store that has only consumers is not empty. */
+  /** The lease table counts as a log, so that a store that has only consumers is not empty. */
   #count(head: Head, sign: 1 | -1): void {
     if (head.role !== "consumers") this.bytes += sign * entryBytesOf(head);
-    else if (head.name.startsWith(CLAIM_PREFIX)) this.claimIndex[sign > 0 ? "add" : "delete"](head);
-    if (head.role === "log" || head.name === BOARD) this.headBytes += sign * headBytesOf(head);
+    else if (head.name.startsWith(PRESENCE_PREFIX)) this.presenceIndex[sign > 0 ? "add" : "delete"](head);
+    if (head.role === "log" || head.name === LEASE_TABLE) this.headBytes += sign * headBytesOf(head);
   }
 
   append(head: Head, time: number, entry: Uint8Array): void {
@@ -256,9 +256,9 @@ export class LogTable {
   /** Frees the dropped entries up to `position`, as soon as no peer is copying them. */
   free(head: Head, position: number): void {
     head.freed = Math.max(head.freed, position);
-    if (this.borrowers.size > 0) return void this.#trimmed.add(head);
+    if (this.receivers.size > 0) return void this.#trimmed.add(head);
     this.blocks.release(head, head.freed);
-    if (this.shelf !== undefined) this.discard(head.key, head.freed);
+    if (this.tableFile !== undefined) this.discard(head.key, head.freed);
   }
 
   /** Keeps the `bytes` that a log has just dropped for its live readers. No result of a command depends on them. */
@@ -278,22 +278,22 @@ export class LogTable {
     }
   }
 
-  /** Notes that the shelf's blocks of `key` up to `position` are not needed any more. */
+  /** Notes that the table file's blocks of `key` up to `position` are not needed any more. */
   discard(key: number, position: number = Number.MAX_SAFE_INTEGER): void {
     this.#garbage.set(key, Math.max(position, this.#garbage.get(key) ?? 0));
   }
 
-  /** Must be called after a borrower has left. */
+  /** Must be called after a receiver has left. */
   returned(): void {
-    if (this.borrowers.size > 0) return;
+    if (this.receivers.size > 0) return;
     for (const head of this.#trimmed) this.free(head, head.freed);
     this.#trimmed.clear();
   }
 
-  /** Replaces all logs. A head may have the key of the one that it replaces. Does not commit the shelf. */
+  /** Replaces all logs. A head may have the key of the one that it replaces. Does not commit the table file. */
   replace(counters: Counters, heads: readonly Head[]): void {
     const keys = new Set(heads.map(({ key }) => key));
-    for (const { key } of this.all()) if (!keys.has(key) && this.shelf !== undefined) this.discard(key);
+    for (const { key } of this.all()) if (!keys.has(key) && this.tableFile !== undefined) this.discard(key);
     for (
       const each of [this.#heads, this.timed, this.#unsaved, this.#trimmed, this.#lingering, this.earlyStops]
     ) each.clear();
@@ -302,67 +302,67 @@ export class LogTable {
     this.hold = this.move = undefined;
     this.backlogs = [];
     this.onceIndex.clear();
-    this.claimIndex.clear();
+    this.presenceIndex.clear();
     this.bytes = this.headBytes = this.#lingeringBytes = 0;
     this.counters = counters;
     for (const head of heads) {
       this.add(head);
       if (head.dropped > 0) this.free(head, head.dropped);
     }
-    this.shelf?.dropRecords();
+    this.tableFile?.dropRecords();
     this.#savedAt = 0;
     if (counters.applied > 0) this.stage();
   }
 
-  /** Commits the changes to the shelf: if `isForced`, or if there are many. Also deletes some garbage then. */
+  /** Commits the changes to the table file: if `isForced`, or if there are many. Also deletes some garbage then. */
   save(isForced: boolean): void {
     const isMuch = this.#unsavedBytes >= UNSAVED_BYTES_MAX || this.#unsaved.size >= UNSAVED_HEADS_MAX ||
-      (this.#garbage.size > 0 && this.#unsaved.size === 0 && this.borrowers.size === 0);
-    if (this.shelf === undefined || !(isMuch || (isForced && this.#savedAt !== this.counters.applied))) {
+      (this.#garbage.size > 0 && this.#unsaved.size === 0 && this.receivers.size === 0);
+    if (this.tableFile === undefined || !(isMuch || (isForced && this.#savedAt !== this.counters.applied))) {
       return;
     }
     this.flush();
   }
 
-  /** Whether the shelf still has a log that was deleted. */
+  /** Whether the table file still has a log that was deleted. */
   get hasDeletedLogs(): boolean {
     for (const head of this.#unsaved.values()) if (head === null) return true;
     return false;
   }
 
-  /** Commits the changes to the shelf, and deletes some garbage. Returns whether no garbage is left. */
+  /** Commits the changes to the table file, and deletes some garbage. Returns whether no garbage is left. */
   flush(): boolean {
-    if (this.shelf === undefined) return true;
+    if (this.tableFile === undefined) return true;
     this.stage();
-    let left = this.borrowers.size === 0 ? DROPS_MAX : 0;
+    let left = this.receivers.size === 0 ? DROPS_MAX : 0;
     for (const [key, position] of this.#garbage) {
-      if (left > 0) left -= this.shelf.dropBlocks(key, 0, position, left);
+      if (left > 0) left -= this.tableFile.dropBlocks(key, 0, position, left);
       if (left <= 0) break;
       this.#garbage.delete(key);
     }
-    this.shelf.commit();
+    this.tableFile.commit();
     return this.#garbage.size === 0;
   }
 
-  /** Writes the changes to the shelf, without committing them. */
+  /** Writes the changes to the table file, without committing them. */
   stage(): void {
-    const { shelf } = this;
-    if (shelf === undefined) return;
+    const { tableFile } = this;
+    if (tableFile === undefined) return;
     for (const [key, head] of this.#unsaved) {
-      if (head !== null) this.blocks.shelve(head);
-      shelf.putRecord(key, head && sealed((writer) => HEAD.write(writer, head)));
+      if (head !== null) this.blocks.moveToFile(head);
+      tableFile.putRecord(key, head && sealed((writer) => HEAD.write(writer, head)));
     }
-    shelf.putRecord(COUNTERS_KEY, sealed((writer) => COUNTERS.write(writer, this.counters)));
+    tableFile.putRecord(COUNTERS_KEY, sealed((writer) => COUNTERS.write(writer, this.counters)));
     this.#unsaved.clear();
     this.#unsavedBytes = 0;
     this.#savedAt = this.counters.applied;
   }
 
-  #load(shelf: Shelf): void {
-    const ranges = new Map(Array.from(shelf.ranges(), (range) => [range.key, range]));
+  #load(tableFile: TableFile): void {
+    const ranges = new Map(Array.from(tableFile.ranges(), (range) => [range.key, range]));
     for (const key of ranges.keys()) this.#lastKey = Math.max(this.#lastKey, key);
     let hasLeftovers = false;
-    for (const { key, bytes } of shelf.records()) {
+    for (const { key, bytes } of tableFile.records()) {
       const content = unsealed(bytes);
       if (content === undefined) throw new FlotillaError("malformed", `record ${key} has a wrong checksum`);
       if (key === COUNTERS_KEY) {
@@ -376,7 +376,7 @@ export class LogTable {
       }
       // A crash has interrupted a fetch, or the deletion of garbage.
       if (high > head.count) {
-        shelf.dropBlocks(key, head.count + 1, high, Number.MAX_SAFE_INTEGER);
+        tableFile.dropBlocks(key, head.count + 1, high, Number.MAX_SAFE_INTEGER);
         hasLeftovers = true;
       }
       if (low <= head.dropped) this.discard(key, head.dropped);
@@ -385,7 +385,7 @@ export class LogTable {
       this.add(head);
     }
     for (const key of ranges.keys()) this.discard(key);
-    if (hasLeftovers) shelf.commit();
+    if (hasLeftovers) tableFile.commit();
     this.#unsaved.clear();
     this.#savedAt = this.counters.applied;
   }

@@ -7,7 +7,7 @@ import { nullable, record } from "../../lib/codec/codec.ts";
 import { STORE_TIME } from "../../peers/link/capabilities.ts";
 import type { Session } from "../../peers/link/contract.ts";
 import { RemoteClock } from "../log/remote_clock.ts";
-import { isHistory, type TimeBounds, timeOfOrder } from "../log/store.ts";
+import { isHistory, type TimeBounds, timeOfVersion } from "../log/store.ts";
 import { type Calls, NOTHING, type Topic } from "./calls.ts";
 import { NUMBER } from "./codecs.ts";
 import type { LogCopy } from "./copy.ts";
@@ -107,7 +107,7 @@ export class EmbeddedTime {
   #newestIn(table: LogTable): number {
     const limit = this.#context.clock.wallTime() + WRONG_MS;
     return table.all()
-      .map(({ name, order }) => isHistory(name) && order !== undefined ? timeOfOrder(order) : 0)
+      .map(({ name, order }) => isHistory(name) && order !== undefined ? timeOfVersion(order) : 0)
       .reduce((newest, time) => time < limit ? Math.max(newest, time) : newest, 0);
   }
 

@@ -1,12 +1,12 @@
 /**
- * Tells other parts of a node which _runs_ of nodes are alive: those with a card on the board. A run that has left the
- * board never returns. Its node may go on under a new one.
+ * Tells other parts of a node which _sessions_ of nodes are alive: those with a heartbeat in the lease table. A session
+ * that has left the lease table never returns. Its node may go on under a new one.
  */
 import type { Context } from "./context.ts";
-import { type Card, CARD_VERSION, Notes } from "./notes.ts";
+import { type Heartbeat, HEARTBEAT_VERSION, Notes } from "./notes.ts";
 import { type Member, Roster } from "./roster.ts";
 
-/** How many ended runs are remembered, so that the board is not read again for each. */
+/** How many ended sessions are remembered, so that the lease table is not read again for each. */
 const ENDED_MAX = 1_024;
 
 export interface LeasesContext extends Context {
@@ -17,18 +17,18 @@ export interface LeasesContext extends Context {
   hasJoined(): boolean;
 }
 
-/** The part of a node that adds to its card, and decides when the node leaves the board: its consumers. */
+/** The part of a node that adds to its heartbeat, and decides when the node leaves the lease table: its consumers. */
 export interface Participant extends Pick<Member, "leases" | "changes" | "changed" | "removed"> {
-  needsCard(): boolean;
-  details(): Pick<Card, "holders" | "runs">;
+  needsHeartbeat(): boolean;
+  details(): Pick<Heartbeat, "holders" | "runs">;
   /** Whether the node gives back all leases. */
   hasLeft(): boolean;
-  /** Whether the node takes back its card, too. */
+  /** Whether the node takes back its heartbeat, too. */
   isDone(): boolean;
 }
 
 const NO_PARTICIPANT: Participant = {
-  needsCard: () => false,
+  needsHeartbeat: () => false,
   details: () => ({ holders: [], runs: [] }),
   hasLeft: () => false,
   isDone: () => false,
@@ -54,7 +54,7 @@ export class Leases {
     this.#context = context;
     this.isGuest = context.isGuest;
     this.roster = new Roster(context, {
-      card: () => this.#card(),
+      heartbeat: () => this.#heartbeat(),
       leases: () => this.participant.hasLeft() ? [] : [...this.#wanted, ...this.participant.leases()],
       changes: () => this.participant.changes(),
       hasJoined: context.hasJoined,
@@ -78,38 +78,41 @@ export class Leases {
     this.#tellListeners();
   }
 
-  /** Gives this node a card, unless it is a guest, and applies for `lease`. Calls `changed` after each look at the board. */
+  /**
+   * Gives this node a heartbeat, unless it is a guest, and applies for `lease`. Calls `changed` after each look at the
+   * lease table.
+   */
   join(lease: string, changed: () => void): void {
     if (!this.isGuest) this.#wanted.push(lease);
     this.#listeners.push(changed);
     this.roster.bell.ring();
   }
 
-  /** This node's run, while no other node can take it for ended. */
+  /** This node's session, while no other node can take it for ended. */
   get own(): string | undefined {
     return this.roster.isConfirmed && !this.#hasStopped ? this.roster.id : undefined;
   }
 
-  /** The runs that were on the board at the latest look. */
+  /** The sessions that were in the lease table at the latest look. */
   get listed(): ReadonlyMap<string, { readonly nodeId: string }> {
-    return this.roster.notes.cards;
+    return this.roster.notes.heartbeats;
   }
 
   holds(lease: string): boolean {
     return !this.#hasStopped && this.roster.holds(lease);
   }
 
-  /** Resolves with the nodeId of a run that has had a card, or with undefined if the run has ended. */
-  async nodeOf(run: string): Promise<string | undefined> {
-    if (this.#ended.has(run)) return undefined;
-    const known = this.own === undefined ? undefined : this.roster.notes.cards.get(run);
-    const card = known ?? new Notes(await this.#context.views.board(true)).cards.get(run);
-    if (card !== undefined) return card.nodeId;
+  /** Resolves with the nodeId of a session that has had a heartbeat, or with undefined if the session has ended. */
+  async nodeOf(session: string): Promise<string | undefined> {
+    if (this.#ended.has(session)) return undefined;
+    const known = this.own === undefined ? undefined : this.roster.notes.heartbeats.get(session);
+    const heartbeat = known ?? new Notes(await this.#context.views.leaseTable(true)).heartbeats.get(session);
+    if (heartbeat !== undefined) return heartbeat.nodeId;
     if (this.#ended.size >= ENDED_MAX) this.#ended.clear();
-    this.#ended.add(run);
+    this.#ended.add(session);
   }
 
-  /** Resolves after the next look at the board, or after a beat. */
+  /** Resolves after the next look at the lease table, or after a beat. */
   nextLook(): Promise<void> {
     if (this.#nextLook === undefined) {
       const look = this.#nextLook = Promise.withResolvers();
@@ -119,12 +122,12 @@ export class Leases {
     return this.#nextLook.promise;
   }
 
-  #card(): Omit<Card, "beat"> | undefined {
+  #heartbeat(): Omit<Heartbeat, "beat"> | undefined {
     const stays = this.#wanted.length > 0;
-    const isNeeded = stays || this.participant.needsCard();
+    const isNeeded = stays || this.participant.needsHeartbeat();
     if (!isNeeded || this.participant.isDone()) return undefined;
     const { nodeId } = this.#context;
-    return { version: CARD_VERSION, nodeId, ...stays && { stays }, ...this.participant.details() };
+    return { version: HEARTBEAT_VERSION, nodeId, ...stays && { stays }, ...this.participant.details() };
   }
 
   #tellListeners(): void {

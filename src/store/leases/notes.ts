@@ -1,5 +1,5 @@
-/** The notes on the board. Their keys and their JSON are stored: README.md lists them. */
-import type { Board, NoteChange } from "../log/backlogs.ts";
+/** The notes in the lease table. Their keys and their JSON are stored: ../README.md lists them. */
+import type { LeaseTable, NoteChange } from "../log/backlogs.ts";
 import type { ConsumerInfo, EventSummary } from "../consumer/contract.ts";
 
 export const CONSUMER = "consumer ";
@@ -7,14 +7,14 @@ export const NODE = "node ";
 export const LEASE = "lease ";
 /** The number in these four is the version of the note. */
 export const FAILURE = "failure:1 ";
-export const ORDER = "order:1 ";
+export const COMMAND = "order:1 ";
 /** Before a consumer's name: it gets messages that no history keeps, and that nodes therefore hold for a moment. */
 export const PASSED = "passed:1 ";
-/** Before the id of a run: it was removed for its silence, and the consumers have yet to be told. */
+/** Before the id of a session: it was removed for its silence, and the consumers have yet to be told. */
 export const VANISHED = "vanished:1 ";
-export const CARD_VERSION = 2;
+export const HEARTBEAT_VERSION = 2;
 /** No consumer has this name. */
-export const STEWARD = "(steward)";
+export const COORDINATOR = "(steward)";
 
 export interface Registration {
   readonly terms: string;
@@ -23,14 +23,14 @@ export interface Registration {
 }
 
 /** What a running node says about itself. */
-export interface Card {
-  /** Nodes of 0.5.0 give no orders to a node whose card lacks it. */
+export interface Heartbeat {
+  /** Nodes of 0.5.0 give no commands to a node whose heartbeat lacks it. */
   readonly version?: number;
   readonly nodeId: string;
   readonly beat: number;
-  /** Set if the node needs its card even without consumers. */
+  /** Set if the node needs its heartbeat even without consumers. */
   readonly stays?: boolean;
-  /** The ids under which it has claims. */
+  /** The ids under which it has presence records. */
   readonly holders: readonly string[];
   /** The consumers that it can run, with the reason of their latest failure or with null. */
   readonly runs: readonly (readonly [name: string, failure: string | null])[];
@@ -47,12 +47,12 @@ export interface Failure {
   readonly aloneMs: number;
   /** Until when the handler has asked for a pause, in ms since the Unix epoch. 0 if it has not. */
   readonly retryAt: number;
-  /** The id of the latest order before the call. Any later order ends the pause. */
+  /** The id of the latest command before the call. Any later command ends the pause. */
   readonly orderId: string;
 }
 
-export interface Order {
-  /** Random, and new for each order. */
+export interface Command {
+  /** Random, and new for each command. */
   readonly id: string;
   /** The id of the event that was skipped last. */
   readonly skipped: string | null;
@@ -62,15 +62,15 @@ export type Sizes = Readonly<Record<string, ConsumerInfo["backlog"]>>;
 
 export class Notes {
   readonly shards: number;
-  /** See `Board.generation`. */
+  /** See `LeaseTable.generation`. */
   readonly generation: number | undefined;
   /** By name. */
   readonly consumers: ReadonlyMap<string, Registration>;
-  /** By the id of the node's run. */
-  readonly cards: ReadonlyMap<string, Card>;
+  /** By the id of the node's session. */
+  readonly heartbeats: ReadonlyMap<string, Heartbeat>;
   readonly #values: ReadonlyMap<string, string>;
 
-  constructor({ shards, notes, generation }: Board = { shards: 1, notes: [] }) {
+  constructor({ shards, notes, generation }: LeaseTable = { shards: 1, notes: [] }) {
     const sorted = notes.toSorted((a, b) => a.key < b.key ? -1 : 1);
     const parsed = <Value>(prefix: string): Map<string, Value> =>
       new Map(
@@ -80,7 +80,7 @@ export class Notes {
     this.shards = shards;
     this.generation = generation;
     this.consumers = parsed(CONSUMER);
-    this.cards = parsed(NODE);
+    this.heartbeats = parsed(NODE);
     this.#values = new Map(sorted.map(({ key, value }) => [key, value]));
   }
 
@@ -98,13 +98,13 @@ export class Notes {
     return { key, expected: this.get(key), value };
   }
 
-  /** As of the steward's latest count. */
+  /** As of the coordinator's latest count. */
   get sizes(): Sizes {
     return JSON.parse(this.get("sizes") || "{}") as Sizes;
   }
 
   get holders(): string[] {
-    return [...this.cards.values()].flatMap(({ holders }) => holders);
+    return [...this.heartbeats.values()].flatMap(({ holders }) => holders);
   }
 
   /** The consumers for which a node may hold events. */
@@ -112,8 +112,8 @@ export class Notes {
     return [...this.consumers.keys()].filter((name) => this.get(PASSED + name) !== "");
   }
 
-  /** Changes whenever the nodes must make all their claims again. */
-  get claimsVersion(): string {
+  /** Changes whenever the nodes must make all their presence records again. */
+  get recordsVersion(): string {
     return [this.get("loss"), ...Array.from(this.consumers.values(), ({ id }) => id)].join();
   }
 
@@ -121,12 +121,12 @@ export class Notes {
     return JSON.parse(this.get(FAILURE + consumer) || "null") as Failure | null;
   }
 
-  orderOf(consumer: string): Order {
-    return JSON.parse(this.get(ORDER + consumer) || '{"id":"","skipped":null}') as Order;
+  commandOf(consumer: string): Command {
+    return JSON.parse(this.get(COMMAND + consumer) || '{"id":"","skipped":null}') as Command;
   }
 
-  /** Returns the card of the node that has a lease. */
-  tenantOf(name: string): Card | undefined {
-    return this.cards.get(this.get(LEASE + name));
+  /** Returns the heartbeat of the node that has a lease. */
+  tenantOf(name: string): Heartbeat | undefined {
+    return this.heartbeats.get(this.get(LEASE + name));
   }
 }

@@ -1,14 +1,15 @@
 /**
- * Keeps this node's card on the board, removes the cards of silent nodes, and takes and gives back leases. Silence is
- * measured by this node's own clock, and only while the store answers it. So an outage of the store removes nobody.
+ * Keeps this node's heartbeat in the lease table, removes the heartbeats of silent nodes, and takes and gives back
+ * leases. Silence is measured by this node's own clock, and only while the store answers it. So an outage of the store
+ * removes nobody.
  */
 import type { Timer } from "../../lib/clock.ts";
 import { reasonOf } from "../../lib/errors.ts";
 import type { Unsubscribe } from "../../lib/events.ts";
-import { BOARD, type NoteChange, QUIETLY } from "../log/backlogs.ts";
+import { LEASE_TABLE, type NoteChange, QUIETLY } from "../log/backlogs.ts";
 import { Bell } from "../../lib/bell.ts";
 import { type Context, randomId } from "./context.ts";
-import { type Card, LEASE, NODE, Notes, VANISHED } from "./notes.ts";
+import { type Heartbeat, LEASE, NODE, Notes, VANISHED } from "./notes.ts";
 
 const BEAT_MS_MAX = 1_000;
 const BEATS_PER_TIMEOUT = 5;
@@ -20,16 +21,16 @@ const REMEMBER_MS = 60_000;
 
 /** The node, as the roster sees it. */
 export interface Member {
-  /** Undefined while the node needs no card. */
-  card(): Omit<Card, "beat"> | undefined;
+  /** Undefined while the node needs no heartbeat. */
+  heartbeat(): Omit<Heartbeat, "beat"> | undefined;
   /** The names of the leases that the node wants to have or keep. */
   leases(): readonly string[];
   /** The changes of further notes, such as those that belong to its leases. */
   changes(): readonly NoteChange[];
   hasJoined(): boolean;
-  /** Called after each look at the board, and when `isConfirmed` has ended. */
+  /** Called after each look at the lease table, and when `isConfirmed` has ended. */
   changed(): void;
-  /** The other nodes have given this one up, and have begun to withdraw its claims. */
+  /** The other nodes have given this one up, and have begun to withdraw its presence records. */
   removed(): void;
 }
 
@@ -45,7 +46,7 @@ export class Roster {
   readonly #context: Context;
   readonly #member: Member;
   readonly #stopping: Bell;
-  /** Names one run of this node. An id that was removed from the board never returns. */
+  /** Names one session of this node. An id that was removed from the lease table never returns. */
   #id = "";
   #beat = 0;
   #isPosting = false;
@@ -55,10 +56,10 @@ export class Roster {
   #confirmedAt = -Infinity;
   #lapse: Timer | undefined;
   #unwatch: Unsubscribe | undefined;
-  /** When each card was last seen to change: by the id of its run, and by its holders. */
+  /** When each heartbeat was last seen to change: by the id of its session, and by its holders. */
   readonly #heardAt = new Map<string, number>();
 
-  /** A node that is silent for `timeoutMs` loses its card. */
+  /** A node that is silent for `timeoutMs` loses its heartbeat. */
   constructor(context: Context, member: Member, timeoutMs: number) {
     this.#context = context;
     this.#member = member;
@@ -69,7 +70,7 @@ export class Roster {
   }
 
   start(): void {
-    this.#unwatch = this.#context.store.watch(BOARD, this.bell.ring);
+    this.#unwatch = this.#context.store.watch(LEASE_TABLE, this.bell.ring);
     void this.#run();
   }
 
@@ -89,7 +90,7 @@ export class Roster {
     return this.#isPosting;
   }
 
-  /** Whether no other node can have removed this node's card yet. */
+  /** Whether no other node can have removed this node's heartbeat yet. */
   get isConfirmed(): boolean {
     return this.#context.clock.now() < this.#confirmedAt + this.timeoutMs;
   }
@@ -100,9 +101,9 @@ export class Roster {
     return now < this.#lookedAt + outageMs && now >= this.#resumedAt + outageMs;
   }
 
-  /** This node's card, as it is on the board. */
-  get card(): Card | undefined {
-    return this.notes.cards.get(this.#id);
+  /** This node's heartbeat, as it is in the lease table. */
+  get heartbeat(): Heartbeat | undefined {
+    return this.notes.heartbeats.get(this.#id);
   }
 
   holds(lease: string): boolean {
@@ -123,7 +124,7 @@ export class Roster {
         if (this.#isPosting && await this.#post()) pauseMs = PAUSE_MS_MIN;
         if (!this.#isPosting) pauseMs = Infinity;
       } catch (thrown) {
-        logger.debug("cannot reach the board of the consumers", { reason: reasonOf(thrown) });
+        logger.debug("cannot reach the lease table", { reason: reasonOf(thrown) });
         leastMs = this.beatMs / 4;
       }
       await this.#stopping.wait(leastMs);
@@ -133,11 +134,11 @@ export class Roster {
 
   async #glance(): Promise<void> {
     const hadJoined = this.#member.hasJoined();
-    this.notes = new Notes(await this.#context.views.board(false));
+    this.notes = new Notes(await this.#context.views.leaseTable(false));
     if (this.#hasStopped) return;
     this.isKnown ||= hadJoined;
     this.#member.changed();
-    if (this.#member.card() === undefined) return;
+    if (this.#member.heartbeat() === undefined) return;
     this.#isPosting = true;
     this.#id = randomId(this.#context);
   }
@@ -145,39 +146,43 @@ export class Roster {
   /** Resolves with whether there is more to do at once. */
   async #post(): Promise<boolean> {
     const { store, views, clock } = this.#context, sentAt = clock.now(), key = NODE + this.#id;
-    const own = this.#member.card(),
-      card = own === undefined ? "" : JSON.stringify({ ...own, beat: ++this.#beat });
-    const notes = [this.notes.change(key, card), ...this.#plan()], hadCard = this.card !== undefined;
+    const own = this.#member.heartbeat(),
+      heartbeat = own === undefined ? "" : JSON.stringify({ ...own, beat: ++this.#beat });
+    const notes = [this.notes.change(key, heartbeat), ...this.#plan()],
+      hadHeartbeat = this.heartbeat !== undefined;
     const hadJoined = this.#member.hasJoined();
-    await store.write(notes.some(({ value }) => value === "") ? BOARD : QUIETLY, { kind: "post", notes });
-    const found = new Notes(await views.board(true));
+    await store.write(notes.some(({ value }) => value === "") ? LEASE_TABLE : QUIETLY, {
+      kind: "post",
+      notes,
+    });
+    const found = new Notes(await views.leaseTable(true));
     if (this.#hasStopped) return false;
     this.isKnown ||= hadJoined;
     this.#take(found);
-    const isDone = found.get(key) === card;
-    if (isDone) this.#confirm(card === "" ? -Infinity : sentAt);
-    else if (hadCard && this.card === undefined) {
+    const isDone = found.get(key) === heartbeat;
+    if (isDone) this.#confirm(heartbeat === "" ? -Infinity : sentAt);
+    else if (hadHeartbeat && this.heartbeat === undefined) {
       this.#id = randomId(this.#context);
       this.#confirm(-Infinity);
       this.#member.removed();
     }
-    this.#isPosting = !isDone || card !== "";
+    this.#isPosting = !isDone || heartbeat !== "";
     this.#member.changed();
-    if (!this.#isPosting && this.#member.card() !== undefined) this.bell.ring();
+    if (!this.#isPosting && this.#member.heartbeat() !== undefined) this.bell.ring();
     return !isDone || this.#plan().length > 0;
   }
 
   #take(found: Notes): void {
     const now = this.#context.clock.now();
     if (now - this.#lookedAt > OUTAGE_BEATS * this.beatMs) {
-      if (this.card !== undefined) this.#resumedAt = now;
+      if (this.heartbeat !== undefined) this.#resumedAt = now;
       this.steadySince = now;
     }
     for (const [id, at] of this.#heardAt) {
-      if (now - at > REMEMBER_MS && !found.cards.has(id)) this.#heardAt.delete(id);
+      if (now - at > REMEMBER_MS && !found.heartbeats.has(id)) this.#heardAt.delete(id);
     }
-    for (const [id, { beat, holders }] of found.cards) {
-      if (this.#heardAt.has(id) && this.notes.cards.get(id)?.beat === beat) continue;
+    for (const [id, { beat, holders }] of found.heartbeats) {
+      if (this.#heardAt.has(id) && this.notes.heartbeats.get(id)?.beat === beat) continue;
       for (const each of [id, ...holders]) this.#heardAt.set(each, now);
     }
     this.notes = found;
@@ -191,18 +196,18 @@ export class Roster {
     if (leftMs > 0) this.#lapse = clock.timer(Math.ceil(leftMs) + 1, () => this.#member.changed());
   }
 
-  /** Returns the changes that the latest look calls for, besides this node's card. */
+  /** Returns the changes that the latest look calls for, besides this node's heartbeat. */
   #plan(): NoteChange[] {
     const { notes } = this, id = this.#id;
-    if (this.card === undefined) return [];
+    if (this.heartbeat === undefined) return [];
     const isNeeded = notes.consumers.size > 0 ||
-      notes.cards.entries().some(([other, { stays }]) => stays && other !== id);
-    if (!isNeeded && this.#member.card() === undefined) {
+      notes.heartbeats.entries().some(([other, { stays }]) => stays && other !== id);
+    if (!isNeeded && this.#member.heartbeat() === undefined) {
       return notes.keys.filter((key) => key !== NODE + id).map((key) => notes.change(key, ""));
     }
     const isSilent = (other: string): boolean =>
       this.#lookedAt - Math.max(this.#heardAt.get(other) ?? Infinity, this.steadySince) > this.timeoutMs;
-    const silent = [...notes.cards.keys()].filter((other) => other !== id && isSilent(other));
+    const silent = [...notes.heartbeats.keys()].filter((other) => other !== id && isSilent(other));
     const wanted = this.#member.leases();
     return [
       ...this.#member.changes(),

@@ -75,7 +75,7 @@ export interface Unreached {
   readonly withinMs: number;
 }
 
-/** Whether a restore has called `LogArchive.hold()`, and also `claim()`. */
+/** Whether a restore has called `LogArchive.hold()`, and also `lock()`. */
 export type Holding = "free" | "held" | "claimed";
 
 /**
@@ -93,7 +93,7 @@ export interface LogArchive {
   /** Holds the store, or takes it over. */
   hold(token: number): Promise<void>;
   /** Notes that the store has nothing but what restores have loaded, so that a later restore may delete it. */
-  claim(token: number): Promise<boolean>;
+  lock(token: number): Promise<boolean>;
   /** Null deletes the log. A loaded log begins a new era with its next entry. Also rejects with `store-full`. */
   load(token: number, name: string, piece: Piece | null): Promise<boolean>;
   release(token: number): Promise<boolean>;

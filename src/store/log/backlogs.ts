@@ -1,14 +1,15 @@
 /**
  * What a store does for consumers: see ../consumer/README.md. Calls fail as in store.ts, and also work during a restore.
  *
- * A store has one _board_, and one or more _shards_. Each shard has a _backlog_ for each enrolled consumer, and the
- * _claims_ of its channels and users. A write that appends to a channel's history, or deletes from it, adds the events to
- * the backlogs of the channel's shard in the same atomic step. A backlog drops its oldest events to stay within its terms.
+ * A store has one _lease table_, and one or more _shards_. Each shard has a _backlog_ for each enrolled consumer, and
+ * the _presence records_ of its channels and users. A write that appends to a channel's history, or deletes from it,
+ * adds the events to the backlogs of the channel's shard in the same atomic step. A backlog drops its oldest events to
+ * stay within its terms.
  */
 import { bucketOf } from "./buckets.ts";
 
 /** A `post` under this name tells the watchers of this name. */
-export const BOARD = "/consumers";
+export const LEASE_TABLE = "/consumers";
 /** The name for all other writes that belong to no channel and no user. */
 export const QUIETLY = "/consumers/quietly";
 const EVENTS_PREFIX = "/consumers/events/";
@@ -29,7 +30,7 @@ export function shardOf(logName: string, shards: number): number {
   return bucketOf(logName) % shards;
 }
 
-/** Replaces a note on the board if it still is `expected`. An empty text stands for no note. */
+/** Replaces a note in the lease table if it still is `expected`. An empty text stands for no note. */
 export interface NoteChange {
   readonly key: string;
   readonly expected: string;
@@ -46,16 +47,17 @@ export type BacklogWrite =
   /** Each note changes or stays on its own. */
   | { readonly kind: "post"; readonly notes: readonly NoteChange[] }
   /**
-   * Gives a consumer these terms in all shards. It gets an arrival for each claim that only the new terms cover. Empty
-   * terms delete its backlogs. The claims go with the last consumer.
+   * Gives a consumer these terms in all shards. It gets an arrival for each presence record that only the new terms
+   * cover. Empty terms delete its backlogs. The presence records go with the last consumer.
    */
   | { readonly kind: "enrol"; readonly consumer: string; readonly terms: string }
   /**
-   * Adds events, under the name `homeOf()` them. An arrival adds a claim of `holder`, and is recorded only if it is the
-   * first. A departure withdraws that claim, and is recorded only if it was the last. The outcome is `done` or `full`.
+   * Adds events, under the name `homeOf()` them. An arrival adds a presence record of `holder`, and is recorded only if
+   * it is the first. A departure withdraws that presence record, and is recorded only if it was the last. The outcome
+   * is `done` or `full`.
    */
   | { readonly kind: "tell"; readonly holder: string; readonly entries: readonly Uint8Array[] }
-  /** Withdraws some claims of a holder. The outcome is `done` if none is left, and otherwise `gap`. */
+  /** Withdraws some presence records of a holder. The outcome is `done` if none is left, and otherwise `gap`. */
   | { readonly kind: "sweep"; readonly shard: number; readonly holder: string }
   /** Deletes the events up to a cursor. They do not count as dropped. */
   | OfBacklog & { readonly kind: "ack"; readonly cursor: string }
@@ -70,8 +72,8 @@ export function isBacklogWrite(write: { readonly kind: string }): write is Backl
   return write.kind !== "append" && WRITE_KINDS.has(write.kind);
 }
 
-export interface Board {
-  /** Changes whenever the board may have lost writes, if it can do so while its nodes run. */
+export interface LeaseTable {
+  /** Changes whenever the lease table may have lost writes, if it can do so while its nodes run. */
   readonly generation?: number;
   readonly shards: number;
   readonly notes: readonly { readonly key: string; readonly value: string }[];
@@ -124,14 +126,14 @@ export interface Census {
   /** As in `Slice`. */
   readonly generation: number;
   readonly backlogs: readonly BacklogSize[];
-  /** Those that have claims. */
+  /** Those that have presence records. */
   readonly holders: readonly string[];
 }
 
 /** The results include every write that was acknowledged before the call. */
 export interface BacklogViews {
-  /** Unless it `isFresh`, the board only includes what `watch` has reported, and needs no leader. */
-  board(isFresh: boolean): Promise<Board>;
+  /** Unless it `isFresh`, the lease table only includes what `watch` has reported, and needs no leader. */
+  leaseTable(isFresh: boolean): Promise<LeaseTable>;
   pending(query: PendingQuery): Promise<Pending>;
   census(query: CensusQuery): Promise<Census>;
 }

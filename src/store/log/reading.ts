@@ -50,7 +50,7 @@ export async function* slicesOf(
   let isFresh = true;
   /** The reader has heard of all losses below this era. Undefined for a new one, to which no earlier loss is news. */
   let heard = offset === undefined || offset === ZERO_OFFSET ? undefined : eraOf(offset);
-  let needsVerdict = heard !== undefined;
+  let awaitsLossCheck = heard !== undefined;
   try {
     for (;;) {
       if (signal?.aborted === true) throw refusal("aborted", "the caller's signal has fired");
@@ -60,22 +60,22 @@ export async function* slicesOf(
         limit: SLICE_ENTRIES,
         bytesMax: SLICE_BYTES,
         isFresh,
-        needsVerdict,
+        awaitsLossCheck,
       };
       const slice = await patiently(clock, () => readAfter(store, name, query), afterOutage(clock, signal));
       const { info } = slice;
       const floor = floorOfLog(slice);
       const isGap = slice.isCompacted || floor > (heard ?? floor);
       const isLast = !isLive || (info !== undefined && info.state !== "open");
-      // Neither an alarm nor the end comes before the verdict.
-      needsVerdict = slice.isInDoubt === true && (isGap || (isLast && heard !== undefined));
-      if (needsVerdict) continue;
+      // Neither an alarm nor the end comes before the result of the loss check.
+      awaitsLossCheck = slice.isCheckingLoss === true && (isGap || (isLast && heard !== undefined));
+      if (awaitsLossCheck) continue;
       if (isGap) {
         // A reader that has lost nothing of its own goes on where it is. At the beginning, it would soon be told again.
         const next = (slice.isCompacted ? info?.firstOffset : offset) ?? ZERO_OFFSET;
         throw new CompactedError(name, offset ?? ZERO_OFFSET, raised(next, floor));
       }
-      if (info !== undefined && slice.isInDoubt !== true) heard ??= floor;
+      if (info !== undefined && slice.isCheckingLoss !== true) heard ??= floor;
       if (info === undefined) {
         if (clock.now() >= creationDeadline) throw refusal("not-found", "it does not exist");
         await changes.next(signal, creationDeadline - clock.now());

@@ -105,7 +105,7 @@ export interface Create {
  * 5. `wrong-type`: see `mediaType`.
  * 6. `gap`: see `ProducerMark.previous`.
  * 7. `held`: see `holdMs`.
- * 8. `out-of-order`: see `order`.
+ * 8. `out-of-order`: see `version`.
  * 9. `full`: the store has no room, even if a log with `retain` drops all its earlier entries, and larger histories theirs.
  *
  * A refused append changes nothing, and creates no log. One that is done counts as a write for `ttlMs`, even without entries.
@@ -128,8 +128,8 @@ export interface Append {
    * the checksum and the offset of the earlier append.
    */
   readonly once?: { readonly key: string; readonly checksum: number } | undefined;
-  /** Must sort after the `order` of all earlier appends to the log. Latin-1 text, compared by code points. */
-  readonly order?: string | undefined;
+  /** Must sort after the `version` of all earlier appends to the log. Latin-1 text, compared by code points. */
+  readonly version?: string | undefined;
   /**
    * From now on, the open log fails if no append with `holdMs` follows within this many milliseconds. A store gives
    * the full time again after it was out of service. With a `producer.previous` of -1, the append claims the log, and
@@ -235,8 +235,8 @@ export interface Query {
   readonly isLive?: boolean | undefined;
   /** Whether the result of a live query need only include the writes that `watch` has reported. */
   readonly mayLag?: boolean | undefined;
-  /** Whether the result must wait until it is not `isInDoubt`. */
-  readonly needsVerdict?: boolean | undefined;
+  /** Whether the result must wait until it is not `isCheckingLoss`. */
+  readonly awaitsLossCheck?: boolean | undefined;
 }
 
 export interface StoredEntry {
@@ -279,9 +279,9 @@ export interface Slice {
   /** Only for a log that is no history: whether it was closed before the latest loss, or created after it. */
   readonly isIntact?: boolean | undefined;
   /** Whether the store is finding out if it has lost writes. Its watchers are told if it has. */
-  readonly isInDoubt?: boolean | undefined;
-  /** The highest `order` of the log's appends. A query that `mayLag` need not get it. */
-  readonly order?: string | undefined;
+  readonly isCheckingLoss?: boolean | undefined;
+  /** The highest `version` of the log's appends. A query that `mayLag` need not get it. */
+  readonly version?: string | undefined;
   /** If the store tells: no entry is later than this time, in milliseconds since the Unix epoch. */
   readonly appendedAt?: number | undefined;
   /** The store's time is `Clock.now()` plus this. A store without a clock of its own uses that of each writing node. */
@@ -334,9 +334,11 @@ export function isHistory(name: string): boolean {
   return name.startsWith("/");
 }
 
-/** The `order` of a history begins with a time of the store, in twelve hexadecimal digits. Returns that, or 0 for "". */
-export function timeOfOrder(order: string): number {
-  return Number.parseInt(order.slice(0, 12), 16) || 0;
+/**
+ * The `version` of a history begins with a time of the store, in twelve hexadecimal digits. Returns that, or 0 for "".
+ */
+export function timeOfVersion(version: string): number {
+  return Number.parseInt(version.slice(0, 12), 16) || 0;
 }
 
 export const INTERNAL_PREFIX = "./";

@@ -1,8 +1,8 @@
 /** Copies what the frozen embedded store has besides its logs: the consumers, and the `once` keys of the histories. */
-import { BOARD, QUIETLY, type StoredEvent } from "../log/backlogs.ts";
+import { LEASE_TABLE, QUIETLY, type StoredEvent } from "../log/backlogs.ts";
 import { bucketOf, BUCKETS } from "../log/buckets.ts";
-import { arrivalOf, claimsIn, consumerOf, holdersOf } from "../embedded/backlog_heads.ts";
-import { boardOf, pendingOf } from "../embedded/backlog_views.ts";
+import { arrivalOf, consumerOf, holdersOf, presenceIn } from "../embedded/backlog_heads.ts";
+import { leaseTableOf, pendingOf } from "../embedded/backlog_views.ts";
 import { type Head, ONCE_PREFIX } from "../embedded/head.ts";
 import { decodeRemembered } from "../embedded/once_index.ts";
 import { decodeEvent, encodeEvent, homeOf, KINDS } from "../log/events.ts";
@@ -10,7 +10,7 @@ import type { OnceKey } from "../redis/logs/move_target.ts";
 import type { RedisLogStore } from "../redis/logs/store.ts";
 import type { TransferContext } from "./transfer.ts";
 
-/** How many events, claims or keys are on their way at once, and about how many bytes. */
+/** How many events, presence records or keys are on their way at once, and about how many bytes. */
 const ROUND_ITEMS = 4_000;
 const ROUND_BYTES = 4_194_304;
 
@@ -22,17 +22,17 @@ export async function copyConsumers(context: Context): Promise<void> {
   if (table.backlogs.length === 0) return;
   const found = await Promise.all(Array.from({ length: BUCKETS }, (_, shard) => target.tokenOf(shard)));
   const old = new Map(
-    (await redisLogs.archive.backlogs.board(true)).notes.map(({ key, value }) => [key, value]),
+    (await redisLogs.archive.backlogs.leaseTable(true)).notes.map(({ key, value }) => [key, value]),
   );
   // A leader that is replaced after this point finds other tokens, so it cannot empty a shard that is in use.
   await confirm();
   const token = String(Math.max(...found.map(Number)) + 1);
   await Promise.all(found.map((expected, shard) => target.fill(shard, expected, { token })));
   for (const backlog of table.backlogs) await copyBacklog(context, backlog, token);
-  const claims = claimsIn(table);
-  for (let at = 0; at < claims.length; at += ROUND_ITEMS) {
-    const round = claims.slice(at, at + ROUND_ITEMS)
-      .flatMap((claim) => holdersOf(claim).map((holder) => ({ holder, arrival: arrivalOf(claim) })));
+  const records = presenceIn(table);
+  for (let at = 0; at < records.length; at += ROUND_ITEMS) {
+    const round = records.slice(at, at + ROUND_ITEMS)
+      .flatMap((presence) => holdersOf(presence).map((holder) => ({ holder, arrival: arrivalOf(presence) })));
     const parts = [...Map.groupBy(round, ({ holder }) => holder)].flatMap(([holder, held]) =>
       Array.from(
         Map.groupBy(held.map(({ arrival }) => arrival), (arrival) => bucketOf(homeOf(arrival))),
@@ -41,8 +41,8 @@ export async function copyConsumers(context: Context): Promise<void> {
     );
     await Promise.all(parts);
   }
-  const notes = boardOf(table).notes.map((note) => ({ ...note, expected: old.get(note.key) ?? "" }));
-  await redisLogs.write(BOARD, { kind: "post", notes });
+  const notes = leaseTableOf(table).notes.map((note) => ({ ...note, expected: old.get(note.key) ?? "" }));
+  await redisLogs.write(LEASE_TABLE, { kind: "post", notes });
 }
 
 async function copyBacklog({ table, redisLogs }: Context, backlog: Head, token: string): Promise<void> {

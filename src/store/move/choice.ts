@@ -3,7 +3,7 @@ import { asWarning, type Warning } from "../../lib/warning.ts";
 import { ALL_PREFIXES } from "../log/archive.ts";
 import { exists } from "../embedded/head.ts";
 import { isFrozen } from "../embedded/move.ts";
-import type { Place } from "../embedded/places.ts";
+import type { LogLocation } from "../embedded/locations.ts";
 import { MARKS_CAPABILITY } from "../../raft/state/marks.ts";
 import type { MoveContext } from "../context.ts";
 import { choose, type Facts, type Question } from "./rules.ts";
@@ -35,28 +35,28 @@ export class Choice {
   }
 
   /** Must be repeated while it resolves with `unsure` or `empty`. Rejects if a store that it must ask does not answer. */
-  async next(): Promise<Place> {
+  async next(): Promise<LogLocation> {
     const { embedded, logger } = this.#context, answers: Partial<Record<Question, boolean>> = {};
     // The facts are read again after each answer, because peers come and go meanwhile.
-    let place = choose(this.#facts());
-    while (typeof place !== "string") {
-      answers[place.needs] = await this.#questions[place.needs]();
-      place = choose({ ...this.#facts(), ...answers });
+    let location = choose(this.#facts());
+    while (typeof location !== "string") {
+      answers[location.needs] = await this.#questions[location.needs]();
+      location = choose({ ...this.#facts(), ...answers });
     }
-    if (place !== "redis" || !embedded.hasLogs) return place;
+    if (location !== "redis" || !embedded.hasLogs) return location;
     logger.warn(LEFT_BEHIND);
     this.#warnsUntil = this.#latestWrite + RECENT_MS;
-    return place;
+    return location;
   }
 
   #facts(): Facts {
-    const { links, places, embedded: { copy, hasLogs }, clock, note } = this.#context, now = clock.now();
-    const hasJoined = this.#context.hasJoined(), hasNote = note?.exists === true, { members } = places;
+    const { links, locations, embedded: { copy, hasLogs }, clock, note } = this.#context, now = clock.now();
+    const hasJoined = this.#context.hasJoined(), hasNote = note?.exists === true, { members } = locations;
     if (links.outage !== undefined) this.#cutOffAt = now;
     if (hasJoined) this.#joinedAt = Math.min(this.#joinedAt, now);
     return {
-      peers: places.peers.map((peer) => (
-        { place: places.of(peer), hasRedis: places.hasRedis(peer), isMember: members.includes(peer) }
+      peers: locations.peers.map((peer) => (
+        { location: locations.of(peer), hasRedis: locations.hasRedis(peer), isMember: members.includes(peer) }
       )),
       hasJoined,
       hasCopy: copy !== undefined,
@@ -65,8 +65,8 @@ export class Choice {
       keepsNotes: copy?.host.isEnabled(MARKS_CAPABILITY) === true,
       isMoving: hasNote ? isFrozen(copy?.table) : copy?.table.move !== undefined,
       isRollout: !links.greeting.settings.has("history") ||
-        places.membersWithoutRedis.some(({ settings }) => settings?.has("history")),
-      awaitsLeader: copy?.table.shelf !== undefined && copy.isInService && !copy.hasCaughtUp &&
+        locations.membersWithoutRedis.some(({ settings }) => settings?.has("history")),
+      awaitsLeader: copy?.table.tableFile !== undefined && copy.isInService && !copy.hasCaughtUp &&
         now < this.#joinedAt + LEADER_MS,
       wasCutOff: now < this.#cutOffAt + REJOIN_MS,
     };

@@ -38,24 +38,24 @@ export class Mover {
 
   /** The nodeIds of the members that are down, while the move waits for them. */
   get awaited(): string[] {
-    const { links, copy, places, clock, absentMs } = this.#context;
+    const { links, copy, locations, clock, absentMs } = this.#context;
     if (copy.table.move !== undefined || clock.now() >= this.#agreedSince + absentMs) return [];
-    const present = [links.nodeId, ...places.peers.map((peer) => peer.nodeId)];
+    const present = [links.nodeId, ...locations.peers.map((peer) => peer.nodeId)];
     return copy.host.members().filter((member) => !present.includes(member));
   }
 
   get #isWanted(): boolean {
-    const { copy: { table }, places } = this.#context;
+    const { copy: { table }, locations } = this.#context;
     if (isFrozen(table)) return stageOf(table) === "frozen";
-    return places.membersWithoutRedis.length === 0 &&
-      (places.own === "embedded" || places.members.some((peer) => places.of(peer) === "embedded"));
+    return locations.membersWithoutRedis.length === 0 &&
+      (locations.own === "embedded" || locations.members.some((peer) => locations.of(peer) === "embedded"));
   }
 
   /** Must be called every `MOVER_LOOK_MS`. */
   look(): void {
-    const { copy, places, clock, logger, leads } = this.#context, now = clock.now();
+    const { copy, locations, clock, logger, leads } = this.#context, now = clock.now();
     this.#agreedSince = this.#isWanted ? Math.min(this.#agreedSince, now) : Infinity;
-    if (this.#agreedSince === Infinity || !leads()) return places.announce({ trouble: undefined });
+    if (this.#agreedSince === Infinity || !leads()) return locations.announce({ trouble: undefined });
     const isAgreed = isFrozen(copy.table) ||
       (now >= this.#agreedSince + AGREED_MS && this.awaited.length === 0);
     if (now < this.#dueAt || !isAgreed) return;
@@ -63,15 +63,17 @@ export class Mover {
     this.#move().then(() => 0, (thrown: unknown) => {
       if (!leads() || !this.#isWanted) return 0;
       const trouble = reasonOf(thrown);
-      if (trouble !== places.trouble) logger.warn("cannot move the logs to Redis yet", { reason: trouble });
-      places.announce({ trouble });
+      if (trouble !== locations.trouble) {
+        logger.warn("cannot move the logs to Redis yet", { reason: trouble });
+      }
+      locations.announce({ trouble });
       if (isFrozen(copy.table)) return MOVER_LOOK_MS;
       return hasCode(thrown, "store-full") ? (this.#fullRetryMs *= 2) / 2 : RETRY_MS;
     }).then((pauseMs) => this.#dueAt = clock.now() + pauseMs);
   }
 
   async #move(): Promise<void> {
-    const { copy, places, redisLogs, clock, logger, leads } = this.#context;
+    const { copy, locations, redisLogs, clock, logger, leads } = this.#context;
     const target = redisLogs.moveTarget, since = clock.now();
     const table = await copy.current((table) => table), { generation } = copy;
     const confirm = (): Promise<void> =>
@@ -87,7 +89,7 @@ export class Mover {
       if (String(await target.generations()) === String(generations)) return;
       throw new FlotillaError("unavailable", "Redis may have lost writes during the copy");
     };
-    if (!isFrozen(table) || !(places.own === "moved" || await target.hasAll(move))) {
+    if (!isFrozen(table) || !(locations.own === "moved" || await target.hasAll(move))) {
       const transfer = new Transfer({ table, target, move, clock, confirm });
       await this.#copyAll(transfer, table, demandSteadyRedis).catch(async (thrown: unknown) => {
         const isLasting = hasCode(thrown, "store-full") || hasCode(thrown, "conflict");
@@ -107,7 +109,7 @@ export class Mover {
 
   /** Resolves when the logs are frozen and Redis has them. */
   async #copyAll(transfer: Transfer, table: LogTable, demandSteadyRedis: () => Promise<void>): Promise<void> {
-    const { redis, redisLogs, places, clock, logger } = this.#context;
+    const { redis, redisLogs, locations, clock, logger } = this.#context;
     const own = logNamesIn(table), wasFrozen = isFrozen(table);
     const demandNoWarning = (): void => {
       const unproven = this.#context.sameRedis.unprovenMembers.sort().join(", ");
@@ -119,7 +121,7 @@ export class Mover {
     };
     if (!wasFrozen) await transfer.check(own).then(demandNoWarning);
     logger.info("copying the logs to Redis", { logs: own.length - 1, bytes: table.bytes });
-    places.announce({ trouble: undefined });
+    locations.announce({ trouble: undefined });
     await transfer.copy([...new Set([...own, ...await this.#namesInRedis()])]);
     const isWhole = await transfer.verify(own);
     await demandSteadyRedis();

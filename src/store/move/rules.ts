@@ -1,5 +1,5 @@
 /** Decides which store has the logs when a node with a Redis starts. README.md has the same rules as a table. */
-import type { Place } from "../embedded/places.ts";
+import type { LogLocation } from "../embedded/locations.ts";
 
 /** The facts that take a call to Redis or to a peer. They are undefined until `choose()` asks for them. */
 export type Question =
@@ -15,7 +15,7 @@ export type Question =
   | "clusterHasEmbeddedLogs";
 
 export interface Facts extends Partial<Record<Question, boolean>> {
-  readonly peers: readonly { place: Place | undefined; hasRedis: boolean; isMember: boolean }[];
+  readonly peers: readonly { location: LogLocation | undefined; hasRedis: boolean; isMember: boolean }[];
   readonly hasJoined: boolean;
   /** Whether this node has a copy of the embedded logs, and whether there are logs in it. */
   readonly hasCopy: boolean;
@@ -33,14 +33,14 @@ export interface Facts extends Partial<Record<Question, boolean>> {
   readonly wasCutOff: boolean;
 }
 
-/** Returns the place, or the fact on which it depends. `unsure` and `empty` mean that it is too early to tell. */
-export function choose(facts: Facts): Place | { readonly needs: Question } {
+/** Returns the location, or the fact on which it depends. `unsure` and `empty` mean that it is too early to tell. */
+export function choose(facts: Facts): LogLocation | { readonly needs: Question } {
   const { peers, hasLogs } = facts;
-  const peersIn = (place: Place, hasRedis: boolean): boolean =>
-    peers.some((peer) => peer.place === place && peer.hasRedis === hasRedis);
-  const redisIf = (needs: Question, otherwise: Place = "embedded"): ReturnType<typeof choose> =>
+  const peersIn = (location: LogLocation, hasRedis: boolean): boolean =>
+    peers.some((peer) => peer.location === location && peer.hasRedis === hasRedis);
+  const redisIf = (needs: Question, otherwise: LogLocation = "embedded"): ReturnType<typeof choose> =>
     facts[needs] === undefined ? { needs } : facts[needs] ? "redis" : otherwise;
-  const onEmbedded = peers.filter(({ place, isMember }) => isMember && place === "embedded");
+  const onEmbedded = peers.filter(({ location, isMember }) => isMember && location === "embedded");
 
   if (facts.isMoving) return "embedded";
   if (!facts.hasJoined) return facts.hasCopy ? "unsure" : "empty";

@@ -18,8 +18,10 @@ export class SameRedis {
 
   /** The nodeIds of the members that have not shown that they reach this node's Redis. */
   get unprovenMembers(): string[] {
-    const { places } = this.#context;
-    return places.members.filter((peer) => places.redisIdOf(peer) !== this.#id).map(({ nodeId }) => nodeId);
+    const { locations } = this.#context;
+    return locations.members.filter((peer) => locations.redisIdOf(peer) !== this.#id).map(({ nodeId }) =>
+      nodeId
+    );
   }
 
   get warning(): Warning | undefined {
@@ -33,19 +35,23 @@ export class SameRedis {
   }
 
   get #others(): string[] {
-    const { places } = this.#context, own = this.#id;
+    const { locations } = this.#context, own = this.#id;
     if (own === undefined) return [];
-    return places.peers.filter((peer) => (places.redisIdOf(peer) ?? own) !== own).map(({ nodeId }) => nodeId);
+    return locations.peers.filter((peer) => (locations.redisIdOf(peer) ?? own) !== own).map(({ nodeId }) =>
+      nodeId
+    );
   }
 
   /** Must be called regularly. */
   look(): void {
-    const { places, redisLogs, clock } = this.#context, now = clock.now(), differs = this.#others.length > 0;
+    const { locations, redisLogs, clock } = this.#context,
+      now = clock.now(),
+      differs = this.#others.length > 0;
     this.#differsSince = differs ? Math.min(this.#differsSince, now) : Infinity;
     if (now < this.#dueAt || (this.#id !== undefined && !differs)) return;
     this.#dueAt = Infinity;
     // The store itself reports why Redis does not answer.
-    redisLogs.moveTarget.id().then((redisId) => places.announce({ redisId: this.#id = redisId }), () => {})
+    redisLogs.moveTarget.id().then((redisId) => locations.announce({ redisId: this.#id = redisId }), () => {})
       .then(() => this.#dueAt = clock.now() + READ_MS);
   }
 }

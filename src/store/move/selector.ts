@@ -1,16 +1,16 @@
-/** Tells the front of a node with a Redis which store to use: the embedded one, for as long as the cluster does. */
+/** On a node with a Redis, tells `ActiveStore` which store to use: the embedded one, for as long as the cluster does. */
 import { every, type Timer } from "../../lib/clock.ts";
 import { FlotillaError, reasonOf } from "../../lib/errors.ts";
 import { JOIN_MS_MAX } from "../../lib/limits.ts";
 import { asWarning, type Warning } from "../../lib/warning.ts";
 import { isFrozen, stageOf } from "../embedded/move.ts";
-import type { Place } from "../embedded/places.ts";
+import type { LogLocation } from "../embedded/locations.ts";
 import { bucketOf } from "../redis/calls/keys.ts";
 import type { Marker } from "../redis/logs/move_target.ts";
 import type { RedisLogStore } from "../redis/logs/store.ts";
 import type { Slice } from "../log/store.ts";
 import type { MoveContext } from "../context.ts";
-import type { Side } from "../front.ts";
+import type { InnerStore } from "../active_store.ts";
 import { Choice } from "./choice.ts";
 import { Mover, MOVER_LOOK_MS } from "./mover.ts";
 import { SameRedis } from "./same_redis.ts";
@@ -41,16 +41,16 @@ export class Selector {
   }
 
   get warning(): Warning | undefined {
-    const isOnRedis = this.#context.places.own === "redis";
+    const isOnRedis = this.#context.locations.own === "redis";
     return this.#sameRedis.warning ?? (isOnRedis ? this.#choice.warning : this.#awaited);
   }
 
   /** Says what the move waits for. Undefined unless the embedded logs are in use. */
   get #awaited(): Warning | undefined {
-    const { places } = this.#context, trouble = this.#failure ?? places.trouble;
-    if (places.own !== "embedded") return undefined;
+    const { locations } = this.#context, trouble = this.#failure ?? locations.trouble;
+    if (locations.own !== "embedded") return undefined;
     if (trouble !== undefined) return asWarning(`the logs cannot move to Redis: ${trouble}`);
-    const lacking = places.membersWithoutRedis.map(({ nodeId }) => nodeId).sort().join(", ");
+    const lacking = locations.membersWithoutRedis.map(({ nodeId }) => nodeId).sort().join(", ");
     const absent = this.#mover?.awaited.join(", ") ?? "";
     if (lacking !== "") {
       return asWarning(
@@ -63,7 +63,7 @@ export class Selector {
   }
 
   async start(): Promise<void> {
-    this.#context.front.use(undefined);
+    this.#context.activeStore.use(undefined);
     await this.#context.redisLogs.start();
     if (this.#isStopped) return;
     this.#moverLooks = this.#mover && every(this.#context.clock, MOVER_LOOK_MS, () => this.#mover?.look());
@@ -83,8 +83,8 @@ export class Selector {
   }
 
   #look(): void {
-    const { front, clock, proposalTimeoutMs } = this.#context, now = clock.now();
-    front.giveUp(now - proposalTimeoutMs - JOIN_MS_MAX, () => {
+    const { activeStore, clock, proposalTimeoutMs } = this.#context, now = clock.now();
+    activeStore.giveUp(now - proposalTimeoutMs - JOIN_MS_MAX, () => {
       const why = this.warning ?? "this node does not know yet whether its cluster keeps them in Redis";
       return new FlotillaError("unavailable", `cannot use the logs: ${why}`);
     });
@@ -94,7 +94,7 @@ export class Selector {
     this.#follow(now).then(() => this.#dueAt = 0, (thrown: unknown) => {
       this.#failure = reasonOf(thrown);
       this.#dueAt = clock.now() + RETRY_MS;
-      front.giveUp(Infinity, () => thrown);
+      activeStore.giveUp(Infinity, () => thrown);
     });
   }
 
@@ -108,36 +108,41 @@ export class Selector {
   }
 
   async #follow(now: number): Promise<void> {
-    const { front, embedded, places, redisLogs, logger, absentMs } = this.#context;
-    const { copy } = embedded, before = places.own as Place;
+    const { activeStore, embedded, locations, redisLogs, logger, absentMs } = this.#context;
+    const { copy } = embedded, before = locations.own as LogLocation;
     if (before === "moved") return;
     const hasMoved = stageOf(copy?.table) === "moved" ||
-      places.peers.some((peer) => places.of(peer) === "moved") || await this.#findsMarker(now);
+      locations.peers.some((peer) => locations.of(peer) === "moved") || await this.#findsMarker(now);
     // A node without a copy chooses again when the members that it has followed are gone.
-    if (copy !== undefined || places.members.some((peer) => places.of(peer) !== "redis")) {
+    if (copy !== undefined || locations.members.some((peer) => locations.of(peer) !== "redis")) {
       this.#hostedAt = now;
     }
     const isSettled = before === "redis" || (before === "embedded" && now <= this.#hostedAt + absentMs);
-    const place = hasMoved ? "moved" : isSettled ? before : await this.#choice.next();
-    const entersRedis = place !== before && (place === "redis" || place === "moved");
+    const location = hasMoved ? "moved" : isSettled ? before : await this.#choice.next();
+    const entersRedis = location !== before && (location === "redis" || location === "moved");
     const marker = entersRedis ? await redisLogs.moveTarget.marker() : undefined;
     if (this.#isStopped) return;
     this.#failure = undefined;
-    if (place !== before && (entersRedis || place === "embedded")) this.#context.note?.set(place === "redis");
-    places.announce({ place });
+    if (location !== before && (entersRedis || location === "embedded")) {
+      this.#context.note?.set(location === "redis");
+    }
+    locations.announce({ location });
     // A cluster that was formed anew may have forgotten that its logs were frozen.
-    if (place === "embedded" && (before !== place || (copy?.isInService === true && !isFrozen(copy.table)))) {
-      front.use(embedded);
+    if (
+      location === "embedded" &&
+      (before !== location || (copy?.isInService === true && !isFrozen(copy.table)))
+    ) {
+      activeStore.use(embedded);
     }
     if (!entersRedis) return;
-    front.use(marker === undefined ? redisLogs : continuing(redisLogs, marker));
+    activeStore.use(marker === undefined ? redisLogs : continuing(redisLogs, marker));
     this.#lookEvery(SETTLED_LOOK_MS);
     if (before === "embedded") logger.info("the logs are in Redis now");
   }
 }
 
 /** Until a bucket may have lost writes, it has the generation of the embedded store. So readers see no break. */
-function continuing(redisLogs: RedisLogStore, { generations, generation, eraFloor }: Marker): Side {
+function continuing(redisLogs: RedisLogStore, { generations, generation, eraFloor }: Marker): InnerStore {
   const continued = (name: string, slice: Slice): Slice =>
     slice.generation === generations[bucketOf(name)]
       ? { ...slice, generation, eraFloor, lostAt: undefined, isIntact: undefined }

@@ -25,7 +25,7 @@ import { Tenants, type TenantsOptions } from "./calls/tenants.ts";
 import { type Surroundings, Topology } from "./calls/topology.ts";
 import { Writers } from "./calls/writers.ts";
 import { PeerLinks } from "./losses/peer_links.ts";
-import { type Peers, Verdicts } from "./losses/verdicts.ts";
+import { LossChecks, type Peers } from "./losses/loss_checks.ts";
 
 /** How many bytes of calls may wait for Redis. Each call counts with its entries and `STEP_BYTES`. */
 const REDIS_WAITING_BYTES_MAX = 64 * 1_024 * 1_024;
@@ -51,7 +51,7 @@ export interface RedisOptions extends TenantsOptions {
 }
 
 export class Redis implements RedisAccess {
-  /** Called when a bucket of logs has got its verdict. */
+  /** Called when a bucket of logs has ended its loss check. */
   onSettled: (bucket: number, isLossy: boolean) => void = () => {};
   readonly options: RedisOptions;
   readonly database: number;
@@ -63,11 +63,11 @@ export class Redis implements RedisAccess {
   readonly #topology: Topology;
   readonly #checkup: Checkup;
   readonly #tenants: Tenants;
-  readonly #started = Promise.withResolvers<Verdicts>();
+  readonly #started = Promise.withResolvers<LossChecks>();
   #writers: Writers;
   #peers: PeerLinks | undefined;
   /** Undefined until `start()`. */
-  #verdicts: Verdicts | undefined;
+  #lossChecks: LossChecks | undefined;
   /** Empty until `start()`. */
   #buckets: readonly Bucket[] = [];
   #shared: BucketOptions | undefined;
@@ -134,22 +134,22 @@ export class Redis implements RedisAccess {
     return this.masters.roundTripMs;
   }
 
-  /** How many boundaries of buckets this node has seen, by their verdict. */
+  /** How many boundaries of buckets this node has seen, by the result of their loss check. */
   get boundaries(): Readonly<Record<"clean" | "lossy", number>> | undefined {
-    return this.#verdicts?.counts;
+    return this.#lossChecks?.counts;
   }
 
-  /** Lets the verdicts count on this node's peers. Must run before `start()`, and before the links start. */
+  /** Lets the loss checks count on this node's peers. Must run before `start()`, and before the links start. */
   join(context: PeerLinksContext): void {
     this.#writers = new Writers(context.links.incarnation, this.#tenants.runAsOwner);
     this.#peers = new PeerLinks(context, this.#writers, this.#started.promise);
   }
 
-  /** Leaves what this node has seen with its peers, so that no verdict waits for it. It must not write afterwards. */
+  /** Leaves what this node has seen with its peers, so that no loss check waits for it. It must not write afterwards. */
   async leave(): Promise<void> {
-    const verdicts = this.#verdicts;
+    const lossChecks = this.#lossChecks;
     const { promise, resolve } = Promise.withResolvers<void>();
-    if (verdicts === undefined || this.#peers?.handOver(verdicts.handover) === true) return;
+    if (lossChecks === undefined || this.#peers?.handOver(lossChecks.handover) === true) return;
     const late = this.options.clock.timer(QUIT_MS, resolve);
     await Promise.race([this.#writers.quit().catch(() => {}), promise]);
     late.cancel();
@@ -187,7 +187,7 @@ export class Redis implements RedisAccess {
       { length: BUCKETS },
       (_, index) => new Bucket(bucketPrefix(clusterName, index), shared),
     );
-    this.#verdicts = new Verdicts({
+    this.#lossChecks = new LossChecks({
       buckets: this.#buckets,
       writers: this.#writers,
       peers: this.#peers ?? NO_PEERS,
@@ -196,7 +196,7 @@ export class Redis implements RedisAccess {
       signal: this.#life.signal,
       settled: (bucket, isLossy) => this.onSettled(bucket, isLossy),
     });
-    this.#started.resolve(this.#verdicts);
+    this.#started.resolve(this.#lossChecks);
     this.#topology.connect();
     this.#checkup.start();
   }
@@ -225,10 +225,10 @@ export class Redis implements RedisAccess {
     return this.#runIn(this.#buckets[bucket], step);
   }
 
-  /** Like `run()`, but waits while the bucket is in doubt. */
-  runAfterVerdict<Result>(bucket: number, step: Step<Result>): Promise<Result> {
+  /** Like `run()`, but waits while the bucket is being checked. */
+  runAfterLossCheck<Result>(bucket: number, step: Step<Result>): Promise<Result> {
     const run: RunStep = (step) => this.run(bucket, step);
-    return this.#verdicts?.after(bucket, step, run) ?? run(step);
+    return this.#lossChecks?.after(bucket, step, run) ?? run(step);
   }
 
   open(space: Space): RunStep {
@@ -247,7 +247,7 @@ export class Redis implements RedisAccess {
     let bucket: Bucket | undefined;
     const create = (shared: BucketOptions): Bucket => {
       const created = new Bucket(space.prefix, { ...shared, tenants }, space);
-      created.continuity.changed = (_, before) => before && this.#verdicts?.survey();
+      created.lastSeen.changed = (_, before) => before && this.#lossChecks?.survey();
       return created;
     };
     return (step) => this.#runIn(bucket ??= this.#shared && create(this.#shared), step);
@@ -278,7 +278,7 @@ export class Redis implements RedisAccess {
     byMaster.delete(this.#topology.masterOf(this.#tenants.prefix)?.address);
     const renewed = this.#writers.renew(this.#peers?.isGuest === true);
     await Promise.all([renewed, ...Array.from(byMaster.values(), (bucket) => bucket.run(PROBE))]);
-    if (this.#writers.vanished.length > 0) this.#verdicts?.survey();
+    if (this.#writers.vanished.length > 0) this.#lossChecks?.survey();
     if (this.subscriptions.isFailing) throw failure(PROBE, "unavailable", this.#checkup.trouble);
   }
 }

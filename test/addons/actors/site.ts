@@ -25,8 +25,8 @@ export class Site {
 
   async restart(count) {
     for (let at = 0; at < count; at++) await this.add();
-    const hasCard = ({ cluster }) => cluster.ready && cluster.node.leases.own !== undefined;
-    await until("the nodes to be ready", () => this.running.every(hasCard), 20_000);
+    const hasHeartbeat = ({ cluster }) => cluster.ready && cluster.node.leases.own !== undefined;
+    await until("the nodes to be ready", () => this.running.every(hasHeartbeat), 20_000);
   }
 
   get running() {

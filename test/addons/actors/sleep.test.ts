@@ -16,8 +16,8 @@ class Boxes extends Site {
     const site = new Boxes();
     for (const nodeId of nodeIds) await site.form(site.machine(nodeId, site.newFolder()));
     for (const machine of site.machines) site.#equip(machine.run);
-    const hasCard = ({ cluster }) => cluster.node.leases.own !== undefined;
-    await site.until("all have a card", () => site.machines.every(hasCard));
+    const hasHeartbeat = ({ cluster }) => cluster.node.leases.own !== undefined;
+    await site.until("all have a heartbeat", () => site.machines.every(hasHeartbeat));
     return site;
   }
 

@@ -345,10 +345,15 @@ describe.skipIf(withoutBrokers)("latest values on nodes whose clocks differ", ()
     await using all = await start();
     const [cluster] = all.clusters;
     const { store } = cluster.node.logs;
-    // Never change this name and this order. Add others for each new format.
+    // Never change this name and this version. Add others for each new format.
     const name = "./erasures/1/49915e0d7d4b402e3017d010bc1c0e83cac6c797d6c16e66340fe3268693a6a1";
-    const order = "019000000000" + "ffffffffffff" + "000000000000";
-    await store.write(name, { kind: "append", entries: [], settings: { contentType: "text/plain" }, order });
+    const version = "019000000000" + "ffffffffffff" + "000000000000";
+    await store.write(name, {
+      kind: "append",
+      entries: [],
+      settings: { contentType: "text/plain" },
+      version,
+    });
     const isErased = (time) => {
       const head = {
         origin: 1,

@@ -347,9 +347,9 @@ test("the time of a ban has its stored form", async () => {
   await site.clusters[0].user("eve").close();
   const digest = createHash("sha256").update('["eve",""]').digest("hex");
   const query = { direction: "backward", limit: 0, bytesMax: 0, isFresh: true };
-  const { order } = await site.clusters[0].node.logs.store.read(`./bans/1/${digest}`, query);
-  expect(order).toMatch(/^[0-9a-f]{12}$/);
-  expect(parseInt(order, 16)).toBeWithin(before, Date.now() + 2);
+  const { version } = await site.clusters[0].node.logs.store.read(`./bans/1/${digest}`, query);
+  expect(version).toMatch(/^[0-9a-f]{12}$/);
+  expect(parseInt(version, 16)).toBeWithin(before, Date.now() + 2);
 });
 
 test("recovering asks authorize nothing about the history, and reading earlier waits while it fails", async () => {

@@ -83,7 +83,7 @@ for (const [store, Site] of [["the embedded store", EmbeddedSite], ["Redis", Red
         "the warning",
         () => /"dead" has a full backlog.*see the log of node/.test(cluster.warnings),
       );
-      // The failure comes with a node's next card, and the limit and the metrics with the steward's next count.
+      // The failure comes with a node's next heartbeat, and the limit and the metrics with the coordinator's next count.
       let first, backlog, failure;
       await site.until("the failure, and a backlog within its limit", async () => {
         [first, { backlog, failure }] = await site.settle(cluster.consumers());
@@ -135,8 +135,8 @@ for (const [store, Site] of [["the embedded store", EmbeddedSite], ["Redis", Red
           .toEqual([false, []]);
         const { logs } = site.any.node;
         await site.until(
-          "an empty board",
-          async () => (await site.settle(logs.archive.backlogs.board(true))).notes.length === 0,
+          "an empty lease table",
+          async () => (await site.settle(logs.archive.backlogs.leaseTable(true))).notes.length === 0,
         );
         await site.pass(50);
         const writes = logs.writes.answered;
@@ -517,24 +517,28 @@ describe("consumers in the embedded store alone", () => {
     expect([backend.of("message").length, backend.of("gap")]).toEqual([300, []]);
   }, TEST_MS);
 
-  test("a new node takes over the backlog and the claims from nodes that then leave for good", async () => {
-    await using site = await EmbeddedSite.open(1);
-    const backend = await site.consume({ events: ALL_EVENTS }, "archive", true), [old] = site.running;
-    site.connect(old, "ann");
-    for (const text of numbers(0, 300)) {
-      await site.settle(site.any.channel("room:1").publish(text.padEnd(10_000)));
-    }
-    site.prepare = (cluster) => cluster.consume("archive", { events: ALL_EVENTS }, backend.handler);
-    await site.start(site.machine());
-    await site.whole();
-    await site.stop(old);
-    backend.isDown = false;
-    await backend.heard(302);
-    expect(backend.lines.filter((line) => !line.startsWith("message"))).toEqual([
-      "online ann",
-      "offline ann",
-    ]);
-  }, TEST_MS);
+  test(
+    "a new node takes over the backlog and the presence records from nodes that then leave for good",
+    async () => {
+      await using site = await EmbeddedSite.open(1);
+      const backend = await site.consume({ events: ALL_EVENTS }, "archive", true), [old] = site.running;
+      site.connect(old, "ann");
+      for (const text of numbers(0, 300)) {
+        await site.settle(site.any.channel("room:1").publish(text.padEnd(10_000)));
+      }
+      site.prepare = (cluster) => cluster.consume("archive", { events: ALL_EVENTS }, backend.handler);
+      await site.start(site.machine());
+      await site.whole();
+      await site.stop(old);
+      backend.isDown = false;
+      await backend.heard(302);
+      expect(backend.lines.filter((line) => !line.startsWith("message"))).toEqual([
+        "online ann",
+        "offline ann",
+      ]);
+    },
+    TEST_MS,
+  );
 
   test("a cluster that is recovered from one node tells of a gap, and knows who is online", async () => {
     await using site = await EmbeddedSite.open(3);

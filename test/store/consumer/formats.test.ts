@@ -4,7 +4,7 @@ import { Buffer } from "node:buffer";
 import { readFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import { askRedis, startRedis, withoutBrokers } from "../../support/redis.ts";
-import { BOARD } from "../../../src/store/log/backlogs.ts";
+import { LEASE_TABLE } from "../../../src/store/log/backlogs.ts";
 import { ALL_EVENTS, EmbeddedSite, RedisSite } from "./sites.ts";
 
 const pathOf = (path) => fileURLToPath(new URL(path, import.meta.url));
@@ -65,7 +65,7 @@ test("a failure and an order that release 0.5 has noted take effect", async () =
     expected: "",
     value: JSON.stringify(value),
   }));
-  await site.settle(store.write(BOARD, { kind: "post", notes }));
+  await site.settle(store.write(LEASE_TABLE, { kind: "post", notes }));
   expect(await site.settle(site.any.consumers())).toMatchObject([{
     failure: "refused",
     failingEvent: { id, bytes: 6 },
@@ -80,7 +80,7 @@ test("a node that release 0.6 has noted as vanished is a gap", async () => {
   const backend = await site.consume({ events: ["message"] });
   const stored = JSON.parse(readFileSync(pathOf("fixtures/notes-2.json"), "utf8"));
   const notes = Object.entries(stored).map(([key, value]) => ({ key, expected: "", value: `${value}` }));
-  await site.settle(site.any.node.logs.store.write(BOARD, { kind: "post", notes }));
+  await site.settle(site.any.node.logs.store.write(LEASE_TABLE, { kind: "post", notes }));
   await backend.heard(1);
   expect(backend.events).toMatchObject([{ type: "gap", id: "gap_5f0c1d2e3a4b5c6d7e8f", dropped: null }]);
 });

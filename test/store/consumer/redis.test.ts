@@ -73,7 +73,7 @@ describe.skipIf(withoutBrokers)("consumers and the faults of Redis", () => {
     await backend.heard(40);
     const master = await redis.masterOf("{0}");
     let goal;
-    await until("the replica to have the claims", async () => {
+    await until("the replica to have the presence records", async () => {
       const info = String(await askRedis(master.url, "INFO", "replication"));
       return /,offset=(\d+)/.exec(info)?.[1] >= (goal ??= Number(/master_repl_offset:(\d+)/.exec(info)[1]));
     }, 20_000);

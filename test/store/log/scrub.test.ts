@@ -14,7 +14,7 @@ import { backupOf, SimStores } from "../../support/sim_stores.ts";
 
 afterAll(removeFolders);
 
-/** Enough to move all earlier messages from memory to the shelf. */
+/** Enough to move all earlier messages from memory to the table file. */
 const FILLER = Array(12).fill("x".repeat(100_000));
 const OPTIONS = {
   disks: true,

@@ -47,7 +47,7 @@ describe("the simulation finds a planted bug", () => {
         },
     ],
     [
-      "Raft compacts its log before the logs are on the shelf",
+      "Raft compacts its log before the logs are in the table file",
       "kill all with a disk",
       /older than the snapshot|lacks/,
       LogTable,
@@ -55,17 +55,17 @@ describe("the simulation finds a planted bug", () => {
       () => () => {},
     ],
     [
-      "a loan shows changes that were made after it began",
+      "a transfer shows changes that were made after it began",
       "kill and wipe",
       /counts|lacks|twice|names "/,
       LogTable,
       "beginChange",
       (original) =>
         function (head) {
-          const borrowers = [...this.borrowers];
-          this.borrowers.clear();
+          const receivers = [...this.receivers];
+          this.receivers.clear();
           original.call(this, head);
-          for (const borrower of borrowers) this.borrowers.add(borrower);
+          for (const receiver of receivers) this.receivers.add(receiver);
         },
     ],
   ];

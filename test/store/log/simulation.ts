@@ -308,8 +308,8 @@ class World extends SimBase {
       "fill the disk": () => node.isBroken = true,
       pause: () => node.run.clock.pause(),
       partition: () => {
-        const side = ids.filter(() => this.#random.float() < 0.5);
-        hub.partition([side, ids.filter((id) => !side.includes(id))], { cut: this.#random.float() < 0.5 });
+        const store = ids.filter(() => this.#random.float() < 0.5);
+        hub.partition([store, ids.filter((id) => !store.includes(id))], { cut: this.#random.float() < 0.5 });
       },
       "lose packets": () =>
         hub.setFaults({ lossProbability: 0.05, duplicationProbability: 0.05, latencyMs: 5, jitterMs: 30 }),

@@ -165,11 +165,11 @@ export function storeSuite(title: string, open: OpenStores, prefix = "suite/"): 
       });
 
       test("a log that is created again has later offsets, and remembers nothing", async () => {
-        const name = newName(), first = { ...mark(3, 0), order: "b", close: GOOD_END };
+        const name = newName(), first = { ...mark(3, 0), version: "b", close: GOOD_END };
         const [old, deleted, again] = await Promise.all([
           append(a, name, ["old"], first),
           a.write(name, { kind: "delete" }),
-          append(a, name, ["new"], { ...mark(0, 0), order: "a" }),
+          append(a, name, ["new"], { ...mark(0, 0), version: "a" }),
         ]);
         expect(deleted).toMatchObject({ outcome: "done", offset: "" });
         expect(again).toMatchObject({ outcome: "done", isClosed: false });
@@ -264,19 +264,19 @@ export function storeSuite(title: string, open: OpenStores, prefix = "suite/"): 
         await a.write(name, { kind: "delete" });
       });
 
-      test("refuses an order that does not sort after all earlier ones, by code points", async () => {
+      test("refuses a version that does not sort after all earlier ones, by code points", async () => {
         const name = newName(), outcomes: string[] = [];
-        for (const order of ["10", "2", "2", "11", undefined, "2", "B", "a", "Z", "a0", "é", "z"]) {
-          outcomes.push(await outcomeOf(name, { order }) === "out-of-order" ? "no" : "ok");
+        for (const version of ["10", "2", "2", "11", undefined, "2", "B", "a", "Z", "a0", "é", "z"]) {
+          outcomes.push(await outcomeOf(name, { version }) === "out-of-order" ? "no" : "ok");
         }
         expect(outcomes.join(" ")).toBe("ok ok no no ok no ok ok no ok ok no");
       });
 
       test("the first check that fails gives the outcome", async () => {
-        const name = newName(), wrong = { mediaType: "x/y", order: "a" };
-        await append(a, name, ["a"], { ...mark(1, 0), order: "b" });
+        const name = newName(), wrong = { mediaType: "x/y", version: "a" };
+        await append(a, name, ["a"], { ...mark(1, 0), version: "b" });
         expect(await outcomeOf(name, { ...wrong, ...mark(1, 5) })).toBe("wrong-type");
-        expect(await outcomeOf(name, { order: "a", ...mark(1, 5) })).toBe("gap");
+        expect(await outcomeOf(name, { version: "a", ...mark(1, 5) })).toBe("gap");
         await append(a, name, [], { close: GOOD_END });
         expect(await outcomeOf(name, { ...wrong, ...mark(0, 5) })).toBe("fenced");
         expect(await outcomeOf(name, { ...wrong, ...mark(1, 0) })).toBe("duplicate");
@@ -288,13 +288,13 @@ export function storeSuite(title: string, open: OpenStores, prefix = "suite/"): 
         expect(await append(a, name, ["a"], mark(0, 1))).toMatchObject({ outcome: "gap", offset: "" });
         expect(await outcomeOf(name, { mediaType: "x/y" })).toBe("wrong-type");
         expect(await infoOf(name)).toBeUndefined();
-        await append(a, name, ["a"], { order: "b" });
+        await append(a, name, ["a"], { version: "b" });
         const before = await infoOf(name);
         const changes = { settings: { ...TEXT, ttlMs: 60_000 }, replacesSettings: true, close: GOOD_END };
-        expect(await outcomeOf(name, { ...changes, ...mark(0, 0), order: "a" })).toBe("out-of-order");
-        expect(await outcomeOf(name, { ...mark(0, 1), order: "z" })).toBe("gap");
+        expect(await outcomeOf(name, { ...changes, ...mark(0, 0), version: "a" })).toBe("out-of-order");
+        expect(await outcomeOf(name, { ...mark(0, 1), version: "z" })).toBe("gap");
         expect(await infoOf(name)).toEqual(before);
-        expect(await outcomeOf(name, { ...mark(0, 0), order: "c" })).toBe("done");
+        expect(await outcomeOf(name, { ...mark(0, 0), version: "c" })).toBe("done");
       });
     });
 

@@ -68,7 +68,7 @@ export async function survivesFailover(
   expect(codes.filter((code) => code !== "resolved" && code !== "unavailable")).toEqual([]);
   const numbers = codes.flatMap((code, index) => code === "resolved" ? [`${index}`] : []);
   expect(numbers.length).toBeGreaterThan(10);
-  const afterKept = await read(b, name, { offset: kept.offset, needsVerdict: true });
+  const afterKept = await read(b, name, { offset: kept.offset, awaitsLossCheck: true });
   expect([afterKept.isCompacted, textsOf(afterKept)]).toEqual([false, [...numbers, "end"]]);
   const next = afterKept.entries[0]?.offset as string;
   expect(countOf(next)).toBe(countOf(lost.offset));
@@ -78,5 +78,5 @@ export async function survivesFailover(
     start: kept.offset,
   });
   expect(afterKept.generation).not.toBe(generation);
-  expect((await read(a, name, { needsVerdict: true })).generation).toBe(afterKept.generation);
+  expect((await read(a, name, { awaitsLossCheck: true })).generation).toBe(afterKept.generation);
 }

@@ -18,7 +18,7 @@ import { until } from "../../support/until.ts";
 import { append, read as readNow, TEXT, textsOf } from "../log/store_suite.ts";
 import { openRedisStores } from "./stores.ts";
 
-const read = (store, name, query = {}) => readNow(store, name, { ...query, needsVerdict: true });
+const read = (store, name, query = {}) => readNow(store, name, { ...query, awaitsLossCheck: true });
 
 describe.skipIf(withoutBrokers)("losses in Redis", () => {
   let redis: Redis, folder: string;
@@ -129,11 +129,11 @@ describe.skipIf(withoutBrokers)("losses in Redis", () => {
     expect(await stamps()).not.toContain("departed");
   });
 
-  test("boundaries of format 1 open with their verdict, and the next one awaits the writers of format 1", async () => {
+  test("boundaries of format 1 open with their result, and the next one awaits the writers of format 1", async () => {
     await restore("boundaries-1");
     await using stores = await open("boundaries-1", redis.url);
     const slice = await readNow(stores.a, "log");
-    expect([textsOf(slice), slice.generation, slice.eraFloor, slice.isInDoubt])
+    expect([textsOf(slice), slice.generation, slice.eraFloor, slice.isCheckingLoss])
       .toEqual([["kept"], 179903696062697, 1842213847681822, true]);
     const [leases] = await keysLike("flotilla:boundaries-1:*:writers:1");
     await until("the leases of the new stores", async () => await ask("HLEN", leases) === 4);

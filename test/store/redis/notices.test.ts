@@ -175,13 +175,13 @@ describe.skipIf(withoutBrokers)("notices in Redis", () => {
       return written;
     };
     await ask("CONFIG", "RESETSTAT");
-    for (const text of numbers(10, 50)) await send(text, text.endsWith("0") ? { order: text } : {});
+    for (const text of numbers(10, 50)) await send(text, text.endsWith("0") ? { version: text } : {});
     const stats = String(await ask("INFO", "commandstats"));
     const callsOf = (command: string) => Number(new RegExp(`_${command}:calls=(\\d+)`).exec(stats)?.[1] ?? 0);
     expect(callsOf("xrange")).toBeLessThan(5);
     // Only the short script calls MSET.
     expect(callsOf("mset")).toBeGreaterThan(30);
-    expect((await append(a, DOCUMENT, ["late"], { ...EDIT, order: "40" })).outcome).toBe("out-of-order");
+    expect((await append(a, DOCUMENT, ["late"], { ...EDIT, version: "40" })).outcome).toBe("out-of-order");
     await a.write(DOCUMENT, { kind: "trim", offset: (await send("x".repeat(40_000))).offset });
     await until("the trim", () => seen.slice?.info?.entries === 0);
     await send("after");

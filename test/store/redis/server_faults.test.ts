@@ -38,7 +38,7 @@ describe.skipIf(withoutBrokers)("logs on one Redis server", () => {
       expect(eraOf((await append(a, name, ["new"])).offset)).toBeGreaterThan(eraOf(lost.offset));
       await seesNew();
       for (const [{ offset }, isCompacted] of [[kept, false], [lost, true]] as const) {
-        const slice = await read(b, name, { offset, needsVerdict: true });
+        const slice = await read(b, name, { offset, awaitsLossCheck: true });
         expect([slice.isCompacted, slice.start, textsOf(slice)]).toEqual([isCompacted, kept.offset, ["new"]]);
         expect(slice.generation).not.toBe(generation);
       }

@@ -166,7 +166,7 @@ describe.skipIf(withoutBrokers)("the short script", () => {
         ...keys,
       );
       expect(eraOf((await append(a, name, ["in doubt"])).offset)).toBeGreaterThan(eraOf(lost.offset));
-      const { generation, eraFloor } = await read(a, name, { needsVerdict: true });
+      const { generation, eraFloor } = await read(a, name, { awaitsLossCheck: true });
       expect(generation).not.toBe(before.generation);
       // Otherwise its readers would be told of the loss again.
       expect(eraOf((await append(a, name, ["later"])).offset)).toBeGreaterThanOrEqual(eraFloor);

@@ -191,7 +191,7 @@ export class Feed {
             watched,
           };
           const peeked = mayServeAtOnce ? this.positions.peekAfter(offset, options) : undefined;
-          const read = peeked !== undefined && peeked.isInDoubt !== true
+          const read = peeked !== undefined && peeked.isCheckingLoss !== true
             ? peeked
             : await this.#insist(() => this.#read(group, options), isWanted);
           if (read === undefined) return;
@@ -223,9 +223,9 @@ export class Feed {
   /** An alarm waits for the store's verdict, which would otherwise cause a second one. */
   async #read({ offset, followers }: Group, options: AfterOptions): Promise<Step> {
     const step = await this.positions.after(offset, options);
-    const mustWait = step.isInDoubt === true &&
+    const mustWait = step.isCheckingLoss === true &&
       (step.isGap || [...followers].some(({ heard }) => isLoss(heard as Heard, step)));
-    return mustWait ? await this.positions.after(offset, { ...options, needsVerdict: true }) : step;
+    return mustWait ? await this.positions.after(offset, { ...options, awaitsLossCheck: true }) : step;
   }
 
   *#serve(group: Group, step: Step): Generator<number, number> {

@@ -39,7 +39,7 @@ import { Subscriber, type SubscriberContext } from "./subscriber.ts";
 
 export interface HistoriesContext extends Pick<SubscriberContext, "recoveries" | "starts"> {
   readonly links: Pick<Links, "nodeId" | "greeting" | "register">;
-  readonly logs: Pick<Logs, "appendBytesMax"> & EditableLogs & { readonly places: PeerStores };
+  readonly logs: Pick<Logs, "appendBytesMax"> & EditableLogs & { readonly locations: PeerStores };
   /** Resolves when this node knows its peers. */
   readonly joined: () => Promise<unknown>;
   readonly redact?: Redact;
@@ -75,7 +75,7 @@ export class Histories {
   /** Must run before the links start. */
   constructor(context: HistoriesContext) {
     const { links, clock, memory, random, options } = this.#context = context;
-    const rules = this.rules = new HistoryRules(links, clock, options, context.logs.places);
+    const rules = this.rules = new HistoryRules(links, clock, options, context.logs.locations);
     this.eraser = new Eraser({ ...context, rules, demand: (audience) => this.demand(audience, "erase") });
     const numbering = { origin: rules.hasAny ? getUint48(random.bytes(6), 0) : 0, last: 0 };
     this.#forSubscribers = {

@@ -96,7 +96,7 @@ async function findAgain(
 
 /** `position` is what the reader has kept, and says which losses it has heard of. */
 async function resume(positions: Positions, position: string, offset: string, limit = 0): Promise<Step> {
-  const step = await positions.after(offset, { limit, needsVerdict: true }), era = eraOf(position);
+  const step = await positions.after(offset, { limit, awaitsLossCheck: true }), era = eraOf(position);
   const heard = isEmpty(position) ? { generation: era } : { generation: step.generation, eraFloor: era };
   return position !== ZERO_OFFSET && isLoss(heard, step) ? { ...step, isGap: true } : step;
 }

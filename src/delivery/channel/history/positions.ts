@@ -38,13 +38,13 @@ export interface Step {
   /** As in `Slice`. There is no floor if the history does not exist. */
   readonly generation: number;
   readonly eraFloor?: number | undefined;
-  readonly isInDoubt?: boolean | undefined;
-  readonly order?: string | undefined;
+  readonly isCheckingLoss?: boolean | undefined;
+  readonly version?: string | undefined;
   /** Set by `end()` if entries before `start` may be from after the given time, too. */
   readonly isCut?: boolean;
 }
 
-export interface AfterOptions extends Pick<Query, "limit" | "isLive" | "needsVerdict"> {
+export interface AfterOptions extends Pick<Query, "limit" | "isLive" | "awaitsLossCheck"> {
   /** Default `SLICE_BYTES`. */
   readonly bytesMax?: number;
   /** Given if the history has been watched since the offset was found: the step that has found it. */
@@ -78,9 +78,12 @@ export class Positions {
     this.#ttlMs = ttlMs;
   }
 
-  /** Finds the end that the history had at the time `since`, by `Clock.now()`. For `needsVerdict`, see `Query`. */
-  async end(since: number, needsVerdict?: boolean): Promise<Step> {
-    const slice = await this.#store.read(this.#name, needsVerdict === true ? { ...END, needsVerdict } : END);
+  /** Finds the end that the history had at the time `since`, by `Clock.now()`. For `awaitsLossCheck`, see `Query`. */
+  async end(since: number, awaitsLossCheck?: boolean): Promise<Step> {
+    const slice = await this.#store.read(
+      this.#name,
+      awaitsLossCheck === true ? { ...END, awaitsLossCheck } : END,
+    );
     const lateMs = this.#clock.now() - since;
     if (lateMs <= PROMPT_MS || slice.info === undefined) return this.#stepOf(slice);
     const time = Math.floor(this.#timeOf(slice) - lateMs);
@@ -135,7 +138,7 @@ export class Positions {
       slice.info === undefined || countOf(slice.info.lastOffset) < count ||
       Math.max(eraOf(slice.info.lastOffset), floorOf(slice)) < eraOf(earlier);
     if (isEmpty(earlier) && earlier !== ZERO_OFFSET && count === 0) return { offset: earlier, isSure: true };
-    let slice = await this.#store.read(this.#name, { ...END, needsVerdict: true });
+    let slice = await this.#store.read(this.#name, { ...END, awaitsLossCheck: true });
     if (isBehind(slice)) slice = await this.#store.read(this.#name, { ...END, isFresh: true });
     const { info, generation, lostAt } = slice;
     if (info === undefined) return { offset: ZERO_OFFSET, isSure: earlier === ZERO_OFFSET && count === 0 };
@@ -231,13 +234,13 @@ export class Positions {
   }
 
   #stepOf(slice: Slice, isGap = false, from: string = slice.start): Step {
-    const { info, entries, generation, isInDoubt, order } = slice, eraFloor = info && floorOf(slice);
+    const { info, entries, generation, isCheckingLoss, version } = slice, eraFloor = info && floorOf(slice);
     const lastOffset = info?.lastOffset ?? offsetOf(generation, Math.floor(this.#timeOf(slice)));
     const tail = raised(lastOffset, eraFloor ?? 0),
       isAtEnd = info === undefined || endOf(slice) === lastOffset;
     const start = isAtEnd && entries.length === 0 ? tail : from;
     const end = isAtEnd ? tail : entries.at(-1)?.offset ?? start;
-    return { start, end, entries, tail, lastOffset, isGap, generation, eraFloor, isInDoubt, order };
+    return { start, end, entries, tail, lastOffset, isGap, generation, eraFloor, isCheckingLoss, version };
   }
 
   /** Returns the store's time. */
@@ -248,7 +251,7 @@ export class Positions {
 
 function forward(
   offset: string,
-  { limit, bytesMax = SLICE_BYTES, isLive = false, needsVerdict, watched }: AfterOptions,
+  { limit, bytesMax = SLICE_BYTES, isLive = false, awaitsLossCheck, watched }: AfterOptions,
 ): Query {
   // Only the offset of an entry finds what lingers, or what the store has at hand.
   if (offset === watched?.tail) offset = watched.lastOffset;
@@ -261,6 +264,6 @@ function forward(
     isFresh: false,
     isLive,
     mayLag: isLive,
-    needsVerdict,
+    awaitsLossCheck,
   };
 }

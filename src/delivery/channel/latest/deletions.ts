@@ -10,7 +10,7 @@ import {
   INTERNAL_PREFIX,
   type LogStore,
   type Query,
-  timeOfOrder,
+  timeOfVersion,
   type Written,
 } from "../../../store/log/store.ts";
 import { userAudience } from "../audiences.ts";
@@ -43,7 +43,7 @@ export class Deletions {
 
   /** Makes the store refuse all values that were published so far. The caller must then clear the channel's log. */
   async beforeClear(audience: string): Promise<void> {
-    const written = await this.#raiseOrder(audience, await this.#newVersion(audience));
+    const written = await this.#raiseVersion(audience, await this.#newVersion(audience));
     if (written.outcome !== "out-of-order") {
       offsetOfAppend(written, `clear channel ${shown(audience.slice(1))}`);
     }
@@ -52,14 +52,14 @@ export class Deletions {
   /** Resolves when each value that a user has published so far is in the store, or will not stay there. */
   async beforeErase(userId: string): Promise<void> {
     const { store, clock, saveEverywhere } = this.#context;
-    const order = await this.#newVersion(userAudience(userId));
+    const erasedAt = await this.#newVersion(userAudience(userId));
     const lateAt = clock.now() + LATE_MS;
     // A full store may refuse this, but must still erase.
     await store.write(await erasureOf(userId), {
       kind: "append",
       entries: [],
       settings: ERASURE_SETTINGS,
-      order,
+      version: erasedAt,
     });
     if (!await saveEverywhere(userId, LATE_MS)) {
       await sleep(clock, Math.max(Math.ceil(lateAt - clock.now()), 0));
@@ -69,15 +69,15 @@ export class Deletions {
   /** Whether `erase()` has missed a value of its user. That can only happen to a late one. */
   async isErased(audience: string, { version, frame: { info: { userId } } }: Value): Promise<boolean> {
     const { store, time } = this.#context;
-    if (userId === null || time.now(audience) < timeOfOrder(version) + LATE_MS) return false;
-    return version < await orderOf(store, await erasureOf(userId));
+    if (userId === null || time.now(audience) < timeOfVersion(version) + LATE_MS) return false;
+    return version < await storedVersionOf(store, await erasureOf(userId));
   }
 
   /** Deletes the value with this version and all older ones, and leaves a newer one alone. */
   async deleteUpTo(audience: string, version: string): Promise<void> {
     const { store } = this.#context;
     const name = logNameOf(audience);
-    await this.#raiseOrder(audience, version);
+    await this.#raiseVersion(audience, version);
     const [newest] = (await store.read(name, { ...END, limit: 1 })).entries;
     if (newest === undefined || !isMessage(newest)) return;
     if (Value.of(audience, publicationOf(newest)).version > version) return;
@@ -93,15 +93,15 @@ export class Deletions {
     return versionAfter(now);
   }
 
-  #raiseOrder(audience: string, order: string): Promise<Written> {
-    const append = { kind: "append", entries: [], settings: DELETED_SETTINGS, order } as const;
+  #raiseVersion(audience: string, version: string): Promise<Written> {
+    const append = { kind: "append", entries: [], settings: DELETED_SETTINGS, version } as const;
     return this.#context.store.write(logNameOf(audience), append);
   }
 }
 
 /** Resolves with "" if the log has none. */
-export async function orderOf(store: LogStore, name: string): Promise<string> {
-  return (await store.read(name, END)).order ?? "";
+export async function storedVersionOf(store: LogStore, name: string): Promise<string> {
+  return (await store.read(name, END)).version ?? "";
 }
 
 /** Resolves with the name of the log whose order says when a user was erased. It does not give the userId away. */

@@ -9,7 +9,7 @@ import { Emitter, type Unsubscribe } from "../../../lib/events.ts";
 import type { Logger } from "../../../lib/logger.ts";
 import type { Random } from "../../../lib/random.ts";
 import { checkAppendBytes } from "../../../store/log/refusals.ts";
-import { type LogStore, timeOfOrder } from "../../../store/log/store.ts";
+import { type LogStore, timeOfVersion } from "../../../store/log/store.ts";
 import { encodePublicationHead, isValueHead, versionOf } from "../../../protocol/relayed.ts";
 import type { Published } from "../../../protocol/values.ts";
 import type { Copies } from "../../router/fan_out.ts";
@@ -110,7 +110,7 @@ export class Latest {
         const head = { origin: this.#origin, number: ++this.#lastNumber, channel, info, isValue: true };
         const saved = this.saver.versionOf(audience), got = this.#slots.get(audience)?.version ?? "";
         const seen = saved > got ? saved : got;
-        info.time = Math.max(this.#time.now(audience), timeOfOrder(seen));
+        info.time = Math.max(this.#time.now(audience), timeOfVersion(seen));
         if (versionOf(head) <= seen) info.time++;
         dated(info.time);
         const encoded = encodePublicationHead(head, isText);

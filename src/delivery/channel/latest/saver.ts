@@ -4,9 +4,9 @@ import { OrderedNameMap } from "../../../lib/collections/name_map.ts";
 import { hasCode, reasonOf } from "../../../lib/errors.ts";
 import type { Logger } from "../../../lib/logger.ts";
 import { isPassing } from "../../../store/log/refusals.ts";
-import { type LogStore, timeOfOrder } from "../../../store/log/store.ts";
+import { type LogStore, timeOfVersion } from "../../../store/log/store.ts";
 import { LATEST_SETTINGS, logNameOf, SAVE_MS } from "../history/rules.ts";
-import { type Deletions, orderOf } from "./deletions.ts";
+import { type Deletions, storedVersionOf } from "./deletions.ts";
 import type { StoreTime } from "./store_time.ts";
 import type { Value } from "./value.ts";
 
@@ -102,7 +102,7 @@ export class Saver {
     const { clock, time } = this.#context, leftMs = recent.writtenAt + SAVE_MS - clock.now();
     if (this.#hasStopped || (recent.pause !== undefined && leftMs > 0)) return;
     if (recent.unsaved !== undefined && leftMs <= 0) return this.#write(audience, recent);
-    const aheadMs = leftMs > 0 ? 0 : timeOfOrder(recent.version) - time.now(audience);
+    const aheadMs = leftMs > 0 ? 0 : timeOfVersion(recent.version) - time.now(audience);
     if (leftMs <= 0 && (aheadMs <= 0 || -leftMs > AHEAD_MS_MAX)) {
       this.#recent.delete(audience);
       return this.#context.budget.give(CHANNEL_BYTES);
@@ -141,10 +141,10 @@ export class Saver {
         entries: [value.entry()],
         settings: LATEST_SETTINGS,
         replacesSettings: true,
-        order: value.version,
+        version: value.version,
       });
       if (outcome === "out-of-order") {
-        const stored = await orderOf(store, name);
+        const stored = await storedVersionOf(store, name);
         if (stored > recent.version) recent.version = stored;
       } else if (outcome !== "done") this.#warn(audience, `the store says ${outcome}`);
       // The write may have waited for so long that `erase()` has searched this channel before.

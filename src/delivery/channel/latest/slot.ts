@@ -99,7 +99,7 @@ export class Slot implements Follower {
   take({ publications, to }: Page): number {
     const newest = publications.at(-1);
     if (newest?.offset === to) this.#acceptStored(Value.of(this.audience, newest));
-    // The log ends with the notice of a deletion. Only its order says which values that includes.
+    // The log ends with the notice of a deletion. Only its version says which values that includes.
     else void this.#load();
     return publications.length;
   }
@@ -157,14 +157,14 @@ export class Slot implements Follower {
       const opened = await this.#feed.open({ last: 1 }, () => !this.#hasEnded);
       this.#loads -= served;
       if (opened === undefined) return;
-      // A host of release 0.5 tells no order. A log that exists has at least that of its last value.
-      const { entries, order = opened.eraFloor === undefined ? "" : known } = opened;
+      // A host of release 0.5 tells no version. A log that exists has at least that of its last value.
+      const { entries, version = opened.eraFloor === undefined ? "" : known } = opened;
       const newest = entries.length === 0 ? undefined : new Page(this.audience, opened).publications.at(-1);
       const value = newest && Value.of(this.audience, newest);
-      if (value !== undefined && value.version >= order) this.#acceptStored(value);
+      if (value !== undefined && value.version >= version) this.#acceptStored(value);
       // The store still has a deleted value. The next check removes it, should that deletion have failed halfway.
-      else if (value !== undefined) this.accept(new NoValue(this.audience, order));
-      else if (order !== "") this.#acceptStored(new NoValue(this.audience, order));
+      else if (value !== undefined) this.accept(new NoValue(this.audience, version));
+      else if (version !== "") this.#acceptStored(new NoValue(this.audience, version));
       if (this.group === undefined && !this.#hasEnded) this.#feed.begin(this, opened);
     }
   }

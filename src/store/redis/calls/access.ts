@@ -43,7 +43,7 @@ export interface PeerLinksContext {
   readonly links: Pick<Links, "incarnation" | "greeting" | "register" | "sessions">;
   readonly clock: Clock;
   readonly isGuest: boolean;
-  /** How long a verdict waits for the report of a silent node, in ms. */
+  /** How long a loss check waits for the report of a silent node, in ms. */
   readonly timeoutMs: number;
   /** Whether a peer has a Redis for its logs, whatever its release. */
   usesRedis(session: Session): boolean;

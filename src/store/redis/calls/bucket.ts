@@ -15,7 +15,7 @@ import {
 import { whyFailed } from "../../../lib/net/redis/redis.ts";
 import type { Space } from "./access.ts";
 import type { runScript, ScriptResult } from "./call_tcp.ts";
-import { Continuity, type Expectation } from "./continuity.ts";
+import { type Expectation, LastSeenWrites } from "./last_seen_writes.ts";
 import { countChange, Inflow, isTight, shareBytesOf, SHED_BYTES } from "./crowding.ts";
 import { isHistory, type Written } from "../../log/store.ts";
 import { BACKLOGS_KEY, bucketKeys, logKeys, spareKey } from "./keys.ts";
@@ -74,7 +74,7 @@ class Waiting {
 
 export class Bucket {
   readonly prefix: string;
-  readonly continuity: Continuity;
+  readonly lastSeen: LastSeenWrites;
   readonly #options: BucketOptions;
   readonly #spaceScript: string | undefined;
   readonly #replicatedKinds: readonly unknown[];
@@ -94,7 +94,7 @@ export class Bucket {
     this.#spaceScript = space && scriptOf(space.lua);
     this.#replicatedKinds = space?.replicatedKinds ?? [];
     this.#keys = bucketKeys(prefix).concat(space?.keys.map((key) => prefix + key) ?? []);
-    this.continuity = new Continuity(this.#keys[0] as string);
+    this.lastSeen = new LastSeenWrites(this.#keys[0] as string);
     this.prefix = prefix;
     this.#options = options;
   }
@@ -159,7 +159,7 @@ export class Bucket {
   }
 
   #partOf(master: Master, call: readonly Waiting[]): Part | undefined {
-    const settled = this.continuity.settledOn(master);
+    const settled = this.lastSeen.settledOn(master);
     return settled &&
       new Part(this.prefix, settled, ++this.#calls, call.map(({ step }) => step as PlainStep));
   }
@@ -179,7 +179,7 @@ export class Bucket {
       result = { writes: 0, offsets: [] };
     }
     const { writes, offsets } = result;
-    this.continuity.note(part.epoch, writes);
+    this.lastSeen.note(part.epoch, writes);
     for (const [index, offset] of offsets.entries()) {
       const { step, resolve } = call[index] as Waiting;
       resolve(this.#replicated(master, step, { outcome: "done", offset, isClosed: false } satisfies Written));
@@ -192,18 +192,18 @@ export class Bucket {
   /** Settles the steps of `call`, or puts them back into the queue. Returns whether the script has run. */
   async #send(master: Master, call: readonly Waiting[]): Promise<boolean> {
     const { clock } = this.#options, sentAt = clock.now();
-    let expected = this.continuity.expectation(master), result: ScriptResult;
+    let expected = this.lastSeen.expectation(master), result: ScriptResult;
     try {
-      expected ??= await master.link.watch(this.continuity.inquire(master));
+      expected ??= await master.link.watch(this.lastSeen.inquire(master));
       result = await master.link.watch(this.#runScript(master, call, expected));
     } catch (thrown) {
       this.#failed(master, call, whyFailed(thrown), expected !== undefined);
       return false;
     }
-    const { answers, bytes, generation, isOutOfMemory, verdict } = result;
+    const { answers, bytes, generation, isOutOfMemory, checkResult } = result;
     master.serverClock.sample(result.time, result.time + 1, sentAt, clock.now());
     master.roundTripMs.add(clock.now() - sentAt);
-    this.continuity.answered(master, expected, result);
+    this.lastSeen.answered(master, expected, result);
     this.#mustFence = false;
     if (isOutOfMemory) master.fullAt = this.#options.clock.now();
     if (result.hasFoundEviction) this.#options.evicted();
@@ -215,7 +215,7 @@ export class Bucket {
     let at = 0;
     const reply: Reply = {
       generation,
-      verdict,
+      checkResult,
       clockShiftMs: master.serverClock.shiftMs,
       isOutOfMemory,
       take: (length) => bytes.subarray(at, at += length),
@@ -303,7 +303,7 @@ export class Bucket {
       for (const { step, reject } of call) reject(failure(step, "unsupported", trouble()));
       return;
     }
-    topology.doubt();
+    topology.recheck();
     master.steadySince = clock.now();
     if (/\bREADONLY\b/.test(reason)) master.isDemoted = true;
     if (!wasSent || NOT_NOW.test(reason)) return this.#putBack(call);
@@ -335,6 +335,6 @@ export function failure(
   condition?: StoreCondition,
 ): StoreError {
   action ??= name === undefined ? "list the logs" : `${isWrite ? "write" : "read"} the log ${shown(name)}`;
-  const doubt = code === "timeout" ? "; the write may have taken effect" : "";
-  return new StoreError(code, `cannot ${action} in Redis: ${reason}${doubt}`, reason, condition);
+  const caveat = code === "timeout" ? "; the write may have taken effect" : "";
+  return new StoreError(code, `cannot ${action} in Redis: ${reason}${caveat}`, reason, condition);
 }

@@ -3,7 +3,7 @@ import { Buffer } from "node:buffer";
 import { createHash } from "node:crypto";
 import { reasonOf } from "../../../lib/errors.ts";
 import type { RedisClient } from "../../../lib/net/redis/redis.ts";
-import type { Verdict } from "./step.ts";
+import type { CheckResult } from "./step.ts";
 
 const hashes = new Map<string, string>();
 /** 36 is the type of strings in Redis's protocol. The connection has its own limit for silence. */
@@ -23,7 +23,7 @@ export interface ScriptResult {
   readonly shedName: string;
   /** When the script ran, in milliseconds since the Unix epoch. */
   readonly time: number;
-  readonly verdict: Verdict;
+  readonly checkResult: CheckResult;
 }
 
 /** Dragonfly returns some numbers as text. */
@@ -56,7 +56,7 @@ export async function runScript(
   call: object,
   entries: readonly Uint8Array[],
 ): Promise<ScriptResult> {
-  const [json, bytes, generation, epoch, writes, isFull, hasEvicted, shedName, time, ...verdict] =
+  const [json, bytes, generation, epoch, writes, isFull, hasEvicted, shedName, time, ...checkResult] =
     await evaluate<
       Returned
     >(client, script, keys, [JSON.stringify(call), Buffer.concat(entries)]);
@@ -70,11 +70,11 @@ export async function runScript(
     hasFoundEviction: hasEvicted === 1,
     shedName: String(shedName),
     time: Number(time),
-    verdict: {
-      generation: Number(verdict[0]),
-      eraFloor: Number(verdict[1]),
-      lostAt: Number(verdict[2]),
-      isInDoubt: verdict[3] === 1,
+    checkResult: {
+      generation: Number(checkResult[0]),
+      eraFloor: Number(checkResult[1]),
+      lostAt: Number(checkResult[2]),
+      isCheckingLoss: checkResult[3] === 1,
     },
   };
 }

@@ -1,4 +1,4 @@
-/** Keeps histories from filling Redis: see "Crowding" in README.md. */
+/** Keeps histories from filling Redis: see "Crowding" in ../README.md. */
 import { WARNING_SHARE } from "../../log/fullness.ts";
 
 /** A server counts as full for this many milliseconds after it has said so. */

@@ -6,7 +6,7 @@ export const TIME_BYTES = 6;
 
 /** The keys of a bucket that ../../log/backlogs.ts needs, without its prefix. */
 export const BACKLOGS_KEY = "backlogs";
-export const CLAIMS_KEY = "claims";
+export const PRESENCE_KEY = "claims";
 
 /** Exists once the index of a bucket has all its histories. The number is the version of the format. */
 export const INDEXED_KEY = "indexed:1";

@@ -1,7 +1,7 @@
 /** What a bucket of logs is given to run its steps with. ../logs implements it. */
 import type { Clock } from "../../../lib/clock.ts";
 import type { evaluate } from "./call_tcp.ts";
-import type { Settled } from "./continuity.ts";
+import type { Settled } from "./last_seen_writes.ts";
 import type { Master } from "./masters.ts";
 import type { PlainAppend, Step } from "./step.ts";
 

@@ -108,7 +108,7 @@ export class Masters {
     const server = this.#topology.masterOf(key);
     const known = server && this.#known.get(server.address);
     if (known?.master?.client.isReady === true) return known.master;
-    if (server === undefined || known !== undefined) this.#topology.doubt();
+    if (server === undefined || known !== undefined) this.#topology.recheck();
     if (server !== undefined && this.#surroundings.clock.now() >= (known?.retryAt ?? -Infinity)) {
       this.#open(server);
     }

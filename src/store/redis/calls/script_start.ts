@@ -1,6 +1,6 @@
 /**
  * How each script begins: it refuses a call that must not run, and finds out whether its bucket has passed a _boundary_,
- * at which writes may have been lost. See "Losses" in README.md.
+ * at which writes may have been lost. See "Losses" in ../README.md.
  */
 import { ERAS_PER_MS } from "../../../lib/offset.ts";
 
@@ -76,7 +76,7 @@ do
   end
 
   local isNoted = false
-  -- An older release has begun this epoch, and has left no verdict.
+  -- An older release has begun this epoch, and has left no result of a check.
   if packed and not (boundaries and boundaries.epoch == epoch) then
     local eraFloor = math.max(epoch * ${ERAS_PER_MS}, boundaries and boundaries.eraFloor or 0)
     boundaries, isNoted = { epoch = epoch, generation = generation, eraFloor = eraFloor, lostAt = epoch, ends = {} }, true
@@ -112,7 +112,7 @@ do
     local unique = epoch * 100 + clock[2] % 100
     generation = isNewServer and not isAhead and not call.isSpace and call.serverId or unique
     if not packed or call.isSpace then
-      -- Without a stamp, there are no logs either, so no offset needs a floor. A space does not wait for a verdict.
+      -- Without a stamp, there are no logs either, so no offset needs a floor. A space does not wait for a loss check.
       -- The server's id would be no generation for them, because it is the same after FLUSHALL.
       boundaries = {
         generation = unique,
@@ -136,11 +136,11 @@ do
   local doubt = boundaries.doubt
   local isWitness = doubt and oldestSeen <= doubt.since
   if doubt and (isAhead or isWitness) then
-    -- The verdict must wait for the caller's report, which names the nodes that it knows.
+    -- The loss check must wait for the caller's report, which names the nodes that it knows.
     doubt.isLossy, doubt.hasWitness = doubt.isLossy or isAhead, doubt.hasWitness or isWitness
     doubt.nodes[call.store], isNoted = doubt.nodes[call.store] or false, true
   end
-  -- What a doubt has gathered counts as a write, so that its loss is noticed, too.
+  -- What a loss check has gathered counts as a write, so that its loss is noticed, too.
   local uncounted = writes
   if call.isWrite or doubt and isNoted then writes = writes + 1 end
   isChanged = isChanged or isNoted or isNewId

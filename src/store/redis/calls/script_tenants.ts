@@ -1,4 +1,4 @@
-/** The Lua that decides which cluster owns the data. See "The owner" in README.md. */
+/** The Lua that decides which cluster owns the data. See "The owner" in ../README.md. */
 import { WRITERS_KEY } from "./writers.ts";
 
 /** A secret that no node has shown for this many milliseconds is no longer that of its cluster, if that still runs. */

@@ -2,18 +2,18 @@
 import type { Append, LogSettings } from "../../log/store.ts";
 
 /** What a bucket has recorded of its boundaries. The fields are those of `Slice`. */
-export interface Verdict {
+export interface CheckResult {
   readonly generation: number;
   readonly eraFloor: number;
   readonly lostAt: number;
-  readonly isInDoubt: boolean;
+  readonly isCheckingLoss: boolean;
 }
 
 /** What the script has returned for all steps of a call, besides their answers. */
 export interface Reply {
   /** That of the stamp, which changes at each boundary. */
   readonly generation: number;
-  readonly verdict: Verdict;
+  readonly checkResult: CheckResult;
   /** As in `Slice`. */
   readonly clockShiftMs: number;
   readonly isOutOfMemory: boolean;

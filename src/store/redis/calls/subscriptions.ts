@@ -66,7 +66,7 @@ export class Subscriptions {
   #placeLater(channel: string): void {
     const { clock, signal } = this.#surroundings;
     if (signal.aborted || !this.#wanted.has(channel)) return;
-    this.#topology.doubt();
+    this.#topology.recheck();
     this.#waiting.add(channel);
     this.#retry ??= clock.timer(RETRY_MS, () => {
       const channels = [...this.#waiting];

@@ -1,6 +1,6 @@
 /**
  * Keeps a cluster away from the data of another one with the same name. Two nodes belong to one cluster if the
- * fingerprints of their secrets have one in common, and Redis remembers those of the _owner_. See README.md.
+ * fingerprints of their secrets have one in common, and Redis remembers those of the _owner_. See ../README.md.
  */
 import { hex } from "../../../lib/bytes.ts";
 import { derivedBits } from "../../../lib/derived_bits.ts";
@@ -58,7 +58,7 @@ export class Tenants {
     return this.isOwner === false ? FOREIGN_STORE : undefined;
   }
 
-  /** Runs the steps of `Writers`, so that a checkup takes one call for both. No verdict must wait for a stranger. */
+  /** Runs the steps of `Writers`, so that a checkup takes one call for both. No loss check must wait for a stranger. */
   readonly runAsOwner: RunStep = async (step) => {
     if (this.isOwner !== true) await this.admit();
     return await this.#run(step);

@@ -68,7 +68,7 @@ export class Topology {
   }
 
   /** Asks a Redis Cluster again who has the slots, because a master has failed or refused a key. */
-  doubt(): void {
+  recheck(): void {
     const now = this.#surroundings.clock.now();
     if (!this.isCluster || now < this.#nextRefreshAt) return;
     this.#nextRefreshAt = now + RETRY_MS;

@@ -1,5 +1,5 @@
 /**
- * The nodes and guests that may have seen writes which this node has not, so that a verdict needs their reports. They
+ * The nodes and guests that may have seen writes which this node has not, so that a loss check needs their reports. They
  * are this node's peers, and all that have a lease in Redis.
  */
 import type { RunStep } from "./access.ts";

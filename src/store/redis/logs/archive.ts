@@ -26,7 +26,7 @@ import { bucketOf, BUCKETS, historyPattern } from "../calls/keys.ts";
 import { Relief } from "./relief.ts";
 import { plainStep, type Step } from "../calls/step.ts";
 
-/** The hold of the first bucket says whether the store is claimed. It is set first and released last. */
+/** The hold of the first bucket says whether the store is locked. It is set first and released last. */
 const [FIRST = 0, ...OTHERS] = Array.from({ length: BUCKETS }, (_, bucket) => bucket);
 /** Summarizing a log makes about as much garbage as a transfer of so many bytes. */
 const SUMMARY_BYTES = 2_048;
@@ -99,7 +99,7 @@ export class RedisArchive implements LogArchive {
     await this.#inAll(OTHERS, "hold", token);
   }
 
-  claim(token: number): Promise<boolean> {
+  lock(token: number): Promise<boolean> {
     return this.#inAll([FIRST, ...OTHERS], "claim", token);
   }
 

@@ -1,15 +1,15 @@
-/** Implements ../../log/backlogs.ts in Redis. Each bucket is a shard, and the board has a space of its own. */
+/** Implements ../../log/backlogs.ts in Redis. Each bucket is a shard, and the lease table has a space of its own. */
 import { concatBytes, fromUtf8, getUint48, setUint48, utf8 } from "../../../lib/bytes.ts";
 import type { Unsubscribe } from "../../../lib/events.ts";
 import { offsetOf } from "../../../lib/offset.ts";
 import {
   type BacklogViews,
   type BacklogWrite,
-  BOARD,
-  type Board,
   type Census,
   type CensusQuery,
   eventsName,
+  LEASE_TABLE,
+  type LeaseTable,
   NOT_ENROLLED,
   type Pending,
   type PendingQuery,
@@ -24,15 +24,15 @@ import {
   bucketOf,
   bucketPrefix,
   BUCKETS,
-  CLAIMS_KEY,
   clusterPrefix,
+  PRESENCE_KEY,
   TIME_BYTES,
 } from "../calls/keys.ts";
-import { BOARD_LUA, ID_BYTES } from "./script_backlogs.ts";
+import { ID_BYTES, LEASE_TABLE_LUA } from "./script_backlogs.ts";
 import { plainStep, type Reply, type Step } from "../calls/step.ts";
 
 /** The number is the version of the notes. */
-const BOARD_KEY = "board:1";
+const LEASE_TABLE_KEY = "board:1";
 const ACTION = "use the backlogs of the consumers";
 
 export type RunInBucket = <Result>(bucket: number, step: Step<Result>) => Promise<Result>;
@@ -41,24 +41,28 @@ type PendingAnswer = [terms: string, dropped: number, era: string, start: number
 export class RedisBacklogs implements BacklogViews {
   readonly #access: RedisAccess;
   readonly #clusterName: string;
-  readonly #boardPrefix: string;
+  readonly #leaseTablePrefix: string;
   readonly #run: RunInBucket;
-  readonly #runAfterVerdict: RunInBucket;
-  readonly #runAtBoard: RunStep;
+  readonly #runAfterLossCheck: RunInBucket;
+  readonly #runAtLeaseTable: RunStep;
   /** By name. */
   readonly #watches = new Map<string, { readonly listeners: Set<() => void>; readonly end: Unsubscribe }>();
 
-  constructor(access: RedisAccess, clusterName: string, run: RunInBucket, runAfterVerdict: RunInBucket) {
-    this.#runAfterVerdict = runAfterVerdict;
+  constructor(access: RedisAccess, clusterName: string, run: RunInBucket, runAfterLossCheck: RunInBucket) {
+    this.#runAfterLossCheck = runAfterLossCheck;
     this.#access = access;
     this.#clusterName = clusterName;
-    this.#boardPrefix = `${clusterPrefix(clusterName)}{consumers}:`;
+    this.#leaseTablePrefix = `${clusterPrefix(clusterName)}{consumers}:`;
     this.#run = run;
-    this.#runAtBoard = access.open({ prefix: this.#boardPrefix, keys: [BOARD_KEY], lua: BOARD_LUA });
+    this.#runAtLeaseTable = access.open({
+      prefix: this.#leaseTablePrefix,
+      keys: [LEASE_TABLE_KEY],
+      lua: LEASE_TABLE_LUA,
+    });
   }
 
-  board(): Promise<Board> {
-    return this.#runAtBoard(viewStep({ kind: "board" }, (answer, { generation }) => {
+  leaseTable(): Promise<LeaseTable> {
+    return this.#runAtLeaseTable(viewStep({ kind: "board" }, (answer, { generation }) => {
       const words = answer === 0 ? [] : answer as string[];
       const notes = words.flatMap((key, at) => at % 2 === 0 ? { key, value: words[at + 1] as string } : []);
       return { generation, shards: BUCKETS, notes };
@@ -72,19 +76,19 @@ export class RedisBacklogs implements BacklogViews {
   census({ shard, withHolders }: CensusQuery): Promise<Census> {
     const step = viewStep(
       { kind: "census", withHolders },
-      (answer, { verdict: { generation } }) => ({
+      (answer, { checkResult: { generation } }) => ({
         generation,
         backlogs: [],
         holders: [],
         ...answer as Partial<Census>,
       }),
     );
-    return this.#runAfterVerdict(shard, { ...step, ownKey: CLAIMS_KEY });
+    return this.#runAfterLossCheck(shard, { ...step, ownKey: PRESENCE_KEY });
   }
 
   async write(name: string, write: BacklogWrite): Promise<Written> {
     if (write.kind === "post") {
-      return await this.#runAtBoard(backlogStep({ ...write, isNews: name === BOARD }));
+      return await this.#runAtLeaseTable(backlogStep({ ...write, isNews: name === LEASE_TABLE }));
     }
     if (write.kind === "tell") {
       return await this.#run(
@@ -103,9 +107,9 @@ export class RedisBacklogs implements BacklogViews {
   /** Returns undefined for the name of a log. */
   watch(name: string, changed: () => void): Unsubscribe | undefined {
     const shard = watchedShard(name);
-    if (shard === undefined && name !== BOARD) return undefined;
-    const prefix = shard === undefined ? this.#boardPrefix : bucketPrefix(this.#clusterName, shard);
-    const channel = prefix + (shard === undefined ? BOARD_KEY : BACKLOGS_KEY),
+    if (shard === undefined && name !== LEASE_TABLE) return undefined;
+    const prefix = shard === undefined ? this.#leaseTablePrefix : bucketPrefix(this.#clusterName, shard);
+    const channel = prefix + (shard === undefined ? LEASE_TABLE_KEY : BACKLOGS_KEY),
       listener = (): void => changed();
     const tell = (): void => watch.listeners.forEach((each) => each());
     const watch = this.#watches.get(name) ??
@@ -142,7 +146,7 @@ export function backlogStep(fields: object, entries: readonly Uint8Array[] = [])
     name: undefined,
     action: ACTION,
     isWrite: true,
-    ownKey: CLAIMS_KEY,
+    ownKey: PRESENCE_KEY,
     fields: { ...fields, sizes },
     entries,
     bytes: sizes.reduce((sum, size) => sum + size, 0),

@@ -114,7 +114,7 @@ export class LogWatches {
     this.#watches.get(name)?.drop();
   }
 
-  /** Must be called when a bucket has its verdict. */
+  /** Must be called when a bucket has ended its loss check. */
   settled(bucket: number, isLossy: boolean): void {
     for (const watch of this.#watches.values()) {
       if (watch.bucket !== bucket) continue;

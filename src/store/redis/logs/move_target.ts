@@ -76,16 +76,16 @@ type Answer = "foreign" | "changed" | "full" | [
 
 export class MoveTarget {
   readonly #run: RunInBucket;
-  readonly #runAfterVerdict: RunInBucket;
+  readonly #runAfterLossCheck: RunInBucket;
   readonly #runAtMarker: RunStep;
 
   constructor(
     access: RedisAccess,
     clusterName: string,
     run: RunInBucket,
-    runAfterVerdict: RunInBucket,
+    runAfterLossCheck: RunInBucket,
   ) {
-    this.#runAfterVerdict = runAfterVerdict;
+    this.#runAfterLossCheck = runAfterLossCheck;
     const logs = bucketPrefix(clusterName, 0);
     this.#run = run;
     this.#runAtMarker = access.open({
@@ -126,8 +126,8 @@ export class MoveTarget {
   }
 
   generations(): Promise<number[]> {
-    const step = plainStep(undefined, { kind: "holding" }, (_, { verdict }) => verdict.generation);
-    return Promise.all(Array.from({ length: BUCKETS }, (_, bucket) => this.#runAfterVerdict(bucket, step)));
+    const step = plainStep(undefined, { kind: "holding" }, (_, { checkResult }) => checkResult.generation);
+    return Promise.all(Array.from({ length: BUCKETS }, (_, bucket) => this.#runAfterLossCheck(bucket, step)));
   }
 
   /** Resolves with undefined if Redis has a log of this name that is no copy of this move. */

@@ -1,4 +1,4 @@
-/** Shortens the largest histories of a crowded server, however many they are: see "Crowding" in README.md. */
+/** Shortens the largest histories of a crowded server, however many they are: see "Crowding" in ../README.md. */
 import type { Clock } from "../../../lib/clock.ts";
 import { HISTORY_PREFIXES, type LogArchive, type LogSummary, surveyAll } from "../../log/archive.ts";
 import { WARNING_SHARE } from "../../log/fullness.ts";

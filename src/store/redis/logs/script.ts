@@ -1,5 +1,5 @@
 /**
- * The Lua script that runs all steps of one call atomically. README.md describes the keys, and steps.ts the steps.
+ * The Lua script that runs all steps of one call atomically. ../README.md describes the keys, and steps.ts the steps.
  *
  * KEYS are those of the bucket, of each log, of single steps, and of the backlogs. ARGV[1] is the call as JSON, and ARGV[2]
  * has the bytes of all new entries. The script returns its answers as JSON, and the bytes of all entries that it has read. Redis does
@@ -16,7 +16,7 @@ import { EDITS } from "./script_edits.ts";
 import { EDITED_FORMAT, FORMAT } from "./script_head.ts";
 import { ANSWER_BYTES_MAX, FINISH, START } from "../calls/script_start.ts";
 import { UPKEEP } from "./script_upkeep.ts";
-import { VERDICTS } from "../losses/script_verdict.ts";
+import { LOSS_CHECKS } from "../losses/script_loss_check.ts";
 
 /** How many names of expired logs each new log removes from the index. */
 const SWEPT_NAMES_MAX = 8;
@@ -391,6 +391,6 @@ saveBacklogs()
 ${FINISH}`;
 
 export const SCRIPT: string = START + UPKEEP + LOGS + NOTICES + RECORDING + APPENDS + WRITES + READS + EDITS +
-  VERDICTS + ARCHIVE + BACKLOG_STEPS + RUN;
+  LOSS_CHECKS + ARCHIVE + BACKLOG_STEPS + RUN;
 /** Redis creates all functions of a script anew for each call, so calls that only append leave most of them out. */
 export const APPEND_SCRIPT: string = START + UPKEEP + LOGS + NOTICES + RECORDING + APPENDS + RUN;

@@ -1,6 +1,6 @@
 /**
- * The parts of the script for ../../log/backlogs.ts and for `Append.once`. README.md describes the keys. `RECORDING` is all that
- * an append needs.
+ * The parts of the script for ../../log/backlogs.ts and for `Append.once`. ../README.md describes the keys. `RECORDING`
+ * is all that an append needs.
  */
 import { CHANNELS_PREFIX } from "../../log/archive.ts";
 import { EVENT_BYTES } from "../../log/backlogs.ts";
@@ -8,9 +8,9 @@ import { KINDS } from "../../log/events.ts";
 import { ONCE_MAX, ONCE_MS } from "../../log/store.ts";
 import { TIME_BYTES } from "../calls/keys.ts";
 
-/** The version of a bucket's registry, and of its events and claims. */
+/** The version of a bucket's registry, and of its events and presence records. */
 const FORMAT = 1;
-/** How many events or claims one step deletes at most. Lua's `unpack` takes fewer than 8,000. */
+/** How many events or presence records one step deletes at most. Lua's `unpack` takes fewer than 8,000. */
 const STEP_ITEMS = 5_000;
 /** An event is stored behind its time and its id, which is padded with spaces. */
 export const ID_BYTES = 40;
@@ -151,7 +151,7 @@ local function parse(event)
   return event:sub(1, 1), channel, after - 1
 end
 
--- Adds or withdraws a claim. Returns whether it was the first or the last.
+-- Adds or withdraws a presence record. Returns whether it was the first or the last.
 local function claim(key, holder, arrival, isPresent)
   local byHolder, bySubject = 'h' .. holder .. ' ' .. arrival, 's' .. arrival
   local changed = isPresent and redis.call('ZADD', key, 0, byHolder, 0, bySubject .. holder) or
@@ -321,8 +321,8 @@ function steps.copyOnce(_, step)
 end
 `;
 
-/** The script of the board's space. */
-export const BOARD_LUA = `
+/** The script of the lease table's space. */
+export const LEASE_TABLE_LUA = `
 function steps.post(step)
   for _, note in ipairs(step.notes) do
     if (redis.call('HGET', OWN[1], note.key) or '') == note.expected then

@@ -31,7 +31,7 @@ ${PRELUDE}${UPKEEP}${DIGESTS}${RECORDING}
 local found = redis.call('MGET', unpack(KEYS, 1, 2 * bucketCount + logCount))
 local answer, generations, stamps = { now }, {}, {}
 
--- A bucket is ordinary if the full script would only count a write: it has the epoch whose verdict the caller knows.
+-- A bucket is ordinary if the full script would only count a write: it has the epoch whose result the caller knows.
 for bucket = 1, bucketCount do
   local seenEpoch, seenWrites, number
   seenEpoch, seenWrites, number, at = struct.unpack('>ddd', numbers, at)

@@ -98,8 +98,8 @@ export class WriteStep implements Step<Written> {
 }
 
 function isPlain(name: string, append: Append): append is PlainAppend {
-  const { entries, settings, mediaType, order, holdMs, close } = append;
-  if (entries.length !== 1 || settings === undefined || (order ?? holdMs ?? close) !== undefined) {
+  const { entries, settings, mediaType, version, holdMs, close } = append;
+  if (entries.length !== 1 || settings === undefined || (version ?? holdMs ?? close) !== undefined) {
     return false;
   }
   if (isHistory(name)) return mediaType === undefined;
@@ -153,7 +153,7 @@ export function readStep(
       const start = offsetOfId(startId), info = log === undefined ? undefined : decodeInfo(log);
       const continues = offset === ZERO_OFFSET ? start === "" || countOf(start) === 0 : offset === start;
       const { isCut = false, evicted = 0, isIntact, appendedAt, order } = answer as ReadAnswer,
-        { verdict } = reply;
+        { checkResult } = reply;
       const isCompacted = !isBackward && (offset === undefined ? isCut : !continues);
       return {
         info,
@@ -161,13 +161,13 @@ export function readStep(
         entries,
         start,
         isCompacted,
-        generation: verdict.generation + evicted,
-        eraFloor: verdict.eraFloor,
-        lostAt: verdict.lostAt,
-        isInDoubt: verdict.isInDoubt,
+        generation: checkResult.generation + evicted,
+        eraFloor: checkResult.eraFloor,
+        lostAt: checkResult.lostAt,
+        isCheckingLoss: checkResult.isCheckingLoss,
         isIntact,
         appendedAt,
-        order,
+        version: order,
         clockShiftMs: reply.clockShiftMs,
         noticeGeneration: reply.generation + evicted,
         dueInMs,
@@ -197,7 +197,7 @@ export function compareNames(a: string, b: string): number {
 }
 
 function appendFields(write: Omit<Append, "kind"> & Pick<Write, "kind">, bytes: number): object {
-  const { kind, entries, settings, replacesSettings, mediaType, producer, once, order, holdMs, close } =
+  const { kind, entries, settings, replacesSettings, mediaType, producer, once, version, holdMs, close } =
     write;
   return {
     kind,
@@ -214,7 +214,7 @@ function appendFields(write: Omit<Append, "kind"> & Pick<Write, "kind">, bytes: 
         claims: producer.previous === -1,
       },
     once,
-    order,
+    order: version,
     holdMs: finite(holdMs),
     makesRoom: write.makesRoom,
     closes: close && true,

@@ -44,9 +44,9 @@ export class RedisLogStore implements LogStore {
       look: (name) => this.#read(name, ONLY_INFO),
     });
     const run: RunInBucket = (bucket, step) => redis.run(bucket, step);
-    const runAfterVerdict: RunInBucket = (bucket, step) => redis.runAfterVerdict(bucket, step);
-    this.moveTarget = new MoveTarget(redis, clusterName, run, runAfterVerdict);
-    this.#backlogs = new RedisBacklogs(redis, clusterName, run, runAfterVerdict);
+    const runAfterLossCheck: RunInBucket = (bucket, step) => redis.runAfterLossCheck(bucket, step);
+    this.moveTarget = new MoveTarget(redis, clusterName, run, runAfterLossCheck);
+    this.#backlogs = new RedisBacklogs(redis, clusterName, run, runAfterLossCheck);
     this.archive = new RedisArchive({
       clusterName,
       backlogs: this.#backlogs,
@@ -125,7 +125,9 @@ export class RedisLogStore implements LogStore {
     return this.#watches
       .observe(
         name,
-        query.needsVerdict === true ? this.redis.runAfterVerdict(bucket, step) : this.redis.run(bucket, step),
+        query.awaitsLossCheck === true
+          ? this.redis.runAfterLossCheck(bucket, step)
+          : this.redis.run(bucket, step),
       );
   }
 

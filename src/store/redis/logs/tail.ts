@@ -14,7 +14,7 @@ const OBJECT_BYTES = 256;
 /** What a notice does not say about its history. */
 export type Standing = Pick<
   DueSlice,
-  "noticeGeneration" | "generation" | "eraFloor" | "lostAt" | "isIntact" | "isInDoubt" | "clockShiftMs"
+  "noticeGeneration" | "generation" | "eraFloor" | "lostAt" | "isIntact" | "isCheckingLoss" | "clockShiftMs"
 >;
 
 export class Tail {
@@ -38,9 +38,9 @@ export class Tail {
   }
 
   /** Answers a forward query, if the tail continues at its offset, and no boundary has passed since the latest read. */
-  take({ offset, limit, bytesMax, needsVerdict }: Query): Slice | undefined {
+  take({ offset, limit, bytesMax, awaitsLossCheck }: Query): Slice | undefined {
     const { standing } = this, quiet = this.#quiet, unread = this.#unread, last = unread?.at(-1);
-    if (standing === undefined || offset === undefined || needsVerdict === true) return undefined;
+    if (standing === undefined || offset === undefined || awaitsLossCheck === true) return undefined;
     if (quiet !== undefined && offset === (quiet.info?.lastOffset ?? ZERO_OFFSET)) {
       return sliceOf(standing, quiet.info, offset, []);
     }
@@ -76,7 +76,7 @@ export class Tail {
 }
 
 function sliceOf(
-  { generation, eraFloor = 0, lostAt, isIntact, isInDoubt, clockShiftMs }: Standing,
+  { generation, eraFloor = 0, lostAt, isIntact, isCheckingLoss, clockShiftMs }: Standing,
   info: LogInfo | undefined,
   offset: string,
   entries: readonly StoredEntry[],
@@ -91,7 +91,7 @@ function sliceOf(
     eraFloor,
     lostAt,
     isIntact,
-    isInDoubt,
+    isCheckingLoss,
     clockShiftMs,
   };
 }

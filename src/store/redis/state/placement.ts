@@ -22,11 +22,11 @@ export const STATE_IN_REDIS = "state-in-redis";
 const STATE_IN_RAFT = "state-in-raft";
 /** A guest with the engine only listens. */
 const GUEST_OF_REDIS = "guest-of-redis";
-export const RAFT_PLACE = "Raft";
+export const IN_RAFT = "Raft";
 
-interface Claim {
-  /** `RAFT_PLACE`, or the id of the state in Redis; empty while that is not known. */
-  readonly place: string;
+interface Standing {
+  /** `IN_RAFT`, or the id of the state in Redis; empty while that is not known. */
+  readonly location: string;
   readonly isSettled: boolean;
 }
 
@@ -34,38 +34,39 @@ export interface PlacementContext {
   readonly links: Pick<Links, "greeting" | "register">;
   readonly logger: Logger;
   readonly isGuest: boolean;
-  place(): string;
+  location(): string;
   hasJoined(): boolean;
   isDraining(nodeId: string): boolean;
 }
 
 export class Placement implements LinkService {
   readonly #context: PlacementContext;
-  /** Undefined while the peer's claim is on its way. */
-  readonly #claims = new Map<Session, Claim | undefined>();
+  /** Undefined while the peer's standing is on its way. */
+  readonly #standings = new Map<Session, Standing | undefined>();
   readonly #listeners = new Set<Session>();
-  #own: Claim;
+  #own: Standing;
   #logged: string | undefined;
 
   /** Must run before the links start. */
   constructor(context: PlacementContext) {
-    const { links, isGuest } = this.#context = context, place = context.place();
-    this.#own = { place, isSettled: false };
+    const { links, isGuest } = this.#context = context, location = context.location();
+    this.#own = { location, isSettled: false };
     links.greeting.capabilities.add(
-      place === RAFT_PLACE ? STATE_IN_RAFT : isGuest ? GUEST_OF_REDIS : STATE_IN_REDIS,
+      location === IN_RAFT ? STATE_IN_RAFT : isGuest ? GUEST_OF_REDIS : STATE_IN_REDIS,
     );
     links.register(PLACEMENT_PORT, this);
   }
 
   get warning(): Warning | undefined {
-    const { place } = this.#own, claims = [...this.#claims.values()];
-    const other = claims.find((claim) => claim?.place && claim.place !== place)?.place;
-    if (other === undefined || place === "") return undefined;
+    const { location } = this.#own, standings = [...this.#standings.values()];
+    const other = standings.find((standing) => standing?.location && standing.location !== location)
+      ?.location;
+    if (other === undefined || location === "") return undefined;
     return asWarning(
       "other nodes keep the shared state in " +
-        (place === RAFT_PLACE
+        (location === IN_RAFT
           ? "Redis, and this one in Raft: give all nodes the same engine and raft (--engine, --raft)"
-          : other === RAFT_PLACE
+          : other === IN_RAFT
           ? "Raft, and this one in Redis: to join them, set raft to true (--raft); to replace them, restore their state here and stop them"
           : "another Redis: give all nodes the same engine (--engine)"),
     );
@@ -73,9 +74,9 @@ export class Placement implements LinkService {
 
   /** Settles if this node may, and tells the peers what has changed. Returns whether it has settled. */
   check(): boolean {
-    const place = this.#context.place(), isSettled = this.#own.isSettled || this.#maySettle(place);
-    if (place !== this.#own.place || isSettled !== this.#own.isSettled) {
-      this.#own = { place, isSettled };
+    const location = this.#context.location(), isSettled = this.#own.isSettled || this.#maySettle(location);
+    if (location !== this.#own.location || isSettled !== this.#own.isSettled) {
+      this.#own = { location, isSettled };
       for (const session of this.#listeners) this.#tell(session);
     }
     const warning = isSettled ? undefined : this.warning;
@@ -85,37 +86,39 @@ export class Placement implements LinkService {
 
   greeted(session: Session): void {
     const has = (name: string): boolean => session.capabilities.has(name),
-      usesRaft = this.#own.place === RAFT_PLACE;
+      usesRaft = this.#own.location === IN_RAFT;
     const willTell = has(STATE_IN_REDIS) || (has(STATE_IN_RAFT) && !usesRaft);
     // A node that has served before this peer came settles first.
     if (willTell || has(GUEST_OF_REDIS)) this.check();
-    if (willTell) this.#claims.set(session, undefined);
-    else if (has(LOGS_CAPABILITY)) this.#claims.set(session, { place: RAFT_PLACE, isSettled: !usesRaft });
+    if (willTell) this.#standings.set(session, undefined);
+    else if (has(LOGS_CAPABILITY)) this.#standings.set(session, { location: IN_RAFT, isSettled: !usesRaft });
     if (this.#context.isGuest || !(willTell || has(GUEST_OF_REDIS))) return;
     this.#listeners.add(session);
     this.#tell(session);
   }
 
   frame(session: Session, _lane: Lane, payload: Bytes): void {
-    const [place, isSettled] = asList(decodeCbor(payload), "the place of the shared state");
-    this.#claims.set(session, { place: String(place), isSettled: isSettled === 1 });
+    const [location, isSettled] = asList(decodeCbor(payload), "the place of the shared state");
+    this.#standings.set(session, { location: String(location), isSettled: isSettled === 1 });
     this.check();
   }
 
   down(session: Session): void {
-    this.#claims.delete(session);
+    this.#standings.delete(session);
     this.#listeners.delete(session);
   }
 
-  #maySettle(place: string): boolean {
-    const { hasJoined, isDraining } = this.#context, claims = [...this.#claims];
-    if (place === "" || !hasJoined() || claims.some(([, claim]) => claim === undefined)) return false;
+  #maySettle(location: string): boolean {
+    const { hasJoined, isDraining } = this.#context, standings = [...this.#standings];
+    if (location === "" || !hasJoined() || standings.some(([, standing]) => standing === undefined)) {
+      return false;
+    }
     // Nodes that leave need a ready one to take their clients.
-    const serving = claims.filter(([{ nodeId }, claim]) => claim?.isSettled && !isDraining(nodeId));
-    return serving.length === 0 || serving.some(([, claim]) => claim?.place === place);
+    const serving = standings.filter(([{ nodeId }, standing]) => standing?.isSettled && !isDraining(nodeId));
+    return serving.length === 0 || serving.some(([, standing]) => standing?.location === location);
   }
 
   #tell(session: Session): void {
-    session.send(CONTROL, PLACEMENT_PORT, encodeCbor([this.#own.place, this.#own.isSettled ? 1 : 0]));
+    session.send(CONTROL, PLACEMENT_PORT, encodeCbor([this.#own.location, this.#own.isSettled ? 1 : 0]));
   }
 }

@@ -1,14 +1,14 @@
-/** The part of the script that settles a doubt: see "Losses" in README.md. */
+/** The part of the script that ends a loss check: see "Losses" in ../README.md. */
 import { ERAS_PER_MS } from "../../../lib/offset.ts";
 
-export const VERDICTS: string = `
+export const LOSS_CHECKS: string = `
 local function saveBoundaries()
   writes = writes + 1
   saveStamp()
   redis.call('SET', BOUNDARIES, cmsgpack.pack(boundaries))
 end
 
--- The floor is above the eras that began during the doubt, because their readers have not been told either.
+-- The floor is above the eras that began during the check, because their readers have not been told either.
 local function recordLoss(lostAt)
   local eraFloor = newEra(math.max(lostAt * ${ERAS_PER_MS}, boundaries.eraFloor))
   local time = math.floor(eraFloor / ${ERAS_PER_MS})

@@ -14,11 +14,11 @@ const HAS_REDIS = "logs-in-redis";
  * - `empty`: it has no embedded logs, and waits for its peers to say the same.
  * - `moved`: it uses Redis, and the embedded logs take no more writes.
  */
-const PLACES = ["unsure", "empty", "embedded", "redis", "moved"] as const;
-export type Place = typeof PLACES[number];
+const LOCATIONS = ["unsure", "empty", "embedded", "redis", "moved"] as const;
+export type LogLocation = typeof LOCATIONS[number];
 
 export interface Standing {
-  readonly place: Place;
+  readonly location: LogLocation;
   /** Why this node, as the leader, cannot move the logs. */
   readonly trouble: string | undefined;
   /** The id of its Redis, once that has answered. */
@@ -29,34 +29,34 @@ const STANDING: Topic<Standing, void> = {
   number: 23,
   action: "tell where the logs are",
   argument: record<Standing>({
-    place: oneOf("place", PLACES),
+    location: oneOf("place", LOCATIONS),
     trouble: optional(TEXT),
     redisId: optional(TEXT),
   }),
   result: NOTHING,
 };
 
-export class Places {
+export class LogLocations {
   /** Called when `isApart()` may have changed for a peer. */
   changed: (session: Session) => void = () => {};
   readonly #calls: Calls;
-  readonly #ofCopy: () => Place | undefined;
+  readonly #ofCopy: () => LogLocation | undefined;
   /** Has all peers that have greeted. */
   readonly #peers = new Map<Session, Standing | undefined>();
   #own: Standing | undefined;
 
-  /** Must run before the links start. `ofCopy` returns the place by this node's copy of the logs, if it has one. */
+  /** Must run before the links start. `ofCopy` returns the location by this node's copy of the logs, if it has one. */
   constructor(
     links: Pick<Links, "greeting">,
     calls: Calls,
     hasRedis: boolean,
-    ofCopy: () => Place | undefined,
+    ofCopy: () => LogLocation | undefined,
   ) {
     this.#calls = calls;
     this.#ofCopy = ofCopy;
     links.greeting.capabilities.add(CAPABILITY);
     if (hasRedis) links.greeting.capabilities.add(HAS_REDIS);
-    this.#own = hasRedis ? { place: "unsure", trouble: undefined, redisId: undefined } : undefined;
+    this.#own = hasRedis ? { location: "unsure", trouble: undefined, redisId: undefined } : undefined;
     calls.handle(STANDING, (standing, from) => {
       this.#peers.set(from, standing);
       if (from.settings !== undefined) this.changed(from);
@@ -69,8 +69,8 @@ export class Places {
   }
 
   /** Undefined on a node that has neither a Redis nor a copy, and so uses the store of its host. */
-  get own(): Place | undefined {
-    return this.#own?.place ?? this.#ofCopy();
+  get own(): LogLocation | undefined {
+    return this.#own?.location ?? this.#ofCopy();
   }
 
   get peers(): Session[] {
@@ -93,7 +93,9 @@ export class Places {
   /** Only for a node with a Redis. */
   announce(change: Partial<Standing>): void {
     const before = this.#own as Standing, own = this.#own = { ...before, ...change };
-    if (own.place === before.place && own.trouble === before.trouble && own.redisId === before.redisId) {
+    if (
+      own.location === before.location && own.trouble === before.trouble && own.redisId === before.redisId
+    ) {
       return;
     }
     for (const session of this.peers) {
@@ -103,9 +105,9 @@ export class Places {
   }
 
   /** Undefined as for `own`. */
-  of(session: Session): Place | undefined {
+  of(session: Session): LogLocation | undefined {
     const { capabilities } = session;
-    if (capabilities.has(HAS_REDIS)) return this.#peers.get(session)?.place ?? "unsure";
+    if (capabilities.has(HAS_REDIS)) return this.#peers.get(session)?.location ?? "unsure";
     return capabilities.has(LOGS_CAPABILITY) ? "embedded" : undefined;
   }
 
@@ -126,7 +128,7 @@ export class Places {
   /** Whether this node may use the logs through a peer. */
   isHost(session: Session): boolean {
     if (!this.hasRedis(session)) return this.own !== "moved" && this.#calls.isHost(session);
-    const place = this.of(session), isInRedis = place === "redis" || place === "moved";
+    const location = this.of(session), isInRedis = location === "redis" || location === "moved";
     return !this.isApart(session) && (isInRedis ? this.#calls.isUp(session) : this.#calls.isHost(session));
   }
 

@@ -1,13 +1,13 @@
 import { hasCode, reasonOf } from "../../lib/errors.ts";
 import type { Logger } from "../../lib/logger.ts";
 import type { Session } from "../../peers/link/contract.ts";
-import type { Annex, AnnexDraft } from "../annex.ts";
+import type { StateMachine, StateMachineDraft } from "../state_machine.ts";
 
 /** Gets the draft, or undefined if there is none. Returns whether it has installed the draft. */
-type Taker = (draft: AnnexDraft | undefined) => boolean;
+type Taker = (draft: StateMachineDraft | undefined) => boolean;
 
-/** Fetches the annex that belongs to a snapshot or a welcome. Only one fetch runs at a time. */
-export class AnnexFetch {
+/** Fetches the state machine that belongs to a snapshot or a welcome. Only one fetch runs at a time. */
+export class StateMachineFetch {
   readonly #logger: Logger;
   readonly #storageFailed: (thrown: unknown) => void;
   #taker: Taker | undefined;
@@ -22,11 +22,11 @@ export class AnnexFetch {
   }
 
   /** If a fetch is running, `taker` gets its result instead, so that a change of the leader does not waste it. */
-  start(annex: Annex, from: Session, taker: Taker): void {
+  start(stateMachine: StateMachine, from: Session, taker: Taker): void {
     const earlier = this.#taker;
     this.#taker = taker;
     if (earlier !== undefined) return void earlier(undefined);
-    annex.fetch(from).then((draft) => this.#end(draft), (thrown: unknown) => {
+    stateMachine.fetch(from).then((draft) => this.#end(draft), (thrown: unknown) => {
       this.#logger.warn("could not copy the logs of a peer; will try again", {
         peer: from.nodeId,
         reason: reasonOf(thrown),
@@ -36,7 +36,7 @@ export class AnnexFetch {
     }).catch(this.#storageFailed);
   }
 
-  #end(draft: AnnexDraft | undefined): void {
+  #end(draft: StateMachineDraft | undefined): void {
     const taker = this.#taker;
     this.#taker = undefined;
     if (taker?.(draft?.isValid === true ? draft : undefined) !== true) draft?.discard();

@@ -1,12 +1,12 @@
-/** The shelf in a member's SQLite database. Its tables are created by the first change. */
+/** The table file in a member's SQLite database. Its tables are created by the first change. */
 import { dirname } from "node:path";
 import type { DatabaseSync, StatementSync } from "node:sqlite";
 import { FlotillaError, reasonOf } from "../../lib/errors.ts";
 import type { Logger } from "../../lib/logger.ts";
-import type { Shelf } from "../annex.ts";
+import type { TableFile } from "../state_machine.ts";
 import { idleFiles } from "./folder.ts";
 import { filesSetAside } from "./sqlite_file.ts";
-import { SHELF_FORMAT, TRIM_FORMAT } from "./sqlite_tables.ts";
+import { TABLE_FILE_FORMAT, TRIM_FORMAT } from "./sqlite_tables.ts";
 import { isWipeable, makeWipeable, pragmaOf, SqliteWiper } from "./sqlite_wiper.ts";
 
 const TABLES = `
@@ -14,10 +14,10 @@ const TABLES = `
   CREATE TABLE shelf_block (
     key INTEGER NOT NULL, number INTEGER NOT NULL, bytes BLOB NOT NULL, PRIMARY KEY (key, number)
   ) STRICT;
-  PRAGMA user_version = ${SHELF_FORMAT};
+  PRAGMA user_version = ${TABLE_FILE_FORMAT};
 `;
 
-/** The transactions of the database, which the shelf shares with Raft's log. */
+/** The transactions of the database, which the table file shares with Raft's log. */
 export interface Transactions {
   /** Runs `change` in the open transaction, and opens one if there is none. Throws `storage-failed`. */
   add<Result>(change: () => Result): Result;
@@ -26,7 +26,7 @@ export interface Transactions {
   outside<Result>(work: () => Result): Result;
 }
 
-export class SqliteShelf implements Shelf {
+export class SqliteTableFile implements TableFile {
   readonly #path: string;
   readonly #db: DatabaseSync;
   readonly #transactions: Transactions;
@@ -41,7 +41,7 @@ export class SqliteShelf implements Shelf {
     this.#db = db;
     this.#logger = logger;
     this.#transactions = transactions;
-    this.#hasTables = pragmaOf(db, "user_version") >= SHELF_FORMAT;
+    this.#hasTables = pragmaOf(db, "user_version") >= TABLE_FILE_FORMAT;
     this.#format = pragmaOf(db, "user_version");
     this.#wiper = new SqliteWiper(path, db);
   }

@@ -1,6 +1,6 @@
 /**
- * Lends the logs to peers that fetch them. A _loan_ shows them as they were when it began, while this node goes on.
- * The peer asks for one piece at a time, so neither node needs more memory than a piece.
+ * Sends the logs to peers that fetch them. A _snapshot transfer_ shows them as they were when it began, while this node
+ * goes on. The peer asks for one piece at a time, so neither node needs more memory than a piece.
  */
 import type { Bytes } from "../../lib/bytes.ts";
 import type { Clock } from "../../lib/clock.ts";
@@ -8,17 +8,17 @@ import { BYTES, type Codec, encode, list, record } from "../../lib/codec/codec.t
 import { ByteWriter } from "../../lib/codec/varint.ts";
 import { FlotillaError } from "../../lib/errors.ts";
 import type { Session } from "../../peers/link/contract.ts";
-import type { AnnexHost } from "../../raft/annex.ts";
+import type { StateMachineHost } from "../../raft/state_machine.ts";
 import { type Calls, NOTHING, type Topic } from "./calls.ts";
 import { NUMBER } from "./codecs.ts";
 import { HEAD, type Head } from "./head.ts";
-import { type Borrower, type Counters, FIRST_COUNTERS, type LogTable, withTermFloor } from "./table.ts";
+import { type Counters, FIRST_COUNTERS, type LogTable, type Receiver, withTermFloor } from "./table.ts";
 
 const PIECE_BYTES = 262_144;
-/** A loan ends when it would have to keep more erased bytes. Its peer then begins again. */
+/** A transfer ends when it would have to keep more erased bytes. Its peer then begins again. */
 const ERASED_BYTES_MAX = 32 * 1_048_576;
-/** A loan ends when its peer has not asked for so long, in ms. Raft keeps its entries for as long after the end. */
-export const LOAN_MS = 10_000;
+/** A transfer ends when its peer has not asked for so long, in ms. Raft keeps its entries for as long after the end. */
+export const TRANSFER_MS = 10_000;
 
 export interface Terms extends Pick<Counters, "termFloor"> {
   readonly counters: Counters;
@@ -26,7 +26,7 @@ export interface Terms extends Pick<Counters, "termFloor"> {
   readonly heads: number;
 }
 
-/** The entries from position `from` to `to` of the loan's log with the number `head`. */
+/** The entries from position `from` to `to` of the transfer's log with the number `head`. */
 export interface Wanted {
   readonly head: number;
   readonly from: number;
@@ -60,95 +60,95 @@ export const ENTRIES: Topic<readonly Wanted[], Uint8Array> = {
 };
 export const CLOSE: Topic<void, void> = { number: 4, action, argument: NOTHING, result: NOTHING };
 
-interface Loan extends Borrower {
+interface SnapshotTransfer extends Receiver {
   readonly table: LogTable;
   readonly snapshot: Bytes;
   readonly heads: readonly Head[];
-  /** The heads that have changed since the loan began, as they were before. */
+  /** The heads that have changed since the transfer began, as they were before. */
   readonly frozen: Map<Head, Bytes>;
   /** The entries that were erased since, by position. The peer needs them to execute the erasure as all others did. */
   readonly erased: Map<Head, Map<number, Uint8Array>>;
 }
 
-export class Loans {
+export class SnapshotTransfers {
   readonly #clock: Pick<Clock, "now">;
-  readonly #loans = new Map<Session, Loan>();
-  /** For each recent borrower, the Raft index of its loan, and when it last asked. */
+  readonly #transfers = new Map<Session, SnapshotTransfer>();
+  /** For each recent receiver, the Raft index of its transfer, and when it last asked. */
   readonly #recent = new Map<Session, { readonly index: number; askedAt: number }>();
 
   constructor(
     calls: Calls,
-    host: Pick<AnnexHost, "snapshot">,
+    host: Pick<StateMachineHost, "snapshot">,
     table: () => LogTable,
     clock: Pick<Clock, "now">,
   ) {
     this.#clock = clock;
     calls.handle(OPEN, (_, from) => this.#open(from, table(), host.snapshot()));
-    calls.handle(SNAPSHOT, (at, from) => this.#loanOf(from).snapshot.subarray(at, at + PIECE_BYTES));
-    calls.handle(HEADS, (first, from) => headsOf(this.#loanOf(from), first));
-    calls.handle(ENTRIES, (wanted, from) => entriesOf(this.#loanOf(from), wanted));
+    calls.handle(SNAPSHOT, (at, from) => this.#transferOf(from).snapshot.subarray(at, at + PIECE_BYTES));
+    calls.handle(HEADS, (first, from) => headsOf(this.#transferOf(from), first));
+    calls.handle(ENTRIES, (wanted, from) => entriesOf(this.#transferOf(from), wanted));
     calls.handle(CLOSE, (_, from) => this.#end(from));
   }
 
-  /** See `Annex.lentAt`. */
-  get lentAt(): number {
+  /** See `StateMachine.transferredAt`. */
+  get transferredAt(): number {
     return Math.min(...Array.from(this.#recent.values(), ({ index }) => index));
   }
 
-  /** Ends the loans that nobody uses. */
+  /** Ends the transfers that nobody uses. */
   beat(): void {
     for (const [session, { askedAt }] of this.#recent) {
-      if (session.live && this.#clock.now() < askedAt + LOAN_MS) continue;
+      if (session.live && this.#clock.now() < askedAt + TRANSFER_MS) continue;
       this.#end(session);
       this.#recent.delete(session);
     }
   }
 
   endAll(): void {
-    for (const session of this.#loans.keys()) this.#end(session);
+    for (const session of this.#transfers.keys()) this.#end(session);
   }
 
-  #open(session: Session, table: LogTable, snapshot: ReturnType<AnnexHost["snapshot"]>): Terms {
+  #open(session: Session, table: LogTable, snapshot: ReturnType<StateMachineHost["snapshot"]>): Terms {
     if (snapshot === undefined) {
       throw new FlotillaError("unavailable", `cannot ${action}: it has no current copy`);
     }
     this.#end(session);
     const frozen = new Map<Head, Bytes>(), heads = table.all();
     const freeze = (head: Head): void => void (frozen.has(head) || frozen.set(head, encode(HEAD, head)));
-    const erased: Loan["erased"] = new Map();
+    const erased: SnapshotTransfer["erased"] = new Map();
     let erasedBytes = 0;
-    const keep: Borrower["keep"] = (head, position, entry) => {
+    const keep: Receiver["keep"] = (head, position, entry) => {
       erased.set(head, (erased.get(head) ?? new Map()).set(position, new Uint8Array(entry)));
       erasedBytes += entry.byteLength;
       // The table is in the middle of a change.
       if (erasedBytes > ERASED_BYTES_MAX) queueMicrotask(() => this.#end(session));
     };
-    const loan = { table, snapshot: snapshot.bytes, heads, frozen, erased, freeze, keep };
-    table.borrowers.add(loan);
-    this.#loans.set(session, loan);
+    const transfer = { table, snapshot: snapshot.bytes, heads, frozen, erased, freeze, keep };
+    table.receivers.add(transfer);
+    this.#transfers.set(session, transfer);
     this.#recent.set(session, { index: snapshot.index, askedAt: this.#clock.now() });
     const counters = { ...table.counters };
     return { ...counters, counters, snapshotBytes: snapshot.bytes.byteLength, heads: heads.length };
   }
 
-  #loanOf(session: Session): Loan {
-    const loan = this.#loans.get(session), recent = this.#recent.get(session);
-    if (loan === undefined || recent === undefined) {
+  #transferOf(session: Session): SnapshotTransfer {
+    const transfer = this.#transfers.get(session), recent = this.#recent.get(session);
+    if (transfer === undefined || recent === undefined) {
       throw new FlotillaError("unavailable", `cannot ${action}: its copy has changed`);
     }
     recent.askedAt = this.#clock.now();
-    return loan;
+    return transfer;
   }
 
   #end(session: Session): void {
-    const loan = this.#loans.get(session);
-    this.#loans.delete(session);
-    loan?.table.borrowers.delete(loan);
-    loan?.table.returned();
+    const transfer = this.#transfers.get(session);
+    this.#transfers.delete(session);
+    transfer?.table.receivers.delete(transfer);
+    transfer?.table.returned();
   }
 }
 
-function headsOf({ heads, frozen }: Loan, first: number): Bytes[] {
+function headsOf({ heads, frozen }: SnapshotTransfer, first: number): Bytes[] {
   const piece: Bytes[] = [];
   for (let at = first, size = 0; at < heads.length && size < PIECE_BYTES; at++) {
     const head = heads[at] as Head, bytes = frozen.get(head) ?? encode(HEAD, head);
@@ -158,7 +158,7 @@ function headsOf({ heads, frozen }: Loan, first: number): Bytes[] {
   return piece;
 }
 
-function entriesOf({ table, heads, erased }: Loan, wanted: readonly Wanted[]): Bytes {
+function entriesOf({ table, heads, erased }: SnapshotTransfer, wanted: readonly Wanted[]): Bytes {
   const writer = new ByteWriter();
   try {
     for (const { head, from, to } of wanted) {
@@ -171,7 +171,7 @@ function entriesOf({ table, heads, erased }: Loan, wanted: readonly Wanted[]): B
       });
     }
   } catch (cause) {
-    // With the code `storage-failed`, the borrower would take its own disk for broken.
+    // With the code `storage-failed`, the receiver would take its own disk for broken.
     throw new FlotillaError("unavailable", `cannot ${action}: its disk has failed or is damaged`, { cause });
   }
   return writer.take();

@@ -15,7 +15,7 @@ export interface Expectation extends Partial<Pick<Master, "serverId" | "runId" |
   readonly knownMarker?: string | undefined;
 }
 
-export type BucketState = Pick<ScriptResult, "epoch" | "verdict">;
+export type BucketState = Pick<ScriptResult, "epoch" | "checkResult">;
 
 /** What the short script compares with a stamp and its heads. */
 export interface Settled {
@@ -24,10 +24,10 @@ export interface Settled {
   readonly eraFloor: number;
 }
 
-export class Continuity {
+export class LastSeenWrites {
   /** As of the latest answer. */
   state: BucketState | undefined;
-  /** Called when the epoch or the verdict has changed, before the steps of that call are settled. */
+  /** Called when the epoch or the result of its loss check has changed, before the steps of that call are settled. */
   changed: (state: BucketState, before: BucketState | undefined) => void = () => {};
   readonly #stampKey: string;
   /** The connection of the latest answer. */
@@ -55,8 +55,8 @@ export class Continuity {
   settledOn(master: Master): Settled | undefined {
     const { state } = this, writes = state && this.#seen.get(state.epoch);
     if (state === undefined || writes === undefined || this.#seen.size > 1) return undefined;
-    if (master !== this.#master || state.verdict.isInDoubt) return undefined;
-    return { epoch: state.epoch, writes, eraFloor: state.verdict.eraFloor };
+    if (master !== this.#master || state.checkResult.isCheckingLoss) return undefined;
+    return { epoch: state.epoch, writes, eraFloor: state.checkResult.eraFloor };
   }
 
   /** Returns undefined if `inquire()` must find it out. */
@@ -71,13 +71,13 @@ export class Continuity {
   async inquire({ client, markers }: Master): Promise<Expectation> {
     const [stored, marker] = await client
       .sendCommand<[number, string]>(["EVAL", READ_STAMP, "1", this.#stampKey]);
-    // A lost connection is a doubt even if the marker is there: some providers keep their scripts through a failover.
+    // A lost connection needs a check even if the marker is there: some providers keep their scripts through a failover.
     const doubted = this.state?.epoch, { seen } = this;
     if (await markers.has(marker)) return { seen, doubted, knownMarker: marker };
     return { seen, doubted: Math.max(Number(stored), doubted ?? 0), marker: await markers.own() };
   }
 
-  answered(master: Master, expected: Expectation, { epoch, writes, verdict }: ScriptResult): void {
+  answered(master: Master, expected: Expectation, { epoch, writes, checkResult }: ScriptResult): void {
     const { seen } = expected, before = this.state;
     this.#master = master;
     this.#knownMarker = expected.knownMarker ?? expected.marker;
@@ -86,8 +86,8 @@ export class Continuity {
       if (compared !== epoch && this.#seen.get(compared) === seen[at + 1]) this.#seen.delete(compared);
     }
     this.note(epoch, writes);
-    const isSame = before?.epoch === epoch && before.verdict.generation === verdict.generation &&
-      before.verdict.isInDoubt === verdict.isInDoubt;
-    if (!isSame) this.changed(this.state = { epoch, verdict }, before);
+    const isSame = before?.epoch === epoch && before.checkResult.generation === checkResult.generation &&
+      before.checkResult.isCheckingLoss === checkResult.isCheckingLoss;
+    if (!isSame) this.changed(this.state = { epoch, checkResult }, before);
   }
 }

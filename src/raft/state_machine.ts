@@ -1,7 +1,8 @@
 /**
- * The contract of an _annex_: a second state machine on the same Raft log, whose content is too large for a snapshot.
- * The annex stores its content on a `Shelf`, and fetches it from a peer in pieces. A snapshot only says at which entry
- * the annex last changed. A member installs a snapshot together with the annex of that moment, or not at all.
+ * The contract of a _state machine_ that is attached to Raft's log beside the replicated state, and whose content is too
+ * large for a snapshot. It stores its content in a `TableFile`, and fetches it from a peer in pieces. A snapshot only
+ * says at which entry it last changed. A member installs a snapshot together with its content of that moment, or not at
+ * all.
  */
 import type { Bytes } from "../lib/bytes.ts";
 import type { Session } from "../peers/link/contract.ts";
@@ -28,10 +29,10 @@ export interface KeyValue {
 }
 
 /**
- * Room for an annex in a member's durable storage: records by key, and blocks by key and number. Changes take effect
- * atomically with `commit()`, or with the storage's next change. All methods throw `storage-failed`.
+ * Room for a state machine in a member's durable storage: records by key, and blocks by key and number. Changes take
+ * effect atomically with `commit()`, or with the storage's next change. All methods throw `storage-failed`.
  */
-export interface Shelf {
+export interface TableFile {
   records(): Iterable<{ readonly key: number; readonly bytes: Uint8Array }>;
   /** For each key that has blocks, their lowest and highest number. */
   ranges(): Iterable<{ readonly key: number; readonly low: number; readonly high: number }>;
@@ -56,58 +57,66 @@ export interface Shelf {
   unwipedFiles(): string[];
 }
 
-/** A command of the annex, with the index of its entry. Without data, it says that a leader has begun its term. */
-export interface AnnexCommand {
+/**
+ * A command of the state machine, with the index of its entry. Without data, it says that a leader has begun its term.
+ */
+export interface StateMachineCommand {
   readonly index: number;
   readonly data: Uint8Array;
 }
 
-/** The content of a peer's annex, ready to replace this node's. Call exactly one of the methods. */
-export interface AnnexDraft {
+/** The content of a peer's state machine, ready to replace this node's. Call exactly one of the methods. */
+export interface StateMachineDraft {
   /** The encoded snapshot to which the content belongs. */
   readonly snapshot: Bytes;
-  /** False if this node's annex has changed since. The draft can then only be discarded. */
+  /** False if this node's state machine has changed since. The draft can then only be discarded. */
   readonly isValid: boolean;
-  /** Does not commit the shelf. */
+  /** Does not commit the table file. */
   install(): void;
   discard(): void;
 }
 
-/** Raft's log, which has copies of the annex's latest commands. */
+/** Raft's log, which has copies of the state machine's latest commands. */
 export interface AppliedLog {
   readonly applied: number;
   /** Drops the entries up to `index`, even if followers still need them. */
   dropThrough(index: number): void;
 }
 
-export interface Annex {
+export interface StateMachine {
   /** The capability that the cluster must have enabled for the commands. Begins with `raft:`. */
   readonly capability: string;
   /** The index of the last command in the content; 0 if there is none. */
   readonly applied: number;
   /** Entries after this index should stay in the log, because a peer that has fetched the content will need them. */
-  readonly lentAt: number;
-  /** Replaces the content with that of `shelf`. Without a shelf, the content stays in memory. Throws `malformed`. */
-  open(shelf: Shelf | undefined): void;
+  readonly transferredAt: number;
+  /**
+   * Replaces the content with that of `tableFile`. Without a table file, the content stays in memory. Throws
+   * `malformed`.
+   */
+  open(tableFile: TableFile | undefined): void;
   /** Applies a committed command, unless the content has it already. Throws only if the storage fails. */
-  apply(command: AnnexCommand): void;
-  /** Commits the content to the shelf. Without `isForced`, only if that is worth a write. */
+  apply(command: StateMachineCommand): void;
+  /** Commits the content to the table file. Without `isForced`, only if that is worth a write. */
   save(isForced: boolean): void;
   /** Does a short piece of housekeeping, if one is due. Throws only if the storage fails. */
   tidy(log: AppliedLog): void;
-  /** Empties the content. Does not commit the shelf. */
+  /** Empties the content. Does not commit the table file. */
   clear(): void;
-  /** Applies the `rest` of the log for a re-formed cluster, which may lack later commands. Does not commit the shelf. */
-  reform(rest: readonly AnnexCommand[]): void;
+  /**
+   * Applies the `rest` of the log for a re-formed cluster, which may lack later commands. Does not commit the table
+   * file.
+   */
+  reform(rest: readonly StateMachineCommand[]): void;
   /** Rejects if the peer does not deliver, or if this node's content changes meanwhile. */
-  fetch(from: Session): Promise<AnnexDraft>;
+  fetch(from: Session): Promise<StateMachineDraft>;
   /** Called about every 100 ms. */
   beat(leads: boolean): void;
 }
 
-/** What Raft does for its annex. */
-export interface AnnexHost {
-  /** The id of the cluster. Undefined while the annex is not kept current, so that it must not be read. */
+/** What Raft does for its state machine. */
+export interface StateMachineHost {
+  /** The id of the cluster. Undefined while the state machine is not kept current, so that it must not be read. */
   readonly clusterId: string | undefined;
   /** Why no leader is available; undefined if one is. */
   obstacle(): string | undefined;
@@ -116,16 +125,16 @@ export interface AnnexHost {
    * still take effect, but not after a later one. Also rejects with `no-leader`, `unsupported` or `not-running`.
    */
   propose(data: Uint8Array): Promise<void>;
-  /** The nodeIds of the members that have the annex. */
+  /** The nodeIds of the members that have the state machine. */
   members(): string[];
   isEnabled(capability: string): boolean;
   /** Enables a capability for the cluster. Rejects like `propose()`. `action` completes "cannot …" in the error. */
   enable(capability: string, action: string): Promise<void>;
-  /** The shared state, which belongs into a backup with the annex. */
+  /** The shared state, which belongs into a backup with the state machine. */
   readonly state: StateArchive;
   /** Resolves when this node has applied all that was committed before the call. Rejects with `no-leader`. */
   barrier(): Promise<void>;
-  /** The encoded snapshot that belongs to the annex's present content; undefined if there is none. */
+  /** The encoded snapshot that belongs to the state machine's present content; undefined if there is none. */
   snapshot(): { readonly index: number; readonly bytes: Bytes } | undefined;
   /** Whether a connected node is still getting the content, and may depend on this node for it. */
   isNeeded(): boolean;

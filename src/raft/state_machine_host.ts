@@ -1,5 +1,5 @@
 import { TRIM, UPKEEP } from "../peers/link/capabilities.ts";
-import type { AnnexHost } from "./annex.ts";
+import type { StateMachineHost } from "./state_machine.ts";
 import { stateArchive } from "./map/archive.ts";
 import type { Proposer } from "./map/proposer.ts";
 import type { Reads } from "./map/reads.ts";
@@ -23,12 +23,12 @@ interface Parts {
   demandCapability(capability: string, action: string): void;
 }
 
-/** Returns what a node's Raft does for its annex. */
-export function annexHost(parts: Parts): AnnexHost {
+/** Returns what a node's Raft does for its state machine. */
+export function stateMachineHost(parts: Parts): StateMachineHost {
   const { capability, membership, peers, proposer, reads } = parts;
   const isIntact = (): boolean => parts.isRunning() && !membership.isSuspended;
   const isEnabled = (name: string): boolean => membership.member?.state.capabilities.has(name) === true;
-  // Every node that has the annex also has these two, so nobody needs to wait for absent members.
+  // Every node that has the state machine also has these two, so nobody needs to wait for absent members.
   const isAllowed = (name: string): boolean =>
     (isEnabled(capability) && (name === UPKEEP || name === TRIM)) ||
     (membership.member !== undefined && mayEnable(name, membership.member, peers, parts.voterReplaceAfterMs));
@@ -68,7 +68,7 @@ export function annexHost(parts: Parts): AnnexHost {
     barrier: () => reads.barrier(),
     snapshot() {
       const { member } = membership;
-      // After a restart, the annex is ahead of the state until the member has applied its log again.
+      // After a restart, the state machine is ahead of the state until the member has applied its log again.
       if (member === undefined || !isIntact() || member.applied < member.storedCommit) {
         return undefined;
       }
@@ -79,7 +79,7 @@ export function annexHost(parts: Parts): AnnexHost {
     },
     isNeeded() {
       const { active } = membership;
-      if (active === undefined || active.state.annexIndex === 0) return false;
+      if (active === undefined || active.state.machineIndex === 0) return false;
       if (active.storage.durable && parts.lacksMajority()) return false;
       return [...peers.identities().values()].filter(stays).some(({ clusterId, hasData, standing }) =>
         standing?.isCatchingUp === true || (clusterId !== active.state.clusterId && !hasData)

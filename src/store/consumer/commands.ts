@@ -1,18 +1,18 @@
 /** Tells the node that runs a consumer to end its pause, and perhaps to skip the event that fails alone. */
 import { FlotillaError, shown } from "../../lib/errors.ts";
-import { BOARD } from "../log/backlogs.ts";
+import { LEASE_TABLE } from "../log/backlogs.ts";
 import { type Context, randomId } from "../leases/context.ts";
-import { Notes, ORDER, type Order } from "../leases/notes.ts";
+import { COMMAND, type Command, Notes } from "../leases/notes.ts";
 
-/** Resolves when the board has the order. Rejects with `not-found`, `conflict` or `unsupported`. */
-export async function giveOrder(context: Context, consumer: string, skipped?: string): Promise<void> {
+/** Resolves when the lease table has the command. Rejects with `not-found`, `conflict` or `unsupported`. */
+export async function giveCommand(context: Context, consumer: string, skipped?: string): Promise<void> {
   const { store, views } = context, id = randomId(context);
   const action = skipped === undefined ? "retry" : `skip the event ${shown(skipped)} of`;
   const refuse = (code: "not-found" | "conflict", why: string): never => {
     throw new FlotillaError(code, `cannot ${action} the consumer ${shown(consumer)}: ${why}`);
   };
   for (;;) {
-    const notes = new Notes(await views.board(true)), before = notes.orderOf(consumer);
+    const notes = new Notes(await views.leaseTable(true)), before = notes.commandOf(consumer);
     if (before.id === id || (skipped !== undefined && before.skipped === skipped)) return;
     if (!notes.consumers.has(consumer)) refuse("not-found", "there is none; flotilla consumers lists them");
     const event = notes.failureOf(consumer)?.event;
@@ -23,7 +23,7 @@ export async function giveOrder(context: Context, consumer: string, skipped?: st
     if (skipped !== undefined && event?.type === "gap") {
       refuse("conflict", "a gap cannot be skipped; let the handler accept it");
     }
-    const value = JSON.stringify({ id, skipped: skipped ?? before.skipped } satisfies Order);
-    await store.write(BOARD, { kind: "post", notes: [notes.change(ORDER + consumer, value)] });
+    const value = JSON.stringify({ id, skipped: skipped ?? before.skipped } satisfies Command);
+    await store.write(LEASE_TABLE, { kind: "post", notes: [notes.change(COMMAND + consumer, value)] });
   }
 }

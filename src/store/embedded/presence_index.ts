@@ -3,15 +3,15 @@ import type { Head } from "./head.ts";
 
 const NO_KEYS = { keys: (): string[] => [] };
 
-/** Finds the claims of a holder, in the same order on all copies. For claims, see backlog_heads.ts. */
-export class ClaimIndex {
+/** Finds the presence records of a holder, in the same order on all copies. See backlog_heads.ts. */
+export class PresenceIndex {
   readonly #byHolder = new Map<string, { readonly names: OrderedKeys; size: number }>();
 
   get holders(): string[] {
     return [...this.#byHolder.keys()];
   }
 
-  /** Returns the names of the first `limit` claims. */
+  /** Returns the names of the first `limit` presence records. */
   heldBy(holder: string, limit: number): string[] {
     return this.#byHolder.get(holder)?.names.page(NO_KEYS, "", "", limit) ?? [];
   }

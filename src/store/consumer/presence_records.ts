@@ -1,6 +1,6 @@
 /**
  * Tells the store who is on this node: which users, which users in which channels, and which channels. The store decides
- * from the claims of all nodes who has come and gone, so no node needs to know the connections of another.
+ * from the presence records of all nodes who has come and gone, so no node needs to know the connections of another.
  */
 import { OrderedNameMap } from "../../lib/collections/name_map.ts";
 import { type Deadline, Deadlines } from "../../lib/load/deadlines.ts";
@@ -14,8 +14,8 @@ const SENDING_MAX = 2_000;
 const WAITING_MAX = 400_000;
 
 /**
- * No application can have a channel of this name. A place in it is Flotilla's own claim on the name in `userId`, which is
- * `occupied` and `vacated` like a channel.
+ * No application can have a channel of this name. A place in it is Flotilla's own record of the name in `userId`, which
+ * is `occupied` and `vacated` like a channel.
  */
 export const INTERNAL_CHANNEL = ".";
 
@@ -31,7 +31,7 @@ export interface Places {
   leaveDelayMs(channel: string | undefined): number;
 }
 
-/** What a claim is about. Its fields are those of its arrival. */
+/** What a presence record is about. Its fields are those of its arrival. */
 interface Subject extends EventFields {
   readonly key: string;
   readonly delayMs: number;
@@ -39,26 +39,29 @@ interface Subject extends EventFields {
   /** Until when a lost connection may return, by `Clock.now()`. */
   awaitedUntil: number;
   deadline: Deadline<Subject> | undefined;
-  /** Whether the store may have a claim of this node. */
-  isClaimed: boolean;
+  /** Whether the store may have a presence record of this node. */
+  isRecorded: boolean;
   sending: number;
 }
 
-/** The name of a holder has the delay, so that the steward can wait as long before it withdraws the claims. */
+/**
+ * The name of a holder has the delay, so that the coordinator can wait as long before it withdraws the presence
+ * records.
+ */
 export function parseHolder(holder: string): { readonly id: string; readonly delayMs: number } {
   const [id = "", delayMs] = holder.split(":");
   return { id, delayMs: Number(delayMs) };
 }
 
-export class Claims {
-  /** The last id makes the claims. The others stay on this node's card until it has made theirs again. */
+export class PresenceRecords {
+  /** The last id makes the presence records. The others stay in this node's heartbeat until it has made theirs again. */
   holders: readonly string[] = [];
   readonly #context: Context;
-  readonly #roster: Pick<Roster, "bell" | "card" | "isCalm" | "beatMs">;
+  readonly #roster: Pick<Roster, "bell" | "heartbeat" | "isCalm" | "beatMs">;
   readonly #places: Places;
   readonly #subjects = new OrderedNameMap<Subject>();
   readonly #unsent = new Set<Subject>();
-  /** The subjects that only earlier ids have claimed, and those of them that are not on their way yet. */
+  /** The subjects that only earlier ids have recorded, and those of them that are not on their way yet. */
   #stale = new Set<Subject>();
   #renewing: Iterator<Subject> | undefined;
   readonly #deadlines: Deadlines<Subject>;
@@ -66,7 +69,11 @@ export class Claims {
   #sending = 0;
   #isPaused = true;
 
-  constructor(context: Context, roster: Pick<Roster, "bell" | "card" | "isCalm" | "beatMs">, places: Places) {
+  constructor(
+    context: Context,
+    roster: Pick<Roster, "bell" | "heartbeat" | "isCalm" | "beatMs">,
+    places: Places,
+  ) {
     this.#context = context;
     this.#roster = roster;
     this.#places = places;
@@ -74,8 +81,8 @@ export class Claims {
   }
 
   /**
-   * Makes all claims that `filters` want under a new id. The earlier ids then leave this node's card, so the steward
-   * withdraws whatever they still have.
+   * Makes all presence records that `filters` want under a new id. The earlier ids then leave this node's heartbeat, so
+   * the coordinator withdraws whatever they still have.
    */
   renew(filters: readonly Filter[], wasRemoved = false): void {
     this.#filters = filters;
@@ -91,16 +98,16 @@ export class Claims {
     for (const place of filters.length === 0 ? [] : this.#places.all()) {
       for (const subject of this.#subjectsOf(place)) subject.connections++;
     }
-    // The steward may have reported the departure of those that this node still awaits.
+    // The coordinator may have reported the departure of those that this node still awaits.
     for (const [, subject] of wasRemoved ? this.#subjects : []) this.#cancelDeadline(subject);
     this.#stale = new Set(Array.from(this.#subjects, ([, subject]) => subject));
     this.#renewing = this.#stale.values();
     this.#roster.bell.ring();
   }
 
-  /** Must be called after each look at the board. */
+  /** Must be called after each look at the lease table. */
   resume(): void {
-    this.#isPaused = this.#roster.card?.holders.includes(this.holders.at(-1) as string) !== true;
+    this.#isPaused = this.#roster.heartbeat?.holders.includes(this.holders.at(-1) as string) !== true;
     this.#send();
   }
 
@@ -157,7 +164,7 @@ export class Claims {
         connections: 0,
         awaitedUntil: 0,
         deadline: undefined,
-        isClaimed: false,
+        isRecorded: false,
         sending: 0,
       };
       this.#subjects.set(key, subject);
@@ -181,8 +188,8 @@ export class Claims {
 
   #expired(subject: Subject): void {
     subject.deadline = undefined;
-    // The client may have returned to a node whose claim an outage of the store is holding back.
-    if (subject.isClaimed && !this.#roster.isCalm) {
+    // The client may have returned to a node whose presence record an outage of the store is holding back.
+    if (subject.isRecorded && !this.#roster.isCalm) {
       return this.#await(subject, this.#context.clock.now() + this.#roster.beatMs);
     }
     if (!this.#forgetIfUnknown(subject)) this.#unsent.add(subject);
@@ -200,9 +207,9 @@ export class Claims {
     this.holders = this.holders.slice(-1);
   }
 
-  /** Forgets a subject that has gone, unless the store may still have its claim. Returns whether it did. */
+  /** Forgets a subject that has gone, unless the store may still have its presence record. Returns whether it did. */
   #forgetIfUnknown(subject: Subject): boolean {
-    if (isPresent(subject) || subject.isClaimed || subject.sending > 0) return false;
+    if (isPresent(subject) || subject.isRecorded || subject.sending > 0) return false;
     if (this.#subjects.get(subject.key) === subject) this.#subjects.delete(subject.key);
     this.#unsent.delete(subject);
     this.#stale.delete(subject);
@@ -219,13 +226,13 @@ export class Claims {
         this.#isPaused = true;
         if (this.#subjects.get(subject.key) === subject) this.#unsent.add(subject);
       } else if (id === this.holders.at(-1)) this.#stale.delete(subject);
-      if (isDone && !arrives && subject.sending === 0) subject.isClaimed = false;
+      if (isDone && !arrives && subject.sending === 0) subject.isRecorded = false;
       this.#forgetIfUnknown(subject);
       this.#send();
     };
     this.#sending++;
     subject.sending++;
-    subject.isClaimed ||= arrives;
+    subject.isRecorded ||= arrives;
     this.#context.store.write(homeOf(subject), { kind: "tell", holder, entries: [event] })
       .then(() => ended(true), () => ended(false));
   }

@@ -1,8 +1,8 @@
-/** The steward and the roster of one node, on a slow store with as many shards as Redis has. */
+/** The coordinator and the roster of one node, on a slow store with as many shards as Redis has. */
 import { expect, test } from "bun:test";
-import { CONSUMER, STEWARD } from "../../../src/store/leases/notes.ts";
+import { CONSUMER, COORDINATOR } from "../../../src/store/leases/notes.ts";
 import { Roster } from "../../../src/store/leases/roster.ts";
-import { Steward } from "../../../src/store/consumer/steward.ts";
+import { Coordinator } from "../../../src/store/consumer/coordinator.ts";
 import { sleep } from "../../../src/lib/clock.ts";
 import { silentLogger } from "../../../src/lib/logger.ts";
 import { seededRandom } from "../../../src/lib/random.ts";
@@ -12,7 +12,7 @@ const SHARDS = 256;
 const TIMEOUT_MS = 5_000;
 const TERMS = JSON.stringify({ kinds: "o", bytesMax: 1_000 });
 
-/** Answers one call after the other, as one connection to Redis does. Its last shard has a claim of a dead node. */
+/** Answers one call after the other, as one connection to Redis does. Its last shard has a presence record of a dead node. */
 class SlowStore {
   holders = ["dead:1000"];
   #notes = new Map([[`${CONSUMER}archive`, JSON.stringify({ terms: TERMS, id: "1" })]]);
@@ -33,7 +33,7 @@ class SlowStore {
     return { outcome: "done" };
   }
 
-  async board() {
+  async leaseTable() {
     await this.turn();
     return { shards: SHARDS, notes: Array.from(this.#notes, ([key, value]) => ({ key, value })) };
   }
@@ -49,20 +49,20 @@ class SlowStore {
 }
 
 test.each([1, 10, 30])(
-  "the steward withdraws a dead node's claims if each call takes %d ms",
+  "the coordinator withdraws a dead node's presence records if each call takes %d ms",
   async (callMs) => {
     const clock = new SimClock(), store = new SlowStore(clock, callMs);
     const context = { store, views: store, clock, random: seededRandom(1), logger: silentLogger };
     const node = { ...context, memoryShare: () => 0 };
-    let steward;
+    let coordinator;
     const roster = new Roster(context, {
-      card: () => ({ nodeId: "a", holders: [], runs: [] }),
-      leases: () => [STEWARD],
+      heartbeat: () => ({ nodeId: "a", holders: [], runs: [] }),
+      leases: () => [COORDINATOR],
       changes: () => [],
       hasJoined: () => true,
       changed() {
-        steward = roster.holds(STEWARD) ? steward ?? new Steward(node, roster) : undefined;
-        steward?.work();
+        coordinator = roster.holds(COORDINATOR) ? coordinator ?? new Coordinator(node, roster) : undefined;
+        coordinator?.work();
       },
       removed() {},
     }, TIMEOUT_MS);

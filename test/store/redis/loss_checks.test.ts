@@ -65,7 +65,7 @@ async function start(count, options = {}) {
   });
 }
 
-describe.skipIf(withoutBrokers)("verdicts about Redis", () => {
+describe.skipIf(withoutBrokers)("loss checks of Redis", () => {
   test(
     "a loss is told once, only in its bucket, also in a history that nobody has written to since",
     async () => {
@@ -255,7 +255,7 @@ describe.skipIf(withoutBrokers)("verdicts about Redis", () => {
       await world.stopRedis();
       await world.startRedis();
       await say("two");
-      await until("the verdicts", () => world.logged.length > 0, WAIT_MS);
+      await until("the loss checks", () => world.logged.length > 0, WAIT_MS);
       expect([room.subscribed.length, ann.seen.subscribed.length]).toEqual([1, 1]);
       ann.client.disconnect();
       await ann.connect();
@@ -382,7 +382,7 @@ describe.skipIf(withoutBrokers)("verdicts about Redis", () => {
       };
       const loss = async () => {
         await world.lose(() => emit("lost"));
-        await until("the verdicts", () => world.logged.length > 0, WAIT_MS);
+        await until("the loss checks", () => world.logged.length > 0, WAIT_MS);
         await emit("later");
       };
       expect([await recoversAfter(loss), await recoversAfter(() => emit("kept"))]).toEqual([false, true]);
@@ -396,7 +396,7 @@ describe.skipIf(withoutBrokers)("verdicts about Redis", () => {
     // Gives the server a second id, as a promotion does.
     await world.ask("REPLICAOF", "127.0.0.1", `${await freePort()}`);
     await world.ask("REPLICAOF", "NO", "ONE");
-    await until("the verdicts", () => a.node.logs.boundaries.clean === 256, WAIT_MS);
+    await until("the loss checks", () => a.node.logs.boundaries.clean === 256, WAIT_MS);
     const stamp = (await world.ask("KEYS", "*:head:/channels/room"))[0].replace(/head:.*/, "stamp");
     await world.ask("EVAL", OTHER_ID, "1", stamp);
     expect([await world.recovers(offset), a.node.logs.boundaries]).toEqual([true, {

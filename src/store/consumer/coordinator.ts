@@ -1,16 +1,16 @@
 /**
- * The work that one node does for all consumers, whether they run or not: it withdraws the claims of nodes that are gone,
- * keeps the shards of a backlog within their common limit, and repairs what the store has lost.
+ * The work that one node does for all consumers, whether they run or not: it withdraws the presence records of nodes
+ * that are gone, keeps the shards of a backlog within their common limit, and repairs what the store has lost.
  */
 import { utf8 } from "../../lib/bytes.ts";
 import { Checksum } from "../../lib/codec/checksum.ts";
 import { reasonOf } from "../../lib/errors.ts";
 import type { Unsubscribe } from "../../lib/events.ts";
-import { BOARD, type Census, eventsName, QUIETLY } from "../log/backlogs.ts";
-import { parseHolder } from "./claims.ts";
+import { type Census, eventsName, LEASE_TABLE, QUIETLY } from "../log/backlogs.ts";
+import { parseHolder } from "./presence_records.ts";
 import { type Context, randomId } from "../leases/context.ts";
 import { allOf, tellGap } from "./context.ts";
-import { LEASE, Notes, STEWARD, VANISHED } from "../leases/notes.ts";
+import { COORDINATOR, LEASE, Notes, VANISHED } from "../leases/notes.ts";
 import type { Roster } from "../leases/roster.ts";
 import { shareOf, sizesOf } from "./sizes.ts";
 
@@ -18,38 +18,42 @@ import { shareOf, sizesOf } from "./sizes.ts";
 const COUNT_BEATS = 5;
 const FULL_COUNT_BEATS = 60;
 /**
- * How many shards are counted at once. On a slow store, a look at the board that waits behind all shards would pass
+ * How many shards are counted at once. On a slow store, a look at the lease table that waits behind all shards would pass
  * for an outage, which postpones the sweep and starts the next full count.
  */
 const COUNTS_IN_FLIGHT_MAX = 16;
 /** While the store is this full, a backlog is halved in each beat, down to so many bytes. */
 const CROWDED = { share: 0.9, bytes: 1_048_576 };
 
-export interface StewardContext extends Context {
+export interface CoordinatorContext extends Context {
   /** The share of its memory that the store uses, if backlogs count towards that. */
   memoryShare(): number;
 }
 
-export class Steward {
+export class Coordinator {
   readonly shards: number;
-  readonly #context: StewardContext;
+  readonly #context: CoordinatorContext;
   readonly #roster: Roster;
   readonly #unwatch: readonly Unsubscribe[];
   /** By shard. */
   readonly #counts: Census[] = [];
   readonly #due = new Set<number>();
-  /** The holders that have claims but no card: in which shards, and when they were last alive. */
+  /** The holders that have presence records but no heartbeat: in which shards, and when they were last alive. */
   #gone = new Map<string, { readonly shards: number[]; readonly at: number }>();
-  /** For the consumers whose shards have differed from the board in the last count, the id of their registration. */
-  #doubts = new Map<string, string>();
+  /**
+   * For the consumers whose shards have differed from the lease table in the last count, the id of their registration.
+   */
+  #mismatches = new Map<string, string>();
   #situation = "";
   #countAt = 0;
   #fullCountAt = 0;
-  /** Whether a shard has changed its generation under this steward. The note of the generations may be lost with it. */
+  /**
+   * Whether a shard has changed its generation under this coordinator. The note of the generations may be lost with it.
+   */
   #hasSeenLoss = false;
   #isBusy = false;
 
-  constructor(context: StewardContext, roster: Roster) {
+  constructor(context: CoordinatorContext, roster: Roster) {
     this.#context = context;
     this.#roster = roster;
     this.shards = roster.notes.shards;
@@ -62,7 +66,7 @@ export class Steward {
     for (const unwatch of this.#unwatch) unwatch();
   }
 
-  /** Must be called after each look at the board. */
+  /** Must be called after each look at the lease table. */
   work(): void {
     if (this.#isBusy) return;
     this.#isBusy = true;
@@ -74,16 +78,18 @@ export class Steward {
 
   async #work(): Promise<void> {
     const { clock, views } = this.#context, { notes, steadySince, beatMs } = this.#roster, now = clock.now();
-    const situation = [steadySince, notes.claimsVersion, ...notes.holders].join();
+    const situation = [steadySince, notes.recordsVersion, ...notes.holders].join();
     let isFull = situation !== this.#situation || now >= this.#fullCountAt;
     const isCrowded = this.#due.size > 0 && this.#context.memoryShare() >= CROWDED.share;
     if (isFull || isCrowded || now >= this.#countAt) {
       this.#situation = situation;
       if (!isFull) isFull = await this.#count([...this.#due], false);
       if (isFull) await this.#count(allOf(this.shards), true);
-      // A holder is on the board before it makes a claim, so the board must be newer than the count.
-      const current = new Notes(await views.board(true));
-      if (current.shards !== this.shards || current.get(LEASE + STEWARD) !== notes.get(LEASE + STEWARD)) {
+      // A holder is in the lease table before it makes a presence record, so the lease table must be newer than the count.
+      const current = new Notes(await views.leaseTable(true));
+      if (
+        current.shards !== this.shards || current.get(LEASE + COORDINATOR) !== notes.get(LEASE + COORDINATOR)
+      ) {
         return;
       }
       if (isFull) this.#findGone(current);
@@ -96,15 +102,15 @@ export class Steward {
     await this.#tellVanished();
   }
 
-  /** A run that still has its card has shown a sign of life just before it would have been removed. */
+  /** A session that still has its heartbeat has shown a sign of life just before it would have been removed. */
   async #tellVanished(): Promise<void> {
     const context = this.#context;
     if (!this.#roster.notes.keys.some((key) => key.startsWith(VANISHED))) return;
-    const notes = new Notes(await context.views.board(true));
+    const notes = new Notes(await context.views.leaseTable(true));
     for (const key of notes.keys.filter((key) => key.startsWith(VANISHED))) {
-      const run = key.slice(VANISHED.length);
-      const consumers = notes.cards.has(run) ? [] : notes.exposed;
-      const results = await Promise.all(consumers.map((consumer) => tellGap(context, run, consumer)));
+      const session = key.slice(VANISHED.length);
+      const consumers = notes.heartbeats.has(session) ? [] : notes.exposed;
+      const results = await Promise.all(consumers.map((consumer) => tellGap(context, session, consumer)));
       if (results.includes(false)) return;
       await context.store.write(QUIETLY, { kind: "post", notes: [notes.change(key, "")] });
     }
@@ -159,7 +165,7 @@ export class Steward {
 
   /** A consumer is registered and removed in the shards first. So a difference counts only if it lasts. */
   async #repair(notes: Notes): Promise<void> {
-    const { store, clock } = this.#context, doubts = new Map<string, string>();
+    const { store, clock } = this.#context, mismatches = new Map<string, string>();
     const names = new Set([
       ...notes.consumers.keys(),
       ...this.#counts.flatMap(({ backlogs }) => backlogs.map(({ consumer }) => consumer)),
@@ -172,13 +178,13 @@ export class Steward {
       );
       for (const shard of differing) this.#due.add(shard);
       if (differing.length === 0) continue;
-      if (this.#doubts.get(name) !== id || clock.now() < this.#countAt) doubts.set(name, id);
+      if (this.#mismatches.get(name) !== id || clock.now() < this.#countAt) mismatches.set(name, id);
       else {
         await store.write(QUIETLY, { kind: "enrol", consumer: name, terms });
         hasLost ||= terms !== "";
       }
     }
-    this.#doubts = doubts;
+    this.#mismatches = mismatches;
     await this.#tellLoss(notes, hasLost);
   }
 
@@ -198,7 +204,7 @@ export class Steward {
       changes.push(notes.change("loss", id));
     }
     this.#hasSeenLoss = false;
-    if (changes.length > 0) await context.store.write(BOARD, { kind: "post", notes: changes });
+    if (changes.length > 0) await context.store.write(LEASE_TABLE, { kind: "post", notes: changes });
   }
 
   /** Each shard keeps the limit by itself. Here, the largest give up as much as all together have too much. */

@@ -1,4 +1,4 @@
-/** Takes the place of Raft on a node whose shared state is in Redis. See README.md. */
+/** Takes the place of Raft on a node whose shared state is in Redis. See ../README.md. */
 import { type Clock, sleep, type Timer, untilStep } from "../../../lib/clock.ts";
 import { FlotillaError, hasCode, reasonOf, RESTORING, shown, StoreError } from "../../../lib/errors.ts";
 import { Emitter } from "../../../lib/events.ts";
@@ -7,7 +7,7 @@ import type { Logger } from "../../../lib/logger.ts";
 import { asWarning, type Warning } from "../../../lib/warning.ts";
 import type { Links } from "../../../peers/link/contract.ts";
 import type { Redis } from "../redis.ts";
-import type { StateArchive } from "../../../raft/annex.ts";
+import type { StateArchive } from "../../../raft/state_machine.ts";
 import {
   NO_KNOWLEDGE,
   type NodeKnowledge,
@@ -40,7 +40,7 @@ const APART =
   "the leader uses the same Redis, but this node is not connected to it, so messages miss its clients: " +
   "check the network, and give all nodes the same secret, nodes and transportType";
 
-export interface EngineContext {
+export interface RedisStateContext {
   readonly links: Pick<Links, "nodeId" | "incarnation" | "greeting" | "register" | "sessions">;
   readonly redis: Redis;
   readonly clock: Clock;
@@ -52,12 +52,12 @@ export interface EngineContext {
   isJoining(): boolean;
 }
 
-export class EngineNode implements RaftPart {
+export class RedisState implements RaftPart {
   readonly events: Emitter<RaftEvents>;
   readonly archive: StateArchive;
   readonly placement: Placement;
   knowledge: NodeKnowledge = NO_KNOWLEDGE;
-  readonly #context: EngineContext;
+  readonly #context: RedisStateContext;
   readonly #remote: RemoteState;
   readonly #mirror: Mirror;
   readonly #leadership: Leadership;
@@ -76,7 +76,7 @@ export class EngineNode implements RaftPart {
   #failure: { readonly reason: string; readonly retryAt: number } | undefined;
 
   /** Must run before the links start. */
-  constructor(context: EngineContext) {
+  constructor(context: RedisStateContext) {
     const { links, redis, clock, logger, guest, isJoining } = this.#context = context, { nodeId } = links;
     this.events = new Emitter(logger);
     this.#isWanted = !guest;
@@ -95,7 +95,7 @@ export class EngineNode implements RaftPart {
       links,
       logger,
       isGuest: guest,
-      place: () => mirror.member?.state.clusterId ?? "",
+      location: () => mirror.member?.state.clusterId ?? "",
       hasJoined: () => !isJoining(),
       isDraining: (nodeId) => this.knowledge.describe(nodeId).draining,
     });

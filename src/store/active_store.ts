@@ -19,7 +19,7 @@ const WAITING_BYTES_MAX = 32 * 1_048_576;
 const CALL_BYTES = 512;
 
 /** The embedded store, or Redis. */
-export interface Side extends Omit<LogStore, "start" | "stop"> {
+export interface InnerStore extends Omit<LogStore, "start" | "stop"> {
   readonly archive: LogArchive;
 }
 
@@ -36,23 +36,23 @@ interface Watch {
   end: Unsubscribe | undefined;
 }
 
-export class Front implements LogStore {
+export class ActiveStore implements LogStore {
   /** Writes wait for it, so that none overtakes a ban. */
   fence: Pick<Fence, "turn"> = { turn: undefined };
   /** Counts this node's writes by what became of them. */
   readonly writes: { answered: number; full: number; failed: number } = { answered: 0, full: 0, failed: 0 };
   readonly health: StoreHealth;
   /** The store in use, without the counting and the shared reads. Peers and probes call it. */
-  readonly inner: Side & { readonly usesRedis: boolean };
-  readonly #embedded: Side & LogStore;
+  readonly inner: InnerStore & { readonly usesRedis: boolean };
+  readonly #embedded: InnerStore & LogStore;
   /** The embedded store, if this node has a Redis to which it can move. */
-  readonly #movable: Side | undefined;
+  readonly #movable: InnerStore | undefined;
   readonly #clock: Pick<Clock, "now">;
   /** The calls that the embedded store has refused were made before those that it has not seen. */
   readonly #refused = new Deque<Waiting>();
   readonly #unsent = new Deque<Waiting>();
   readonly #watches = new Set<Watch>();
-  #side: Side | undefined;
+  #store: InnerStore | undefined;
   #isFrozen = false;
   #embeddedWrites = 0;
   #fencedWrites = 0;
@@ -60,19 +60,19 @@ export class Front implements LogStore {
   /** The reads that have begun in this microtask, by their query. */
   #reads = new OrderedNameMap<Promise<Slice>>();
 
-  constructor(embedded: Side & LogStore, redis: Side | undefined, clock: Clock, logger: Logger) {
+  constructor(embedded: InnerStore & LogStore, redis: InnerStore | undefined, clock: Clock, logger: Logger) {
     this.#embedded = embedded;
     this.#movable = redis && embedded;
     // Until its start, Redis rejects all calls at once. The embedded store would queue a write, and hold up the rest.
-    this.#side = redis ?? embedded;
+    this.#store = redis ?? embedded;
     this.#clock = clock;
-    const side = (): Side | undefined => this.#side;
+    const store = (): InnerStore | undefined => this.#store;
     const archive: LogArchive = {
       get fullness() {
-        return side()?.archive.fullness ?? {};
+        return store()?.archive.fullness ?? {};
       },
       backlogs: {
-        board: (isFresh) => this.#call(({ archive }) => archive.backlogs.board(isFresh)),
+        leaseTable: (isFresh) => this.#call(({ archive }) => archive.backlogs.leaseTable(isFresh)),
         pending: (query) => this.#call(({ archive }) => archive.backlogs.pending(query)),
         census: (query) => this.#call(({ archive }) => archive.backlogs.census(query)),
       },
@@ -80,20 +80,20 @@ export class Front implements LogStore {
       export: (name, limit, bytesMax) => this.#call(({ archive }) => archive.export(name, limit, bytesMax)),
       holding: () => this.#call(({ archive }) => archive.holding()),
       hold: (token) => this.#call(({ archive }) => archive.hold(token)),
-      claim: (token) => this.#call(({ archive }) => archive.claim(token)),
+      lock: (token) => this.#call(({ archive }) => archive.lock(token)),
       load: (token, name, piece) => this.#call(({ archive }) => archive.load(token, name, piece)),
       release: (token) => this.#call(({ archive }) => archive.release(token)),
       unreached: () => this.#call(({ archive }) => archive.unreached()),
-      relieve: async () => await side()?.archive.relieve?.(),
+      relieve: async () => await store()?.archive.relieve?.(),
     };
     this.inner = {
       archive,
       get usesRedis() {
-        return (side() ?? embedded) !== embedded;
+        return (store() ?? embedded) !== embedded;
       },
-      write: (name, write) => this.#call((side) => side.write(name, write), write),
-      read: (name, query) => this.#call((side) => side.read(name, query)),
-      list: (query) => this.#call((side) => side.list(query)),
+      write: (name, write) => this.#call((store) => store.write(name, write), write),
+      read: (name, query) => this.#call((store) => store.read(name, query)),
+      list: (query) => this.#call((store) => store.list(query)),
       timeOf: (name) => this.timeOf(name),
       watch: (name, changed) => this.watch(name, changed),
     };
@@ -137,7 +137,7 @@ export class Front implements LogStore {
     // A feed is the only reader that may lag, and its followers share each read already.
     if (query.isFresh || query.mayLag === true) return this.health.observe(this.#route.read(name, query));
     const key =
-      `${query.direction} ${query.offset} ${query.limit} ${query.bytesMax} ${query.isLive} ${query.needsVerdict} ${name}`;
+      `${query.direction} ${query.offset} ${query.limit} ${query.bytesMax} ${query.isLive} ${query.awaitsLossCheck} ${name}`;
     // After `clear()`, V8 would keep all earlier slices until its next full garbage collection.
     if (this.#reads.size === 0) queueMicrotask(() => void (this.#reads = new OrderedNameMap()));
     const slice = this.#reads.get(key) ?? this.health.observe(this.#route.read(name, query));
@@ -146,11 +146,11 @@ export class Front implements LogStore {
   };
 
   peek(name: string, query: Query): Slice | undefined {
-    return this.#side?.peek?.(name, query);
+    return this.#store?.peek?.(name, query);
   }
 
   timeOf(name: string): TimeBounds | undefined {
-    return this.#side?.timeOf?.(name);
+    return this.#store?.timeOf?.(name);
   }
 
   list(query: ListQuery): Promise<string[]> {
@@ -159,22 +159,22 @@ export class Front implements LogStore {
 
   readonly watch = (name: string, changed: () => void): Unsubscribe => {
     if (this.#movable === undefined) return this.#embedded.watch(name, changed);
-    const watch: Watch = { name, changed, end: this.#side?.watch(name, changed) };
+    const watch: Watch = { name, changed, end: this.#store?.watch(name, changed) };
     this.#watches.add(watch);
     return () => void (this.#watches.delete(watch) && watch.end?.());
   };
 
-  /** Does nothing if `side` is in use, except that it gives frozen embedded logs another try. */
-  use(side: Side | undefined): void {
-    const watches = side === this.#side ? [] : [...this.#watches];
-    this.#side = side;
+  /** Does nothing if `store` is in use, except that it gives frozen embedded logs another try. */
+  use(store: InnerStore | undefined): void {
+    const watches = store === this.#store ? [] : [...this.#watches];
+    this.#store = store;
     for (const watch of watches) {
       watch.end?.();
-      watch.end = side?.watch(watch.name, watch.changed);
+      watch.end = store?.watch(watch.name, watch.changed);
     }
     this.#release();
     // The store in Redis reports a change when its subscription begins.
-    if (side === this.#embedded) watches.forEach((watch) => this.#watches.has(watch) && watch.changed());
+    if (store === this.#embedded) watches.forEach((watch) => this.#watches.has(watch) && watch.changed());
   }
 
   /** Rejects the calls that have waited since `time` or longer. They have changed nothing. */
@@ -193,30 +193,34 @@ export class Front implements LogStore {
   };
 
   /** The store in use itself, unless a move may hold the call back. */
-  get #route(): Side {
-    const side = this.#side;
-    return side === undefined || side === this.#movable || this.#embeddedWrites > 0 ? this.inner : side;
+  get #route(): InnerStore {
+    const store = this.#store;
+    return store === undefined || store === this.#movable || this.#embeddedWrites > 0 ? this.inner : store;
   }
 
-  #call<Result>(run: (side: Side) => Promise<Result>, write?: Write): Promise<Result> {
-    const side = this.#side, mayMove = side === this.#movable;
+  #call<Result>(run: (store: InnerStore) => Promise<Result>, write?: Write): Promise<Result> {
+    const store = this.#store, mayMove = store === this.#movable;
     const mustWait = write !== undefined && (mayMove ? this.#isFrozen : this.#embeddedWrites > 0);
-    if (side === undefined || mustWait) return this.#wait(this.#unsent, run, write);
-    if (!mayMove) return run(side);
+    if (store === undefined || mustWait) return this.#wait(this.#unsent, run, write);
+    if (!mayMove) return run(store);
     if (write !== undefined) this.#embeddedWrites++;
     const ended = <Value>(value: Value): Value => {
       if (write !== undefined) this.#embeddedWrites--;
-      if (this.#side !== side) this.#release();
+      if (this.#store !== store) this.#release();
       return value;
     };
-    return run(side).then(ended, (thrown: unknown) => {
+    return run(store).then(ended, (thrown: unknown) => {
       if (!hasCondition(thrown, "moved")) throw ended(thrown);
       this.#isFrozen = true;
       return ended(this.#wait(this.#refused, run, write));
     });
   }
 
-  #wait<Result>(queue: Deque<Waiting>, run: (side: Side) => Promise<Result>, write?: Write): Promise<Result> {
+  #wait<Result>(
+    queue: Deque<Waiting>,
+    run: (store: InnerStore) => Promise<Result>,
+    write?: Write,
+  ): Promise<Result> {
     const entries = write !== undefined && "entries" in write ? write.entries : [];
     const bytes = entries.reduce((sum, { length }) => sum + length, CALL_BYTES), since = this.#clock.now();
     if (this.#waitingBytes >= WAITING_BYTES_MAX) {
@@ -237,8 +241,8 @@ export class Front implements LogStore {
 
   #release(): void {
     if (
-      this.#side === undefined ||
-      (this.#embeddedWrites > 0 && (this.#isFrozen || this.#side !== this.#embedded))
+      this.#store === undefined ||
+      (this.#embeddedWrites > 0 && (this.#isFrozen || this.#store !== this.#embedded))
     ) return;
     this.#isFrozen = false;
     for (const queue of [this.#refused, this.#unsent]) while (queue.size > 0) this.#take(queue).run();
