@@ -1,4 +1,4 @@
-/** Takes the place of Raft on a node whose shared state is in Redis. See ../README.md. */
+/** Takes the place of Raft on a node whose shared state is in Redis. See README.md. */
 import { type Clock, sleep, type Timer, untilStep } from "../../../lib/clock.ts";
 import { FlotillaError, hasCode, reasonOf, RESTORING, shown, StoreError } from "../../../lib/errors.ts";
 import { Emitter } from "../../../lib/events.ts";
