@@ -113,11 +113,11 @@ describe("a client", () => {
     const sim = new SimCluster(3);
     const errors: unknown[] = [];
     const logger = { ...silentLogger, error: (...entry: unknown[]) => void errors.push(entry) };
-    const { node: serving } = (await sim.node("a", { logger, connectionChannelsMax: 2 })).cluster;
+    const { node: inner } = (await sim.node("a", { logger, connectionChannelsMax: 2 })).cluster;
     let reads = 0;
     const options = { info: { toJSON: () => reads++ } };
     const admit = (...names: string[]) =>
-      admissionOf({ channels: Object.fromEntries(names.map((name) => [name, options])) }, null, serving);
+      admissionOf({ channels: Object.fromEntries(names.map((name) => [name, options])) }, null, inner);
     expect(admit("a", "b", "c")).toMatchObject({ admitted: false, code: 1011 });
     expect(reads).toBe(0);
     expect(JSON.stringify(errors)).toContain("3 channels, but connectionChannelsMax is 2");
@@ -463,7 +463,7 @@ describe("a client", () => {
     await sim.whole();
     const fullAfter = async (ms: number): Promise<boolean[]> => {
       await sim.clock.advance(ms);
-      return clusters.map(({ node: serving }) => serving.channels.audiences.isFull);
+      return clusters.map(({ node: inner }) => inner.channels.audiences.isFull);
     };
     for (const cluster of clusters) {
       cluster.registerConnection(cluster.nodeId, { userId: "eve" }, new FakeSink(sim.clock));
@@ -496,8 +496,8 @@ describe("a client", () => {
 
   test("clients share one budget for cached rights, and each client can always cache 64", async () => {
     const sim = new SimCluster(3);
-    const { node: serving } = (await sim.node("a")).cluster;
-    const budget = serving.channels.rightsBudget;
+    const { node: inner } = (await sim.node("a")).cluster;
+    const budget = inner.channels.rightsBudget;
     let calls = 0;
     const authorize = ({ name }: { name: string }): boolean => ++calls > 0 && name !== "secret";
     /** Returns how often `authorize` is called for publications to `count` channels. */
@@ -506,8 +506,8 @@ describe("a client", () => {
       for (let index = 0; index < count; index++) await rights.check("publish", `${index}`);
       return calls;
     };
-    const eve = new ClientRights(serving, authorize, "eve", copyIdentity({}));
-    const alice = new ClientRights(serving, authorize, "alice", copyIdentity({}));
+    const eve = new ClientRights(inner, authorize, "eve", copyIdentity({}));
+    const alice = new ClientRights(inner, authorize, "alice", copyIdentity({}));
     budget.add(budget.bytesMax - 100 * RIGHT_BYTES);
     const usedBefore = budget.used;
     expect([await callsFor(eve, 164), await callsFor(eve, 164)]).toEqual([164, 0]);
@@ -546,8 +546,8 @@ describe("a client", () => {
 
   test("a cached right to publish or to see members does not keep the info that authorize has returned", async () => {
     const sim = new SimCluster(3);
-    const { node: serving } = (await sim.node("a")).cluster;
-    const rights = new ClientRights(serving, () => ({ info: "x".repeat(1e6) }), "eve", copyIdentity({}));
+    const { node: inner } = (await sim.node("a")).cluster;
+    const rights = new ClientRights(inner, () => ({ info: "x".repeat(1e6) }), "eve", copyIdentity({}));
     for (const action of ["publish", "presence"] as const) {
       expect(Object.keys(await rights.check(action, "room"))).toEqual([]);
     }
@@ -556,9 +556,9 @@ describe("a client", () => {
 
   test("the info of a cached right counts towards the budget for cached rights", async () => {
     const sim = new SimCluster(3);
-    const { node: serving } = (await sim.node("a")).cluster;
-    const budget = serving.channels.rightsBudget;
-    const rights = new ClientRights(serving, () => ({ info: "x".repeat(1_000) }), "eve", copyIdentity({}));
+    const { node: inner } = (await sim.node("a")).cluster;
+    const budget = inner.channels.rightsBudget;
+    const rights = new ClientRights(inner, () => ({ info: "x".repeat(1_000) }), "eve", copyIdentity({}));
     for (let index = 0; index < 1_000; index++) await rights.check("subscribe", `${index}`);
     expect(budget.used).toBeGreaterThan(1_000 * (RIGHT_BYTES + 1_000));
     for (let index = 0; index < 1_000; index++) rights.revoke(`${index}`);
@@ -571,13 +571,13 @@ describe("a client", () => {
     async () => {
       const sim = new SimCluster(3);
       const node = await sim.node("a", { channels: { room: { presence: true } } });
-      const { node: serving } = node.cluster;
+      const { node: inner } = node.cluster;
       const alice = node.connect("alice", 125); // reads 1 Mbit/s
       await sim.settle(
-        new SdkChannels(serving, undefined, "alice", alice, copyIdentity({})).subscribe("room", true),
+        new SdkChannels(inner, undefined, "alice", alice, copyIdentity({})).subscribe("room", true),
       );
       const mallory = new SdkChannels(
-        serving,
+        inner,
         undefined,
         "mallory",
         node.connect("mallory"),
@@ -634,14 +634,14 @@ describe("a client", () => {
   test("watchers that are far behind cannot get all their events in one turn by calling members()", async () => {
     const sim = new SimCluster(3);
     const node = await sim.node("a", { channels: { room: { presence: true } } });
-    const { node: serving } = node.cluster;
+    const { node: inner } = node.cluster;
     const clients = Array.from({ length: 50 }, (_, index) => `client-${index}`)
-      .map((id) => new SdkChannels(serving, undefined, id, node.connect(id), copyIdentity({})));
+      .map((id) => new SdkChannels(inner, undefined, id, node.connect(id), copyIdentity({})));
     await sim.settle(Promise.all(clients.map((client) => client.subscribe("room", true))));
     const mallory = node.connect("mallory");
     for (let count = 0; count < 1_000; count++) {
-      void serving.connections.of("mallory", mallory).subscribe("room", {});
-      serving.connections.of("mallory", mallory).unsubscribe("room");
+      void inner.connections.of("mallory", mallory).subscribe("room", {});
+      inner.connections.of("mallory", mallory).unsubscribe("room");
     }
     const lists = Promise.all(clients.map((client) => client.answer(request(TOPIC.members, "room"))));
     await sim.clock.runUntil(() => true);
@@ -833,15 +833,15 @@ describe("a client", () => {
   test("a node drops the waiting subscriptions of a client that is closing, but still registered", async () => {
     const sim = new SimCluster(3);
     const node = await sim.node("a", { channels: { room: { presence: true } } });
-    const { node: serving } = node.cluster;
+    const { node: inner } = node.cluster;
     const identity = copyIdentity({ channels: { given: {} } });
-    const eve = new SdkChannels(serving, undefined, "eve", node.connect("eve"), identity);
+    const eve = new SdkChannels(inner, undefined, "eve", node.connect("eve"), identity);
     const subscribing = eve.subscribe("room", true);
     eve.ended();
     await sim.settle(subscribing);
     // This request was still in the socket's backlog.
     await sim.settle(codeOf(eve.subscribe("given")));
-    expect(["room", "given"].map((name) => serving.channels.isSubscribed("eve", name))).toEqual([
+    expect(["room", "given"].map((name) => inner.channels.isSubscribed("eve", name))).toEqual([
       false,
       false,
     ]);
@@ -984,13 +984,13 @@ describe("a node on which too many channel requests wait", () => {
 
   test("the channels of an identity, which no limit counts, do not wait in memory for a silent peer", async () => {
     const { sim, node } = await withSilentPeer();
-    const { node: serving } = node.cluster;
-    const subscribe = serving.channels.subscribe.bind(serving.channels);
+    const { node: inner } = node.cluster;
+    const subscribe = inner.channels.memberships.subscribe.bind(inner.channels.memberships);
     const finished: string[] = [];
-    serving.channels.subscribe = (connectionId, sink, name, options) =>
-      subscribe(connectionId, sink, name, options).then(() => void finished.push(name));
+    inner.channels.memberships.subscribe = (connection, name, options) =>
+      subscribe(connection, name, options).then(() => void finished.push(name));
     const identity = copyIdentity({ channels: { news: {} } });
-    const eve = new SdkChannels(serving, () => true, "eve", node.connect("eve"), identity);
+    const eve = new SdkChannels(inner, () => true, "eve", node.connect("eve"), identity);
     eve.subscribeInitially(["news"], []);
     void eve.answer(request(TOPIC.subscribe, PAYLOADS.subscribe("sports")));
     await sim.clock.advance(100);
@@ -1086,15 +1086,15 @@ describe("a node on which too many channel requests wait", () => {
     const node = await sim.node("a");
     await sim.node("b");
     await sim.whole();
-    const { node: serving } = node.cluster;
+    const { node: inner } = node.cluster;
     const identity = copyIdentity({ channels: { news: {} } });
-    const ann = new SdkChannels(serving, undefined, "ann", node.connect("ann"), identity);
+    const ann = new SdkChannels(inner, undefined, "ann", node.connect("ann"), identity);
     ann.subscribeInitially(["news"], []);
     await sim.clock.advance(100);
     sim.hub.partition([["b"]], { cut: true });
     void ann.renewed(copyIdentity({ channels: { news: {}, sports: {} } }));
     await sim.clock.advance(100);
-    expect(serving.channels.isSubscribed("ann", "sports")).toBe(true);
+    expect(inner.channels.isSubscribed("ann", "sports")).toBe(true);
     await sim.stop();
   });
 
@@ -1138,9 +1138,11 @@ describe("a client that reads more slowly than members join and leave", () => {
     const node = await sim.node("a", { channels: { "*": { presence: true } }, ...options });
     const { cluster } = node;
     await sim.clock.runUntil(() => cluster.ready);
-    const { channels } = cluster.node;
+    const { connections } = cluster.node;
     const [alice, eve] = [node.connectSdk("alice", 250), node.connect("eve")];
-    for (const room of rooms) await sim.settle(channels.subscribe("alice", alice, room, { presence: true }));
+    for (const room of rooms) {
+      await sim.settle(connections.of("alice", alice).subscribe(room, { presence: true }));
+    }
     return {
       clock: sim.clock,
       node,
@@ -1151,7 +1153,7 @@ describe("a client that reads more slowly than members join and leave", () => {
       /** Lets Eve join and leave `room`, which causes 2 KB of events by default. */
       async visit(room: string, info = "x".repeat(1_000)): Promise<void> {
         await cluster.channel(room).add("eve", { info });
-        channels.unsubscribe("eve", eve, room);
+        connections.of("eve", eve).unsubscribe(room);
       },
       [Symbol.asyncDispose]: () => sim.stop(),
     };
@@ -1254,7 +1256,7 @@ describe("a client that reads more slowly than members join and leave", () => {
     await using it = await watching(rooms);
     it.alice.bytesPerMs = 0;
     for (const room of rooms) await it.visit(room);
-    const { channels } = it.cluster.node;
+    const { connections } = it.cluster.node;
     const lists = Promise.all(
       rooms.map((room) =>
         channels.membersForClient("alice", it.alice, room, new TimeShare(it.clock), () => {})

@@ -1698,7 +1698,7 @@ describe("members", () => {
   test("when a node with many channel members dies, the `leave` events are sent over several turns of the event loop", async () => {
     await using it = await world(ROOMS);
     const { sim, a, b } = it;
-    const { channels } = a.cluster.node;
+    const { connections } = a.cluster.node;
     const lost = Array.from({ length: 200 }, (_, index) => `lost-${index}`);
     for (const id of lost) b.connect(id);
     await sim.settle(Promise.all(lost.map((id) => b.cluster.channel("room:1").add(id))));
@@ -1707,7 +1707,7 @@ describe("members", () => {
     for (const presence of [false, true]) {
       await sim.settle(
         Promise.all(
-          sinks.map((sink, at) => channels.subscribe(ids[at] as string, sink, "room:1", { presence })),
+          sinks.map((sink, at) => connections.of(ids[at] as string, sink).subscribe("room:1", { presence })),
         ),
       );
     }
@@ -1719,10 +1719,10 @@ describe("members", () => {
     // Checks that `asker` gets all earlier events before its member list, and that `quitter` gets no events
     // after it unsubscribes.
     const [asker, quitter] = sinks.splice(-2) as [FakeSink, FakeSink];
-    await sim.settle(channels.membersForClient("asker", asker, "room:1", new TimeShare(sim.clock), () => {}));
+    await sim.settle(connections.of("asker", asker).members("room:1", new TimeShare(sim.clock), () => {}));
     expect(asker.received.length).toBe(200);
     const beforeQuitting = quitter.received.length;
-    channels.unsubscribe("quitter", quitter, "room:1");
+    connections.of("quitter", quitter).unsubscribe("room:1");
     await sim.clock.advance(10);
     expect(quitter.received.length).toBe(beforeQuitting);
     expect(sent()).toBe(200 * 201);

@@ -851,7 +851,7 @@ describe("a user's presence", () => {
   test("has a grace period on a full node only if the identity lists the channel", async () => {
     const authorize = ({ action }: ChannelAccess) => action === "subscribe" || fail();
     await using it = await world(authorize, { channels: { "room:1": {} } });
-    Object.defineProperty(it.node.cluster.node.channels, "isFull", { value: true });
+    Object.defineProperty(it.node.cluster.node.channels.audiences, "isFull", { value: true });
     for (const room of ["room:1", "room:2"]) {
       await it.sim.settle(it.channels.subscribe(room));
       expect(await it.sim.settle(codeOf(it.channels.subscribe(room, true)))).toBe("handler-failed");

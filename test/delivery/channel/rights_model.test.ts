@@ -135,7 +135,7 @@ class World {
     client.close();
     await clock.advance(100);
     const { channels } = this.#node.cluster.node;
-    const left = await this.#sim.settle(channels.list({ limit: 10 }));
+    const left = await this.#sim.settle(channels.channelList.page({ limit: 10 }));
     if (left.some(({ members }) => members > 0)) this.problems.push("a subscription has leaked");
   }
 

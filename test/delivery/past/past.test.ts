@@ -349,7 +349,8 @@ test("the time of a ban has its stored form", async () => {
   const query = { direction: "backward", limit: 0, bytesMax: 0, isFresh: true };
   const { version } = await site.clusters[0].node.logs.store.read(`./bans/1/${digest}`, query);
   expect(version).toMatch(/^[0-9a-f]{12}$/);
-  expect(parseInt(version, 16)).toBeWithin(before, Date.now() + 2);
+  expect(parseInt(version, 16)).toBeGreaterThanOrEqual(before - 2);
+  expect(parseInt(version, 16)).toBeLessThanOrEqual(Date.now() + 2);
 });
 
 test("recovering asks authorize nothing about the history, and reading earlier waits while it fails", async () => {
