@@ -1258,9 +1258,7 @@ describe("a client that reads more slowly than members join and leave", () => {
     for (const room of rooms) await it.visit(room);
     const { connections } = it.cluster.node;
     const lists = Promise.all(
-      rooms.map((room) =>
-        channels.membersForClient("alice", it.alice, room, new TimeShare(it.clock), () => {})
-      ),
+      rooms.map((room) => connections.of("alice", it.alice).members(room, new TimeShare(it.clock), () => {})),
     );
     await Promise.all([lists, it.clock.advance(900)]);
     expect(it.cluster.stats().queuedBytes).toBeLessThan(1_500_000);
