@@ -17,7 +17,7 @@ import { Database, type Probe } from "./database.ts";
 import { eraseLog } from "./erase.ts";
 import { SYNC } from "./frames.ts";
 import { type LoadPayload, probeOf } from "./probe.ts";
-import { tailOf } from "./reader.ts";
+import { type EarlyTail, tailOf } from "./reader.ts";
 import { PREFIX } from "./records.ts";
 import { type Relay, relay } from "./relay.ts";
 import { Saves } from "./saves.ts";
@@ -200,16 +200,19 @@ export class Copies {
     const copy = new Copy(this.#context, this.#database, document, probe, holder);
     const relaying = relay(this.#context, copy);
     this.#copies.set(document, copy);
+    const early = await tailOf(logs.store, PREFIX + name).then(
+      (tail): EarlyTail => ({ tail, readAt: clock.now() }),
+      () => undefined,
+    );
     const load = async (): Promise<void> => {
       try {
-        await copy.load(() => run().catch(pass));
+        await copy.load(() => run().catch(pass), early);
       } finally {
         // The document is also compared with the database.
         budget.spend(holder, 3 * copy.footprint.steps);
       }
     };
-    const tail = await tailOf(logs.store, PREFIX + name).catch(() => undefined);
-    await budget.load(holder, tail?.bytes, load).catch((thrown: unknown) => {
+    await budget.load(holder, early?.tail?.bytes, load).catch((thrown: unknown) => {
       throw passing.has(thrown) ? thrown : this.#explained(thrown, name);
     });
     await inTime(clock, PEERS_MS, "reach the other nodes", relaying.confirmed).catch(() => {});

@@ -15,7 +15,7 @@ import { Encoding } from "./encoding.ts";
 import { Footprint } from "./footprint.ts";
 import { underLease } from "./lease.ts";
 import { optionsOf } from "./probe.ts";
-import { Reader } from "./reader.ts";
+import { type EarlyTail, Reader } from "./reader.ts";
 import {
   bodyOf,
   CONTENT_TYPE,
@@ -119,12 +119,12 @@ export class Copy {
   // --- Loading and saving ---
 
   /** Applies the log, runs the application's `onLoadDocument`, and appends what that has added. May reject with `DOUBLED`. */
-  async load(runHooks: () => Promise<unknown>): Promise<void> {
+  async load(runHooks: () => Promise<unknown>, early: EarlyTail | undefined): Promise<void> {
     const { clock } = this.#context.cluster.node;
     const read = (): Promise<unknown> => patiently(clock, () => this.catchUp());
     this.writer.contentType = await patiently(
       clock,
-      () => this.#database.yieldToChange(this.name, this.probe),
+      () => this.#database.yieldToChange(this.name, this.probe, early),
     );
     await read();
     const complete = (): Promise<void> => this.#complete(runHooks);

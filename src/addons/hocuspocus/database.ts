@@ -10,7 +10,7 @@ import { isOpenElsewhere } from "./audience.ts";
 import { digestOf } from "./content.ts";
 import type { Context } from "./context.ts";
 import { underLease } from "./lease.ts";
-import { inspectLog, type Tail, tailOf } from "./reader.ts";
+import { type EarlyTail, inspectLog, type Tail, tailOf } from "./reader.ts";
 import {
   bodyOf,
   CONTENT_TYPE,
@@ -25,6 +25,8 @@ import {
 
 /** How long the content of a replaced document is kept, in ms: a day. */
 export const REPLACED_MS = 86_400_000;
+/** A load that has waited longer for its turn, in ms, reads the tail again: the document may have been closed or erased. */
+const TAIL_AGE_MS = 5;
 
 /** Runs the application's `onLoadDocument` on a new, empty document. `inspect` must read that before its first `await`. */
 export type Probe = <Result>(inspect: (loaded: Doc) => Result | Promise<Result>) => Promise<Result>;
@@ -73,8 +75,12 @@ export class Database {
   async yieldToChange(
     name: string,
     probe: Probe,
+    early: EarlyTail | undefined,
   ): Promise<string | undefined> {
-    const seen = this.isComparable ? await tailOf(this.#store, PREFIX + name) : undefined;
+    if (!this.isComparable) return undefined;
+    const { clock } = this.#context.cluster.node;
+    const isRecent = early !== undefined && clock.now() - early.readAt <= TAIL_AGE_MS;
+    const seen = isRecent ? early.tail : await tailOf(this.#store, PREFIX + name);
     if (seen === undefined) return undefined;
     const digest = await this.#outdatedDigest(name, seen, probe);
     if (digest === undefined) return seen.contentType;

@@ -21,6 +21,12 @@ export interface Tail {
   readonly saved: Saved | undefined;
 }
 
+/** A tail that was read before a load has had its turn. */
+export interface EarlyTail {
+  readonly tail: Tail | undefined;
+  readonly readAt: number;
+}
+
 /** Resolves with undefined if there is no log. */
 export async function tailOf(store: Pick<LogStore, "read">, name: string): Promise<Tail | undefined> {
   const { info, entries: [entry], eraFloor = 0 } = await store.read(name, LAST_ENTRY);
