@@ -7,7 +7,7 @@ import { hasCode, reasonOf, shown } from "../../lib/errors.ts";
 import { CLOSE } from "../../lib/net/close_codes.ts";
 import { HOLDS_TOO_MUCH } from "./budget.ts";
 import { type Context, HOST_MS } from "./context.ts";
-import type { Claimant, Locator } from "./locator.ts";
+import type { Caller, Locator } from "./locator.ts";
 import type { Batch, Closing, Data, Hello, Receipt } from "./peers.ts";
 
 /** How many messages of a client are at the host at once, and about how many bytes. */
@@ -20,7 +20,7 @@ const NO_SUCH_KIND = 4404;
 
 /** A client of an actor that has connected to this node. */
 export interface Arrival
-  extends Claimant, Pick<Hello, "connectionId" | "userId" | "info" | "url" | "headers" | "hasMoved"> {
+  extends Caller, Pick<Hello, "connectionId" | "userId" | "info" | "url" | "headers" | "hasMoved"> {
   readonly key: string;
   readonly sink: Pick<ClientSink, "close" | "standing">;
 }

@@ -3,7 +3,7 @@ import type { Budget, Held } from "./budget.ts";
 /** What an instance counts in the ledger besides its storage. */
 const INSTANCE_BYTES = 4_096;
 
-/** What a claim is expected to take, and for whom. */
+/** What an acquisition is expected to take, and for whom. */
 export interface Need {
   readonly holder: string | undefined;
   /** An estimate of the storage, which counts until that is loaded. */

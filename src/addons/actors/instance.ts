@@ -33,7 +33,7 @@ function lossesOf({ cluster }: Context): number {
   return cluster.node.logs.boundaries?.lossy ?? 0;
 }
 
-/** One tenure of an actor on this node: from its claim until it sleeps, is handed over, or is discarded. */
+/** One tenure of an actor on this node: from its acquisition until it sleeps, is handed over, or is discarded. */
 export class Instance implements Backing {
   readonly key: string;
   readonly journal: Journal;
@@ -44,8 +44,8 @@ export class Instance implements Backing {
   readonly handlers: Handlers;
   readonly members: Members;
   readonly alarm: Alarm;
-  /** Resolves with whether this node has won the claim. */
-  readonly claimed: Promise<boolean>;
+  /** Resolves with whether this node has acquired the actor. */
+  readonly acquired: Promise<boolean>;
   readonly #context: Context;
   readonly #host: Host;
   #phase: "starting" | "running" | "stopping" | "ended" = "starting";
@@ -74,7 +74,10 @@ export class Instance implements Backing {
     this.handlers = new Handlers(context, this);
     this.members = new Members(context, this);
     this.alarm = new Alarm(context, this);
-    this.claimed = this.journal.claim().catch((thrown: unknown) => (this.end(thrown), false));
+    this.acquired = this.journal.acquire().catch((thrown: unknown) => {
+      this.end(thrown);
+      return false;
+    });
     this.#start().catch((thrown: unknown) => this.end(thrown));
   }
 
@@ -126,7 +129,7 @@ export class Instance implements Backing {
     };
     const fault = (why: string): FlotillaError =>
       new FlotillaError("handler-failed", `cannot start the actor ${shown(key)}: ${why}`);
-    if (!await this.claimed) throw lost(key, "another node has claimed it");
+    if (!await this.acquired) throw lost(key, "another node has acquired it");
     node.tally.actors.claims++;
     const recovered = await journal.load((body, isSnapshot) => state.apply(body, isSnapshot));
     this.holding.loaded();
@@ -176,9 +179,9 @@ export class Instance implements Backing {
 
   // --- Calls ---
 
-  /** Resolves with false if this instance takes no more calls, once the next one may be claimed. */
+  /** Resolves with false if this instance takes no more calls, once the next one may be acquired. */
   async isPresent(): Promise<boolean> {
-    if (!await this.claimed) return false;
+    if (!await this.acquired) return false;
     while (this.#phase === "stopping") await this.#phaseChange();
     return this.#phase !== "ended";
   }

@@ -35,7 +35,7 @@ export class Instances implements Host {
     this.#context = context;
   }
 
-  /** Whether this node could claim an actor now, even if it is leaving. */
+  /** Whether this node could acquire an actor now, even if it is leaving. */
   canHost(key: string): boolean {
     const { kinds, memory, budget, cluster: { node: { leases: runs } } } = this.#context;
     if (!kinds.has(kindOf(key)) || runs.isGuest || runs.own === undefined || this.#isClosed) return false;
@@ -51,7 +51,7 @@ export class Instances implements Host {
   }
 
   /** Resolves with whether this node hosts the actor now. `canHost()` must be true. */
-  claim(key: string, epoch: number, need: Need): Promise<boolean> {
+  acquire(key: string, epoch: number, need: Need): Promise<boolean> {
     const { clock, idleMs, cluster: { node: { leases: runs, tally } } } = this.#context;
     const instance = this.get(key) ??
       new Instance(this.#context, this, key, { epoch, run: runs.own as string }, need);
@@ -94,7 +94,7 @@ export class Instances implements Host {
     if (this.all.size === 0) this.#stopReviewing();
   }
 
-  /** Stops all instances in good order. With `isFinal`, no further one is claimed. */
+  /** Stops all instances in good order. With `isFinal`, no further one is acquired. */
   async stop(isFinal: boolean): Promise<void> {
     this.#isClosed ||= isFinal;
     const instances = [...this.all.values()].values();

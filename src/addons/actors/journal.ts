@@ -3,7 +3,7 @@
  *
  *   head = kind: 1 byte | epoch: varint | run of the host
  *
- * A _release_ is a claim for `NOBODY`.
+ * A _release_ is an acquisition for `NOBODY`.
  */
 import { type Bytes, getUint32 } from "../../lib/bytes.ts";
 import { ByteReader, type ByteWriter } from "../../lib/codec/varint.ts";
@@ -31,8 +31,8 @@ export const PREFIX: string = ACTORS_PREFIX;
 const CONTENT_TYPE = "application/x-flotilla-actor.1";
 /** How long the journal of an actor without storage and alarm stays, in ms. Deleting it would not be fenced. */
 const EMPTY_MS = 3_600_000;
-const KINDS = { claim: 1, changes: 2, snapshot: 3 } as const;
-/** A run that is in no lease table, so any node may claim the actor without asking. */
+const KINDS = { acquisition: 1, changes: 2, snapshot: 3 } as const;
+/** A run that is in no lease table, so any node may acquire the actor without asking. */
 const NOBODY = "nobody";
 /** For so many ms after a loss in the store, an actor without records may be one whose whole journal was lost. */
 const AFTER_LOSS_MS = 3_600_000;
@@ -69,10 +69,10 @@ export interface Terms {
 }
 
 interface Replayed {
-  readonly stop: "claim" | "end" | "compacted";
+  readonly stop: "acquisition" | "end" | "compacted";
   /** The size of what was read. */
   readonly bytes: number;
-  /** At the claim: whether the store may have lost records. */
+  /** At the acquisition: whether the store may have lost records. */
   readonly mayLack?: boolean;
 }
 
@@ -100,7 +100,7 @@ async function read({ cluster }: Context, key: string, query: Query): Promise<Sl
   throw unknownFormat(`load the actor ${shown(key)}`, type);
 }
 
-/** Resolves with the latest claim on an actor and the size of its journal, or with undefined if it has no journal. */
+/** Resolves with the latest acquisition of an actor and the size of its journal, or with undefined if it has no journal. */
 export async function latestTenure(
   context: Context,
   key: string,
@@ -111,7 +111,7 @@ export async function latestTenure(
   return { epoch, run, bytes: info?.bytes ?? 0 };
 }
 
-/** Passes on the records up to the claim of `own`. */
+/** Passes on the records up to the acquisition of `own`. */
 async function replay(
   context: Context,
   key: string,
@@ -133,14 +133,14 @@ async function replay(
       const { kind, piece } = entry;
       offset = end;
       size += bytes.length;
-      if (tenure === undefined || kind === KINDS.claim) tenure = entry;
+      if (tenure === undefined || kind === KINDS.acquisition) tenure = entry;
       if (entry.epoch !== tenure.epoch || entry.run !== tenure.run) continue;
       if (entry.epoch === own?.epoch && entry.run === own.run) {
-        return { stop: "claim", bytes: size, mayLack: isLossAfter(slice, wholeTo, time) };
+        return { stop: "acquisition", bytes: size, mayLack: isLossAfter(slice, wholeTo, time) };
       }
-      if (kind !== KINDS.claim || entry.run === NOBODY) wholeTo = end;
+      if (kind !== KINDS.acquisition || entry.run === NOBODY) wholeTo = end;
       const body = joiner.add(piece);
-      if (body !== undefined && kind !== KINDS.claim) take(body, kind === KINDS.snapshot);
+      if (body !== undefined && kind !== KINDS.acquisition) take(body, kind === KINDS.snapshot);
     }
   }
 }
@@ -152,7 +152,7 @@ function isLossAfter(slice: Slice, offset: string | undefined, now: number): boo
   return lostAt > 0 && now < lostAt + AFTER_LOSS_MS;
 }
 
-/** Resolves with the body of an actor's latest record, without a claim on it. */
+/** Resolves with the body of an actor's latest record, without acquiring it. */
 export async function latestRecord(context: Context, key: string): Promise<Uint8Array | undefined> {
   for (;;) {
     let latest: Uint8Array | undefined;
@@ -187,25 +187,25 @@ export class Journal implements Tenure {
   }
 
   /** Resolves with false if another node was first. */
-  claim(): Promise<boolean> {
-    // A later claim cannot know whether the earlier host has just stored something.
+  acquire(): Promise<boolean> {
+    // A later acquisition cannot know whether the earlier host has just stored something.
     this.expires = this.epoch === 0;
-    return this.#append(this.#claimFor(this.run), this.expires ? EXPIRING : KEPT, this.epoch > 0);
+    return this.#append(this.#acquisitionFor(this.run), this.expires ? EXPIRING : KEPT, this.epoch > 0);
   }
 
   /** Says that this instance has ended. It must commit nothing afterwards. */
   async release(): Promise<void> {
-    await this.#append(this.#claimFor(NOBODY), this.expires ? EXPIRING : KEPT, true);
+    await this.#append(this.#acquisitionFor(NOBODY), this.expires ? EXPIRING : KEPT, true);
   }
 
-  #claimFor(run: string): Entry {
-    return { kind: KINDS.claim, epoch: this.epoch, run, piece: NO_BODY };
+  #acquisitionFor(run: string): Entry {
+    return { kind: KINDS.acquisition, epoch: this.epoch, run, piece: NO_BODY };
   }
 
-  /** Passes on the records before this instance's claim. Resolves with false if the store may have lost some. */
+  /** Passes on the records before this instance's acquisition. Resolves with false if the store may have lost some. */
   async load(take: (body: Uint8Array, isSnapshot: boolean) => void): Promise<boolean> {
     const { stop, bytes, mayLack } = await replay(this.#context, this.#key, this, take);
-    if (stop !== "claim") throw this.#fenced();
+    if (stop !== "acquisition") throw this.#fenced();
     this.bytes += bytes;
     return mayLack !== true;
   }
@@ -232,14 +232,14 @@ export class Journal implements Tenure {
 
   /** Resolves with false if the store has fenced this instance. Tries for as long as this node's run is alive. */
   async #append(
-    unencoded: Entry,
+    plain: Entry,
     settings: LogSettings,
     mayOverfill: boolean,
   ): Promise<boolean> {
     const { clock, cluster: { node: { logs: { store }, leases: runs } } } = this.#context;
     const producer = { id: "host", epoch: this.epoch, sequence: this.#sequence++, checksum: this.#checksum };
-    const { kind, piece } = unencoded;
-    const entry = encodeEntry(unencoded);
+    const { kind, piece } = plain;
+    const entry = encodeEntry(plain);
     // To find room for the piece that sets `retain`, a full store would drop the snapshot's earlier pieces.
     const makesRoom = (settings.retain !== undefined && piece.count > 1) || undefined;
     const fields = { settings, replacesSettings: true, makesRoom };
@@ -252,7 +252,7 @@ export class Journal implements Tenure {
     const written = await patiently(clock, write, whenRefused);
     const { outcome, producer: latest } = written;
     if (outcome === "full") offsetOfAppend(written, `store the actor ${shown(this.#key)}`);
-    if (kind !== KINDS.claim) this.bytes += entry.length;
+    if (kind !== KINDS.acquisition) this.bytes += entry.length;
     return outcome === "done" ||
       (outcome === "duplicate" && latest?.sequence === producer.sequence &&
         latest.checksum === this.#checksum);

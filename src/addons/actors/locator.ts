@@ -15,7 +15,7 @@ const KNOWN_MAX = 100_000;
 const PAUSE_MS = { first: 20, max: 1_000 } as const;
 
 /** The client for which an actor is looked for. */
-export interface Claimant {
+export interface Caller {
   readonly holder?: string | undefined;
   /** Throws `unauthorized` if the client may not create another actor. */
   readonly beforeCreating?: (() => void) | undefined;
@@ -26,7 +26,7 @@ interface Search {
   readonly host: Promise<string>;
 }
 
-/** Finds the host of an actor, and claims the actor if it has none. */
+/** Finds the host of an actor, and acquires the actor if it has none. */
 export class Locator {
   readonly #context: Context;
   readonly #instances: Instances;
@@ -41,22 +41,22 @@ export class Locator {
 
   /**
    * Returns the nodeId of the probable host. Rejects with `timeout` after `HOST_MS`, with `not-found` if no node has the
-   * kind, with `too-large` if the claimant holds too much, or with the fault of an actor that pauses.
+   * kind, with `too-large` if the caller holds too much, or with the fault of an actor that pauses.
    */
-  hostOf(key: string, claimant: Claimant = {}): string | Promise<string> {
+  hostOf(key: string, caller: Caller = {}): string | Promise<string> {
     if (this.#instances.all.has(key)) return this.#context.cluster.nodeId;
     const known = this.#known.get(key);
     if (known !== undefined) return known;
     const shared = this.#searches.get(key);
     if (shared === undefined) {
-      const host = this.#search(key, claimant).finally(() => this.#searches.delete(key));
-      this.#searches.set(key, { holder: claimant.holder, host });
+      const host = this.#search(key, caller).finally(() => this.#searches.delete(key));
+      this.#searches.set(key, { holder: caller.holder, host });
       return host;
     }
-    if (shared.holder === claimant.holder) return shared.host;
+    if (shared.holder === caller.holder) return shared.host;
     return shared.host.catch((thrown: unknown) => {
-      // Such a refusal is meant for the other claimant.
-      if (hasCode(thrown, "too-large") || hasCode(thrown, "unauthorized")) return this.hostOf(key, claimant);
+      // Such a refusal is meant for the other caller.
+      if (hasCode(thrown, "too-large") || hasCode(thrown, "unauthorized")) return this.hostOf(key, caller);
       throw thrown;
     });
   }
@@ -90,14 +90,19 @@ export class Locator {
     return await this.#attempt(key, clock.now() + HOST_MS, false, { holder }) ?? true;
   }
 
-  async #search(key: string, { holder, beforeCreating }: Claimant): Promise<string> {
-    const { clock, cluster: { nodeId, node } } = this.#context, deadline = clock.now() + HOST_MS;
+  async #search(key: string, { holder, beforeCreating }: Caller): Promise<string> {
+    const { clock, cluster: { nodeId, node } } = this.#context;
+    const deadline = clock.now() + HOST_MS;
     const pauses = new Backoff(node.random, PAUSE_MS.first, PAUSE_MS.max);
-    let why = "no node can host it now", mayCreate = beforeCreating;
-    const once = (): void => (mayCreate?.(), mayCreate = undefined);
-    const claimant = { holder, beforeCreating: once };
+    let why = "no node can host it now";
+    let mayCreate = beforeCreating;
+    const once = (): void => {
+      mayCreate?.();
+      mayCreate = undefined;
+    };
+    const caller = { holder, beforeCreating: once };
     for (; clock.now() < deadline; await sleep(clock, pauses.next())) {
-      const host = await this.#attempt(key, deadline, true, claimant).catch((thrown: unknown) => {
+      const host = await this.#attempt(key, deadline, true, caller).catch((thrown: unknown) => {
         if (!isPassing(thrown)) throw thrown;
         why = reasonOf(thrown);
       });
@@ -113,7 +118,7 @@ export class Locator {
     key: string,
     deadline: number,
     mayAskPeers: boolean,
-    { holder, beforeCreating }: Claimant,
+    { holder, beforeCreating }: Caller,
   ): Promise<string | undefined> {
     const { cluster, budget } = this.#context,
       instances = this.#instances,
@@ -128,7 +133,7 @@ export class Locator {
     budget.demandLoad(key, holder, bytes);
     // A leaving node is the last resort.
     if (!instances.canHost(key)) return undefined;
-    const isHost = await instances.claim(key, (tenure?.epoch ?? -1) + 1, { holder, bytes });
+    const isHost = await instances.acquire(key, (tenure?.epoch ?? -1) + 1, { holder, bytes });
     return isHost ? cluster.nodeId : undefined;
   }
 

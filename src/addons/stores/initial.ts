@@ -59,7 +59,7 @@ function resumeAfter(position: string, channel: Channel): Continuation {
   );
   const stop = (): void => {
     stopListening();
-    // With a position, a channel without history would claim to have missed nothing.
+    // With a position, a channel without history would say that it has missed nothing.
     if (!channel.hasHistory && follower.offset === position) follower.seek();
   };
   return {

@@ -29,7 +29,7 @@ export interface HandshakeLink {
   readonly nodeId: string;
   readonly session: LinkSession | undefined;
   /**
-   * The open paths whose other end claims to be the peer. `[undefined]` if the transport has no separate
+   * The open paths whose other end says that it is the peer. `[undefined]` if the transport has no separate
    * paths.
    */
   readonly paths: readonly (Path | undefined)[];

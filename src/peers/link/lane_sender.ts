@@ -165,7 +165,7 @@ export class LaneSender {
 
   /**
    * Continues in a new packet space. The peer has received all fragments before `peerNext`; the others are
-   * sent again. Returns how many fragments are sent again, or undefined if the peer claims to have received
+   * sent again. Returns how many fragments are sent again, or undefined if the peer says that it has received
    * fragments that were never sent.
    */
   resume(peerNext: number): number | undefined {

@@ -48,7 +48,7 @@ export class PeerLink implements HandshakeLink, SessionLink {
   readonly #fatal: (error: FlotillaError) => void;
   readonly #initiator: Initiator;
   readonly #responder: Responder;
-  /** The open paths whose other end claims to be the peer, oldest first. */
+  /** The open paths whose other end says that it is the peer, oldest first. */
   readonly #paths = new Set<Path>();
   /**
    * Whether the peer seems reachable. Used instead of `#paths` if the transport does not report individual

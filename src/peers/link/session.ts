@@ -295,7 +295,7 @@ export class LinkSession implements Session {
 
   /**
    * Starts or resumes the session in a new packet space. `peerReceived[lane]` is the number of the next
-   * fragment that the peer expects on that lane. Returns false if the peer claims to have received fragments
+   * fragment that the peer expects on that lane. Returns false if the peer says that it has received fragments
    * that were never sent.
    */
   attach(space: PacketSpace, peerReceived: readonly number[]): boolean {
