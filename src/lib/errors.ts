@@ -137,8 +137,10 @@ export function hasCondition(thrown: unknown, condition: StoreCondition): boolea
   return thrown instanceof StoreError && thrown.condition === condition;
 }
 
-/** This text is a wire format and must not change: see `peerError` in log/embedded/calls.ts. */
+/** These two texts are a wire format and must not change: see `peerError` in ../peers/rpc/log_calls.ts. */
 export const RESTORING = "a backup is being restored; if the restore was interrupted, repeat it";
+export const MOVED =
+  "the logs have moved to Redis; give this node its URL in logs.store (--logs) or engine (--engine)";
 
 /** Returns the error "cannot <action>: …" for a call that an unfinished restore holds back. */
 export function restoring(action: string): FlotillaError {

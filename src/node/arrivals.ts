@@ -1,5 +1,5 @@
 import type { Bans } from "../delivery/bans/bans.ts";
-import type { ChannelRequests } from "../delivery/channel/channel_requests.ts";
+import type { ChannelRequests } from "../peers/rpc/channel_requests.ts";
 import type { Channels } from "../delivery/channel/channels.ts";
 import type { CarriedConnection, RedeemedConnection } from "../delivery/channel/transfers.ts";
 import type { LocalConnection } from "../delivery/connection/local_connection.ts";

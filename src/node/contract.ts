@@ -1,5 +1,6 @@
 /** The interface of a node for servers and applications. `ClusterManager` implements it. */
 import type { RejectionKind } from "../lib/load/tally.ts";
+import type { NodeRequestOptions } from "../peers/rpc/contract.ts";
 import type { BackupOptions, BackupSummary, RestoreOptions } from "../store/backup/contract.ts";
 import type {
   ConsumeOptions,
@@ -17,7 +18,7 @@ import type { AccountName } from "../lib/load/ledger.ts";
 import type { Log, LogsQuery } from "../store/log/contract.ts";
 import type { RaftEvents, RaftView, Recovered, ReplicatedMap, WaitOptions } from "../raft/contract.ts";
 import type { DeliverOptions, Published, PublishOptions } from "../delivery/router/contract.ts";
-import type { NodeRequestHandler, NodeRequestOptions } from "../delivery/router/node_requests.ts";
+import type { NodeRequestHandler } from "../peers/rpc/node_requests.ts";
 import type { Bytes } from "../lib/bytes.ts";
 import type { Outcome } from "../lib/outcome.ts";
 import type { StreamsInFlight } from "../delivery/stream/streams.ts";

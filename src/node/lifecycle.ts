@@ -4,7 +4,7 @@ import type { Channels } from "../delivery/channel/channels.ts";
 import type { QuietRetention } from "../delivery/channel/history/retention.ts";
 import type { Directory } from "../delivery/directory/directory.ts";
 import type { DeliverOptions } from "../delivery/router/contract.ts";
-import type { NodeRequests } from "../delivery/router/node_requests.ts";
+import type { NodeRequests } from "../peers/rpc/node_requests.ts";
 import type { ClusterRouter } from "../delivery/router/router.ts";
 import type { ClusterStreams } from "../delivery/stream/streams.ts";
 import { type Clock, every, type Timer } from "../lib/clock.ts";

@@ -2,14 +2,14 @@
 import { Bans } from "../delivery/bans/bans.ts";
 import { BanList } from "../delivery/bans/ban_list.ts";
 import { BanTimes } from "../delivery/bans/ban_times.ts";
-import { ChannelRequests } from "../delivery/channel/channel_requests.ts";
+import { ChannelRequests } from "../peers/rpc/channel_requests.ts";
 import { Channels } from "../delivery/channel/channels.ts";
 import { describeChannels } from "../delivery/channel/contract.ts";
 import { QuietRetention } from "../delivery/channel/history/retention.ts";
 import type { Outboxes } from "../delivery/connection/outboxes.ts";
 import type { Directory } from "../delivery/directory/directory.ts";
 import { ROUTER_DEFAULTS } from "../delivery/router/contract.ts";
-import { NodeRequests } from "../delivery/router/node_requests.ts";
+import { NodeRequests } from "../peers/rpc/node_requests.ts";
 import type { ClusterRouter } from "../delivery/router/router.ts";
 import { ClusterStreams } from "../delivery/stream/streams.ts";
 import type { Clock } from "../lib/clock.ts";

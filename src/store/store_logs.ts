@@ -1,10 +1,9 @@
 import { STATE_IN_REDIS } from "./redis/state/placement.ts";
-import { FlotillaError, RESTORING } from "../lib/errors.ts";
+import { FlotillaError, MOVED, RESTORING } from "../lib/errors.ts";
 import { asWarning, type Warning } from "../lib/warning.ts";
 import type { Histogram } from "../lib/load/tally.ts";
 import type { LogArchive, Unreached } from "./log/archive.ts";
-import { LOGS_CAPABILITY } from "./embedded/calls.ts";
-import { MOVED } from "./embedded/move.ts";
+import { LOGS_CAPABILITY } from "../peers/rpc/log_calls.ts";
 import type { LogLocations } from "./embedded/locations.ts";
 import { warningsOf } from "./log/fullness.ts";
 import { Logs } from "./log/logs.ts";

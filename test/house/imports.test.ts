@@ -54,6 +54,7 @@ const BELOW_NODE = [
   "load",
   "transport",
   "link",
+  "rpc",
   "replica",
   "circle",
   "directory",
@@ -108,6 +109,11 @@ const ROOMS: readonly Room[] = [
     because: "links connect nodes and do not know about client connections",
   },
   {
+    room: "rpc",
+    may: ["lib", "load", "link", "protocol"],
+    because: "carries calls between nodes without knowing what they do",
+  },
+  {
     room: "connection",
     may: ["lib", "load", "protocol", "protocol plain", "protocol sdk"],
     because: "manages this node's own sockets, independently of the cluster",
@@ -130,7 +136,7 @@ const ROOMS: readonly Room[] = [
   },
   {
     room: "router",
-    may: ["lib", "load", "link", "directory", "connection", "protocol"],
+    may: ["lib", "load", "link", "rpc", "directory", "connection", "protocol"],
     because: "belongs to the data plane, which must not depend on Raft or on a client's encoding",
   },
   {
@@ -140,7 +146,7 @@ const ROOMS: readonly Room[] = [
   },
   {
     room: "embedded",
-    may: ["lib", "load", "link", "log", "raft contract"],
+    may: ["lib", "load", "link", "rpc", "log", "raft contract"],
     because: "keeps logs in Raft, which it knows only by its contract",
   },
   ...REDIS.map((room, index) => ({
@@ -169,7 +175,19 @@ const ROOMS: readonly Room[] = [
   },
   {
     room: "channel",
-    may: ["lib", "load", "link", "replica", "circle", "directory", "connection", "router", "protocol", "log"],
+    may: [
+      "lib",
+      "load",
+      "link",
+      "rpc",
+      "replica",
+      "circle",
+      "directory",
+      "connection",
+      "router",
+      "protocol",
+      "log",
+    ],
     types: ["consumer"],
     because: "belongs to the data plane, which must not depend on Raft or on a client's encoding",
   },
@@ -206,6 +224,7 @@ const ROOMS: readonly Room[] = [
       "lib",
       "load",
       "link",
+      "rpc",
       "circle",
       "log",
       "embedded",
@@ -220,7 +239,7 @@ const ROOMS: readonly Room[] = [
   },
   ...["store", "store door"].map((room) => ({
     room,
-    may: ["lib", "load", "link", "log", "raft contract", "store door", ...BEHIND_THE_DOOR],
+    may: ["lib", "load", "link", "rpc", "log", "raft contract", "store door", ...BEHIND_THE_DOOR],
     because: "chooses and combines the stores, without knowing channels or clients",
   })),
   {
@@ -340,6 +359,7 @@ const ROOMS: readonly Room[] = [
     may: [
       "lib",
       "load",
+      "rpc",
       "observe",
       "protocol",
       "connection",
@@ -545,7 +565,7 @@ describe("stored data", () => {
   });
 
   test("only the decoder of a peer's error reads a condition from a message", () => {
-    expect(filesWith(/endsWith\((MOVED|RESTORING)\)/)).toEqual(["src/store/embedded/calls.ts"]);
+    expect(filesWith(/endsWith\((MOVED|RESTORING)\)/)).toEqual(["src/peers/rpc/log_calls.ts"]);
   });
 });
 

@@ -2,7 +2,7 @@
 import type { ClusterManager } from "../../node/manager.ts";
 import type { Bytes } from "../../lib/bytes.ts";
 import { decodeCbor, encodeCbor } from "../../lib/codec/cbor.ts";
-import { FlotillaError, knownErrorCode } from "../../lib/errors.ts";
+import { type CarriedError, carriedError, errorOf } from "../../peers/rpc/errors.ts";
 
 const TOPIC = "flotilla.actors.1";
 
@@ -71,7 +71,7 @@ export type Handlers = {
   ) => Calls[Name][1] | Promise<Calls[Name][1]>;
 };
 
-type Answer = { readonly result: unknown } | { readonly code: string; readonly message: string };
+type Answer = { readonly result: unknown } | CarriedError;
 
 export class Peers {
   readonly #cluster: ClusterManager;
@@ -85,8 +85,7 @@ export class Peers {
       try {
         return encodeCbor({ result: await handlers[name](call, nodeId) } satisfies Answer);
       } catch (thrown) {
-        if (!(thrown instanceof FlotillaError)) throw thrown;
-        return encodeCbor({ code: thrown.code, message: thrown.message } satisfies Answer);
+        return encodeCbor(carriedError(thrown) satisfies Answer);
       }
     });
   }
@@ -108,7 +107,7 @@ export class Peers {
     const reply = await this.#cluster.requestNode(nodeId, TOPIC, encodeCbor([name, call]), options);
     const answer = decodeCbor(reply as Bytes) as Answer;
     if ("result" in answer) return answer.result as Calls[Name][1];
-    throw new FlotillaError(knownErrorCode(answer.code), answer.message);
+    throw errorOf(answer);
   }
 }
 

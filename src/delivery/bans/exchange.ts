@@ -8,9 +8,9 @@ import { REAUTHORIZE } from "../../peers/link/capabilities.ts";
 import type { Links, Session } from "../../peers/link/contract.ts";
 import { CLOSE_REQUESTS_PORT, ORDERS_PORT } from "../../peers/link/ports.ts";
 import { CLOSE, EXPIRED } from "../../lib/net/close_codes.ts";
-import type { NodeRequestsContext } from "../router/node_requests.ts";
+import type { NodeRequestsContext } from "../../peers/rpc/node_requests.ts";
 import { type Audiences, userAudience } from "../channel/audiences.ts";
-import { ChannelRequests } from "../channel/channel_requests.ts";
+import { ChannelRequests } from "../../peers/rpc/channel_requests.ts";
 import type { BanList } from "./ban_list.ts";
 import {
   ANSWER_WAIT_MS,

@@ -1,9 +1,10 @@
 import type { Clock } from "../../lib/clock.ts";
 import { FlotillaError } from "../../lib/errors.ts";
 import { Scheduler } from "../../lib/load/scheduler.ts";
-import type { Joined, RouterOptions } from "../router/contract.ts";
+import type { Joined } from "../../peers/rpc/contract.ts";
+import type { RouterOptions } from "../router/contract.ts";
 import { type Audiences, channelAudience } from "./audiences.ts";
-import { skipUnreachable } from "./channel_requests.ts";
+import { skipUnreachable } from "../../peers/rpc/channel_requests.ts";
 import type { ChannelQuery, ListRequests } from "./member_queries.ts";
 
 export type { ChannelQuery };

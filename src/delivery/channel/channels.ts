@@ -1,4 +1,5 @@
 import type { Circles } from "../../peers/circle/circles.ts";
+import type { Joined } from "../../peers/rpc/contract.ts";
 import type { ClientMemory } from "../connection/client_memory.ts";
 import { MESSAGE_MEMORY_BYTES, type Outbox } from "../connection/outbox.ts";
 import type { Directory } from "../directory/directory.ts";
@@ -14,11 +15,11 @@ import { type AccountName, defaultBytes, openAccount } from "../../lib/load/ledg
 import { Scheduler } from "../../lib/load/scheduler.ts";
 import type { StoredMember } from "../../protocol/members.ts";
 import type { StateChange } from "../../protocol/commands.ts";
-import type { Joined, Published, PublishOptions, RouterOptions } from "../router/contract.ts";
+import type { Published, PublishOptions, RouterOptions } from "../router/contract.ts";
 import { EVERYONE, Publisher } from "../router/publisher.ts";
 import { ADDRESSED, Audiences, channelAudience, isChannel } from "./audiences.ts";
 import { ChannelList } from "./channel_list.ts";
-import { ChannelRequests } from "./channel_requests.ts";
+import { ChannelRequests } from "../../peers/rpc/channel_requests.ts";
 import type { ChannelsOptions } from "./contract.ts";
 import { Feeds } from "./presence/feeds.ts";
 import type { Hosts } from "../bans/contract.ts";

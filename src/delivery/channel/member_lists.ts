@@ -1,3 +1,4 @@
+import type { Joined } from "../../peers/rpc/contract.ts";
 import type { ConnectionSink } from "../connection/sink.ts";
 import type { ByteBudget } from "../../lib/byte_budget.ts";
 import type { Clock } from "../../lib/clock.ts";
@@ -8,7 +9,6 @@ import { Scheduler } from "../../lib/load/scheduler.ts";
 import type { TimeShare } from "../../lib/load/time_share.ts";
 import type { MembersEncoder } from "../../protocol/commands.ts";
 import type { Frame } from "../../protocol/contract.ts";
-import type { Joined } from "../router/contract.ts";
 import { type Audiences, channelAudience, type ChannelPresence, userAudience } from "./audiences.ts";
 import { checkChannelName, type Member, type UserConnections } from "./contract.ts";
 import { type Feeds, FRAME_STEPS } from "./presence/feeds.ts";

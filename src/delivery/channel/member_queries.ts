@@ -4,9 +4,9 @@ import { Slots } from "../../lib/semaphore.ts";
 import { utf8Length } from "../../lib/codec/utf8_length.ts";
 import type { Links } from "../../peers/link/contract.ts";
 import { Scheduler } from "../../lib/load/scheduler.ts";
-import type { Joined } from "../router/contract.ts";
+import type { Joined } from "../../peers/rpc/contract.ts";
 import type { Audiences } from "./audiences.ts";
-import { type ChannelRequests, skipUnreachable } from "./channel_requests.ts";
+import { type ChannelRequests, skipUnreachable } from "../../peers/rpc/channel_requests.ts";
 import type { StoredMember } from "../../protocol/members.ts";
 
 /**

@@ -1,4 +1,5 @@
 import type { Circles } from "../../peers/circle/circles.ts";
+import type { Joined } from "../../peers/rpc/contract.ts";
 import type { LocalConnection } from "../connection/local_connection.ts";
 import type { Outbox } from "../connection/outbox.ts";
 import type { RemovedBy } from "../connection/sink.ts";
@@ -8,7 +9,6 @@ import { type Clock, sleep } from "../../lib/clock.ts";
 import { FlotillaError, shown } from "../../lib/errors.ts";
 import { nextMoment } from "../../lib/moment.ts";
 import { type Job, Scheduler } from "../../lib/load/scheduler.ts";
-import type { Joined } from "../router/contract.ts";
 import {
   type Audiences,
   channelAudience,
@@ -16,13 +16,13 @@ import {
   isChannel,
   userAudience,
 } from "./audiences.ts";
-import { type Feeds } from "./presence/feeds.ts";
+import type { Feeds } from "./presence/feeds.ts";
 import type { Histories } from "./history/histories.ts";
-import { type BanTimes } from "../bans/ban_times.ts";
+import type { BanTimes } from "../bans/ban_times.ts";
 import { CATCH_UP_MS } from "../bans/contract.ts";
 import { type Membership, noConnection } from "./owner_requests.ts";
 import type { MemberChange } from "./subscriptions.ts";
-import { type Transfers } from "./transfers.ts";
+import type { Transfers } from "./transfers.ts";
 
 /** What the scheduler counts for ending a subscription. */
 const LEAVE_STEPS = 10;

@@ -1,10 +1,11 @@
+import type { NodeRequestOptions } from "../../peers/rpc/contract.ts";
 import type { Route } from "../directory/contract.ts";
 import type { Directory } from "../directory/directory.ts";
 import { FlotillaError, hasCode, shown } from "../../lib/errors.ts";
 import { CHANNEL_REQUESTS_PORT } from "../../peers/link/ports.ts";
 import { checkId } from "../router/checks.ts";
-import type { NodeRequestOptions, NodeRequestsContext } from "../router/node_requests.ts";
-import { type AnswerOf, type ArgsOf, ChannelRequests } from "./channel_requests.ts";
+import type { NodeRequestsContext } from "../../peers/rpc/node_requests.ts";
+import { type AnswerOf, type ArgsOf, ChannelRequests } from "../../peers/rpc/channel_requests.ts";
 
 /** The maximum number of attempts of one request if the client keeps reconnecting. */
 const ATTEMPTS_MAX = 5;

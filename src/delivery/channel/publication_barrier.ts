@@ -1,9 +1,9 @@
 import { FlotillaError, hasCode, shown } from "../../lib/errors.ts";
 import type { Links, Session } from "../../peers/link/contract.ts";
 import { BARRIER_PORT } from "../../peers/link/ports.ts";
-import type { NodeRequestsContext } from "../router/node_requests.ts";
+import type { NodeRequestsContext } from "../../peers/rpc/node_requests.ts";
 import type { Publisher } from "../router/publisher.ts";
-import { ChannelRequests } from "./channel_requests.ts";
+import { ChannelRequests } from "../../peers/rpc/channel_requests.ts";
 
 /** The audience of a marker. It is neither a channel nor a user, so nobody gets the marker. */
 const NOBODY = "-";

@@ -2,17 +2,12 @@
  * Validates the arguments of the router's methods. Each check throws `invalid-option` if a value is invalid.
  */
 import type { Clock } from "../../lib/clock.ts";
-import { FlotillaError, reasonOf, shown } from "../../lib/errors.ts";
+import { reasonOf, shown } from "../../lib/errors.ts";
 import { CLOSE_REASON_BYTES_MAX } from "../../lib/limits.ts";
 import { checkObject } from "../../lib/option_rules.ts";
 import { utf8Length } from "../../lib/codec/utf8_length.ts";
-import {
-  type DeliverOptions,
-  MESSAGE_ID_BYTES_MAX,
-  type RouterOptions,
-  TIMEOUT_MS_MAX,
-  type Wants,
-} from "./contract.ts";
+import { checkData, checkSignal, checkTimeout, invalid } from "../../peers/rpc/checks.ts";
+import { type DeliverOptions, MESSAGE_ID_BYTES_MAX, type RouterOptions, type Wants } from "./contract.ts";
 import { Delivery } from "./delivery.ts";
 import { isCloseCode } from "./frames.ts";
 
@@ -39,11 +34,6 @@ export function deliveryOf(
   return new Delivery(data, messageType, messageId, clock.now(), timeoutMs, wanted);
 }
 
-function checkData(data: unknown): void {
-  if (typeof data === "string" || data instanceof Uint8Array) return;
-  throw invalid("send a message", `the message must be a string or a Uint8Array, not ${shown(data)}`);
-}
-
 function checkMessageType(messageType: unknown): void {
   if (messageType === undefined || messageType === "text" || messageType === "binary") return;
   throw invalid("send a message", `messageType must be "text" or "binary", not ${shown(messageType)}`);
@@ -58,17 +48,6 @@ export function checkId(action: string, connectionId: unknown): void {
 function checkAcknowledge(acknowledge: unknown): void {
   if (acknowledge === undefined || typeof acknowledge === "boolean") return;
   throw invalid("send a message", `acknowledge must be true or false, not ${shown(acknowledge)}`);
-}
-
-function checkSignal(signal: unknown): void {
-  if (signal === undefined || signal instanceof AbortSignal) return;
-  throw invalid("send a message", `signal must be an AbortSignal, not ${shown(signal)}`);
-}
-
-export function checkTimeout(timeoutMs: unknown): void {
-  if (typeof timeoutMs === "number" && timeoutMs > 0 && timeoutMs <= TIMEOUT_MS_MAX) return;
-  const rule = `timeoutMs must be a number above 0 and at most ${TIMEOUT_MS_MAX}`;
-  throw invalid("set the deadline of a call", `${rule}, not ${shown(timeoutMs)}`);
 }
 
 function checkMessageId(messageId: unknown): void {
@@ -104,8 +83,4 @@ export function jsonOf(value: unknown): string {
   }
   if (text === undefined) throw invalid("send as JSON", `a value of type ${typeof value} has no JSON form`);
   return text;
-}
-
-function invalid(action: string, why: string): FlotillaError {
-  return new FlotillaError("invalid-option", `cannot ${action}: ${why}`);
 }

@@ -9,7 +9,7 @@
  * This folder may import lib, link, directory, connection and protocol.
  */
 import type { Published } from "../../protocol/values.ts";
-import { MESSAGE_BYTES_MAX_DEFAULT, TIMER_MS_MAX } from "../../lib/limits.ts";
+import { MESSAGE_BYTES_MAX_DEFAULT } from "../../lib/limits.ts";
 
 export type { Published };
 
@@ -36,16 +36,6 @@ export interface DeliverOptions {
 
 /** The options for sending one message to many connections at once. */
 export type PublishOptions = Omit<DeliverOptions, "messageId" | "acknowledge">;
-
-/**
- * Waits until this node has discovered its peers. Resolves with the unused part of `timeoutMs`, or with
- * undefined if no timeout was given. Concurrent calls resolve in the order in which they were made. Rejects
- * with `timeout`, `aborted` or `not-running`.
- *
- * Pass `timeoutMs` only if the application has set it. Discovery must not count towards the default delivery
- * timeout, or one unresponsive peer could make messages to healthy nodes time out.
- */
-export type Joined = (options?: Pick<DeliverOptions, "timeoutMs" | "signal">) => Promise<number | undefined>;
 
 export interface RouterOptions {
   /** The default for `timeoutMs`, in milliseconds. */
@@ -100,8 +90,6 @@ export const MESSAGE_ID_BYTES_MAX = 64;
  * The maximum number of target connections per frame. A message with more targets is sent in several frames.
  */
 export const FRAME_TARGETS_MAX = 65_536;
-/** The longest `timeoutMs`. It fits into 32 bits, and the timers of every runtime support it. */
-export const TIMEOUT_MS_MAX: number = TIMER_MS_MAX;
 /**
  * The maximum number of close requests in flight to one node. Further requests are rejected with
  * `backpressure`.

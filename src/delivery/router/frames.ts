@@ -19,9 +19,10 @@
  * Answers are run-length encoded: consecutive targets with the same answer share one entry (a run), even if
  * the targets were sent in different frames.
  */
+import { asText } from "../../lib/codec/peer_text.ts";
 import { decodeReply, encodeReply } from "../../protocol/relayed.ts";
 import type { ReplyData } from "../../protocol/values.ts";
-import { type Bytes, fromUtf8, utf8 } from "../../lib/bytes.ts";
+import { type Bytes, utf8 } from "../../lib/bytes.ts";
 import { allocate } from "../../lib/slab.ts";
 import { sendableCode } from "../../lib/net/close_frame.ts";
 import { FlotillaError } from "../../lib/errors.ts";
@@ -253,23 +254,6 @@ function decodeClose(frame: Bytes): CloseRequest {
 /** Whether an application may close a WebSocket with `code`. */
 export function isCloseCode(code: number): boolean {
   return sendableCode(code) === code;
-}
-
-/**
- * Decodes a peer's text. Throws `malformed` for bytes that are not UTF-8. `what` names the text in the error.
- */
-export function asText(bytes: Bytes, what: string): string {
-  try {
-    return fromUtf8(bytes);
-  } catch (cause) {
-    throw new FlotillaError(
-      "malformed",
-      `cannot read ${what} from a peer: its ${bytes.byteLength} bytes are not valid UTF-8`,
-      {
-        cause,
-      },
-    );
-  }
 }
 
 function malformed(what: string, frame: Bytes): FlotillaError {

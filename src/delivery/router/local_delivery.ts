@@ -1,3 +1,4 @@
+import { asText } from "../../lib/codec/peer_text.ts";
 import type { Outbox } from "../connection/outbox.ts";
 import type { Directory } from "../directory/directory.ts";
 import { ByteBudget } from "../../lib/byte_budget.ts";
@@ -8,7 +9,7 @@ import type { Answers } from "./answers.ts";
 import type { RouterOptions } from "./contract.ts";
 import { ClientCalls } from "./client_calls.ts";
 import type { Answer, Carrier, Done, Message } from "./delivery.ts";
-import { asText, type CloseRequest, type MessageFrame, RUN } from "./frames.ts";
+import { type CloseRequest, type MessageFrame, RUN } from "./frames.ts";
 import { RememberedMessages } from "./remembered_messages.ts";
 
 /** `#holds` is swept for stale entries only once it reaches this size. */

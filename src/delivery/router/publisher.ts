@@ -11,6 +11,8 @@
  *
  * The head is that of `protocol/relayed.ts`. Each node encodes the publication once for each protocol of its clients.
  */
+import { asText } from "../../lib/codec/peer_text.ts";
+import type { Joined } from "../../peers/rpc/contract.ts";
 import { encodePublicationHead } from "../../protocol/relayed.ts";
 import type { MessageInfo } from "../../protocol/values.ts";
 import { type Bytes, compactBytes, getUint48, unhex } from "../../lib/bytes.ts";
@@ -32,10 +34,9 @@ import {
 import { type Frame, FrameQueue } from "../../peers/link/frame_queue.ts";
 import { PUBLISHER_PORT } from "../../peers/link/ports.ts";
 import { deliveryOf } from "./checks.ts";
-import type { Joined, Published, PublishOptions, RouterOptions } from "./contract.ts";
+import type { Published, PublishOptions, RouterOptions } from "./contract.ts";
 import type { Delivery } from "./delivery.ts";
 import { Copies, FanOut, type FanOutContext, type ResolvedAddress, UNCONFIRMED } from "./fan_out.ts";
-import { asText } from "./frames.ts";
 import {
   answerAll,
   PendingPublication,

@@ -1,3 +1,4 @@
+import { checkTimeout } from "../../peers/rpc/checks.ts";
 import type { ReplyFrame } from "../../protocol/relayed.ts";
 import type { Outbox } from "../connection/outbox.ts";
 import type { Directory } from "../directory/directory.ts";
@@ -18,7 +19,7 @@ import {
 import { ROUTER_PORT } from "../../peers/link/ports.ts";
 import { Requests } from "../../peers/link/requests.ts";
 import { Scheduler } from "../../lib/load/scheduler.ts";
-import { checkClose, checkId, checkTimeout, deliveryOf, jsonOf } from "./checks.ts";
+import { checkClose, checkId, deliveryOf, jsonOf } from "./checks.ts";
 import {
   CLOSE_REQUESTS_MAX,
   type DeliverOptions,

@@ -10,6 +10,8 @@ type Target = Pick<Session, "live">;
 
 interface Request<Answer> {
   succeed(answer: Answer): void;
+  /** With the error of a peer, or of sending. */
+  reject(error: FlotillaError): void;
   fail(code: ErrorCode, problem: string): void;
 }
 
@@ -74,6 +76,10 @@ export class Requests<Answer> {
           end();
           resolve(answer);
         },
+        reject(error) {
+          end();
+          reject(error);
+        },
         fail(code, problem) {
           end();
           fail(code, problem);
@@ -97,6 +103,11 @@ export class Requests<Answer> {
    */
   answered(session: Target, first: number, answer: Answer, count = 1): void {
     for (const request of takeRange(this.#requestsOn(session), first, count)) request.succeed(answer);
+  }
+
+  /** Rejects a request with `error`, if it is in flight. */
+  failed(session: Target, number: number, error: FlotillaError): void {
+    this.#requestsOn(session).get(number)?.reject(error);
   }
 
   /** Must be called when a session has ended. Rejects the requests on that session with `node-lost`. */

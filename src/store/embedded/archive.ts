@@ -11,7 +11,7 @@ import {
 } from "../log/archive.ts";
 import type { Fullness } from "../log/fullness.ts";
 import { isRestoreStepDone } from "../log/refusals.ts";
-import { type Calls, NOTHING, type Topic } from "./calls.ts";
+import { type Calls, NOTHING, type Topic } from "../../peers/rpc/log_calls.ts";
 import { type Capacity, NUMBER, type RestoreStep, TEXT } from "./codecs.ts";
 import type { LogCopy } from "./copy.ts";
 import { scrubMs } from "./scrub.ts";

@@ -13,7 +13,7 @@ import {
 } from "../log/backlogs.ts";
 import { isMessage } from "../log/deletions.ts";
 import { consumerOf, notesOf, positionOf, sizeOf } from "./backlog_heads.ts";
-import type { Topic } from "./calls.ts";
+import type { Topic } from "../../peers/rpc/log_calls.ts";
 import { NUMBER, TEXT } from "./codecs.ts";
 import type { LogCopy } from "./copy.ts";
 import { BACKLOG_PREFIX, type Head, messagesOf, offsetAt } from "./head.ts";

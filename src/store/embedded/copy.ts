@@ -15,7 +15,7 @@ import type {
 } from "../../raft/state_machine.ts";
 import { eventsName, isBacklogWrite, LEASE_TABLE } from "../log/backlogs.ts";
 import type { ListQuery, Query, Slice, Written } from "../log/store.ts";
-import { type Calls, LOGS_CAPABILITY } from "./calls.ts";
+import { type Calls, LOGS_CAPABILITY } from "../../peers/rpc/log_calls.ts";
 import { BATCH, type Capacity, makesRoom, type NamedChange } from "./codecs.ts";
 import { Execution } from "./execute.ts";
 import { Fetch } from "./fetch.ts";

@@ -3,7 +3,7 @@ import { decode } from "../../lib/codec/codec.ts";
 import { ByteReader } from "../../lib/codec/varint.ts";
 import { FlotillaError } from "../../lib/errors.ts";
 import type { Session } from "../../peers/link/contract.ts";
-import type { Calls, Topic } from "./calls.ts";
+import type { Calls, Topic } from "../../peers/rpc/log_calls.ts";
 import { exists, HEAD, type Head, type HeadFields, offsetAt } from "./head.ts";
 import { CLOSE, ENTRIES, HEADS, OPEN, SNAPSHOT, TRANSFER_MS, type Wanted } from "./snapshot_transfers.ts";
 import type { Counters, LogTable } from "./table.ts";

@@ -8,7 +8,7 @@ import type { Session } from "../../peers/link/contract.ts";
 import type { LogArchive, LogSummary } from "../log/archive.ts";
 import type { ListQuery, LogStore, Query, Slice, Write, Written } from "../log/store.ts";
 import { CENSUS, LEASE_TABLE_TOPIC, PENDING } from "./backlog_views.ts";
-import { type Calls, NOTHING, peerError, type Topic } from "./calls.ts";
+import { type Calls, NOTHING, peerError, type Topic } from "../../peers/rpc/log_calls.ts";
 import {
   CHANGES,
   type NamedChange,

@@ -1,7 +1,7 @@
 /** Knows where this node and its peers keep their logs. A node with a Redis tells its peers whenever that changes. */
 import { oneOf, record } from "../../lib/codec/codec.ts";
 import type { Links, Session } from "../../peers/link/contract.ts";
-import { type Calls, LOGS_CAPABILITY, NOTHING, type Topic } from "./calls.ts";
+import { type Calls, LOGS_CAPABILITY, NOTHING, type Topic } from "../../peers/rpc/log_calls.ts";
 import { optional, TEXT } from "./codecs.ts";
 
 /** Understands `STANDING`, and the stages of a move. */

@@ -2,14 +2,10 @@
  * What a copy of the logs knows of a move to Redis: see store/move/README.md. The move is a head of its own, so it is stored
  * and transferred like any log. Its `order` is the stage, and its `createdAt` is the id of the move.
  */
-import { type FlotillaError, StoreError } from "../../lib/errors.ts";
+import { type FlotillaError, MOVED, StoreError } from "../../lib/errors.ts";
 import type { Written } from "../log/store.ts";
 import { type Stage, STAGES } from "./codecs.ts";
 import { type LogTable, MOVE_NAME } from "./table.ts";
-
-/** This text is a wire format and must not change: see `peerError` in calls.ts. */
-export const MOVED =
-  "the logs have moved to Redis; give this node its URL in logs.store (--logs) or engine (--engine)";
 
 export function stageOf(table: LogTable | undefined): Stage | undefined {
   return table?.move?.order as Stage | undefined;

@@ -9,7 +9,7 @@ import { ByteWriter } from "../../lib/codec/varint.ts";
 import { FlotillaError } from "../../lib/errors.ts";
 import type { Session } from "../../peers/link/contract.ts";
 import type { StateMachineHost } from "../../raft/state_machine.ts";
-import { type Calls, NOTHING, type Topic } from "./calls.ts";
+import { type Calls, NOTHING, type Topic } from "../../peers/rpc/log_calls.ts";
 import { NUMBER } from "./codecs.ts";
 import { HEAD, type Head } from "./head.ts";
 import { type Counters, FIRST_COUNTERS, type LogTable, type Receiver, withTermFloor } from "./table.ts";

@@ -19,7 +19,7 @@ import {
   PENDING,
   viewsOf,
 } from "./backlog_views.ts";
-import { Calls, type Topic } from "./calls.ts";
+import { Calls, type Topic } from "../../peers/rpc/log_calls.ts";
 import { type Capacity, makesRoom, type NamedChange } from "./codecs.ts";
 import { LogCopy } from "./copy.ts";
 import { HEAD_BYTES } from "./head.ts";

@@ -8,7 +8,7 @@ import { STORE_TIME } from "../../peers/link/capabilities.ts";
 import type { Session } from "../../peers/link/contract.ts";
 import { RemoteClock } from "../log/remote_clock.ts";
 import { isHistory, type TimeBounds, timeOfVersion } from "../log/store.ts";
-import { type Calls, NOTHING, type Topic } from "./calls.ts";
+import { type Calls, NOTHING, type Topic } from "../../peers/rpc/log_calls.ts";
 import { NUMBER } from "./codecs.ts";
 import type { LogCopy } from "./copy.ts";
 import type { LogTable } from "./table.ts";

@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
 import { type FlotillaError, hasCondition, restoring } from "../../../src/lib/errors.ts";
-import { peerError } from "../../../src/store/embedded/calls.ts";
+import { peerError } from "../../../src/peers/rpc/log_calls.ts";
 import { movedAway } from "../../../src/store/embedded/move.ts";
 
 // Nodes of released versions send these texts, and recognize them in the errors of this version.

@@ -15,7 +15,7 @@ import {
   type Session,
 } from "../../../peers/link/contract.ts";
 import { PLACEMENT_PORT } from "../../../peers/link/ports.ts";
-import { LOGS_CAPABILITY } from "../../embedded/calls.ts";
+import { LOGS_CAPABILITY } from "../../../peers/rpc/log_calls.ts";
 
 /** A node that has clients and the shared state names one of these. Nodes with Raft tell each other nothing. */
 export const STATE_IN_REDIS = "state-in-redis";

@@ -12,10 +12,12 @@
  * request to all nodes costs nothing on nodes that do not handle it. Refusals and offers both travel on the
  * CONTROL lane, so they arrive in order.
  */
+import { asText } from "../../lib/codec/peer_text.ts";
+import { checkObject } from "../../lib/option_rules.ts";
 import { replyOf } from "../../protocol/values.ts";
 import { type Bytes, sharedUtf8 } from "../../lib/bytes.ts";
 import type { Clock } from "../../lib/clock.ts";
-import { describeThrown, type ErrorCode, FlotillaError, knownErrorCode, shown } from "../../lib/errors.ts";
+import { describeThrown, type ErrorCode, FlotillaError, shown } from "../../lib/errors.ts";
 import type { Unsubscribe } from "../../lib/events.ts";
 import { isPromise } from "../../lib/is_promise.ts";
 import type { Logger } from "../../lib/logger.ts";
@@ -28,13 +30,13 @@ import {
   type LinkService,
   MESSAGES,
   type Session,
-} from "../../peers/link/contract.ts";
-import { type Frame, FrameQueue } from "../../peers/link/frame_queue.ts";
-import { Requests } from "../../peers/link/requests.ts";
+} from "../link/contract.ts";
+import { type Frame, FrameQueue } from "../link/frame_queue.ts";
+import { Requests } from "../link/requests.ts";
 import type { Callbacks, CallOutcome } from "../../lib/load/callbacks.ts";
-import { deliveryOf } from "./checks.ts";
-import type { DeliverOptions, Joined, RouterOptions } from "./contract.ts";
-import { asText } from "./frames.ts";
+import { checkData, checkSignal, checkTimeout } from "./checks.ts";
+import type { Joined, NodeRequestOptions } from "./contract.ts";
+import { errorOf, readError, writeError } from "./errors.ts";
 
 /** The maximum number of requests in flight to one node. Further ones are rejected with `backpressure`. */
 const UNANSWERED_MAX = 10_000;
@@ -64,15 +66,18 @@ const NOT_HANDLED = {
 /** Answers a request from any node, including this one. Returns text or bytes, or a promise of either. */
 export type NodeRequestHandler = (data: string | Bytes, from: { readonly nodeId: string }) => unknown;
 
-export type NodeRequestOptions = Pick<DeliverOptions, "timeoutMs" | "signal">;
-
 export interface NodeRequestsContext {
   readonly links: Pick<Links, "nodeId" | "register">;
   /** The link port. A request can only reach handlers that are registered with the same port. */
   readonly port: number;
   readonly clock: Clock;
   readonly logger: Logger;
-  readonly options: Pick<RouterOptions, "deliveryTimeoutMs" | "waitingBytesMax">;
+  readonly options: {
+    /** The default for `timeoutMs`. */
+    readonly deliveryTimeoutMs: number;
+    /** How many bytes may wait for the lane to one peer. */
+    readonly waitingBytesMax: number;
+  };
   readonly joined: Joined;
   /** Spreads a burst of handler calls over several turns of the event loop. If omitted, handlers run at once. */
   readonly calls?: Callbacks;
@@ -97,7 +102,7 @@ interface RequestPeer {
 export class NodeRequests implements LinkService {
   readonly #context: NodeRequestsContext;
   readonly #handlers = new Map<string, NodeRequestHandler>();
-  readonly #replies: Requests<string | Bytes | FlotillaError>;
+  readonly #replies: Requests<string | Bytes>;
   /** By nodeId. */
   readonly #peers = new Map<string, RequestPeer>();
   /**
@@ -216,18 +221,17 @@ export class NodeRequests implements LinkService {
   /** Validates a request. Copies the bytes, because the application may modify `data` after the call. */
   #question(topic: string, data: string | Uint8Array, options: NodeRequestOptions): Question {
     checkTopic(topic);
-    const { clock, options: defaults } = this.#context;
-    const { remainingMs } = deliveryOf(data, options, clock, defaults);
+    checkObject(options);
+    const { signal, timeoutMs = this.#context.options.deliveryTimeoutMs } = options;
+    checkData(data);
+    checkTimeout(timeoutMs);
+    checkSignal(signal);
     const copy = typeof data === "string" ? data : new Uint8Array(data);
-    return { topic, data: copy, timeoutMs: remainingMs, signal: options.signal };
+    return { topic, data: copy, timeoutMs, signal };
   }
 
-  async #request(nodeId: string, question: Question): Promise<string | Bytes> {
-    const reply = nodeId === this.#context.links.nodeId
-      ? await this.#askSelf(question)
-      : await this.#ask(nodeId, question);
-    if (reply instanceof FlotillaError) throw reply;
-    return reply;
+  #request(nodeId: string, question: Question): Promise<string | Bytes> {
+    return nodeId === this.#context.links.nodeId ? this.#askSelf(question) : this.#ask(nodeId, question);
   }
 
   /**
@@ -253,10 +257,9 @@ export class NodeRequests implements LinkService {
     const form = reader.byte();
     const number = reader.varint();
     if (lane === CONTROL && form === FORM.error) {
-      const code = knownErrorCode(reader.text(ERROR_BYTES_MAX));
-      const error = new FlotillaError(code, reader.text(ERROR_BYTES_MAX));
+      const error = errorOf(readError(reader, ERROR_BYTES_MAX));
       reader.end();
-      return this.#replies.answered(session, number, error);
+      return this.#replies.failed(session, number, error);
     }
     if (lane === CONTROL && (form === FORM.refusal || form === FORM.offer)) {
       const topic = reader.text(TOPIC_BYTES_MAX);
@@ -264,7 +267,7 @@ export class NodeRequests implements LinkService {
       const unhandled = this.#peers.get(session.nodeId)?.unhandled;
       if (form === FORM.offer) return void unhandled?.delete(topic);
       unhandled?.add(topic);
-      return this.#replies.answered(session, number, noHandler(session.nodeId, topic));
+      return this.#replies.failed(session, number, noHandler(session.nodeId, topic));
     }
     if (lane !== MESSAGES || form >= FORM.error) {
       throw reader.malformed(`has the form ${form} on lane ${lane}`);
@@ -294,12 +297,12 @@ export class NodeRequests implements LinkService {
   async #ask(
     nodeId: string,
     { topic, data, timeoutMs, signal }: Question,
-  ): Promise<string | Bytes | FlotillaError> {
+  ): Promise<string | Bytes> {
     const action = `get a reply from node ${shown(nodeId)}`;
     const peer = this.#peers.get(nodeId);
     if (peer === undefined) throw noReply(nodeId, "node-lost", "this node is not connected to it");
     const { queue, unhandled } = peer;
-    if (unhandled.has(topic)) return noHandler(nodeId, topic);
+    if (unhandled.has(topic)) throw noHandler(nodeId, topic);
     let frame: Frame | undefined;
     const send = (number: number): void => {
       frame = this.#frame(typeof data === "string" ? FORM.text : FORM.bytes, number, data, {
@@ -307,7 +310,7 @@ export class NodeRequests implements LinkService {
         timeoutMs,
       });
       const error = sendOrExplain(queue, frame, nodeId, this.#groupOf("request", topic));
-      if (error !== undefined) this.#replies.answered(queue.session, number, error);
+      if (error !== undefined) this.#replies.failed(queue.session, number, error);
     };
     try {
       return await this.#replies.ask(queue.session, action, send, timeoutMs, signal);
@@ -316,7 +319,7 @@ export class NodeRequests implements LinkService {
     }
   }
 
-  #askSelf({ topic, data, timeoutMs, signal }: Question): Promise<string | Bytes | FlotillaError> {
+  #askSelf({ topic, data, timeoutMs, signal }: Question): Promise<string | Bytes> {
     // `#replies` tracks requests by session, but a node has no session with itself. So each local request
     // gets its own dummy session, and never reaches the per-session request limit.
     const self = { nodeId: this.#context.links.nodeId, live: true };
@@ -325,7 +328,10 @@ export class NodeRequests implements LinkService {
     const copy = typeof data === "string" ? data : new Uint8Array(data);
     const send = (number: number): void => {
       const question = { topic, data: copy, timeoutMs };
-      this.#handleInTurn(question, self, (reply) => this.#replies.answered(self, number, reply));
+      this.#handleInTurn(question, self, (reply) => {
+        if (reply instanceof FlotillaError) this.#replies.failed(self, number, reply);
+        else this.#replies.answered(self, number, reply);
+      });
     };
     return this.#replies.ask(self, "get a reply from this node", send, timeoutMs, signal);
   }
@@ -377,8 +383,7 @@ export class NodeRequests implements LinkService {
     if (error === undefined) return;
     this.#writer.byte(FORM.error);
     this.#writer.varint(number);
-    this.#writer.text(error.code);
-    this.#writer.text(error.message);
+    writeError(this.#writer, error);
     session.send(CONTROL, this.#context.port, this.#writer.take());
   }
 

@@ -1,5 +1,7 @@
-import { FlotillaError, hasCode, knownErrorCode } from "../../lib/errors.ts";
-import { type NodeRequestOptions, NodeRequests, type NodeRequestsContext } from "../router/node_requests.ts";
+import { hasCode } from "../../lib/errors.ts";
+import type { NodeRequestOptions } from "./contract.ts";
+import { type CarriedError, carriedError, errorOf } from "./errors.ts";
+import { NodeRequests, type NodeRequestsContext } from "./node_requests.ts";
 
 /** By the name of the request. */
 export type Handlers = Readonly<Record<string, (args: never) => unknown>>;
@@ -9,7 +11,7 @@ export type AnswerOf<Of extends Handlers, Name extends keyof Of> = Awaited<Retur
 
 type Answer =
   | { readonly value?: unknown }
-  | { readonly error: { readonly code: string; readonly message: string } };
+  | { readonly error: CarriedError };
 
 /**
  * Node-to-node RPC for channel operations. Arguments and results are JSON values. If the called handler
@@ -30,8 +32,7 @@ export class ChannelRequests<Of extends Handlers> {
         try {
           answer = { value: await handler(JSON.parse(String(data)) as never) };
         } catch (thrown) {
-          if (!(thrown instanceof FlotillaError)) throw thrown;
-          answer = { error: { code: thrown.code, message: thrown.message } };
+          answer = { error: carriedError(thrown) };
         }
         return JSON.stringify(answer);
       });
@@ -54,7 +55,7 @@ export class ChannelRequests<Of extends Handlers> {
     const answer = JSON.parse(
       String(await this.#requests.request(nodeId, name, JSON.stringify(args), options)),
     ) as Answer;
-    if ("error" in answer) throw new FlotillaError(knownErrorCode(answer.error.code), answer.error.message);
+    if ("error" in answer) throw errorOf(answer.error);
     return answer.value as AnswerOf<Of, Name>;
   }
 

@@ -9,22 +9,18 @@ import type { Bytes } from "../../lib/bytes.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { type Codec, decode, encode } from "../../lib/codec/codec.ts";
 import { ByteReader, ByteWriter } from "../../lib/codec/varint.ts";
-import { FlotillaError, knownErrorCode, reasonOf, RESTORING, StoreError } from "../../lib/errors.ts";
-import {
-  type Lane,
-  type Links,
-  type LinkService,
-  MESSAGES,
-  type Session,
-} from "../../peers/link/contract.ts";
-import { FrameQueue } from "../../peers/link/frame_queue.ts";
-import { LOGS_PORT } from "../../peers/link/ports.ts";
-import { Requests } from "../../peers/link/requests.ts";
-import { MOVED } from "./move.ts";
+import { FlotillaError, knownErrorCode, MOVED, reasonOf, RESTORING, StoreError } from "../../lib/errors.ts";
+import { type Lane, type Links, type LinkService, MESSAGES, type Session } from "../link/contract.ts";
+import { FrameQueue } from "../link/frame_queue.ts";
+import { LOGS_PORT } from "../link/ports.ts";
+import { Requests } from "../link/requests.ts";
+import { readError, writeError } from "./errors.ts";
 
 /** A node with this capability keeps a copy of the logs. */
 export const LOGS_CAPABILITY = "raft:logs";
-const [CALL, ANSWER, ERROR] = [0, 1, 2];
+const CALL = 0;
+const ANSWER = 1;
+const ERROR = 2;
 const IN_FLIGHT_MAX = 50_000;
 const WAITING_BYTES_MAX = 32 * 1_048_576;
 const NO_BYTES = new Uint8Array();
@@ -46,7 +42,7 @@ export class Calls implements LinkService {
   /** Called when a session has ended. */
   readonly downListeners: ((session: Session) => void)[] = [];
   readonly greetedListeners: ((session: Session) => void)[] = [];
-  readonly #requests: Requests<Uint8Array | FlotillaError>;
+  readonly #requests: Requests<Uint8Array>;
   readonly #queues = new Map<Session, FrameQueue>();
   readonly #suspects = new Set<Session>();
   readonly #handlers = new Map<number, Handler>();
@@ -92,10 +88,9 @@ export class Calls implements LinkService {
     const send = (number: number): void => {
       if (this.#send(to, CALL, number, encode(topic.argument, argument), topic.number)) return;
       const error = new FlotillaError("backpressure", `cannot ${topic.action}: the link to a peer is full`);
-      this.#requests.answered(to, number, error);
+      this.#requests.failed(to, number, error);
     };
     const answer = await this.#requests.ask(to, topic.action, send, timeoutMs);
-    if (answer instanceof FlotillaError) throw answer;
     return decode(topic.result, answer, "an answer");
   }
 
@@ -118,24 +113,21 @@ export class Calls implements LinkService {
 
   /** Handles a frame from a peer. Throws `malformed` if it is invalid. */
   frame(session: Session, _lane: Lane, frame: Bytes): void {
-    const reader = new ByteReader(frame, "a frame about logs"),
-      kind = reader.byte(),
-      number = reader.varint();
+    const reader = new ByteReader(frame, "a frame about logs");
+    const kind = reader.byte();
+    const number = reader.varint();
     if (kind === ANSWER) return this.#requests.answered(session, number, reader.rest());
     if (kind === ERROR) {
-      return this.#requests.answered(
-        session,
-        number,
-        peerError(reader.text(Infinity), reader.text(Infinity)),
-      );
+      const { code, message } = readError(reader, Infinity);
+      return this.#requests.failed(session, number, peerError(code, message));
     }
     const handler = this.#handlers.get(reader.byte()) ?? unsupported;
     handler(reader.rest(), session).then((result) => {
       if (number !== 0) this.#send(session, ANSWER, number, result);
     }, (thrown: unknown) => {
       if (number === 0) return;
-      this.#writer.text(thrown instanceof FlotillaError ? thrown.code : "node-lost");
-      this.#writer.text(reasonOf(thrown));
+      const code = thrown instanceof FlotillaError ? thrown.code : "node-lost";
+      writeError(this.#writer, { code, message: reasonOf(thrown) });
       this.#send(session, ERROR, number, this.#writer.take());
     });
   }
