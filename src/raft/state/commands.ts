@@ -65,7 +65,7 @@ export type Command =
   | { readonly kind: "remove-member"; readonly raftId: number }
   /** Sent by the leader when all members have a capability (../membership/capabilities.ts). */
   | { readonly kind: "enable"; readonly capability: string }
-  /** A command for the state machine (../state_machine.ts). The state only notes the index of its entry. */
+  /** A command for the attached state machine (../state_machine.ts). The state only notes the index of its entry. */
   | { readonly kind: "annex"; readonly data: Uint8Array }
   /** Sent by a leader once in its term (marks.ts). For a state machine with content, it is a command without data. */
   | { readonly kind: "mark"; readonly term: number; readonly time: number; readonly id: number }

@@ -83,10 +83,10 @@ export class Redaction {
     const notes = [...leaseTable.consumers.keys()].flatMap((name) => {
       const event = leaseTable.failureOf(name)?.event;
       if (!event || !wasErased(event)) return [];
-      const order: Command = { ...leaseTable.commandOf(name), id: randomId(this.#context) };
+      const command: Command = { ...leaseTable.commandOf(name), id: randomId(this.#context) };
       return [
         leaseTable.change(FAILURE + name, ""),
-        leaseTable.change(COMMAND + name, JSON.stringify(order)),
+        leaseTable.change(COMMAND + name, JSON.stringify(command)),
       ];
     });
     if (notes.length > 0) await store.write(LEASE_TABLE, { kind: "post", notes });
