@@ -8,6 +8,7 @@ import type {
   NodeLease,
   SweepCursor,
 } from "../../../peers/circle/contract.ts";
+import { notRunning } from "../../../lib/errors.ts";
 import type { Secret } from "../../../lib/secret.ts";
 import type { RedisAccess, RunStep } from "../calls/access.ts";
 import { clusterPrefix } from "../calls/keys.ts";
@@ -68,7 +69,7 @@ export class RedisIndex implements NameIndex {
   }
 
   #openShard(shard: number): RunStep {
-    if (this.#redis === undefined) throw new Error("the index has no Redis");
+    if (this.#redis === undefined) throw notRunning("use the index", true);
     const prefix = `${clusterPrefix(this.#options.clusterName)}index:{${tagOf(shard, this.#tags)}}:`;
     return this.#redis.open({ prefix, keys: INDEX_KEYS, lua: INDEX_LUA });
   }
