@@ -33,8 +33,14 @@ export async function underLease(
       continue;
     }
     const renewal = every(clock, LEASE_MS / 4, () => void lease.renew().catch(() => {}));
-    const release = (): Promise<boolean> => (renewal.cancel(), lease.release().catch(() => false));
-    return await work().then(release, (thrown: unknown) => (void release(), Promise.reject(thrown)));
+    const release = (): Promise<boolean> => {
+      renewal.cancel();
+      return lease.release().catch(() => false);
+    };
+    return await work().then(release, (thrown: unknown) => {
+      void release();
+      throw thrown;
+    });
   }
   const why = "the store is out of service, or other nodes keep its lease";
   throw refusal("try-again-later", "timeout", `cannot lock the document ${shown(name)}: ${why}`);

@@ -20,7 +20,7 @@ const LOOK_AGAIN_MS = 5_000;
 
 interface Retry {
   readonly pauses: Backoff;
-  /** Ends this node's claim on the document. Should the node crash first, another one takes over. */
+  /** Ends this node's presence record of the document. Should the node crash first, another one takes over. */
   readonly release: () => void;
   timer?: Timer;
 }

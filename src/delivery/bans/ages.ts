@@ -4,7 +4,7 @@ import type { Clock } from "../../lib/clock.ts";
 import { decodeCbor, encodeCbor } from "../../lib/codec/cbor.ts";
 import { asTuple } from "../../lib/codec/shape.ts";
 import { CONTROL, type Lane, type Links, type LinkService, type Session } from "../../peers/link/contract.ts";
-import { TRANSIT_PORT } from "../../peers/link/ports.ts";
+import { BAN_AGES_PORT } from "../../peers/link/ports.ts";
 import { Requests } from "../../peers/link/requests.ts";
 import { BATCHES_IN_FLIGHT_MAX } from "./sender.ts";
 
@@ -19,7 +19,7 @@ export class Ages implements LinkService {
   constructor(links: Pick<Links, "register">, clock: Clock) {
     this.#clock = clock;
     this.#questions = new Requests(clock, BATCHES_IN_FLIGHT_MAX);
-    links.register(TRANSIT_PORT, this);
+    links.register(BAN_AGES_PORT, this);
   }
 
   /**
@@ -28,7 +28,7 @@ export class Ages implements LinkService {
    */
   async timeOf(peer: Session, sentAt: number, timeoutMs: number): Promise<number> {
     const send = (number: number): void =>
-      void peer.send(CONTROL, TRANSIT_PORT, encodeCbor([QUESTION, number, sentAt]));
+      void peer.send(CONTROL, BAN_AGES_PORT, encodeCbor([QUESTION, number, sentAt]));
     const elapsedMs = await this.#questions.ask(peer, "ask for the age of bans", send, timeoutMs);
     return this.#clock.now() - elapsedMs;
   }
@@ -40,7 +40,7 @@ export class Ages implements LinkService {
       number,
     ];
     if (kind === ANSWER) this.#questions.answered(peer, number, ms);
-    else peer.send(CONTROL, TRANSIT_PORT, encodeCbor([ANSWER, number, this.#clock.now() - ms]));
+    else peer.send(CONTROL, BAN_AGES_PORT, encodeCbor([ANSWER, number, this.#clock.now() - ms]));
   }
 
   down(peer: Session): void {

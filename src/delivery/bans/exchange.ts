@@ -6,7 +6,7 @@ import { nextMoment } from "../../lib/moment.ts";
 import type { Random } from "../../lib/random.ts";
 import { REAUTHORIZE } from "../../peers/link/capabilities.ts";
 import type { Links, Session } from "../../peers/link/contract.ts";
-import { CLOSE_REQUESTS_PORT, ORDERS_PORT } from "../../peers/link/ports.ts";
+import { BANS_PORT, CLOSE_REQUESTS_PORT } from "../../peers/link/ports.ts";
 import { CLOSE, EXPIRED } from "../../lib/net/close_codes.ts";
 import type { NodeRequestsContext } from "../../peers/rpc/node_requests.ts";
 import { type Audiences, userAudience } from "../channel/audiences.ts";
@@ -94,7 +94,7 @@ export class BanExchange {
     this.#ages = new Ages(context.links, context.clock);
     // The senders limit what is in flight.
     const options = { ...context.options, waitingBytesMax: Infinity };
-    this.#requests = new ChannelRequests({ ...context, options, port: ORDERS_PORT }, {
+    this.#requests = new ChannelRequests({ ...context, options, port: BANS_PORT }, {
       pass: (batch: SentBatch) => this.#receive(batch),
       decided: (id: string) => list.get(id)?.undecided,
     });

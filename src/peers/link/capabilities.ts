@@ -37,7 +37,7 @@ export const SAVE_VALUES = "save-values";
  * - `patient-learner`: as a learner, waits twice as long for its leader, so that fewer heartbeats do.
  * - `member-state`: reads the `state` of a member, and when the member was updated.
  * - `quiet-links`: has the port `QUIET_PORT`, and reads the delay of an acknowledgement.
- * - `orders`: has the ports `ORDERS_PORT` and `TRANSIT_PORT`.
+ * - `orders`: has the ports `BANS_PORT` and `BAN_AGES_PORT`.
  * - `reauthorize`: knows the orders of `reauthorize()`, and those that close a document.
  * - `document-digests`: notes in a sealed document's log that it has the document open.
  * - `save-values`: answers the request `saveValues` on `CHANNEL_LISTS_PORT`.

@@ -24,11 +24,11 @@ export const LOGS_PORT = 17;
 export const HISTORY_PORT = 18;
 /** Only to peers with the capability `QUIET_LINKS`. */
 export const QUIET_PORT = 19;
-/** Only to peers with one of the capabilities in engine/placement.ts. */
+/** Only to peers with one of the capabilities in store/redis/state/placement.ts. */
 export const PLACEMENT_PORT = 20;
 /** Only to peers with the capability in circle/peers.ts. */
 export const CIRCLES_PORT = 22;
-/** Only to peers with the capability in log/redis/peer_links.ts. */
+/** Only to peers with the capability in store/redis/losses/peer_links.ts. */
 export const LOSS_CHECKS_PORT = 23;
-export const ORDERS_PORT = 24;
-export const TRANSIT_PORT = 25;
+export const BANS_PORT = 24;
+export const BAN_AGES_PORT = 25;
