@@ -135,6 +135,7 @@ describe("the npm package", () => {
       "@prometheus-io",
       "bintrees",
       "commander",
+      "fast-json-patch",
       "fastest-levenshtein",
       "flotilla",
       "hono",

@@ -1,9 +1,13 @@
 /** What applications see of an actor. docs/actors.md is the guide. */
 import type { Bytes } from "../../lib/bytes.ts";
 import { FlotillaError } from "../../lib/errors.ts";
+import type { ClusterManager } from "../../node/manager.ts";
+import type { All, Events, Input, Part } from "../events/contract.ts";
+import type { ActorFinder } from "./handle_contract.ts";
+import type { EmitOf, InputOf, ResultOf } from "./typing.ts";
 
 /** A client of an actor, on any node. It stays the same when an SDK client moves to another node. */
-export interface ActorConnection {
+export interface ActorConnection<Of = Events> {
   /** The connectionId. It is random, so that a user can be in several actors. */
   readonly id: string;
   /** What `authenticate` has returned. Null if there is none. */
@@ -12,6 +16,8 @@ export interface ActorConnection {
   readonly info: unknown;
   /** Sends a message once all earlier writes are kept. Throws `invalid-option`, `too-large` or `backpressure`. */
   send(data: string | Uint8Array): void;
+  /** Sends an event of the class's `static events` to this client, like `send()`. */
+  readonly emit: EmitOf<All<Of>>;
   /** Closes the connection after its earlier messages, and drops those that it still sends. `code` is 1000 by default. */
   close(code?: number, reason?: string): void;
 }
@@ -29,7 +35,48 @@ export interface StartContext {
    * instances are then closed with 1013.
    */
   readonly recovered: boolean;
+  /**
+   * The `static version` of the class that has last run this actor, or this class's own if the actor has nothing stored. If it
+   * is lower, nothing is kept until `onStart` has ended, and then all of it together with the new version.
+   */
+  readonly storedVersion: number;
 }
+
+export interface AlarmOptions {
+  /** Tells the alarm from the actor's others. Default: the one alarm without a name. */
+  readonly name?: string | null | undefined;
+  /** A JSON value for `onAlarm`. It counts as storage. */
+  readonly data?: unknown;
+}
+
+export interface AlarmContext<Data = unknown> {
+  /** Null for the alarm without a name. */
+  readonly name: string | null;
+  readonly data: Data;
+  /** Fires when the alarm is cancelled, and when a handover begins. After a handover, the alarm rings again. */
+  readonly signal: AbortSignal;
+}
+
+/** The functions for the `calls` of an actor. One refuses a call by throwing an `InvalidDataError`. */
+export type ActorCalls<Of> = {
+  readonly [Name in keyof Part<Of, "calls">]: (
+    input: InputOf<Part<Of, "calls">[Name]>,
+    connection: ActorConnection<Of>,
+  ) => ResultOf<Part<Of, "calls">[Name]>;
+};
+
+/** The functions for the `serverCalls` of an actor. */
+export type ActorServerCalls<Of> = {
+  readonly [Name in keyof Part<Of, "serverCalls">]: (
+    input: InputOf<Part<Of, "serverCalls">[Name]>,
+  ) => ResultOf<Part<Of, "serverCalls">[Name]>;
+};
+
+// deno-lint-ignore no-explicit-any
+export type AnyActor = Actor<any>;
+
+/** A class that extends `Actor`, or a function that returns a new instance of one. */
+export type ActorKind = (new () => AnyActor) | (() => AnyActor);
 
 /** The data of an actor: JSON values and bytes, by key. Reads and writes are synchronous. */
 export interface ActorStorage {
@@ -50,42 +97,77 @@ export interface ActorStorage {
 
 /** The running instance, as its `Actor` sees it. */
 export interface Backing {
+  readonly kind: string;
   readonly name: string;
+  readonly cluster: ClusterManager;
+  readonly actors: ActorFinder;
   readonly storage: ActorStorage;
   readonly signal: AbortSignal;
   readonly members: {
     list(): ActorConnection[];
     get(id: string): ActorConnection | undefined;
     broadcast(data: string | Uint8Array, without: readonly string[]): void;
+    emit(event: string, data: unknown): void;
   };
-  readonly alarm: { readonly time: number | null; set(time: number | Date | null): void };
+  readonly alarms: {
+    get(options: Pick<AlarmOptions, "name"> | undefined): number | null;
+    set(time: number | Date | null, options: AlarmOptions | undefined): void;
+  };
 }
 
-let backing: Backing | undefined;
+/** While it is `"class"`, the constructor only tells which class is being made. */
+let backing: Backing | "class" | undefined;
 
 /** Passes `given` past the constructor of the application's class, so that its fields can use the storage. */
-export function construct(Kind: new () => Actor, given: Backing): Actor {
+export function construct(make: () => AnyActor, given: Backing | "class"): AnyActor {
   backing = given;
   try {
-    return new Kind();
+    return make();
   } finally {
     backing = undefined;
   }
 }
 
+/** Returns the class of which `make` makes an instance, without running its fields. Undefined if it makes no actor. */
+export function classMadeBy(make: () => AnyActor): unknown {
+  try {
+    construct(make, "class");
+  } catch (thrown) {
+    if (typeof thrown === "function") return thrown;
+    throw thrown;
+  }
+  return undefined;
+}
+
 /**
  * A named object with storage and clients, which one node at a time runs. Extend it with the handlers that you need. A
  * handler may be asynchronous; others then run while it waits.
+ *
+ * A class with `static events`, from `defineEvents()`, may also have the fields `calls` and `serverCalls`, and a method
+ * `view(connection)` that returns what one client may see. `Of` is the type of those events. `static version` is a whole
+ * number, 1 by default: a node never runs an actor that a class with a higher one has run.
  */
-export abstract class Actor {
+export abstract class Actor<Of = Events> {
+  /** @internal Only carries the type. */
+  declare readonly "~events"?: Of;
+  /** The kind, such as `table`. */
+  readonly kind: string;
+  /** The node that runs this instance. What the actor does with it does not wait for its writes. */
+  readonly cluster: ClusterManager;
+  /** Reaches other actors. */
+  readonly actors: ActorFinder;
   readonly #backing: Backing;
 
   constructor() {
+    if (backing === "class") throw new.target;
     if (backing === undefined) {
       const rule = "pass its class to actors(), and reach it with get(kind, name)";
       throw new FlotillaError("invalid-option", `cannot create an actor with new: ${rule}`);
     }
     this.#backing = backing;
+    this.kind = backing.kind;
+    this.cluster = backing.cluster;
+    this.actors = backing.actors;
   }
 
   /** The name within its kind, such as `42`. */
@@ -98,7 +180,7 @@ export abstract class Actor {
     return this.#backing.storage;
   }
 
-  /** Fires when this instance ends. From then on, it stores and sends nothing. */
+  /** Fires when this instance begins to stop, as for a handover, or is discarded. Writes are kept until it has stopped. */
   get signal(): AbortSignal {
     return this.#backing.signal;
   }
@@ -109,37 +191,53 @@ export abstract class Actor {
   }
 
   /** Returns the open connections, on all nodes. */
-  getConnections(): ActorConnection[] {
-    return this.#backing.members.list();
+  getConnections(): ActorConnection<Of>[] {
+    return this.#backing.members.list() as ActorConnection<Of>[];
   }
 
   /** Returns an open connection by its id. */
-  getConnection(id: string): ActorConnection | undefined {
-    return this.#backing.members.get(id);
+  getConnection(id: string): ActorConnection<Of> | undefined {
+    return this.#backing.members.get(id) as ActorConnection<Of> | undefined;
   }
 
-  /** Replaces the alarm with one at this time, in milliseconds since the Unix epoch. Null cancels it. It is kept like a write. */
-  setAlarm(time: number | Date | null): void {
-    this.#backing.alarm.set(time);
+  /** Sends an event of the class's `static events` to all connections, like `broadcast()`. Throws an `InvalidDataError`. */
+  emit<Name extends keyof All<Of> & string>(event: Name, data: Input<All<Of>[Name]>): void {
+    this.#backing.members.emit(event, data);
   }
 
-  /** Returns the time of the alarm, or null. */
-  getAlarm(): number | null {
-    return this.#backing.alarm.time;
+  /** Returns the time in milliseconds since the Unix epoch, like `Date.now()`. `testActors()` controls it. */
+  now(): number {
+    return Math.floor(this.#backing.cluster.node.clock.wallTime());
+  }
+
+  /**
+   * Sets an alarm for this time, in milliseconds since the Unix epoch, and replaces the one with the same name. Null
+   * cancels it, and fires the signal of its running `onAlarm`. It is kept like a write.
+   */
+  setAlarm(time: number | Date | null, options?: AlarmOptions): void {
+    this.#backing.alarms.set(time, options);
+  }
+
+  /** Returns the time of an alarm. Null if there is none, and while it rings. */
+  getAlarm(options?: Pick<AlarmOptions, "name">): number | null {
+    return this.#backing.alarms.get(options);
   }
 
   /** Called first in each instance. All other handlers wait for it. If it fails, the start is repeated later. */
   onStart?(context: StartContext): unknown;
   /** Called for a new connection, and in a new instance for each earlier one. Its messages wait for the result. */
-  onConnect?(connection: ActorConnection, context: ConnectContext): unknown;
+  onConnect?(connection: ActorConnection<Of>, context: ConnectContext): unknown;
   /** Called for each message, in the client's order. If it fails, the connection closes with 1011. */
-  onMessage?(connection: ActorConnection, data: string | Bytes): unknown;
+  onMessage?(connection: ActorConnection<Of>, data: string | Bytes): unknown;
   /** Called when a connection has ended. */
-  onClose?(connection: ActorConnection, code: number, reason: string): unknown;
+  onClose?(connection: ActorConnection<Of>, code: number, reason: string): unknown;
   /** Answers `request()` of a server with text or bytes. Clients cannot call it. */
   onRequest?(data: string | Bytes): unknown;
-  /** Called at least once for an alarm, and never early. If it fails without setting a new alarm, it is called again later. */
-  onAlarm?(): unknown;
+  /**
+   * Called at least once for an alarm, and never early. It may run for long. If it fails, or a handover fires its signal, it
+   * is called again, unless the alarm was cancelled or set anew.
+   */
+  onAlarm?(alarm: AlarmContext): unknown;
   /** Called before the instance sleeps or is handed over, but not in a crash. Its writes are kept. */
   onStop?(): unknown;
 }

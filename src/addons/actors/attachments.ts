@@ -5,10 +5,11 @@ import { hex } from "../../lib/bytes.ts";
 import { sleep } from "../../lib/clock.ts";
 import { hasCode, reasonOf, shown } from "../../lib/errors.ts";
 import { CLOSE } from "../../lib/net/close_codes.ts";
+import { errorOf } from "../../peers/rpc/errors.ts";
 import { HOLDS_TOO_MUCH } from "./budget.ts";
-import { type Context, HOST_MS } from "./context.ts";
+import { type Context, demandUpgradedPeers, HOST_MS, lost } from "./context.ts";
 import type { Caller, Locator } from "./locator.ts";
-import type { Batch, Closing, Data, Hello, Receipt } from "./peers.ts";
+import type { Batch, Closing, Data, Hello, NumberedReply, Receipt } from "./peers.ts";
 
 /** How many messages of a client are at the host at once, and about how many bytes. */
 export const AT_HOST_MAX = 256;
@@ -16,6 +17,7 @@ const BATCH_BYTES = 1_048_576;
 /** After its client has moved away, a node speaks for it this long, in ms. By then, the new node has reached the host. */
 const MOVED_MS = 10_000;
 const PAUSE_MS = { first: 10, max: 1_000 } as const;
+const ERASED: Closing = [CLOSE.normal, "the actor was erased"];
 const NO_SUCH_KIND = 4404;
 
 /** A client of an actor that has connected to this node. */
@@ -27,6 +29,7 @@ export interface Arrival
 
 interface Waiting {
   readonly data: Data;
+  readonly isCall: boolean;
   resolve(): void;
   reject(thrown: unknown): void;
 }
@@ -41,6 +44,8 @@ export class Attachment {
   readonly #locator: Locator;
   readonly #over: () => void;
   readonly #waiting: Waiting[] = [];
+  /** The calls without a reply, by their number. */
+  #calls: Map<number, PromiseWithResolvers<string>> | undefined;
   /** The number of the first waiting message. */
   #first = 1;
   #wasAdmitted = false;
@@ -81,9 +86,33 @@ export class Attachment {
   send(data: Data): Promise<void> {
     if (this.#state === "over") return Promise.reject(NOT_HANDLED);
     return new Promise((resolve, reject) => {
-      this.#waiting.push({ data, resolve, reject });
+      this.#waiting.push({ data, isCall: false, resolve, reject });
       this.#call();
     });
+  }
+
+  /** Resolves with the reply to a call, once its writes are kept. Rejects with a `FlotillaError`. */
+  async call(data: Data): Promise<string> {
+    if (this.#state === "over") throw NOT_HANDLED;
+    demandUpgradedPeers(this.#context, "call an actor");
+    const reply = Promise.withResolvers<string>();
+    this.#calls ??= new Map();
+    this.#calls.set(this.#first + this.#waiting.length, reply);
+    this.#waiting.push({ data, isCall: true, resolve: () => {}, reject: reply.reject });
+    this.#call();
+    return await reply.promise;
+  }
+
+  replied([number, reply]: NumberedReply): void {
+    const call = this.#calls?.get(number);
+    this.#calls?.delete(number);
+    if (typeof reply === "string") call?.resolve(reply);
+    else call?.reject(errorOf(reply));
+  }
+
+  /** Closes the client without telling a host. */
+  dismiss(): void {
+    this.#giveUp(ERASED);
   }
 
   /** Makes sure that the actor has a host, and that the host knows this connection. */
@@ -175,11 +204,15 @@ export class Attachment {
       bytes += data.length;
       messages.push(data);
     }
-    return { key, id, hello, first, messages };
+    const calls = this.#calls && messages.flatMap((_, at) => this.#waiting[at]?.isCall === true ? first + at : []);
+    return { key, id, hello, first, messages, calls };
   }
 
-  #take({ handled, needsHello, close, isFinal }: Receipt, { end }: Batch): void {
+  #take({ handled, replies = [], pending, needsHello, close, isFinal }: Receipt, { end }: Batch): void {
+    if (this.#state === "over") return;
     this.#wasAdmitted = true;
+    for (const reply of replies) this.replied(reply);
+    this.#failCalls((number) => number <= handled && pending?.includes(number) !== true);
     for (const { resolve } of this.#waiting.splice(0, Math.max(handled + 1 - this.#first, 0))) resolve();
     this.#first = Math.max(this.#first, handled + 1);
     if (end !== undefined) return this.#giveUp(end);
@@ -187,6 +220,14 @@ export class Attachment {
     if (close === undefined) return;
     if (this.#state === "open") this.arrival.sink.close(...close);
     if (isFinal === true) this.#dropWaiting();
+  }
+
+  #failCalls(isLost: (number: number) => boolean): void {
+    for (const [number, { reject }] of this.#calls ?? []) {
+      if (!isLost(number)) continue;
+      this.#calls?.delete(number);
+      reject(lost(this.arrival.key, "its instance has ended before it replied; the call may have taken effect"));
+    }
   }
 
   #dropWaiting(): void {
@@ -197,6 +238,7 @@ export class Attachment {
     if (this.#state === "open" && this.#end === undefined) this.arrival.sink.close(...closing);
     this.#state = "over";
     this.#dropWaiting();
+    this.#failCalls(() => true);
     this.#over();
   }
 }
@@ -231,6 +273,15 @@ export class Attachments {
       const attachment = this.#byConnection.get(connectionId);
       return attachment?.arrival.key === key ? attachment.hello ?? [] : [];
     });
+  }
+
+  replied(id: string, reply: NumberedReply): void {
+    this.#byId.get(id)?.replied(reply);
+  }
+
+  /** See `Calls.dismiss`. */
+  dismiss(key: string): void {
+    for (const attachment of this.#byId.values()) if (attachment.arrival.key === key) attachment.dismiss();
   }
 
   poke(ids: readonly string[]): void {

@@ -16,6 +16,8 @@ interface Owner {
   readonly state: State;
   readonly journal: Journal;
   readonly turn: Turn;
+  /** Returns the output that sends the views, if they may have changed. */
+  computeViews(): (() => void) | undefined;
   end(failure: unknown): void;
 }
 
@@ -32,6 +34,7 @@ export class Commits {
   /** Never rejects. */
   #underWay: Promise<void> | undefined;
   #needsSnapshot = false;
+  #isPaused = false;
   /** When the wake-up was filed that will remove the deleted values from the journal, by `Clock.now()`. */
   #purgeFiledAt: number | undefined;
   #failure: unknown;
@@ -66,7 +69,22 @@ export class Commits {
   readonly #dropLatest = (): void =>
     this.#held.pop()?.(lost(this.#owner.key, "a handler has failed, so it starts again from its storage"));
 
+  /** Until `resume()`, nothing is committed and no output leaves, so that all changes meanwhile go into one record. */
+  pause(): void {
+    this.#isPaused = true;
+  }
+
+  resume(): void {
+    this.#isPaused = false;
+    this.schedule();
+  }
+
+  /** While the commits are paused, this only begins a new turn. */
   sync(): Promise<void> {
+    if (this.#isPaused && this.refusal === undefined) {
+      this.schedule();
+      return Promise.resolve();
+    }
     return new Promise((resolve, reject) =>
       this.hold((failure) => failure === undefined ? resolve() : reject(failure))
     );
@@ -74,10 +92,12 @@ export class Commits {
 
   /** Replaces the journal with a snapshot if it has deleted values. */
   purge(): void {
-    const { state } = this.#owner;
-    if (!state.hasDeleted) return;
+    if (this.#owner.state.hasDeleted) this.snapshot();
+  }
+
+  snapshot(): void {
     this.#needsSnapshot = true;
-    state.changed();
+    this.#owner.state.changed();
   }
 
   schedule(): void {
@@ -93,7 +113,8 @@ export class Commits {
   #step(): void {
     const { state, turn } = this.#owner;
     turn.keep();
-    if (this.#behind !== undefined || this.refusal !== undefined || turn.isInDoubt) return;
+    if (this.#behind !== undefined || this.refusal !== undefined || turn.isInDoubt || this.#isPaused) return;
+    this.#holdViews();
     const outputs = this.#held;
     this.#held = [];
     if (!state.isDirty) return this.#release(outputs);
@@ -107,6 +128,15 @@ export class Commits {
     }, (thrown: unknown) => this.#owner.end(thrown));
   }
 
+  /** The views go first, so that a client has its new one when it gets an event or a reply. */
+  #holdViews(): void {
+    const send = this.#owner.computeViews();
+    if (send === undefined) return;
+    this.#held.unshift((failure) => {
+      if (failure === undefined) send();
+    });
+  }
+
   /** Takes the changes so far. Returns the function that commits them. */
   #cut(): () => Promise<void> {
     const { key, state, journal } = this.#owner;
@@ -116,11 +146,12 @@ export class Commits {
     const wakeUps = wakeUpsFor(this.#context, state, leavesDeleted && this.#purgeFiledAt === undefined);
     const mayOverfill = state.addsNothing(isSnapshot);
     const body = state.cut(isSnapshot);
+    const version = state.isFormat2 ? state.version : undefined;
     this.#purgeFiledAt = leavesDeleted ? this.#purgeFiledAt ?? this.#context.clock.now() : undefined;
     this.#needsSnapshot = false;
     return async () => {
       for (const wakeUp of wakeUps) await fileWakeUp(this.#context, key, wakeUp, mayOverfill);
-      await journal.commit(body, { isSnapshot, isEmpty, mayOverfill });
+      await journal.commit(body, { isSnapshot, isEmpty, version, mayOverfill });
     };
   }
 
@@ -135,6 +166,7 @@ export class Commits {
 
   /** Commits the changes so far, and releases their outputs. Later outputs get `refusal`. Rejects like a commit. */
   async close(refusal: unknown): Promise<void> {
+    this.#holdViews();
     this.refusal = refusal;
     const commit = this.#owner.state.isDirty ? this.#cut() : undefined;
     await this.#underWay;

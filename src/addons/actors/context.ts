@@ -4,8 +4,10 @@ import type { Clock } from "../../lib/clock.ts";
 import { FlotillaError, shown } from "../../lib/errors.ts";
 import { isName } from "../../lib/ids.ts";
 import { within } from "../../lib/within.ts";
-import type { Actor } from "./actor.ts";
+import { ACTORS_2 } from "../../peers/link/capabilities.ts";
 import type { Budget } from "./budget.ts";
+import type { ActorFinder } from "./handle_contract.ts";
+import type { Kind } from "./kind.ts";
 import type { Peers } from "./peers.ts";
 
 /** How long a client or a request waits for a host, in ms. */
@@ -13,14 +15,13 @@ export const HOST_MS = 30_000;
 
 export const ACTOR_NAME_BYTES_MAX = 256;
 
-export type ActorClass = new () => Actor;
-
 /** An actor's _key_ is its kind, a slash and its name. */
 export interface Context {
   readonly cluster: ClusterManager;
   readonly clock: Clock;
   readonly peers: Peers;
-  readonly kinds: ReadonlyMap<string, ActorClass>;
+  readonly kinds: ReadonlyMap<string, Kind>;
+  readonly finder: ActorFinder;
   readonly idleMs: number;
   /** Counts the storage and the held output of this node's instances. */
   readonly memory: ByteBudget;
@@ -44,6 +45,22 @@ export function keyOf(kind: string, name: string): string {
 
 export function kindOf(key: string): string {
   return key.slice(0, key.indexOf("/"));
+}
+
+export function nameOf(key: string): string {
+  return key.slice(key.indexOf("/") + 1);
+}
+
+/** Throws `unsupported` while a node of release 0.5 runs, which could become the host. `action` completes "cannot …". */
+export function demandUpgradedPeers({ cluster }: Context, action: string): void {
+  if (cluster.node.links.allPeersHave(ACTORS_2)) return;
+  throw new FlotillaError("unsupported", `cannot ${action}: a node of release 0.5 still runs; upgrade all nodes first`);
+}
+
+export function tooOld(key: string, stored: number, own: number): FlotillaError {
+  const why = `a class of version ${stored} has run it, and the class here has version ${own}`;
+  const remedy = "deploy the newer class, or lower the version with repair()";
+  return new FlotillaError("unsupported", `cannot load the actor ${shown(key)}: ${why}; ${remedy}`);
 }
 
 export function lost(key: string, why: string): FlotillaError {

@@ -1,6 +1,6 @@
 import { describeThrown, shown } from "../../lib/errors.ts";
 import { isPromise } from "../../lib/is_promise.ts";
-import type { Actor } from "./actor.ts";
+import type { AnyActor } from "./actor.ts";
 import type { Context } from "./context.ts";
 import type { Turn } from "./turn.ts";
 
@@ -9,14 +9,11 @@ export const RUNNING_MAX = 1_024;
 /** A handler that takes longer than this many ms is named in the log. */
 export const SLOW_HANDLER_MS = 30_000;
 
-export type HandlerName =
-  | "onStart"
-  | "onConnect"
-  | "onMessage"
-  | "onClose"
-  | "onRequest"
-  | "onAlarm"
-  | "onStop";
+type HandlerName = "onStart" | "onConnect" | "onMessage" | "onClose" | "onRequest" | "onStop";
+
+/** A handler is `interrupted` if it has failed because its signal has fired. */
+export type Outcome = "succeeded" | "failed" | "interrupted";
+type Ended = (outcome: Outcome, result?: unknown) => void;
 
 /** The client that has caused a call, and the size of its message. */
 interface Cause {
@@ -26,8 +23,19 @@ interface Cause {
   readonly begin?: () => void;
 }
 
+interface Invocation {
+  /** For the log. */
+  readonly name: string;
+  readonly call: (actor: AnyActor) => unknown;
+  /** Called in the same turn if the handler is synchronous, so that their changes form one record. */
+  readonly ended?: Ended | undefined;
+  readonly cause?: Cause | undefined;
+  /** For a handler that has a signal of its own. */
+  readonly isInterruption?: (thrown: unknown) => boolean;
+}
+
 interface Call {
-  readonly name: HandlerName;
+  readonly name: string;
   readonly cause: Cause | undefined;
   readonly since: number;
   isLogged?: boolean;
@@ -37,13 +45,16 @@ interface Call {
 interface Owner {
   readonly key: string;
   readonly turn: Turn;
+  readonly signal: AbortSignal;
+  /** Called when a handler has run, and may have changed the actor's fields. */
+  handled(): void;
   /** Commits what is left after a dropped turn, and ends. */
   restart(): void;
 }
 
 /** Calls the handlers of one instance, logs their failures, and knows which have not ended. */
 export class Handlers {
-  actor: Actor | undefined;
+  actor: AnyActor | undefined;
   readonly #context: Context;
   readonly #key: string;
   readonly #owner: Owner;
@@ -79,52 +90,67 @@ export class Handlers {
     return longest?.holder;
   }
 
-  /** Calls `ended` in the same turn if the handler is synchronous, so that their changes form one record. */
   run<Name extends HandlerName>(
     name: Name,
-    args: Parameters<NonNullable<Actor[Name]>>,
-    ended?: (hasSucceeded: boolean, result?: unknown) => void,
+    args: Parameters<NonNullable<AnyActor[Name]>>,
+    ended?: Ended,
     cause?: Cause,
   ): void {
+    const call = (actor: AnyActor): unknown =>
+      (actor[name] as ((...given: typeof args) => unknown) | undefined)?.apply(actor, args);
+    this.invoke({ name, call, ended, cause });
+  }
+
+  invoke(invocation: Invocation): void {
+    const { name, ended, cause } = invocation;
     const { turn } = this.#owner;
     // `connection.close()` calls `onClose` within the turn of another handler.
     const isNested = this.#isInside;
-    const failed = (thrown: unknown): void => {
-      const isRefused = this.actor !== undefined && turn.explains(thrown);
-      this.failed(name, thrown);
-      if (isRefused) {
-        turn.drop();
-        // Its fields may still have what was dropped.
-        this.actor = undefined;
-      }
-      ended?.(false);
-      if (isRefused && name !== "onStart") this.#owner.restart();
-    };
     let result: unknown;
     if (!isNested) turn.keep();
     turn.bytes = 0;
     cause?.begin?.();
     if (!isNested) this.#cause = cause;
+    this.#owner.handled();
     this.#isInside = true;
     try {
-      result = (this.actor?.[name] as ((...given: typeof args) => unknown) | undefined)?.apply(
-        this.actor,
-        args,
-      );
+      result = this.actor && invocation.call(this.actor);
     } catch (thrown) {
       this.#isInside = isNested;
       if (isNested && turn.explains(thrown)) throw thrown;
-      return failed(thrown);
+      return this.#threw(invocation, thrown);
     }
     this.#isInside = isNested;
     if (!isNested) turn.keep();
-    if (!isPromise(result)) return ended?.(true, result);
+    if (!isPromise(result)) return ended?.("succeeded", result);
     const call: Call = { name, cause, since: this.#context.clock.now() };
     (this.#running ??= new Set()).add(call);
-    void result.then((value) => ended?.(true, value), failed).finally(() => {
+    const succeeded = (value: unknown): void => {
+      this.#owner.handled();
+      ended?.("succeeded", value);
+    };
+    void result.then(succeeded, (thrown) => this.#threw(invocation, thrown)).finally(() => {
       this.#running?.delete(call);
       this.#wake();
     });
+  }
+
+  #threw(invocation: Invocation, thrown: unknown): void {
+    const { name, ended } = invocation;
+    const { turn, signal } = this.#owner;
+    const isRefused = this.actor !== undefined && turn.explains(thrown);
+    this.#owner.handled();
+    if (!isRefused && (isInterruption(signal, thrown) || invocation.isInterruption?.(thrown) === true)) {
+      return ended?.("interrupted");
+    }
+    this.failed(name, thrown);
+    if (isRefused) {
+      turn.drop();
+      // Its fields may still have what was dropped.
+      this.actor = undefined;
+    }
+    ended?.("failed");
+    if (isRefused && name !== "onStart") this.#owner.restart();
   }
 
   failed(name: string, thrown: unknown): void {
@@ -145,7 +171,8 @@ export class Handlers {
   }
 
   warnOfSlow(now: number): void {
-    const oldest = this.#running?.values().next().value;
+    // An alarm may run for long.
+    const oldest = this.#running?.values().find(({ name }) => name !== "onAlarm");
     if (oldest === undefined || oldest.isLogged === true || now < oldest.since + SLOW_HANDLER_MS) return;
     oldest.isLogged = true;
     const fields = { actor: shown(this.#key), handler: oldest.name, ms: Math.round(now - oldest.since) };
@@ -171,4 +198,11 @@ export class Handlers {
     this.#nextEnd?.resolve();
     this.#nextEnd = undefined;
   }
+}
+
+/** Whether `thrown` is how `fetch()` and its like report that `signal` has fired. */
+export function isInterruption(signal: AbortSignal, thrown: unknown): boolean {
+  if (!signal.aborted) return false;
+  const { name, cause, code } = Object(thrown);
+  return thrown === signal.reason || cause === signal.reason || name === "AbortError" || code === "aborted";
 }

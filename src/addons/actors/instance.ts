@@ -1,17 +1,25 @@
 import { isBytes } from "../../lib/bytes.ts";
 import { FlotillaError, hasCode, reasonOf, shown } from "../../lib/errors.ts";
 import { Scheduler } from "../../lib/load/scheduler.ts";
-import { type ActorStorage, type Backing, construct } from "./actor.ts";
-import { Alarm } from "./alarm.ts";
+import type { ClusterManager } from "../../node/manager.ts";
+import type { Events } from "../events/contract.ts";
+import type { ActorStorage, AnyActor, Backing } from "./actor.ts";
+import { Alarms } from "./alarms.ts";
+import { answer, failureOf, missingFunction, withoutCalls } from "./calls.ts";
 import { Commits } from "./commits.ts";
-import { type ActorClass, type Context, kindOf, lost, settlesWithin } from "./context.ts";
+import { Contents } from "./contents.ts";
+import { type Context, demandUpgradedPeers, kindOf, lost, nameOf, settlesWithin } from "./context.ts";
+import type { ActorFinder } from "./handle_contract.ts";
 import { Handlers, RUNNING_MAX } from "./handlers.ts";
 import { Holding, type Need } from "./holding.ts";
-import { Journal, type Tenure } from "./journal.ts";
+import { Journal, type Latest } from "./journal.ts";
+import type { Kind } from "./kind.ts";
 import { Members } from "./members.ts";
-import { type Batch, type Data, ownData, type Receipt } from "./peers.ts";
+import { type Batch, type Change, type Data, ownData, type Receipt } from "./peers.ts";
 import { State } from "./state.ts";
 import { Turn } from "./turn.ts";
+import type { ViewFunction } from "./views.ts";
+import { deleteWakeUp } from "./wake_ups.ts";
 
 /** How long `onStart` may take, in ms. */
 export const START_MS = 20_000;
@@ -43,14 +51,20 @@ export class Instance implements Backing {
   readonly commits: Commits;
   readonly handlers: Handlers;
   readonly members: Members;
-  readonly alarm: Alarm;
+  readonly alarms: Alarms;
   /** Resolves with whether this node has acquired the actor. */
   readonly acquired: Promise<boolean>;
+  /** The `static events` of the actor's class. */
+  events: Events | undefined;
   readonly #context: Context;
   readonly #host: Host;
   #phase: "starting" | "running" | "stopping" | "ended" = "starting";
   #nextPhase: PromiseWithResolvers<void> | undefined;
   #ending: AbortController | undefined;
+  /** Why the signal has fired. */
+  #interruption: FlotillaError | undefined;
+  /** False for an instance that was only acquired for a `change()`. */
+  readonly #runsActor: boolean;
   #failure: FlotillaError | undefined;
   #fault: FlotillaError | undefined;
   /** Rejects the requests whose handlers run. */
@@ -60,20 +74,23 @@ export class Instance implements Backing {
   #losses: number;
   #hasWrittenLate = false;
 
-  constructor(context: Context, host: Host, key: string, tenure: Tenure, need: Need) {
+  /** Acquires the actor after `latest`. Without a `need`, it only loads it, and waits for `change()`. */
+  constructor(context: Context, host: Host, key: string, latest: Latest | undefined, need: Need | undefined) {
+    const tenure = { epoch: (latest?.epoch ?? -1) + 1, run: context.cluster.node.leases.own as string };
+    this.#runsActor = need !== undefined;
     this.#context = context;
     this.#host = host;
     this.key = key;
     this.#usedAt = context.clock.now();
-    this.journal = new Journal(context, key, tenure);
+    this.journal = new Journal(context, key, tenure, latest?.version);
     this.#losses = lossesOf(context);
     this.turn = new Turn(context.clock, () => this.changed());
-    this.holding = new Holding(context.budget, key, need);
+    this.holding = new Holding(context.budget, key, need ?? { holder: undefined, bytes: 0 });
     this.state = new State(this, context.budget);
     this.commits = new Commits(context, this);
     this.handlers = new Handlers(context, this);
     this.members = new Members(context, this);
-    this.alarm = new Alarm(context, this);
+    this.alarms = new Alarms(context, this);
     this.acquired = this.journal.acquire().catch((thrown: unknown) => {
       this.end(thrown);
       return false;
@@ -81,8 +98,20 @@ export class Instance implements Backing {
     this.#start().catch((thrown: unknown) => this.end(thrown));
   }
 
+  get kind(): string {
+    return kindOf(this.key);
+  }
+
   get name(): string {
-    return this.key.slice(this.key.indexOf("/") + 1);
+    return nameOf(this.key);
+  }
+
+  get cluster(): ClusterManager {
+    return this.#context.cluster;
+  }
+
+  get actors(): ActorFinder {
+    return this.#context.finder;
   }
 
   get storage(): ActorStorage {
@@ -91,22 +120,35 @@ export class Instance implements Backing {
 
   get signal(): AbortSignal {
     this.#ending ??= new AbortController();
-    if (this.commits.refusal !== undefined) this.#ending.abort(this.commits.refusal);
+    if (this.#interruption !== undefined) this.#ending.abort(this.#interruption);
     return this.#ending.signal;
   }
 
   get isRunning(): boolean {
-    return this.#phase === "running";
+    return this.#phase === "running" && this.#runsActor;
   }
 
   wrote(): void {
     const { clock, cluster: { node: { logger } } } = this.#context;
     this.#usedAt = clock.now();
+    this.handled();
     if (this.commits.refusal === undefined || this.#hasWrittenLate) return;
     this.#hasWrittenLate = true;
     logger.warn("a write of an actor's ended instance is lost; end its work when this.signal fires", {
       actor: shown(this.key),
     });
+  }
+
+  handled(): void {
+    const { views } = this.members;
+    if (views === undefined) return;
+    views.isStale = true;
+    this.commits.schedule();
+  }
+
+  computeViews(): (() => void) | undefined {
+    const { views } = this.members;
+    return views?.isStale === true && this.handlers.actor !== undefined ? views.compute() : undefined;
   }
 
   changed(): void {
@@ -122,43 +164,91 @@ export class Instance implements Backing {
   }
 
   async #start(): Promise<void> {
-    const { clock, kinds, cluster: { node } } = this.#context,
-      { key, journal, state, handlers, members } = this;
-    const goOn = (): void => {
-      if (this.#failure !== undefined) throw this.#failure;
-    };
-    const fault = (why: string): FlotillaError =>
-      new FlotillaError("handler-failed", `cannot start the actor ${shown(key)}: ${why}`);
+    const { key, journal, state, members } = this;
     if (!await this.acquired) throw lost(key, "another node has acquired it");
-    node.tally.actors.claims++;
-    const recovered = await journal.load((body, isSnapshot) => state.apply(body, isSnapshot));
+    this.cluster.node.tally.actors.claims++;
+    const contents = new Contents();
+    const recovered = await journal.load(contents);
+    this.#goOn();
+    state.load(contents);
     this.holding.loaded();
-    goOn();
-    // Any record would keep the next instance from hearing of the loss, so none is written before `onStart` has.
-    if (recovered) this.#tidy();
-    else members.closeAfterLoss();
-    try {
-      handlers.actor = construct(kinds.get(kindOf(key)) as ActorClass, this);
-    } catch (thrown) {
-      handlers.failed("constructor", thrown);
-      throw fault("its constructor has failed");
+    if (!recovered) members.closeAfterLoss();
+    if (!this.#runsActor) return this.#enter("running");
+    const kind = this.#context.kinds.get(this.kind) as Kind;
+    if (state.version > kind.statics.version) {
+      // Its earlier host was still writing. The release tells all nodes the version.
+      await journal.release();
+      throw lost(key, "a class of a higher version has run it");
     }
-    const started = new Promise<boolean>((resolve) => handlers.run("onStart", [{ recovered }], resolve));
-    if (handlers.count > 0 && !await settlesWithin(clock, START_MS, started)) {
-      throw fault(`onStart takes more than ${START_MS} ms`);
-    }
-    if (!await started) throw fault("onStart has failed");
-    if (!recovered) {
-      this.#tidy();
-      state.changed();
-    }
+    await this.#startActor(kind, recovered);
     const hellos = await members.fetch();
-    goOn();
+    this.#goOn();
     await members.meet(hellos);
     if (this.#phase !== "starting") return;
     this.#enter("running");
-    this.alarm.arm();
+    this.alarms.arm();
     void this.dropEndedRuns();
+  }
+
+  #goOn(): void {
+    if (this.#failure !== undefined) throw this.#failure;
+  }
+
+  async #startActor(kind: Kind, recovered: boolean): Promise<void> {
+    const { state, commits, handlers, key } = this;
+    const { version } = kind.statics;
+    const storedVersion = state.isEmpty ? version : state.version;
+    if (version > state.version) {
+      demandUpgradedPeers(this.#context, `start the actor ${shown(key)}, whose class has a static version`);
+      state.setVersion(version);
+    }
+    if (version > storedVersion) commits.pause();
+    // Any record would keep the next instance from hearing of the loss, so none is written before `onStart` has.
+    if (recovered) this.#tidy();
+    this.#construct(kind);
+    const started = new Promise((resolve) => handlers.run("onStart", [{ recovered, storedVersion }], resolve));
+    if (handlers.count > 0 && !await settlesWithin(this.#context.clock, START_MS, started)) {
+      throw this.#cannotStart(`onStart takes more than ${START_MS} ms`);
+    }
+    if (await started !== "succeeded") throw this.#cannotStart("onStart has failed");
+    commits.resume();
+    if (recovered) return;
+    this.#tidy();
+    state.changed();
+  }
+
+  #construct(kind: Kind): void {
+    const { events } = kind.statics;
+    let actor: AnyActor & { readonly view?: ViewFunction };
+    this.events = events;
+    try {
+      actor = kind.create(this);
+    } catch (thrown) {
+      this.handlers.failed("constructor", thrown);
+      throw this.#cannotStart("its constructor has failed");
+    }
+    this.handlers.actor = actor;
+    if (events === undefined) return;
+    const missing = missingFunction(actor, events);
+    if (missing !== undefined) throw this.#cannotStart(missing);
+    if (typeof actor.view === "function") this.members.showViews(this.#readOnly(actor.view.bind(actor)));
+  }
+
+  /** The result has as many parameters as `view`, because that says whether all clients get the same. */
+  #readOnly(view: ViewFunction): ViewFunction {
+    const call: ViewFunction = (connection) => {
+      this.state.isReadOnly = true;
+      try {
+        return view(connection);
+      } finally {
+        this.state.isReadOnly = false;
+      }
+    };
+    return view.length === 0 ? () => call() : call;
+  }
+
+  #cannotStart(why: string): FlotillaError {
+    return new FlotillaError("handler-failed", `cannot start the actor ${shown(this.key)}: ${why}`);
   }
 
   #tidy(): void {
@@ -188,10 +278,10 @@ export class Instance implements Backing {
 
   /** Calls `handle` as soon as the instance runs and has room. Resolves with null if it ends first. */
   async #when<Result>(handle: () => Promise<Result | null>): Promise<Result | null> {
-    while (this.#phase !== "running" || this.handlers.count >= RUNNING_MAX) {
+    while (!this.isRunning || this.handlers.count >= RUNNING_MAX) {
       if (this.#fault !== undefined) throw this.#fault;
       if (this.#phase === "ended") return null;
-      await (this.#phase === "running" ? this.handlers.below(RUNNING_MAX - 1) : this.#phaseChange());
+      await (this.isRunning ? this.handlers.below(RUNNING_MAX - 1) : this.#phaseChange());
     }
     this.#usedAt = this.#context.clock.now();
     return await handle();
@@ -219,34 +309,79 @@ export class Instance implements Backing {
   }
 
   request(data: Data): Promise<Data | null> {
-    return this.#when(() =>
-      new Promise((resolve, reject) => {
-        const refuse = (code: FlotillaError["code"], why: string): void =>
-          reject(new FlotillaError(code, `cannot get a reply from the actor ${shown(this.key)}: ${why}`));
-        if (this.handlers.actor?.onRequest === undefined) {
-          return refuse("unsupported", "its class has no onRequest");
-        }
-        (this.#requests ??= new Set()).add(reject);
-        this.handlers.run("onRequest", [ownData(data)], (hasSucceeded, result = "") => {
-          const reply = typeof result === "string" || isBytes(result) ? ownData(result) : undefined;
+    return this.#when(async () => {
+      const refusal = (code: FlotillaError["code"], why: string): FlotillaError =>
+        new FlotillaError(code, `cannot get a reply from the actor ${shown(this.key)}: ${why}`);
+      if (this.handlers.actor?.onRequest === undefined) throw refusal("unsupported", "its class has no onRequest");
+      const reply = await this.#ask("onRequest", (actor) => actor.onRequest?.(ownData(data)));
+      if (typeof reply === "string" || isBytes(reply)) return reply as Data;
+      throw refusal("handler-failed", `onRequest must return text or a Uint8Array, not ${shown(reply)}`);
+    });
+  }
+
+  call(data: Data): Promise<Data | null> {
+    return this.#when(() => {
+      const { events } = this;
+      if (events === undefined) throw withoutCalls(this.key);
+      return this.#ask("a server call", (actor) => answer(actor, events, "serverCalls", data)) as Promise<string>;
+    });
+  }
+
+  /** Resolves with a handler's result once its writes are kept. */
+  #ask(name: string, call: (actor: AnyActor) => unknown): Promise<unknown> {
+    return new Promise((resolve, reject) => {
+      (this.#requests ??= new Set()).add(reject);
+      this.handlers.invoke({
+        name,
+        call,
+        ended: (outcome, result = "") => {
+          // The handler may reuse its array while the reply is held.
+          const reply = isBytes(result) ? ownData(result) : result;
           this.#requests?.delete(reject);
           this.commits.hold((failure) => {
-            if (failure !== undefined) {
-              reject(failure);
-            } else if (!hasSucceeded) {
-              refuse("handler-failed", "onRequest has failed; its host's log says why");
-            } else if (reply !== undefined) resolve(reply);
-            else refuse("handler-failed", `onRequest must return text or a Uint8Array, not ${shown(result)}`);
+            if (failure !== undefined) reject(failure);
+            else if (outcome === "succeeded") resolve(reply);
+            else reject(failureOf(this.key, name, outcome));
           });
-        });
-      })
-    );
+        },
+      });
+    });
+  }
+
+  /** Stops the actor, makes the change, and ends. Resolves with whether the actor has existed, or with null if this instance ends first. */
+  async change(change: Change): Promise<boolean | null> {
+    while (this.#phase === "starting" || this.#phase === "stopping") await this.#phaseChange();
+    if (this.#phase === "ended") return null;
+    const { state, commits, key } = this;
+    const failure = lost(key, "its instance has stopped");
+    await this.#stopHandlers(failure);
+    if (change.kind === "erase") await this.#dismissClients();
+    if (commits.refusal !== undefined) return null;
+    const { wakeUp } = state;
+    const hasExisted = this.#runsActor || !state.isEmpty || state.isFormat2;
+    // What the actor still does must not undo the change, and its views would no longer match its fields.
+    this.handlers.actor = undefined;
+    try {
+      if (hasExisted || change.kind === "erase") state.apply(change);
+      commits.snapshot();
+      await Promise.all([commits.sync(), this.#finish(failure)]);
+    } finally {
+      await this.#finish(failure);
+    }
+    if (change.kind === "erase" && wakeUp !== null) await deleteWakeUp(this.#context, key, wakeUp);
+    return hasExisted;
+  }
+
+  async #dismissClients(): Promise<void> {
+    const { cluster, peers } = this.#context;
+    const nodeIds = [cluster, ...peers.list()].map(({ nodeId }) => nodeId);
+    await Promise.allSettled(nodeIds.map((nodeId) => peers.ask(nodeId, "dismiss", { key: this.key }, STOP_DELIVERIES_MS)));
   }
 
   wake(wakeUp: string): Promise<boolean | null> {
     return this.#when(async () => {
       if (wakeUp !== this.state.wakeUp) this.commits.purge();
-      const isOver = this.alarm.outlives(wakeUp);
+      const isOver = this.alarms.outlives(wakeUp);
       await this.commits.sync();
       return isOver;
     });
@@ -273,7 +408,7 @@ export class Instance implements Backing {
     if (losses !== this.#losses) this.state.changed();
     this.#losses = losses;
     if (this.commits.isPurgeOverdue) this.commits.purge();
-    if (this.members.size > 0 || handlers.count > 0 || this.alarm.isNear || !this.commits.isIdle) {
+    if (this.members.size > 0 || handlers.count > 0 || this.alarms.isNear || !this.commits.isIdle) {
       this.#usedAt = now;
     }
     if (now >= this.#usedAt + this.#context.idleMs) void this.stop();
@@ -282,19 +417,33 @@ export class Instance implements Backing {
 
   /** Takes no more calls, lets the handlers finish, and commits. Never rejects. */
   async stop(): Promise<void> {
-    const { clock } = this.#context, { handlers } = this;
+    const { clock } = this.#context;
     if (this.#phase === "starting" && !await settlesWithin(clock, STOP_HANDLERS_MS, this.#phaseChange())) {
       return this.end(lost(this.key, "its host is leaving"));
     }
     if (this.#phase === "running") {
-      this.#enter("stopping");
-      this.alarm.arm();
-      if (handlers.count > 0) await settlesWithin(clock, STOP_HANDLERS_MS, handlers.below(0));
-      const stopped = new Promise((resolve) => handlers.run("onStop", [], resolve));
-      if (handlers.count > 0) await settlesWithin(clock, STOP_HANDLERS_MS, stopped);
-      void this.#finish(lost(this.key, "its instance has stopped"));
+      const failure = lost(this.key, "its instance has stopped");
+      await this.#stopHandlers(failure);
+      void this.#finish(failure);
     }
     while (this.#phase !== "ended") await this.#phaseChange();
+  }
+
+  async #stopHandlers(reason: FlotillaError): Promise<void> {
+    const { clock } = this.#context;
+    const { handlers } = this;
+    this.#enter("stopping");
+    this.#interrupt(reason);
+    if (handlers.count > 0) await settlesWithin(clock, STOP_HANDLERS_MS, handlers.below(0));
+    const stopped = new Promise((resolve) => handlers.run("onStop", [], resolve));
+    if (handlers.count > 0) await settlesWithin(clock, STOP_HANDLERS_MS, stopped);
+  }
+
+  /** Fires the signals of the instance and of its alarms. */
+  #interrupt(reason: FlotillaError): void {
+    this.#interruption ??= reason;
+    this.alarms.interrupt(this.#interruption);
+    this.#ending?.abort(this.#interruption);
   }
 
   restart(): void {
@@ -307,8 +456,7 @@ export class Instance implements Backing {
     if (this.commits.refusal !== undefined) return;
     this.#enter("stopping");
     const closed = this.commits.close(failure).catch((thrown: unknown) => this.end(thrown));
-    this.alarm.arm();
-    this.#ending?.abort(failure);
+    this.#interrupt(failure);
     await closed;
     // The next host's messages must not overtake these.
     if (this.members.size > 0) await settlesWithin(clock, STOP_DELIVERIES_MS, this.members.delivered());
@@ -339,8 +487,7 @@ export class Instance implements Backing {
     this.commits.end(this.#failure);
     for (const reject of this.#requests ?? []) reject(this.#failure);
     for (const part of [this.holding, this.handlers, this.members]) part.end();
-    this.alarm.arm();
     this.#host.ended(this, this.#fault);
-    this.#ending?.abort(this.#failure);
+    this.#interrupt(this.#failure);
   }
 }

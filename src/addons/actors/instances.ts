@@ -5,6 +5,7 @@ import { RETRY_MS } from "../../store/log/patience.ts";
 import { type Context, kindOf, lost } from "./context.ts";
 import type { Need } from "./holding.ts";
 import { type Host, Instance } from "./instance.ts";
+import type { Latest } from "./journal.ts";
 
 /** The pause before an actor that has failed starts again, in ms. It doubles with each further failure. */
 export const RESTART_PAUSE_MS = { first: 500, max: 30_000 } as const;
@@ -36,9 +37,15 @@ export class Instances implements Host {
   }
 
   /** Whether this node could acquire an actor now, even if it is leaving. */
+  get isOpen(): boolean {
+    const { leases } = this.#context.cluster.node;
+    return !leases.isGuest && leases.own !== undefined && !this.#isClosed;
+  }
+
+  /** Whether it could also run this one, as far as its kind and the memory go. */
   canHost(key: string): boolean {
-    const { kinds, memory, budget, cluster: { node: { leases: runs } } } = this.#context;
-    if (!kinds.has(kindOf(key)) || runs.isGuest || runs.own === undefined || this.#isClosed) return false;
+    const { kinds, memory, budget } = this.#context;
+    if (!kinds.has(kindOf(key)) || !this.isOpen) return false;
     if (!memory.fits(0)) budget.noteFull(key);
     return memory.fits(0);
   }
@@ -51,13 +58,23 @@ export class Instances implements Host {
   }
 
   /** Resolves with whether this node hosts the actor now. `canHost()` must be true. */
-  acquire(key: string, epoch: number, need: Need): Promise<boolean> {
-    const { clock, idleMs, cluster: { node: { leases: runs, tally } } } = this.#context;
-    const instance = this.get(key) ??
-      new Instance(this.#context, this, key, { epoch, run: runs.own as string }, need);
+  acquire(key: string, latest: Latest | undefined, need: Need): Promise<boolean> {
+    return (this.get(key) ?? this.#add(key, latest, need)).isPresent();
+  }
+
+  /** Acquires an actor without running its class. `isOpen` must be true. */
+  acquireToChange(key: string, latest: Latest): void {
+    // The change may be the remedy.
+    this.#failures.delete(key);
+    if (!this.all.has(key)) this.#add(key, latest, undefined);
+  }
+
+  #add(key: string, latest: Latest | undefined, need: Need | undefined): Instance {
+    const { clock, idleMs, cluster: { node: { tally } } } = this.#context;
+    const instance = new Instance(this.#context, this, key, latest, need);
     tally.actors.running = this.all.set(key, instance).size;
     this.#review ??= every(clock, Math.min(idleMs, REVIEW_MS), () => this.#reviewAll());
-    return instance.isPresent();
+    return instance;
   }
 
   ended({ key }: Instance, fault: FlotillaError | undefined): void {

@@ -25,10 +25,13 @@ import {
 } from "../../store/log/records.ts";
 import { offsetOfAppend } from "../../store/log/refusals.ts";
 import type { Append, LogSettings, Query, Slice, Written } from "../../store/log/store.ts";
+import { Contents } from "./contents.ts";
 import { type Context, lost } from "./context.ts";
 
 export const PREFIX: string = ACTORS_PREFIX;
-const CONTENT_TYPE = "application/x-flotilla-actor.1";
+const FORMAT_1 = "application/x-flotilla-actor.1";
+/** It is followed by the version of the actor, so that a node learns that without loading the journal. */
+const FORMAT_2 = "application/x-flotilla-actor.2;version=";
 /** How long the journal of an actor without storage and alarm stays, in ms. Deleting it would not be fenced. */
 const EMPTY_MS = 3_600_000;
 const KINDS = { acquisition: 1, changes: 2, snapshot: 3 } as const;
@@ -38,8 +41,6 @@ const NOBODY = "nobody";
 const AFTER_LOSS_MS = 3_600_000;
 const HEAD_BYTES_MAX = 64;
 const NO_BODY: RecordPiece = { index: 0, count: 1, bytes: new Uint8Array() };
-const KEPT: LogSettings = { contentType: CONTENT_TYPE };
-const EXPIRING: LogSettings = { ...KEPT, ttlMs: EMPTY_MS };
 const LAST_ENTRY: Query = { direction: "backward", limit: 1, bytesMax: 1, isFresh: true };
 const SLICE = {
   direction: "forward",
@@ -54,6 +55,18 @@ export interface Tenure {
   readonly run: string;
 }
 
+/** What the end of a journal says. */
+export interface Latest extends Tenure {
+  readonly bytes: number;
+  /** Undefined in format 1. */
+  readonly version: number | undefined;
+  readonly isReleased: boolean;
+  /** Whether the actor has neither storage nor an alarm. */
+  readonly isEmpty: boolean;
+  /** Whether the journal has nothing but an empty snapshot and a release, as after `erase()`. */
+  readonly isBlank: boolean;
+}
+
 interface Entry extends Tenure {
   readonly kind: number;
   readonly piece: RecordPiece;
@@ -64,6 +77,8 @@ export interface Terms {
   readonly isSnapshot: boolean;
   /** Whether the actor has neither storage nor an alarm. */
   readonly isEmpty: boolean;
+  /** Undefined for a record in format 1. */
+  readonly version: number | undefined;
   /** Whether a full store must take the record, because the actor could otherwise not delete anything. */
   readonly mayOverfill: boolean;
 }
@@ -96,27 +111,33 @@ function encodeEntry({ kind, epoch, run, piece }: Entry): Bytes {
 async function read({ cluster }: Context, key: string, query: Query): Promise<Slice> {
   const slice = await cluster.node.logs.store.read(PREFIX + key, query);
   const type = slice.info?.contentType;
-  if (type === undefined || type === CONTENT_TYPE) return slice;
+  if (type === undefined || type === FORMAT_1 || type.startsWith(FORMAT_2)) return slice;
   throw unknownFormat(`load the actor ${shown(key)}`, type);
 }
 
-/** Resolves with the latest acquisition of an actor and the size of its journal, or with undefined if it has no journal. */
-export async function latestTenure(
-  context: Context,
-  key: string,
-): Promise<Tenure & { readonly bytes: number } | undefined> {
-  const { info, entries: [last] } = await read(context, key, LAST_ENTRY);
-  if (last === undefined) return info && { epoch: context.clock.wallTime(), run: NOBODY, bytes: 0 };
-  const { epoch, run } = decodeEntry(last.bytes);
-  return { epoch, run, bytes: info?.bytes ?? 0 };
+function settingsFor(version: number | undefined, expires: boolean): LogSettings {
+  const contentType = version === undefined ? FORMAT_1 : `${FORMAT_2}${version}`;
+  return expires ? { contentType, ttlMs: EMPTY_MS } : { contentType };
 }
 
-/** Passes on the records up to the acquisition of `own`. */
+/** Resolves with undefined if the actor has no journal. */
+export async function latestTenure(context: Context, key: string): Promise<Latest | undefined> {
+  const { info, entries: [last] } = await read(context, key, LAST_ENTRY);
+  if (info === undefined) return undefined;
+  const { epoch, run } = last === undefined ? { epoch: context.clock.wallTime(), run: NOBODY } : decodeEntry(last.bytes);
+  const { bytes, contentType, entries, ttlMs } = info;
+  const version = contentType === FORMAT_1 ? undefined : Number(contentType.slice(FORMAT_2.length));
+  const isReleased = run === NOBODY;
+  const isEmpty = ttlMs !== undefined;
+  return { epoch, run, bytes, version, isReleased, isEmpty, isBlank: isReleased && isEmpty && entries <= 2 };
+}
+
+/** Applies the records up to the acquisition of `own`. */
 async function replay(
   context: Context,
   key: string,
   own: Tenure | undefined,
-  take: (body: Uint8Array, isSnapshot: boolean) => void,
+  contents: Contents,
 ): Promise<Replayed> {
   const joiner = new Joiner();
   let tenure: Tenure | undefined;
@@ -140,7 +161,7 @@ async function replay(
       }
       if (kind !== KINDS.acquisition || entry.run === NOBODY) wholeTo = end;
       const body = joiner.add(piece);
-      if (body !== undefined && kind !== KINDS.acquisition) take(body, kind === KINDS.snapshot);
+      if (body !== undefined && kind !== KINDS.acquisition) contents.apply(body, kind === KINDS.snapshot);
     }
   }
 }
@@ -152,12 +173,12 @@ function isLossAfter(slice: Slice, offset: string | undefined, now: number): boo
   return lostAt > 0 && now < lostAt + AFTER_LOSS_MS;
 }
 
-/** Resolves with the body of an actor's latest record, without acquiring it. */
-export async function latestRecord(context: Context, key: string): Promise<Uint8Array | undefined> {
+/** Resolves with what an actor has kept, without acquiring it. */
+export async function readContents(context: Context, key: string): Promise<Contents> {
   for (;;) {
-    let latest: Uint8Array | undefined;
-    const { stop } = await replay(context, key, undefined, (body) => latest = body);
-    if (stop === "end") return latest;
+    const contents = new Contents();
+    const { stop } = await replay(context, key, undefined, contents);
+    if (stop === "end") return contents;
   }
 }
 
@@ -175,8 +196,11 @@ export class Journal implements Tenure {
   readonly #checksum: number;
   readonly #keepLog: KeepAlive;
   #sequence = 0;
+  /** See `Latest.version`. */
+  #version: number | undefined;
 
-  constructor(context: Context, key: string, { epoch, run }: Tenure) {
+  constructor(context: Context, key: string, { epoch, run }: Tenure, version: number | undefined) {
+    this.#version = version;
     this.#context = context;
     this.#key = key;
     this.epoch = epoch;
@@ -190,39 +214,42 @@ export class Journal implements Tenure {
   acquire(): Promise<boolean> {
     // A later acquisition cannot know whether the earlier host has just stored something.
     this.expires = this.epoch === 0;
-    return this.#append(this.#acquisitionFor(this.run), this.expires ? EXPIRING : KEPT, this.epoch > 0);
+    return this.#append(this.#acquisitionFor(this.run), settingsFor(this.#version, this.expires), this.epoch > 0);
   }
 
   /** Says that this instance has ended. It must commit nothing afterwards. */
   async release(): Promise<void> {
-    await this.#append(this.#acquisitionFor(NOBODY), this.expires ? EXPIRING : KEPT, true);
+    await this.#append(this.#acquisitionFor(NOBODY), settingsFor(this.#version, this.expires), true);
   }
 
   #acquisitionFor(run: string): Entry {
     return { kind: KINDS.acquisition, epoch: this.epoch, run, piece: NO_BODY };
   }
 
-  /** Passes on the records before this instance's acquisition. Resolves with false if the store may have lost some. */
-  async load(take: (body: Uint8Array, isSnapshot: boolean) => void): Promise<boolean> {
-    const { stop, bytes, mayLack } = await replay(this.#context, this.#key, this, take);
+  /** Applies the records before this instance's acquisition. Resolves with false if the store may have lost some. */
+  async load(contents: Contents): Promise<boolean> {
+    const { stop, bytes, mayLack } = await replay(this.#context, this.#key, this, contents);
     if (stop !== "acquisition") throw this.#fenced();
     this.bytes += bytes;
+    this.#version = contents.isFormat2 ? contents.version : undefined;
     return mayLack !== true;
   }
 
   /** Resolves when the store has the record. A snapshot replaces all earlier ones. */
-  async commit(body: Uint8Array, { isSnapshot, isEmpty, mayOverfill }: Terms): Promise<void> {
+  async commit(body: Uint8Array, { isSnapshot, isEmpty, version, mayOverfill }: Terms): Promise<void> {
     const pieces = cutRecord(body, this.#context.cluster.node.logs.appendBytesMax - HEAD_BYTES_MAX);
     const kind = isSnapshot ? KINDS.snapshot : KINDS.changes;
-    const settings = isEmpty ? EXPIRING : KEPT;
+    const settings = settingsFor(version, isEmpty);
+    const unfinished = settingsFor(this.#version, false);
     const lastSettings = isSnapshot ? { ...settings, retain: { entries: pieces.length } } : settings;
     if (isSnapshot) this.bytes = 0;
     for (const piece of pieces) {
       const entry = { kind, epoch: this.epoch, run: this.run, piece };
-      const isKept = await this.#append(entry, isLastPiece(piece) ? lastSettings : KEPT, mayOverfill);
+      const isKept = await this.#append(entry, isLastPiece(piece) ? lastSettings : unfinished, mayOverfill);
       if (!isKept) throw this.#fenced();
     }
     this.expires = isEmpty;
+    this.#version = version;
   }
 
   /** Must be called regularly while the instance runs. */

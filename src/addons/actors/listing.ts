@@ -7,7 +7,7 @@ export function runningOn(nodeId: string, { all }: Instances, query: ActorQuery)
   return [...all.values()]
     .filter(({ key, isRunning }) => isRunning && key.startsWith(query.prefix) && key > query.after)
     .sort((one, other) => one.key < other.key ? -1 : 1).slice(0, query.limit)
-    .map(({ key: name, members, state: { snapshotBytes: bytes, alarm } }) => ({
+    .map(({ key: name, members, state: { snapshotBytes: bytes, nextAlarm: alarm } }) => ({
       name,
       nodeId,
       connections: members.size,

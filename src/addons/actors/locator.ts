@@ -5,9 +5,9 @@ import { OrderedNameMap } from "../../lib/collections/name_map.ts";
 import { FlotillaError, hasCode, reasonOf, shown } from "../../lib/errors.ts";
 import { randomBelow } from "../../lib/random.ts";
 import { isPassing } from "../../store/log/refusals.ts";
-import { type Context, HOST_MS, kindOf } from "./context.ts";
+import { type Context, HOST_MS, kindOf, tooOld } from "./context.ts";
 import type { Instances } from "./instances.ts";
-import { latestTenure } from "./journal.ts";
+import { type Latest, latestTenure } from "./journal.ts";
 import { STORAGE_BYTES_MAX } from "./state.ts";
 
 /** How many hosts of actors this node remembers. */
@@ -127,14 +127,26 @@ export class Locator {
     const host = tenure && await this.#runner(key, tenure.run, deadline);
     if (host !== undefined) return host;
     const bytes = Math.min(tenure?.bytes ?? 0, STORAGE_BYTES_MAX);
+    const outdated = this.#outdatedFor(key, tenure);
+    if (outdated !== undefined) {
+      if (!mayAskPeers) throw outdated;
+      return await this.#askPeers(key, holder, outdated);
+    }
     const isWelcome = cluster.ready && instances.canHost(key) && budget.mayLoad(holder, bytes);
     const placed = mayAskPeers && !isWelcome ? await this.#askPeers(key, holder) : undefined;
     if (placed !== undefined) return placed;
     budget.demandLoad(key, holder, bytes);
     // A leaving node is the last resort.
     if (!instances.canHost(key)) return undefined;
-    const isHost = await instances.acquire(key, (tenure?.epoch ?? -1) + 1, { holder, bytes });
+    const isHost = await instances.acquire(key, tenure, { holder, bytes });
     return isHost ? cluster.nodeId : undefined;
+  }
+
+  /** Returns an error if this node's class is older than the one that has last run the actor. */
+  #outdatedFor(key: string, latest: Latest | undefined): FlotillaError | undefined {
+    const own = this.#context.kinds.get(kindOf(key))?.statics.version;
+    const stored = latest?.version;
+    return own !== undefined && stored !== undefined && own < stored ? tooOld(key, stored, own) : undefined;
   }
 
   /**
@@ -155,9 +167,10 @@ export class Locator {
     throw new FlotillaError("timeout", "its host reaches the store, but does not answer this node");
   }
 
-  async #askPeers(key: string, holder: string | undefined): Promise<string | undefined> {
+  async #askPeers(key: string, holder: string | undefined, outdated?: FlotillaError): Promise<string | undefined> {
     const { peers, kinds, cluster: { node } } = this.#context, others = peers.list();
-    let hasKind = kinds.has(kindOf(key));
+    let hasKind = kinds.has(kindOf(key)) && outdated === undefined;
+    let tooOldHere: unknown = outdated;
     let refusal: unknown;
     while (others.length > 0) {
       const [{ nodeId }] = others.splice(randomBelow(node.random, others.length), 1) as [
@@ -166,6 +179,7 @@ export class Locator {
       const answer = await peers.ask(nodeId, "place", { key, holder }).catch((thrown: unknown) => {
         if (hasCode(thrown, "handler-failed")) throw thrown;
         if (hasCode(thrown, "too-large")) refusal = thrown;
+        if (reasonOf(thrown).startsWith("cannot load the actor")) tooOldHere ??= thrown;
         return !hasCode(thrown, "unsupported");
       });
       if (typeof answer === "string") return answer;
@@ -173,6 +187,7 @@ export class Locator {
     }
     if (refusal !== undefined && !this.#instances.canHost(key)) throw refusal;
     if (hasKind) return undefined;
+    if (tooOldHere !== undefined) throw tooOldHere;
     const known = [...kinds.keys()].map(shown).join(", ") || "none";
     throw new FlotillaError(
       "not-found",

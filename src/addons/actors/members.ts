@@ -1,17 +1,23 @@
 import { isBytes } from "../../lib/bytes.ts";
 import { FlotillaError, shown } from "../../lib/errors.ts";
-import type { Outcome } from "../../lib/outcome.ts";
+import { arrived, type Outcome } from "../../lib/outcome.ts";
 import { ABNORMAL, CLOSE } from "../../lib/net/close_codes.ts";
 import { sizeOf } from "../../protocol/contract.ts";
 import { checkClose } from "../../delivery/router/checks.ts";
-import type { ActorConnection } from "./actor.ts";
+import { carriedError } from "../../peers/rpc/errors.ts";
+import type { Events } from "../events/contract.ts";
+import type { ActorConnection, AnyActor } from "./actor.ts";
+import { answer, eventText, failureOf, withoutCalls } from "./calls.ts";
 import type { Commits } from "./commits.ts";
+import type { Sender } from "./contents.ts";
 import { type Context, settlesWithin } from "./context.ts";
 import type { Handlers } from "./handlers.ts";
 import type { Holding } from "./holding.ts";
-import { type Batch, type Closing, type Hello, ownData, type Receipt } from "./peers.ts";
-import type { Sender, State } from "./state.ts";
+import { type Batch, type Closing, type Data, type Hello, type NumberedReply, ownData, type Receipt } from "./peers.ts";
+import { LateReplies } from "./replies.ts";
+import type { State } from "./state.ts";
 import type { Turn } from "./turn.ts";
+import { type ViewFunction, Views } from "./views.ts";
 
 /** How many bytes of an instance's messages may wait for a commit. */
 export const HELD_BYTES_MAX = 16_777_216;
@@ -24,6 +30,7 @@ const OWN_RUNNING_BYTES = 1_048_576;
 const SLICE_MS = 5;
 const OUTPUT_BYTES = 256;
 const FAILED: Closing = [CLOSE.internal, "a handler failed"];
+const NO_VIEW: Closing = [CLOSE.internal, "the view of the actor failed"];
 const MISSED: Closing = [CLOSE.tryAgainLater, "a message of the actor did not arrive"];
 const FORGOTTEN: Closing = [CLOSE.tryAgainLater, "the actor has lost this connection"];
 const AFTER_LOSS: Closing = [CLOSE.tryAgainLater, "the store may have lost writes of the actor"];
@@ -36,6 +43,8 @@ interface Owner {
   readonly handlers: Handlers;
   readonly turn: Turn;
   readonly holding: Holding;
+  /** The `static events` of the actor's class. */
+  readonly events: Events | undefined;
   /** Makes an attachment call its host. */
   poke(nodeId: string, id: string): void;
 }
@@ -58,10 +67,13 @@ interface Member {
 
 /** The connections of an instance. The state has their numbers, also of those that this instance has not met. */
 export class Members {
+  /** Undefined unless the actor has a view. */
+  views: Views<Member> | undefined;
   readonly #context: Context;
   readonly #owner: Owner;
   /** By connectionId. */
   readonly #members = new Map<string, Member>();
+  #lateReplies: LateReplies | undefined;
   #heldBytes = 0;
   #runningBytes = 0;
   #hasEnded = false;
@@ -85,6 +97,17 @@ export class Members {
   get(id: string): ActorConnection | undefined {
     const member = this.#members.get(id);
     return member?.hasMissed === false ? member.connection : undefined;
+  }
+
+  /** Must be called before the first connection is met. */
+  showViews(view: ViewFunction): void {
+    this.views = new Views<Member>(this.#context, {
+      deliver: (members, text, mustConfirm) => this.#deliver(members, text, mustConfirm),
+      failed: (members, thrown) => {
+        this.#owner.handlers.failed("view", thrown);
+        for (const member of members) this.#close(member, NO_VIEW);
+      },
+    }, view);
   }
 
   // --- From clients ---
@@ -151,6 +174,7 @@ export class Members {
       userId,
       info: JSON.parse(info),
       send: (data) => this.#send(this.#members.get(connectionId) === member ? [member] : [], data),
+      emit: (event, data) => connection.send(eventText(this.#owner.events, event, data)),
       close: (
         code = CLOSE.normal,
         reason = "",
@@ -179,8 +203,10 @@ export class Members {
     handlers.run(
       "onConnect",
       [member.connection, { request: new Request(url, { headers }), resumed }],
-      (hasSucceeded) => {
-        if (!hasSucceeded) this.#close(member, this.#failureOf(member));
+      (outcome) => {
+        if (outcome === "failed") this.#close(member, this.#failureOf(member));
+        // `onConnect` may refuse a client, which must then see nothing.
+        if (outcome === "succeeded" && this.#members.get(member.connection.id) === member) this.views?.add(member);
         resolve();
       },
       { holder: member.holder, bytes: 0 },
@@ -208,38 +234,82 @@ export class Members {
   }
 
   /** Handles new messages of a batch, as many as there is time and room for. The receipt must wait for the next commit. */
-  take({ id, first, messages, end }: Batch): Receipt {
-    const { state, handlers, turn } = this.#owner, sender = state.senders.get(id);
+  take({ id, first, messages, calls, end }: Batch): Receipt {
+    const { state, turn } = this.#owner;
+    const { clock, budget } = this.#context;
+    const sender = state.senders.get(id);
     if (sender === undefined) return { handled: 0, close: FORGOTTEN, isFinal: true };
-    const [connectionId, run] = sender, member = this.#members.get(connectionId);
-    if (end !== undefined) return this.#leave(id, sender, end), { handled: sender[2] };
-    if (member === undefined && sender[3] === null) return { handled: sender[2], needsHello: true };
-    const { clock, budget } = this.#context, until = clock.now() + SLICE_MS;
+    const member = this.#members.get(sender[0]);
+    if (end !== undefined) {
+      this.#leave(id, sender, end);
+      return { handled: sender[2] };
+    }
+    // A repeated batch gets the same replies.
+    const replies = sender[4]?.filter(([number]) => number >= first) ?? [];
+    const until = clock.now() + SLICE_MS;
     let latest = sender;
     for (let at = Math.max(sender[2] + 1 - first, 0); member !== undefined && at < messages.length; at++) {
-      if (
-        turn.isDropped || latest[3] !== null || this.isBusy(id) || (latest !== sender && clock.now() > until)
-      ) break;
-      const before = latest[2], data = ownData(messages[at] as string), bytes = data.length;
-      const { holder } = member;
-      const closing = budget.closingBefore(holder, bytes);
-      if (closing !== undefined) {
-        this.#close(member, closing);
-        return { handled: before, close: closing, isFinal: true };
-      }
-      let isCurrent = true;
-      this.#countRunning(member, 1, bytes);
-      handlers.run("onMessage", [member.connection, data], (hasSucceeded) => {
-        this.#countRunning(member, -1, -bytes);
-        // A message whose handler has failed at once is not confirmed.
-        if (!hasSucceeded) this.#close(member, this.#failureOf(member), isCurrent ? before : undefined);
-      }, { holder, bytes, begin: () => state.setSender(id, [connectionId, run, first + at, null], false) });
-      isCurrent = false;
+      const isOutOfTime = latest !== sender && clock.now() > until;
+      if (turn.isDropped || latest[3] !== null || this.isBusy(id) || isOutOfTime) break;
+      const data = ownData(messages[at] as Data);
+      const number = first + at;
+      const closing = budget.closingBefore(member.holder, data.length);
+      if (closing === undefined) this.#handle(member, id, number, data, calls?.includes(number) ? replies : undefined);
+      else this.#close(member, closing);
       latest = state.senders.get(id) as Sender;
     }
-    const [, , handled, close] = latest;
-    if (close !== null) return { handled, close, isFinal: true };
-    return { handled, close: member?.hasMissed === true ? MISSED : undefined };
+    const [connectionId, run, handled, close] = latest;
+    if (replies.length > 0) state.setSender(id, [connectionId, run, handled, close, replies], false);
+    const receipt = { handled, replies: replies.length > 0 ? replies : undefined, pending: this.#lateReplies?.pendingOf(id) };
+    if (close !== null) return { ...receipt, close, isFinal: true };
+    if (member === undefined) return { ...receipt, needsHello: true };
+    return member.hasMissed ? { ...receipt, close: MISSED } : receipt;
+  }
+
+  /** Passes a message to `onMessage`. With `replies`, it is a call, whose reply is added to them if it comes at once. */
+  #handle(member: Member, id: string, number: number, data: Data, replies: NumberedReply[] | undefined): void {
+    const { state, handlers, turn, events, key } = this.#owner;
+    const { connection, holder, nodeId } = member;
+    const [connectionId, run, before] = state.senders.get(id) as Sender;
+    const bytes = data.length;
+    const isCall = replies !== undefined;
+    const call = (actor: AnyActor): unknown => {
+      if (!isCall) return actor.onMessage?.(connection, data);
+      return events === undefined ? carriedError(withoutCalls(key)) : answer(actor, events, "calls", data, connection);
+    };
+    let phase = "running" as "running" | "waiting" | "ended";
+    this.#countRunning(member, 1, bytes);
+    handlers.invoke({
+      name: isCall ? "a call" : "onMessage",
+      call,
+      cause: { holder, bytes, begin: () => state.setSender(id, [connectionId, run, number, null], false) },
+      ended: (outcome, result) => {
+        const isAtOnce = phase === "running";
+        phase = "ended";
+        this.#countRunning(member, -1, -bytes);
+        // A message whose handler has failed at once is not confirmed.
+        if (outcome === "failed" && (!isCall || turn.isDropped)) {
+          this.#close(member, this.#failureOf(member), isAtOnce ? before : undefined);
+        }
+        if (!isCall) return;
+        const reply = outcome === "succeeded" ? result as NumberedReply[1] : carriedError(failureOf(key, "the call", outcome));
+        this.views?.awaitsReply(member);
+        if (isAtOnce) replies.push([number, reply]);
+        else this.#replyLate(member, nodeId, id, [number, reply]);
+      },
+    });
+    if (phase === "ended") return;
+    phase = "waiting";
+    if (!isCall) return;
+    this.#lateReplies ??= new LateReplies(this.#context, (to, attachment) => this.#owner.poke(to, attachment));
+    this.#lateReplies.expect(id, number);
+  }
+
+  #replyLate(member: Member, nodeId: string, id: string, reply: NumberedReply): void {
+    this.#owner.commits.hold((failure) => {
+      if (failure === undefined) member.delivery = Promise.all([member.delivery, this.#lateReplies?.send(nodeId, id, reply)]);
+      else this.#owner.poke(nodeId, id);
+    });
   }
 
   #countRunning(member: Member, messages: number, bytes: number): void {
@@ -255,6 +325,7 @@ export class Members {
     this.#owner.state.setSender(id, null, true);
     if (member?.id !== id) return;
     this.#members.delete(connectionId);
+    this.views?.remove(member);
     this.#owner.holding.leave(member.holder);
     this.#owner.handlers.run("onClose", [member.connection, code, reason]);
   }
@@ -274,6 +345,10 @@ export class Members {
       without.length === 0 ? members : members.filter(({ connection }) => !without.includes(connection.id)),
       data,
     );
+  }
+
+  emit(event: string, data: unknown): void {
+    this.broadcast(eventText(this.#owner.events, event, data), []);
   }
 
   #send(members: readonly Member[], given: string | Uint8Array): void {
@@ -301,21 +376,24 @@ export class Members {
     this.#owner.commits.hold((failure) => {
       this.#heldBytes -= bytes;
       memory.give(bytes);
-      if (failure === undefined) this.#deliver(members.filter(({ hasMissed }) => !hasMissed), data);
+      if (failure === undefined) void this.#deliver(members, data, false);
     });
   }
 
-  #deliver(members: readonly Member[], data: string | Uint8Array): void {
+  /** Never rejects. */
+  #deliver(given: readonly Member[], data: string | Uint8Array, acknowledge: boolean): Promise<unknown> {
+    const members = given.filter(({ hasMissed }) => !hasMissed);
     const check = (outcomes?: ReadonlyMap<string, Outcome>): void => {
       for (const member of members) {
-        if (member.hasMissed || outcomes?.get(member.connection.id) === "delivered") continue;
+        if (member.hasMissed || arrived(outcomes?.get(member.connection.id) ?? "not-found")) continue;
         member.hasMissed = true;
         this.#owner.poke(member.nodeId, member.id);
       }
     };
-    const delivery = this.#context.cluster.deliver(members.map(({ connection }) => connection.id), data)
-      .then(check, () => check());
+    const ids = members.map(({ connection }) => connection.id);
+    const delivery = this.#context.cluster.deliver(ids, data, { acknowledge }).then(check, () => check());
     for (const member of members) member.delivery = delivery;
+    return delivery;
   }
 
   #close(member: Member, closing: Closing, number?: number): void {
@@ -324,6 +402,7 @@ export class Members {
       sender = state.senders.get(id);
     if (this.#members.get(connection.id) !== member || sender === undefined) return;
     this.#members.delete(connection.id);
+    this.views?.remove(member);
     this.#owner.holding.leave(member.holder);
     turn.onDrop(() => this.#members.set(connection.id, member));
     state.setSender(id, [sender[0], sender[1], Math.min(number ?? Infinity, sender[2]), closing], true);
@@ -340,6 +419,7 @@ export class Members {
   end(): void {
     for (const { nodeId, id } of this.#members.values()) this.#owner.poke(nodeId, id);
     this.#members.clear();
+    this.views?.end();
     this.#hasEnded = true;
     this.#context.memory.give(this.#runningBytes);
   }

@@ -18,7 +18,6 @@
  * @module
  */
 import type { ClusterManager } from "../../node/manager.ts";
-import { type Bytes, isBytes } from "../../lib/bytes.ts";
 import { FlotillaError, shown } from "../../lib/errors.ts";
 import { TIMER_MS_MAX } from "../../lib/limits.ts";
 import { checkOptions, whole } from "../../lib/option_rules.ts";
@@ -26,19 +25,37 @@ import { isPlainObject } from "../../lib/plain_object.ts";
 import { USER_BYTES_PER_HOUR_DEFAULT } from "../../lib/load/growth.ts";
 import type { ServedProtocol } from "../../server/protocols.ts";
 import { PLAIN_PATH } from "../../server/routes.ts";
-import { Actor } from "./actor.ts";
-import { type ActorClass, HOST_MS, keyOf } from "./context.ts";
+import type { ActorCalls, ActorKind, ActorServerCalls } from "./actor.ts";
+import { keyOf } from "./context.ts";
+import type { ActorFinder } from "./handle_contract.ts";
 import { ActorNode } from "./node.ts";
-import { ownData } from "./peers.ts";
 import { Routes } from "./routes.ts";
+import type { EventsOf } from "./typing.ts";
 
 export {
   Actor,
+  type ActorCalls,
   type ActorConnection,
+  type ActorKind,
+  type ActorServerCalls,
   type ActorStorage,
+  type AlarmContext,
+  type AlarmOptions,
   type ConnectContext,
   type StartContext,
 } from "./actor.ts";
+export type {
+  ActorFinder,
+  ActorHandle,
+  ActorList,
+  ActorListOptions,
+  ActorRepair,
+  ActorRequestOptions,
+  ListedActor,
+  StoredActor,
+  StoredAlarm,
+} from "./handle_contract.ts";
+export type { EventsOf, ViewOf } from "./typing.ts";
 
 const ACTOR_IDLE_MS_DEFAULT = 30_000;
 const NEW_ACTORS_PER_HOUR_DEFAULT = 1_000;
@@ -66,40 +83,28 @@ export interface ActorsOptions {
   readonly memoryBytesMax?: number | undefined;
 }
 
-/** The options of `ActorHandle.request()`. */
-export interface ActorRequestOptions {
-  /** How long to wait for a host and its reply, in milliseconds. Default 30,000. */
-  readonly timeoutMs?: number | undefined;
-  /** Ends the wait, but not the handler. */
-  readonly signal?: AbortSignal | undefined;
-}
-
-/** Reaches one actor, wherever it runs. */
-export interface ActorHandle {
-  /**
-   * Calls the actor's `onRequest` at most once, and resolves with its result once its writes are kept. Starts the actor if
-   * necessary. Rejects with `handler-failed`, `unsupported`, `store-full`, or `not-found` if no node has the kind. After
-   * `node-lost`, `timeout`, `aborted` or `backpressure`, the request may have taken effect.
-   */
-  request(data: string | Uint8Array, options?: ActorRequestOptions): Promise<string | Bytes>;
-}
-
 /** The actors of a cluster. Pass this object in the option `protocols`, so that clients can connect. */
-export interface Actors extends ServedProtocol {
-  /** Returns the handle of an actor, whether it exists or not. Throws `invalid-option` for an invalid kind or name. */
-  get(kind: string, name: string): ActorHandle;
-}
+export interface Actors<Kinds = Record<never, never>> extends ServedProtocol, ActorFinder<Kinds> {}
+
+/** What a class with `static events` must have, so that a missing or wrong function does not compile. */
+type Complete<Kind> = Kind extends (new () => infer Instance) | (() => infer Instance)
+  ? Instance extends FunctionsFor<EventsOf<Instance>> ? unknown : { readonly lacks: FunctionsFor<EventsOf<Instance>> }
+  : never;
+
+type FunctionsFor<Of> =
+  & (Of extends { readonly calls: object } ? { readonly calls: ActorCalls<Of> } : unknown)
+  & (Of extends { readonly serverCalls: object } ? { readonly serverCalls: ActorServerCalls<Of> } : unknown);
 
 /**
- * Lets this node run and reach actors. `kinds` has a class for each kind that it can host. Call it once for each node.
+ * Lets this node run and reach actors. For each kind that it can host, `kinds` has a class, or a function that returns a new instance. Call it once for each node.
  *
  * @throws FlotillaError `invalid-option`, or `conflict` if the node has actors already
  */
-export function actors(
+export function actors<Kinds extends Readonly<Record<string, ActorKind>>>(
   cluster: ClusterManager,
-  kinds: Readonly<Record<string, new () => Actor>>,
+  kinds: Kinds & NoInfer<{ readonly [Name in keyof Kinds]: Complete<Kinds[Name]> }>,
   options: ActorsOptions = {},
-): Actors {
+): Actors<Kinds> {
   checkOptions<ActorsOptions>(options, {
     path: [
       (value) => typeof value === "string" && PLAIN_PATH.test(value),
@@ -113,7 +118,7 @@ export function actors(
     userBytesPerHour: [whole(1, Number.MAX_SAFE_INTEGER), "whole bytes above 0"],
     memoryBytesMax: [whole(1, Number.MAX_SAFE_INTEGER), "whole bytes above 0"],
   });
-  const classes = classesOf(kinds);
+  const classes = kindsIn(kinds);
   if (served.has(cluster)) {
     throw new FlotillaError(
       "conflict",
@@ -121,7 +126,6 @@ export function actors(
     );
   }
   cluster.node.logs.demandStore("run actors");
-  served.add(cluster);
   const {
     path = "/parties",
     idleMs = ACTOR_IDLE_MS_DEFAULT,
@@ -130,48 +134,22 @@ export function actors(
     memoryBytesMax,
   } = options;
   const node = new ActorNode(cluster, classes, idleMs, { memoryBytesMax, userBytesPerHour });
+  served.add(cluster);
   const routes = new Routes(cluster, node, path, newActorsPerHour === false ? Infinity : newActorsPerHour);
   return {
     paths: [`${path}/*`],
     onlyUpgrades: true,
     routes: (_cluster, given) => routes.app(given),
     signedIn: (identity) => identity,
-    get(kind, name) {
-      const key = keyOf(kind, name);
-      return { request: (data, given) => request(node, key, data, given) };
-    },
+    ...node.finder as ActorFinder<Kinds>,
   };
 }
 
-function classesOf(kinds: Readonly<Record<string, ActorClass>>): Map<string, ActorClass> {
-  const refuse = (what: unknown): never => {
+function kindsIn(kinds: Readonly<Record<string, ActorKind>>): Map<string, ActorKind> {
+  if (!isPlainObject(kinds)) {
     const rule = "pass classes that extend Actor, as in { game: Game }";
-    throw new FlotillaError("invalid-option", `cannot use ${shown(what)} as a kind of actor: ${rule}`);
-  };
-  for (const [kind, Kind] of Object.entries(isPlainObject(kinds) ? kinds : refuse(kinds))) {
-    keyOf(kind, "name");
-    if (!(Kind?.prototype instanceof Actor)) refuse(kind);
+    throw new FlotillaError("invalid-option", `cannot use ${shown(kinds)} as a kind of actor: ${rule}`);
   }
+  for (const kind of Object.keys(kinds)) keyOf(kind, "name");
   return new Map(Object.entries(kinds));
-}
-
-async function request(
-  node: ActorNode,
-  key: string,
-  data: string | Uint8Array,
-  options?: ActorRequestOptions,
-): Promise<string | Bytes> {
-  if (typeof data !== "string" && !isBytes(data)) {
-    const rule = `a request must be text or a Uint8Array, not ${shown(data)}; use JSON.stringify()`;
-    throw new FlotillaError("invalid-option", `cannot ask the actor ${shown(key)}: ${rule}`);
-  }
-  if (options !== undefined) {
-    checkOptions<ActorRequestOptions>(options, {
-      timeoutMs: [whole(1, TIMER_MS_MAX), "whole milliseconds above 0"],
-      signal: [(value) => value instanceof AbortSignal, "an AbortSignal"],
-    });
-  }
-  return ownData(
-    await node.call("request", { key, data: ownData(data) }, options?.timeoutMs ?? HOST_MS, options?.signal),
-  );
 }

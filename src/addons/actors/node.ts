@@ -3,13 +3,19 @@ import { sleep } from "../../lib/clock.ts";
 import { FlotillaError, shown } from "../../lib/errors.ts";
 import { onAbort } from "../../lib/on_abort.ts";
 import { ACTORS_TOPIC } from "../../node/observe/actors.ts";
+import type { ActorKind } from "./actor.ts";
 import { Attachments } from "./attachments.ts";
 import { Budget, type Limits } from "./budget.ts";
-import type { ActorClass, Context } from "./context.ts";
+import { type Context, demandUpgradedPeers } from "./context.ts";
+import type { ActorFinder } from "./handle_contract.ts";
+import { finderOf } from "./handles.ts";
 import { Instances } from "./instances.ts";
+import { latestTenure } from "./journal.ts";
+import { Kind } from "./kind.ts";
 import { runningOn } from "./listing.ts";
 import { Locator } from "./locator.ts";
 import { type HostCalls, Peers } from "./peers.ts";
+import { Upkeep } from "./upkeep.ts";
 import { LEASE, ROUND_MS, WakeUps } from "./wake_ups.ts";
 
 /** The pause before a call follows an actor that keeps changing its host, in ms. */
@@ -19,6 +25,8 @@ const FOLLOW_MS = 20;
 export class ActorNode {
   readonly attachments: Attachments;
   readonly instances: Instances;
+  readonly upkeep: Upkeep;
+  readonly finder: ActorFinder = finderOf(this);
   readonly #context: Context;
   readonly #locator: Locator;
   readonly #wakeUps: WakeUps;
@@ -28,26 +36,41 @@ export class ActorNode {
 
   constructor(
     cluster: ClusterManager,
-    kinds: ReadonlyMap<string, ActorClass>,
+    given: ReadonlyMap<string, ActorKind>,
     idleMs: number,
     limits: Limits,
   ) {
     const { node } = cluster;
+    const kinds = new Map(Array.from(given, ([name, kind]) => [name, new Kind(name, kind)]));
     const budget = new Budget(node, limits);
     const peers = new Peers(cluster, {
       probe: async ({ key }) => await instances.get(key)?.isPresent() || null,
       batch: (batch, from) => instances.get(batch.key)?.batch(batch, from) ?? null,
       request: ({ key, data }) => instances.get(key)?.request(data) ?? null,
+      call: ({ key, data }) => instances.get(key)?.call(data) ?? null,
+      change: ({ key, change }) => this.upkeep.changeHere(key, change),
       wake: ({ key, wakeUp }) => instances.get(key)?.wake(wakeUp) ?? null,
       place: ({ key, holder }) => locator.place(key, holder),
       fetch: ({ key, connectionIds }) => this.attachments.fetch(key, connectionIds),
-      poke: ({ ids }) => (this.attachments.poke(ids), true),
+      poke: ({ ids }) => {
+        this.attachments.poke(ids);
+        return true;
+      },
+      reply: ({ id, reply }) => {
+        this.attachments.replied(id, reply);
+        return true;
+      },
+      dismiss: ({ key }) => {
+        this.attachments.dismiss(key);
+        return true;
+      },
     });
     const context = this.#context = {
       cluster,
       clock: node.clock,
       peers,
       kinds,
+      finder: this.finder,
       idleMs,
       memory: budget.memory,
       budget,
@@ -55,7 +78,11 @@ export class ActorNode {
     const instances: Instances = this.instances = new Instances(context);
     const locator: Locator = this.#locator = new Locator(context, instances);
     this.attachments = new Attachments(context, locator);
+    this.upkeep = new Upkeep(context, instances);
     this.#wakeUps = new WakeUps(context, async (key, wakeUp) => {
+      // Starting an actor that was erased would create it again.
+      const latest = await latestTenure(context, key);
+      if (latest === undefined || latest.isBlank) return true;
       // Such a host rings the alarm by itself, or releases the actor.
       if (await locator.isOutOfReach(key)) return false;
       return await this.call("wake", { key, wakeUp }, ROUND_MS);
@@ -78,13 +105,16 @@ export class ActorNode {
   }
 
   /** Calls an actor wherever it is, at most once. */
-  call<Name extends "request" | "wake">(
+  call<Name extends "request" | "call" | "wake">(
     name: Name,
     call: HostCalls[Name][0],
     timeoutMs: number,
     signal?: AbortSignal,
   ): Promise<NonNullable<HostCalls[Name][1]>> {
-    const { clock, peers } = this.#context, { key } = call, deadline = clock.now() + timeoutMs;
+    const { clock, peers } = this.#context;
+    const { key } = call;
+    const deadline = clock.now() + timeoutMs;
+    if (name === "call") demandUpgradedPeers(this.#context, `call the actor ${shown(key)}`);
     const { promise, resolve, reject } = Promise.withResolvers<NonNullable<HostCalls[Name][1]>>();
     let isOver = false;
     const giveUp = (code: "timeout" | "aborted", why: string): void => {

@@ -9,6 +9,19 @@ const TOPIC = "flotilla.actors.1";
 export type Data = string | Bytes;
 export type Closing = readonly [code: number, reason: string];
 
+/** The reply to the call in a client's message with this number. */
+export type NumberedReply = readonly [number: number, reply: string | CarriedError];
+
+/** What `repair()` and `erase()` do. A value of null deletes its key, and `alarms` are cancelled. */
+export type Change =
+  | { readonly kind: "erase" }
+  | {
+    readonly kind: "repair";
+    readonly values: readonly (readonly [key: string, value: Data | null])[];
+    readonly alarms: readonly string[];
+    readonly version: number | undefined;
+  };
+
 /** Introduces an _attachment_: one connection on one node. */
 export interface Hello {
   readonly id: string;
@@ -34,12 +47,17 @@ export interface Batch {
   /** The number of the first of `messages`. An attachment counts from 1. */
   readonly first: number;
   readonly messages: readonly Data[];
+  /** The numbers of the messages that are calls. */
+  readonly calls?: readonly number[] | undefined;
   readonly end?: Closing | undefined;
 }
 
 export interface Receipt {
   /** The number of the latest message that the actor has taken. */
   readonly handled: number;
+  /** A call that the actor has taken is in one of these, unless its reply is lost. */
+  readonly replies?: readonly NumberedReply[] | undefined;
+  readonly pending?: readonly number[] | undefined;
   readonly needsHello?: boolean;
   /** The connection must be closed. With `isFinal`, its later messages are refused. */
   readonly close?: Closing | undefined;
@@ -51,6 +69,10 @@ export interface HostCalls {
   probe: [{ readonly key: string }, true | null];
   batch: [Batch, Receipt | null];
   request: [{ readonly key: string; readonly data: Data }, Data | null];
+  /** One of the `serverCalls`. */
+  call: [{ readonly key: string; readonly data: Data }, Data | null];
+  /** Answers whether the actor has existed. A node also takes it for an actor that has no host. */
+  change: [{ readonly key: string; readonly change: Change }, boolean | null];
   /** Answers whether the wake-up can be deleted. */
   wake: [{ readonly key: string; readonly wakeUp: string }, boolean | null];
 }
@@ -60,6 +82,10 @@ export interface Calls extends HostCalls {
   place: [{ readonly key: string; readonly holder?: string | undefined }, string | boolean];
   /** Asks for these connections of an actor. */
   fetch: [{ readonly key: string; readonly connectionIds: readonly string[] }, Hello[]];
+  /** Gives an attachment the reply to a call that was `pending`. */
+  reply: [{ readonly id: string; readonly reply: NumberedReply }, true];
+  /** Closes all clients of an actor that is being erased. They do not call a host again, which would create the actor. */
+  dismiss: [{ readonly key: string }, true];
   /** Asks these attachments to call their host. */
   poke: [{ readonly ids: readonly string[] }, true];
 }

@@ -118,6 +118,7 @@ export class Routes {
         });
       },
       onMessage: (_connectionId, data) => attachment?.send(data),
+      onCall: (data) => (attachment as Attachment).call(data),
       onMovedAway: () => attachment?.movedAway(),
       onClose: (code, reason) => attachment?.closed([code, reason]),
     };

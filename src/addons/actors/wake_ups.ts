@@ -12,8 +12,8 @@ import { patiently } from "../../store/log/patience.ts";
 import { offsetOfAppend } from "../../store/log/refusals.ts";
 import type { Create, Written } from "../../store/log/store.ts";
 import { type Context, settlesWithin } from "./context.ts";
-import { latestRecord, PREFIX as JOURNALS } from "./journal.ts";
-import { type State, wakeUpIn } from "./state.ts";
+import { readContents, PREFIX as JOURNALS } from "./journal.ts";
+import type { State } from "./state.ts";
 
 export const PREFIX = "./wake-ups/";
 export const LEASE = "(alarms)";
@@ -42,11 +42,20 @@ function newWakeUp({ cluster }: Context, time: number): string {
  * wake-up is noted in `state`.
  */
 export function wakeUpsFor(context: Context, state: State, needsPurge: boolean): string[] {
-  const { alarm, wakeUp } = state;
+  const { nextAlarm: alarm, wakeUp } = state;
   const wakeUps = needsPurge ? [newWakeUp(context, Math.ceil(context.clock.wallTime()) + PURGE_MS)] : [];
   if (alarm === null || (wakeUp !== null && timeOf(wakeUp) <= alarm)) return wakeUps;
   state.wakeUp = newWakeUp(context, alarm);
   return [...wakeUps, state.wakeUp];
+}
+
+function logOf(key: string, wakeUp: string): string {
+  return `${PREFIX}${wakeUp}/${key}`;
+}
+
+/** Never rejects, because a wake-up that is left is deleted when it is due. */
+export async function deleteWakeUp({ cluster }: Context, key: string, wakeUp: string): Promise<void> {
+  await cluster.node.logs.store.write(logOf(key, wakeUp), { kind: "delete" }).catch(() => {});
 }
 
 /** For `mayOverfill`, see `Terms`. */
@@ -58,7 +67,7 @@ export async function fileWakeUp(
 ): Promise<void> {
   const settings = { contentType: "application/x-flotilla-wake-up.1" };
   const { store } = cluster.node.logs;
-  const name = `${PREFIX}${wakeUp}/${key}`;
+  const name = logOf(key, wakeUp);
   const create: Create = { kind: "create", settings, entries: [] };
   const write = (): Promise<Written> =>
     mayOverfill ? writeToErase(store, name, create) : store.write(name, create);
@@ -71,8 +80,8 @@ async function fileAll(context: Context): Promise<void> {
   for (let after: string | undefined = ""; after !== undefined;) {
     const page: string[] = await store.list({ prefix: JOURNALS, after, limit: PAGE });
     await eachOf(page, async (name) => {
-      const key = name.slice(JOURNALS.length), body = await latestRecord(context, key);
-      const wakeUp = body === undefined ? null : wakeUpIn(body);
+      const key = name.slice(JOURNALS.length);
+      const { wakeUp } = await readContents(context, key);
       if (wakeUp !== null) await fileWakeUp(context, key, wakeUp);
     });
     after = page[PAGE - 1];

@@ -41,12 +41,14 @@ export interface Events {
   /** What only servers may emit. */
   readonly serverEvents?: Schemas;
   readonly calls?: Readonly<Record<string, Call>>;
+  /** What only servers may call. Only actors have these. */
+  readonly serverCalls?: Readonly<Record<string, Call>>;
 }
 
-type Part<Of, Name extends string> = Of extends { readonly [Key in Name]: infer Value } ? Value
+export type Part<Of, Name extends string> = Of extends { readonly [Key in Name]: infer Value } ? Value
   : Record<never, never>;
-type Input<Of> = Of extends Schema ? NonNullable<Of["~standard"]["types"]>["input"] : void;
-type Output<Of> = Of extends Schema ? NonNullable<Of["~standard"]["types"]>["output"] : void;
+export type Input<Of> = Of extends Schema ? NonNullable<Of["~standard"]["types"]>["input"] : void;
+export type Output<Of> = Of extends Schema ? NonNullable<Of["~standard"]["types"]>["output"] : void;
 
 /** What a value is after a trip through JSON. A date, for example, is text. */
 export type AsJson<Value> = Value extends { toJSON(): infer Json } ? Json
@@ -54,7 +56,7 @@ export type AsJson<Value> = Value extends { toJSON(): infer Json } ? Json
   : Value extends object ? { [Key in keyof Value]: AsJson<Value[Key]> }
   : Value;
 
-type All<Of> = Part<Of, "events"> & Part<Of, "serverEvents">;
+export type All<Of> = Part<Of, "events"> & Part<Of, "serverEvents">;
 type Calls<Of> = Part<Of, "calls">;
 type Received<Of, Name extends keyof All<Of>> = AsJson<Output<All<Of>[Name]>>;
 

@@ -44,14 +44,14 @@ export function defineEvents<const Of extends Events>(defined: Of): Of {
     if (typeof schema?.["~standard"]?.validate === "function") return;
     refuse(`${shown(name)} needs a Standard Schema, such as one of zod or valibot, not ${shown(schema)}`);
   };
-  const { events = {}, serverEvents = {}, calls = {}, ...others } = { ...defined } as Events;
-  for (const name in others) refuse(`the keys are events, serverEvents and calls, not ${shown(name)}`);
+  const { events = {}, serverEvents = {}, calls = {}, serverCalls = {}, ...others } = { ...defined } as Events;
+  for (const name in others) refuse(`the keys are events, serverEvents, calls and serverCalls, not ${shown(name)}`);
   for (const [name, schema] of Object.entries(events)) {
     if (Object.hasOwn(serverEvents, name)) refuse(`${shown(name)} is in both events and serverEvents`);
     checkSchema(name, schema);
   }
   for (const [name, schema] of Object.entries(serverEvents)) checkSchema(name, schema);
-  for (const [name, call] of Object.entries(calls)) {
+  for (const [name, call] of [...Object.entries(calls), ...Object.entries(serverCalls)]) {
     for (const [key, schema] of Object.entries({ ...call })) {
       if (key !== "input" && key !== "output") {
         refuse(`the call ${shown(name)} must be like { input, output }`);

@@ -2,18 +2,11 @@ import { FlotillaError } from "../../client/mod.ts";
 import type { Identity, PublishVerdict } from "../../server/gateway/options.ts";
 import { shown } from "../../lib/errors.ts";
 import { isPromise } from "../../lib/is_promise.ts";
-import type { EmitOptions, EventCluster, Events, Issue, Schema, TypedServer, Validated } from "./contract.ts";
+import { check, type Checked, checkEvent, valueOf } from "./check.ts";
+import type { EmitOptions, EventCluster, Events, TypedServer } from "./contract.ts";
 import { decode, encode, encodeError, InvalidDataError, listenerFor } from "./wire.ts";
 
-/** Issues repeat what a client has sent, so their number and length are bounded. */
-const ISSUES_MAX = 10;
-const MESSAGE_CHARACTERS_MAX = 200;
-const PATH_KEYS_MAX = 8;
-const KEY_CHARACTERS_MAX = 40;
-
 type Handlers = Readonly<Record<string, (input: unknown, caller: Identity) => unknown>>;
-/** The schema's output, or why there is none. */
-type Checked = { readonly value: unknown } | InvalidDataError;
 
 export function typedServer<Of extends Events>(cluster: EventCluster, defined: Of): TypedServer<Of> {
   const all = { ...defined.events, ...defined.serverEvents };
@@ -79,42 +72,8 @@ async function answer(
     return encodeError(new InvalidDataError(`the server has no call ${shown(name)}`));
   }
   const { input, output } = calls[name] ?? {};
-  const checked = await check(input, data, `the input of the call ${shown(name)}`);
+  const checked = await check(input, data, () => `the input of the call ${shown(name)}`);
   if (checked instanceof InvalidDataError) return encodeError(checked);
   const result = await handlers[name]?.(checked.value, caller);
-  return encode({ data: valueOf(await check(output, result, `the output of the call ${shown(name)}`)) });
-}
-
-function checkEvent(
-  allowed: NonNullable<Events["events"]>,
-  event: string,
-  data: unknown,
-): Checked | Promise<Checked> {
-  if (Object.hasOwn(allowed, event)) return check(allowed[event], data, `the event ${shown(event)}`);
-  return new InvalidDataError(`${shown(event)} is not an event that you may emit`);
-}
-
-function check(schema: Schema | undefined, data: unknown, what: string): Checked | Promise<Checked> {
-  const checkedOf = (result: Validated<unknown>): Checked => {
-    if (result.issues === undefined) return { value: result.value };
-    const issues = result.issues.slice(0, ISSUES_MAX).map(({ message, path = [] }): Issue => ({
-      message: message.slice(0, MESSAGE_CHARACTERS_MAX),
-      path: Array.from(path.slice(0, PATH_KEYS_MAX), (step) => {
-        const key = typeof step === "object" && step !== null ? step.key : step;
-        return typeof key === "number" ? key : String(key).slice(0, KEY_CHARACTERS_MAX);
-      }),
-    }));
-    const [{ message = "", path = [] } = {}] = issues;
-    const where = path.length > 0 ? ` at ${shown(path.join("."))}` : "";
-    return new InvalidDataError(`${what} is invalid${where}: ${message}`, issues);
-  };
-  const result = schema?.["~standard"].validate(data) ?? { value: undefined };
-  return isPromise(result)
-    ? Promise.resolve(result).then(checkedOf)
-    : checkedOf(result as Validated<unknown>);
-}
-
-function valueOf(checked: Checked): unknown {
-  if (checked instanceof InvalidDataError) throw checked;
-  return checked.value;
+  return encode({ data: valueOf(await check(output, result, () => `the output of the call ${shown(name)}`)) });
 }

@@ -26,6 +26,8 @@ export const CHACHA = "chacha";
 export const ORDERS = "orders";
 export const REAUTHORIZE = "reauthorize";
 export const DOCUMENT_DIGESTS = "document-digests";
+/** Knows format 2 of actors, and their calls and changes. */
+export const ACTORS_2 = "actors-2";
 export const SAVE_VALUES = "save-values";
 
 /**
@@ -52,6 +54,7 @@ export const CAPABILITIES: readonly string[] = [
   ORDERS,
   REAUTHORIZE,
   DOCUMENT_DIGESTS,
+  ACTORS_2,
   SAVE_VALUES,
   ...PREFERS_CHACHA ? [CHACHA] : [],
 ];

@@ -39,6 +39,8 @@ export interface ClientHooks {
   /** May refuse or change what `authenticate` has admitted, also in a renewal and after `reauthorize()`. */
   readonly screen?: (admission: Admission) => Promise<Admission>;
   readonly onOpen?: (client: Client, hasMoved: boolean) => void;
+  /** Takes the place of `onRequest`. The client gets the `FlotillaError` with which it rejects. */
+  readonly onCall?: (data: string | Bytes) => Promise<string>;
   readonly onMovedAway?: () => void;
   readonly onClose?: (code: number, reason: string) => void;
 }
@@ -339,7 +341,8 @@ export class Client implements ConnectionSink {
 
   /** Never rejects. A protocol that sends its replies itself calls this after `accepts()`. */
   answer(request: Omit<Request, "kind" | "ageMs">): Promise<Result> {
-    const { call, payload } = request, { onMessage, onRequest } = this.#options;
+    const { call, payload } = request;
+    const { onMessage, onRequest, onCall } = this.#options;
     const decision = this.standing?.decision;
     if (decision !== undefined && !UNGUARDED.includes(call.kind)) return this.#answerAfter(decision, request);
     switch (call.kind) {
@@ -352,6 +355,7 @@ export class Client implements ConnectionSink {
         return this.#ask(onMessage && (() => this.#confirmed(call.data)));
       case "application":
         this.#trace("received", call.data, "as a request");
+        if (onCall !== undefined) return onCall(call.data).then((data) => ({ kind: "data", data }), failed);
         return this.#ask(
           onRequest &&
             (() =>

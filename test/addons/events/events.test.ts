@@ -122,7 +122,7 @@ describe.each(Object.keys(LIBRARIES))("events with %s", (library) => {
 
 test("mistakes in the definition are named", () => {
   expect(() => defineEvents({ message: z.string() })).toThrow(
-    'the keys are events, serverEvents and calls, not "message"',
+    'the keys are events, serverEvents, calls and serverCalls, not "message"',
   );
   expect(() => defineEvents({ events: { message: { text: z.string() } } })).toThrow(
     '"message" needs a Standard Schema',

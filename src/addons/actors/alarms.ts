@@ -1,0 +1,196 @@
+import { Backoff } from "../../lib/backoff.ts";
+import type { Timer } from "../../lib/clock.ts";
+import { FlotillaError, shown } from "../../lib/errors.ts";
+import { isName } from "../../lib/ids.ts";
+import { TIMER_MS_MAX } from "../../lib/limits.ts";
+import { isPlainObject } from "../../lib/plain_object.ts";
+import type { AlarmOptions } from "./actor.ts";
+import { type PendingAlarm, UNNAMED } from "./contents.ts";
+import { ACTOR_NAME_BYTES_MAX, type Context, demandUpgradedPeers } from "./context.ts";
+import { type Handlers, isInterruption } from "./handlers.ts";
+import type { State } from "./state.ts";
+import type { Turn } from "./turn.ts";
+import { HORIZON_MS } from "./wake_ups.ts";
+
+/** The pause after a failure of `onAlarm`, in ms. It doubles with each further one. */
+export const ALARM_PAUSE_MS = { first: 1_000, max: 300_000 } as const;
+export const NAMED_ALARMS_MAX = 1_000;
+/** By how many ms an alarm is put off if the storage has refused a write of `onAlarm`. The next instance knows no pause. */
+const PUT_OFF_MS = 10_000;
+/** An alarm that rings more than this many ms after its time counts as late. */
+const LATE_MS = 1_000;
+/** The latest time that a `Date` can have. */
+const TIME_MAX = 8.64e15;
+
+/** The instance, as its alarms see it. */
+interface Owner {
+  readonly key: string;
+  readonly state: State;
+  readonly handlers: Handlers;
+  readonly turn: Turn;
+  readonly isRunning: boolean;
+}
+
+/** One call of `onAlarm`. */
+interface Job {
+  readonly ending: AbortController;
+  /** Whether the alarm was cancelled or set anew meanwhile. */
+  isReplaced: boolean;
+}
+
+interface Retry {
+  readonly pauses: Backoff;
+  readonly time: number;
+}
+
+/** Rings the alarms of an instance. The state keeps each until its `onAlarm` has succeeded. All maps are by name. */
+export class Alarms {
+  readonly #context: Context;
+  readonly #owner: Owner;
+  readonly #jobs = new Map<string, Job>();
+  readonly #retries = new Map<string, Retry>();
+  #timer: Timer | undefined;
+
+  constructor(context: Context, owner: Owner) {
+    this.#context = context;
+    this.#owner = owner;
+  }
+
+  /** Whether no wake-up would start the actor in time. */
+  get isNear(): boolean {
+    return (this.#owner.state.nextAlarm ?? Infinity) <= this.#context.clock.wallTime() + HORIZON_MS;
+  }
+
+  get(options: Pick<AlarmOptions, "name"> | undefined): number | null {
+    const name = this.#nameIn(options);
+    const isRinging = this.#jobs.get(name)?.isReplaced === false;
+    return isRinging ? null : this.#owner.state.alarms.get(name)?.[0] ?? null;
+  }
+
+  set(given: number | Date | null, options: AlarmOptions | undefined): void {
+    const name = this.#nameIn(options);
+    const time = given instanceof Date ? given.getTime() : given;
+    if (time === null) {
+      this.#owner.state.deleteAlarm(name);
+    } else {
+      this.#check(name, time, options?.data);
+      this.#owner.state.setAlarm(name, Math.ceil(time), options?.data);
+    }
+    this.#retries.delete(name);
+    const job = this.#jobs.get(name);
+    if (job !== undefined) job.isReplaced = true;
+    if (time === null) job?.ending.abort(new FlotillaError("aborted", "the alarm was cancelled"));
+    this.arm();
+  }
+
+  #nameIn(options: AlarmOptions = {}): string {
+    const name = isPlainObject(options) ? options.name ?? undefined : null;
+    if (name === undefined) return UNNAMED;
+    if (isName(name, ACTOR_NAME_BYTES_MAX)) return name as string;
+    const rule = `pass a name of 1 to ${ACTOR_NAME_BYTES_MAX} bytes, as in { name: "turn" }, not ${shown(options)}`;
+    throw this.#refusal("invalid-option", rule);
+  }
+
+  #check(name: string, time: unknown, data: unknown): void {
+    if (!(typeof time === "number" && time >= 0 && time <= TIME_MAX)) {
+      throw this.#refusal("invalid-option", `pass a time such as Date.now() + 30_000, or null, not ${shown(time)}`);
+    }
+    if (name === UNNAMED) {
+      if (data !== undefined) throw this.#refusal("invalid-option", "only an alarm with a name can have data");
+      return;
+    }
+    const { state, key } = this.#owner;
+    if (!state.isFormat2) demandUpgradedPeers(this.#context, `set an alarm with a name in the actor ${shown(key)}`);
+    if (!state.alarms.has(name) && state.namedAlarms >= NAMED_ALARMS_MAX) {
+      throw this.#refusal("too-large", `it has ${NAMED_ALARMS_MAX} alarms with a name; keep a queue in the storage`);
+    }
+  }
+
+  #refusal(code: FlotillaError["code"], why: string): FlotillaError {
+    return new FlotillaError(code, `cannot set the alarm of the actor ${shown(this.#owner.key)}: ${why}`);
+  }
+
+  /** Starts or cancels the timer, as the state and the instance need it. */
+  arm(): void {
+    const { clock } = this.#context;
+    this.#timer?.cancel();
+    this.#timer = undefined;
+    if (!this.#owner.isRunning) return;
+    let next = Infinity;
+    for (const name of this.#owner.state.alarms.keys()) next = Math.min(next, this.#dueTime(name));
+    if (next === Infinity) return;
+    const delayMs = Math.min(Math.max(next - clock.wallTime(), 0), TIMER_MS_MAX);
+    this.#timer = clock.timer(delayMs, () => this.#ringDue());
+  }
+
+  /** Fires the signals of the running jobs. They ring again in the next instance. */
+  interrupt(reason: unknown): void {
+    this.arm();
+    for (const { ending } of this.#jobs.values()) ending.abort(reason);
+  }
+
+  /** An alarm waits for the earlier job of its name, so that the two cannot overlap. */
+  #dueTime(name: string): number {
+    const alarm = this.#owner.state.alarms.get(name);
+    if (alarm === undefined || this.#jobs.has(name)) return Infinity;
+    return Math.max(alarm[0], this.#retries.get(name)?.time ?? 0);
+  }
+
+  #ringDue(): void {
+    const { state } = this.#owner;
+    const now = this.#context.clock.wallTime();
+    const due = [...state.alarms].filter(([name]) => this.#dueTime(name) <= now);
+    for (const [name, alarm] of due.sort(([, [one]], [, [other]]) => one - other)) {
+      // An earlier handler may have changed this alarm, or ended the instance.
+      if (this.#owner.isRunning && state.alarms.get(name) === alarm) this.#ring(name, alarm);
+    }
+    this.arm();
+  }
+
+  #ring(name: string, alarm: PendingAlarm): void {
+    const { clock, cluster: { node: { tally } } } = this.#context;
+    const [time, data] = alarm;
+    if (!this.#retries.has(name) && clock.wallTime() > time + LATE_MS) tally.actors.lateAlarms++;
+    const job: Job = { ending: new AbortController(), isReplaced: false };
+    const { signal } = job.ending;
+    const rung = { name: name === UNNAMED ? null : name, data: data === null ? undefined : JSON.parse(data), signal };
+    this.#jobs.set(name, job);
+    this.#owner.handlers.invoke({
+      name: "onAlarm",
+      call: (actor) => actor.onAlarm?.(rung),
+      isInterruption: (thrown) => isInterruption(signal, thrown),
+      ended: (outcome) => {
+        this.#jobs.delete(name);
+        this.#settle(name, alarm, job, outcome === "succeeded");
+        this.arm();
+      },
+    });
+  }
+
+  #settle(name: string, alarm: PendingAlarm, job: Job, hasSucceeded: boolean): void {
+    const { clock, cluster: { node: { random } } } = this.#context;
+    const { state, turn } = this.#owner;
+    if (turn.isDropped) {
+      if (!hasSucceeded && state.alarms.get(name) === alarm) state.putOffAlarm(name, clock.wallTime() + PUT_OFF_MS);
+      return;
+    }
+    if (job.isReplaced || job.ending.signal.aborted) return;
+    if (hasSucceeded) {
+      this.#retries.delete(name);
+      state.deleteAlarm(name);
+      return;
+    }
+    const pauses = this.#retries.get(name)?.pauses ?? new Backoff(random, ALARM_PAUSE_MS.first, ALARM_PAUSE_MS.max);
+    this.#retries.set(name, { pauses, time: clock.wallTime() + pauses.next() });
+  }
+
+  /** Returns whether a wake-up that is due can be deleted, once the next record is kept. */
+  outlives(wakeUp: string): boolean {
+    const { state } = this.#owner;
+    if (state.wakeUp !== wakeUp) return true;
+    if (this.isNear) return false;
+    state.wakeUp = null;
+    state.changed();
+    return true;
+  }
+}

@@ -1,0 +1,102 @@
+/** The typed calls and events of an actor, in the wire format of ../events/wire.ts. */
+import { FlotillaError, shown } from "../../lib/errors.ts";
+import { isPromise } from "../../lib/is_promise.ts";
+import { check, type Checked, checkEvent } from "../events/check.ts";
+import type { Events, Schema } from "../events/contract.ts";
+import { decode, encode, encodeError, InvalidDataError } from "../events/wire.ts";
+import type { ActorConnection, AnyActor } from "./actor.ts";
+import { lost } from "./context.ts";
+import type { Outcome } from "./handlers.ts";
+
+export type Table = "calls" | "serverCalls";
+type Functions = Readonly<Record<string, (input: unknown, connection?: ActorConnection) => unknown>>;
+
+/** The errors of `emit()`. They are the actor's own mistakes, and say nothing about a caller's input. */
+const ownMistakes = new WeakSet<InvalidDataError>();
+
+/** Returns what is wrong if the actor lacks the function for one of its calls. */
+export function missingFunction(actor: AnyActor, events: Events): string | undefined {
+  for (const table of ["calls", "serverCalls"] as const) {
+    const missing = Object.keys(events[table] ?? {}).find((name) => typeof functionsOf(actor, table)[name] !== "function");
+    if (missing !== undefined) return `its class needs a function for ${shown(missing)} in the field ${table}`;
+  }
+  return undefined;
+}
+
+function functionsOf(actor: AnyActor, table: Table): Functions {
+  return (actor as unknown as Partial<Record<Table, Functions>>)[table] ?? {};
+}
+
+/**
+ * Checks a call, runs its function, and returns the reply. That is synchronous if the schemas and the function are, so
+ * that the call's number and its writes go into one record. Throws what the function throws, except a refusal.
+ */
+export function answer(
+  actor: AnyActor,
+  events: Events,
+  table: Table,
+  request: unknown,
+  connection?: ActorConnection,
+): string | Promise<string> {
+  const { call: name, data } = decode(request);
+  const calls = events[table] ?? {};
+  if (typeof name !== "string" || !Object.hasOwn(calls, name)) {
+    return encodeError(new InvalidDataError(`the actor has no call ${shown(name)}`));
+  }
+  const { input, output } = calls[name] ?? {};
+  const run = (checked: Checked): string | Promise<string> => {
+    if (checked instanceof InvalidDataError) return encodeError(checked);
+    const finish = (result: unknown): string | Promise<string> => replyWith(output, result, name);
+    let result: unknown;
+    try {
+      result = functionsOf(actor, table)[name]?.call(actor, checked.value, connection);
+    } catch (thrown) {
+      return refusalFor(thrown);
+    }
+    return isPromise(result) ? Promise.resolve(result).then(finish, refusalFor) : finish(result);
+  };
+  return then(check(input, data, () => `the input of the call ${shown(name)}`), run);
+}
+
+function replyWith(output: Schema | undefined, result: unknown, name: string): string | Promise<string> {
+  return then(check(output, result, () => `the output of the call ${shown(name)}`), (checked) => {
+    if (checked instanceof InvalidDataError) throw checked;
+    return encode({ data: checked.value });
+  });
+}
+
+/** A function refuses a call by throwing an `InvalidDataError`. */
+function refusalFor(thrown: unknown): string {
+  if (thrown instanceof InvalidDataError && !ownMistakes.has(thrown)) return encodeError(thrown);
+  throw thrown;
+}
+
+function then<Result>(
+  checked: Checked | Promise<Checked>,
+  next: (checked: Checked) => Result | Promise<Result>,
+): Result | Promise<Result> {
+  return isPromise(checked) ? Promise.resolve(checked).then(next) : next(checked as Checked);
+}
+
+/** Returns the text of an event. Throws an `InvalidDataError`, or `invalid-option`. */
+export function eventText(events: Events | undefined, event: string, data: unknown): string {
+  const refusal = (why: string): FlotillaError =>
+    new FlotillaError("invalid-option", `cannot emit ${shown(event)}: ${why}`);
+  if (events === undefined) throw refusal("the actor's class needs static events");
+  const checked = checkEvent({ ...events.events, ...events.serverEvents }, event, data);
+  if (isPromise(checked)) throw refusal("an actor's events need schemas that are not asynchronous");
+  if (!(checked instanceof InvalidDataError)) return encode({ event, data: checked.value });
+  ownMistakes.add(checked);
+  throw checked;
+}
+
+/** The error for the caller of a handler that has not succeeded. */
+export function failureOf(key: string, handler: string, outcome: Exclude<Outcome, "succeeded">): FlotillaError {
+  if (outcome === "interrupted") return lost(key, `a handover has interrupted ${handler}`);
+  const why = `${handler} has failed; its host's log says why`;
+  return new FlotillaError("handler-failed", `cannot get a reply from the actor ${shown(key)}: ${why}`);
+}
+
+export function withoutCalls(key: string): FlotillaError {
+  return new FlotillaError("unsupported", `cannot call the actor ${shown(key)}: its class has no static events`);
+}

@@ -1,0 +1,80 @@
+/**
+ * The views of an actor, as JSON text. `at` numbers a view within one instance of the actor.
+ *
+ *   a whole view   {"view":…,"at":7}
+ *   its changes    {"patch":[…],"from":7,"at":9}, with `add`, `remove` and `replace` of JSON Patch (RFC 6902)
+ */
+import { decode } from "./wire.ts";
+
+interface Operation {
+  readonly op: "add" | "remove" | "replace";
+  readonly path: string;
+  readonly value?: unknown;
+}
+
+type Container = Record<string, unknown>;
+
+export function isViewMessage(message: unknown): boolean {
+  return typeof message === "string" && (message.startsWith('{"view":') || message.startsWith('{"patch":'));
+}
+
+/** Keeps the newest view of one client. It never changes an earlier one, and reuses the parts that are equal. */
+export class ViewReader {
+  /** Undefined until the first view. */
+  view: unknown;
+  #at: unknown;
+
+  /** Takes a message for which `isViewMessage()` is true. */
+  read(message: unknown): void {
+    const { view, patch, from, at } = decode(message);
+    // The actor closes a client that has missed a message. The next connection begins with a whole view.
+    if (patch !== undefined && from !== this.#at) return;
+    this.view = patch === undefined ? sharing(this.view, view) : patched(this.view, patch as Operation[]);
+    this.#at = at;
+  }
+}
+
+function patched(view: unknown, operations: readonly Operation[]): unknown {
+  const copies = new Set<unknown>();
+  const copyOf = (container: unknown): Container => {
+    if (copies.has(container)) return container as Container;
+    const copy = Array.isArray(container) ? [...container] : { ...container as Container };
+    copies.add(copy);
+    return copy as Container;
+  };
+  const root = copyOf(view);
+  for (const { op, path, value } of operations) {
+    const keys = path.split("/").slice(1).map((key) => key.replaceAll("~1", "/").replaceAll("~0", "~"));
+    const last = keys.pop() as string;
+    let parent = root;
+    for (const key of keys) parent = put(parent, key, copyOf(parent[key]));
+    if (Array.isArray(parent) && op === "add") parent.splice(Number(last), 0, value);
+    else if (op !== "remove") put(parent, last, value);
+    else if (Array.isArray(parent)) parent.splice(Number(last), 1);
+    else delete parent[last];
+  }
+  return root;
+}
+
+/** Returns `next` with the parts of `earlier` that are equal, or `earlier` itself. */
+function sharing(earlier: unknown, next: unknown): unknown {
+  if (!isContainer(earlier) || !isContainer(next) || Array.isArray(earlier) !== Array.isArray(next)) return next;
+  const keys = Object.keys(next);
+  let isEqual = keys.length === Object.keys(earlier).length;
+  for (const key of keys) {
+    const isKnown = Object.hasOwn(earlier, key);
+    if (isKnown) next[key] = sharing(earlier[key], next[key]);
+    isEqual &&= isKnown && next[key] === earlier[key];
+  }
+  return isEqual ? earlier : next;
+}
+
+function isContainer(value: unknown): value is Container {
+  return typeof value === "object" && value !== null;
+}
+
+/** Users may choose the keys, and an assignment to `__proto__` would create none. */
+function put<Value>(container: Container, key: string, value: Value): Value {
+  Object.defineProperty(container, key, { value, writable: true, enumerable: true, configurable: true });
+  return value;
+}

@@ -1,0 +1,307 @@
+/** Calls, events, views, named alarms, versions and the operator's tools, on two nodes with real sockets. */
+import { describe, expect, test } from "bun:test";
+import fc from "fast-check";
+import { z } from "zod";
+import { Actor } from "../../../src/addons/actors/mod.ts";
+import { defineEvents, InvalidDataError, typed } from "../../../src/addons/events/mod.ts";
+import { isViewMessage, ViewReader } from "../../../src/addons/events/views.ts";
+import { compare } from "../../../src/lib/runtime/packages/json_patch.ts";
+import { failureOf } from "../../support/log_nodes.ts";
+import { until } from "../../support/until.ts";
+import { Site } from "./site.ts";
+
+const events = defineEvents({
+  calls: {
+    vote: { input: z.number(), output: z.number() },
+    later: { input: z.number(), output: z.string() },
+    refuse: {},
+    fail: {},
+    ring: { input: z.unknown() },
+  },
+  serverCalls: { put: { input: z.tuple([z.string(), z.unknown()]) }, get: { input: z.string(), output: z.unknown() } },
+  serverEvents: { bell: z.null() },
+});
+
+const aborted = (signal) => new Promise((_, reject) => signal.addEventListener("abort", () => reject(signal.reason)));
+
+class Table extends Actor {
+  static events = events;
+  calls = {
+    vote: (card, { userId }) => {
+      this.storage.set(`vote ${userId}`, card);
+      return this.storage.keys("vote ").length;
+    },
+    later: async (ms) => {
+      await Promise.race([new Promise((resolve) => setTimeout(resolve, ms).unref?.()), aborted(this.signal)]);
+      return "done";
+    },
+    refuse: () => {
+      throw new InvalidDataError("not your turn");
+    },
+    fail: () => {
+      throw new Error("a secret");
+    },
+    ring: (data) => this.emit("bell", data),
+  };
+  serverCalls = { put: ([key, value]) => this.storage.set(key, value), get: (key) => this.storage.get(key) };
+  onConnect(connection) {
+    if (connection.userId === "refused") connection.close(4001);
+  }
+  view({ userId }) {
+    if (userId === "cursed") throw new Error("no view");
+    return { own: this.storage.get(`vote ${userId}`) ?? null, board: this.storage.get("board") ?? null };
+  }
+}
+
+async function player(site, node, user, path = "table/1") {
+  const { client, heard, ends } = await site.sdk(node, `${path}?user=${user}`);
+  const reader = new ViewReader();
+  client.on("message", (data) => isViewMessage(data) && reader.read(data));
+  for (const data of heard.filter(isViewMessage)) reader.read(data);
+  return { client, heard, ends, reader, call: typed(client).call };
+}
+
+describe("a class with events", () => {
+  test("answers calls after the caller's view, and shows each client only its own", async () => {
+    await using site = await Site.start(2, { table: Table });
+    const [ann, bob] = [await player(site, site.nodes[0], "ann"), await player(site, site.nodes[1], "bob")];
+    expect([await bob.call("vote", 777), bob.reader.view.own]).toEqual([1, 777]);
+    expect([await ann.call("vote", 3), ann.reader.view.own]).toEqual([2, 3]);
+    expect([ann.heard.join().includes("777"), ann.heard.length, bob.heard.length]).toEqual([false, 2, 2]);
+  });
+
+  test("refuses bad input before any handler, and keeps the connection after a failure", async () => {
+    await using site = await Site.start(1, { table: Table });
+    const ann = await player(site, site.nodes[0], "ann");
+    const failures = [];
+    for (const call of [["vote", "x"], ["put", ["a", 1]], ["constructor"], ["refuse"], ["fail"], ["ring", 1]]) {
+      const error = await failureOf(ann.call(...call));
+      failures.push([error instanceof InvalidDataError, error.code]);
+      expect(error.message).not.toContain("secret");
+    }
+    expect(failures).toEqual([...Array(4).fill([true, "malformed"]), ...Array(2).fill([false, "handler-failed"])]);
+    await ann.call("ring", null);
+    expect([ann.heard.at(-1), ann.ends, site.complaints.length]).toEqual(['{"event":"bell","data":null}', [], 2]);
+    expect(await site.nodes[0].all.get("table", "1").storage()).toBeUndefined();
+  });
+
+  test("takes further calls during a slow one, which a handover interrupts", async () => {
+    await using site = await Site.start(2, { table: Table });
+    await site.nodes[0].all.get("table", "1").call("get", "");
+    const ann = await player(site, site.nodes[1], "ann");
+    const slow = failureOf(ann.call("later", 60_000));
+    expect([await ann.call("later", 5), await ann.call("vote", 1)]).toEqual(["done", 1]);
+    await site.stop(site.nodes[0]);
+    expect([(await slow).code, await ann.call("vote", 2), ann.reader.view.own, ann.ends]).toEqual(["node-lost", 1, 2, []]);
+  });
+
+  test("sends no view to a client that it refuses, and closes only the one whose view fails", async () => {
+    await using site = await Site.start(1, { table: Table });
+    const ann = await player(site, site.nodes[0], "ann");
+    const others = ["refused", "cursed"].map((user) => site.plain(site.nodes[0], `table/1?user=${user}`));
+    const codes = await Promise.all(others.map(async ({ closed }) => (await closed)[0]));
+    expect([codes, others.flatMap(({ heard }) => heard), await ann.call("vote", 1)]).toEqual([[4001, 1011], [], 1]);
+  });
+
+  test("sends one changed field of a large view in a few bytes, and the rest keeps its identity", async () => {
+    await using site = await Site.start(1, { table: Table });
+    const board = Array.from({ length: 4_000 }, (_, id) => ({ id, text: "0123456789" }));
+    await site.nodes[0].all.get("table", "1").call("put", ["board", board]);
+    const ann = await player(site, site.nodes[0], "ann");
+    await until("the view", () => ann.reader.view !== undefined);
+    const before = ann.reader.view;
+    await ann.call("vote", 5);
+    expect([ann.heard[0].length > 100_000, ann.heard[1].length < 100]).toEqual([true, true]);
+    expect([before.own, ann.reader.view.own, ann.reader.view.board === before.board]).toEqual([null, 5, true]);
+  });
+
+  test("computes a view without a parameter once for all", async () => {
+    let computed = 0;
+    class Shared extends Table {
+      view() {
+        computed++;
+        return this.storage.keys();
+      }
+    }
+    await using site = await Site.start(1, { table: Shared });
+    const players = await Promise.all([..."abcd"].map((user) => player(site, site.nodes[0], user)));
+    await until("all have a view", () => players.every(({ reader }) => reader.view !== undefined));
+    computed = 0;
+    await players[0].call("vote", 1);
+    await until("all have the vote", () => players.every(({ reader }) => reader.view.length === 1));
+    expect(computed).toBe(1);
+  });
+});
+
+test("a class without events publishes neither calls nor a view", async () => {
+  class Old extends Actor {
+    calls = { vote: () => this.storage.set("voted", true) };
+    view() {
+      return "private";
+    }
+  }
+  await using site = await Site.start(1, { table: Old });
+  const ann = await player(site, site.nodes[0], "ann");
+  const errors = [await failureOf(ann.call("vote")), await failureOf(site.nodes[0].all.get("table", "1").call("vote"))];
+  expect([errors.map(({ code }) => code), ann.heard]).toEqual([["unsupported", "unsupported"], []]);
+});
+
+test("patches turn any view into any other, whatever its keys", () => {
+  const key = fc.constantFrom("a", "b", "a/b", "~1", "", "0", "constructor", "__proto__");
+  const { value } = fc.letrec((tie) => ({
+    value: fc.oneof({ maxDepth: 3 }, fc.constantFrom(null, 1, "x"), fc.array(tie("value"), { maxLength: 3 }), tie("object")),
+    object: fc.array(fc.tuple(key, tie("value")), { maxLength: 3 }).map(Object.fromEntries),
+  }));
+  const sorted = (view) =>
+    JSON.stringify(view, (_, each) => each?.constructor === Array || typeof each !== "object" || each === null ? each : { entries: Object.entries(each).sort() }.entries);
+  fc.assert(
+    fc.property(value, value, (one, other) => {
+      const [from, to] = [one, other].map((each) => JSON.parse(JSON.stringify({ each })));
+      const reader = new ViewReader();
+      reader.read(JSON.stringify({ view: from, at: 1 }));
+      const first = reader.view;
+      reader.read(JSON.stringify({ patch: compare(from, to), from: 1, at: 2 }));
+      expect([sorted(first), sorted(reader.view)]).toEqual([sorted(from), sorted(to)]);
+      reader.read(JSON.stringify({ view: from, at: 3 }));
+      expect(sorted(reader.view)).toBe(sorted(from));
+    }),
+    { seed: 1, numRuns: 2_000 },
+  );
+});
+
+describe("alarms with names", () => {
+  function jobsFor(log) {
+    return class Jobs extends Actor {
+      onRequest(text) {
+        const [name, delayMs, data] = JSON.parse(text);
+        this.setAlarm(delayMs === null ? null : this.now() + delayMs, { name, data });
+      }
+      async onAlarm({ name, data, signal }) {
+        log.push(`${name} ${data}`);
+        if (data === "long") await aborted(signal).finally(() => log.push(`${name} ended`));
+      }
+    };
+  }
+  const set = (node, ...alarm) => node.all.get("jobs", "1").request(JSON.stringify(alarm));
+
+  test("ring apart, with their data, and a cancel ends a running one", async () => {
+    const log = [];
+    await using site = await Site.start(1, { jobs: jobsFor(log) });
+    const [node] = site.nodes;
+    for (const alarm of [["job", 0, "long"], ["b", 300, 2], ["gone", 200, 0], ["a", 100, 1], ["gone", null]]) {
+      await set(node, ...alarm);
+    }
+    await until("three have rung", () => log.length === 3);
+    await set(node, "job", null);
+    await until("nothing is kept", async () => await node.all.get("jobs", "1").inspect() === undefined);
+    expect([log, site.complaints]).toEqual([["job long", "a 1", "b 2", "job ended"], []]);
+  });
+
+  test("that a deploy interrupts ring again on the next host", async () => {
+    const log = [];
+    await using site = await Site.start(3, { jobs: jobsFor(log) });
+    await set(site.nodes[0], "job", 0, "long");
+    await until("the job runs", () => log.length === 1);
+    await site.stop(site.nodes[0]);
+    await until("it runs again", () => log.length === 3, 15_000);
+    expect([log, site.complaints]).toEqual([["job long", "job ended", "job long"], []]);
+  }, 30_000);
+});
+
+describe("versions", () => {
+  const versioned = (version, migrate = () => {}) =>
+    class extends Table {
+      static version = version;
+      onStart({ storedVersion }) {
+        if (storedVersion < version) return migrate(this.storage, storedVersion);
+      }
+    };
+
+  test("a migration is kept as a whole, and an older class leaves the actor alone until a repair", async () => {
+    await using site = await Site.start(2, { table: versioned(1) }, { idleMs: 50 });
+    const handle = site.nodes[0].all.get("table", "1");
+    await handle.call("put", ["cents", 5]);
+    await site.asleep();
+    let attempts = 0;
+    const migrate = async (storage) => {
+      storage.set("cents", storage.get("cents") * 100);
+      await storage.sync();
+      await new Promise((resolve) => setTimeout(resolve, 20));
+      if (++attempts === 1) throw new Error("half done");
+    };
+    const newer = await site.add({}, { table: () => new (versioned(2, migrate))() });
+    await until("the node has a heartbeat", () => newer.cluster.ready && newer.cluster.node.leases.own !== undefined);
+    await until("the migration", () => newer.all.get("table", "1").call("get", "cents").catch(() => false));
+    await site.asleep();
+    expect([await handle.call("get", "cents"), (await handle.inspect()).version, attempts]).toEqual([500, 2, 2]);
+
+    await site.stop(newer);
+    const error = await failureOf(handle.call("get", "cents"));
+    expect([error.code, /version 2.*version 1/.test(error.message)]).toEqual(["unsupported", true]);
+    await handle.repair({ set: { cents: 5 }, version: 1 });
+    expect([await handle.call("get", "cents"), (await site.journal("table/1")).contentType]).toEqual([
+      5,
+      "application/x-flotilla-actor.1",
+    ]);
+  }, 30_000);
+});
+
+describe("an operator", () => {
+  class Fragile extends Table {
+    onStart() {
+      if (this.storage.get("poison") === true) throw new Error("poisoned");
+      this.storage.set("starts", (this.storage.get("starts") ?? 0) + 1);
+      this.setAlarm(this.now() + 3_600_000, { name: "tidy", data: "private" });
+    }
+  }
+
+  test("lists and reads actors without starting or creating any", async () => {
+    await using site = await Site.start(2, { table: Fragile }, { idleMs: 50 });
+    const [{ all }, other] = site.nodes;
+    for (const name of ["acme:1", "acme:2", "acme:3", "zeta:1"]) await all.get("table", name).call("put", ["k", name]);
+    await site.asleep();
+    await player(site, other, "ann", "table/acme:2").then((ann) => ann.call("vote", 1));
+    const first = await all.list({ prefix: "table/acme:", limit: 2 });
+    const second = await all.list({ prefix: "table/acme:", limit: 2, after: first.next });
+    expect([...first.actors, ...second.actors].map(({ name, nodeId }) => [name, nodeId !== null])).toEqual([
+      ["acme:1", false],
+      ["acme:2", true],
+      ["acme:3", false],
+    ]);
+    expect([second.next, await other.all.get("table", "acme:1").storage()]).toEqual([null, { k: "acme:1", starts: 1 }]);
+    expect([await all.get("table", "none").storage(), await all.get("table", "none").erase()]).toEqual([undefined, false]);
+    expect([(await failureOf(all.get("table", "none").repair({}))).code, await site.journal("table/none")]).toEqual([
+      "not-found",
+      undefined,
+    ]);
+  });
+
+  test("repairs a running actor, and one whose onStart throws", async () => {
+    await using site = await Site.start(2, { table: Fragile });
+    const ann = await player(site, site.nodes[0], "ann");
+    const handle = site.nodes[1].all.get("table", "1");
+    await ann.call("vote", 1);
+    await handle.repair({ set: { "vote ann": 9 } });
+    await until("her view", () => ann.reader.view.own === 9);
+    await handle.repair({ set: { poison: true } });
+    expect((await failureOf(handle.call("get", "starts"))).code).toBe("handler-failed");
+    await handle.repair({ delete: ["poison"] });
+    expect([await ann.call("vote", 2), ann.ends]).toEqual([1, []]);
+  }, 20_000);
+
+  test("erases an actor with its clients and alarms, and nothing brings it back", async () => {
+    await using site = await Site.start(2, { table: Fragile });
+    const players = await Promise.all(site.nodes.map((node, at) => player(site, node, `user${at}`)));
+    for (const each of players) await each.call("vote", 123_456);
+    const { all, cluster } = site.nodes[1];
+    expect(await all.get("table", "1").erase()).toBe(true);
+    await until("the clients have ended", () => players.every(({ ends }) => ends.at(-1)?.code === 1000));
+    await site.asleep();
+    const backup = await new Response(cluster.backup()).text();
+    expect([await all.list(), await site.logs(), /vote|private/.test(backup)]).toEqual([
+      { actors: [], next: null },
+      ["./actors/table/1"],
+      false,
+    ]);
+  });
+});
