@@ -84,7 +84,15 @@ function compile() {
   }
   cpSync(join(root, "src/lib/vendor"), join(dist, "src/lib/vendor"), { recursive: true });
   for (
-    const name of ["hono.js", "jose.js", "json_patch.js", "protobuf.js", "socket_io_adapter.js", "y_awareness.js", "yjs.js"]
+    const name of [
+      "hono.js",
+      "jose.js",
+      "json_patch.js",
+      "protobuf.js",
+      "socket_io_adapter.js",
+      "y_awareness.js",
+      "yjs.js",
+    ]
   ) {
     const file = join(dist, "src/lib/runtime/packages", name);
     writeFileSync(file, withStaticImport(readFileSync(file, "utf8")));

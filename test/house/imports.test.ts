@@ -357,6 +357,8 @@ const ROOMS: readonly Room[] = [
   {
     room: "actors",
     may: [
+      "events",
+      "link",
       "lib",
       "load",
       "rpc",

@@ -72,8 +72,7 @@ export type ActorServerCalls<Of> = {
   ) => ResultOf<Part<Of, "serverCalls">[Name]>;
 };
 
-// deno-lint-ignore no-explicit-any
-export type AnyActor = Actor<any>;
+export type AnyActor = Actor<unknown>;
 
 /** A class that extends `Actor`, or a function that returns a new instance of one. */
 export type ActorKind = (new () => AnyActor) | (() => AnyActor);

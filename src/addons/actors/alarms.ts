@@ -87,22 +87,34 @@ export class Alarms {
     const name = isPlainObject(options) ? options.name ?? undefined : null;
     if (name === undefined) return UNNAMED;
     if (isName(name, ACTOR_NAME_BYTES_MAX)) return name as string;
-    const rule = `pass a name of 1 to ${ACTOR_NAME_BYTES_MAX} bytes, as in { name: "turn" }, not ${shown(options)}`;
+    const rule = `pass a name of 1 to ${ACTOR_NAME_BYTES_MAX} bytes, as in { name: "turn" }, not ${
+      shown(options)
+    }`;
     throw this.#refusal("invalid-option", rule);
   }
 
   #check(name: string, time: unknown, data: unknown): void {
     if (!(typeof time === "number" && time >= 0 && time <= TIME_MAX)) {
-      throw this.#refusal("invalid-option", `pass a time such as Date.now() + 30_000, or null, not ${shown(time)}`);
+      throw this.#refusal(
+        "invalid-option",
+        `pass a time such as Date.now() + 30_000, or null, not ${shown(time)}`,
+      );
     }
     if (name === UNNAMED) {
-      if (data !== undefined) throw this.#refusal("invalid-option", "only an alarm with a name can have data");
+      if (data !== undefined) {
+        throw this.#refusal("invalid-option", "only an alarm with a name can have data");
+      }
       return;
     }
     const { state, key } = this.#owner;
-    if (!state.isFormat2) demandUpgradedPeers(this.#context, `set an alarm with a name in the actor ${shown(key)}`);
+    if (!state.isFormat2) {
+      demandUpgradedPeers(this.#context, `set an alarm with a name in the actor ${shown(key)}`);
+    }
     if (!state.alarms.has(name) && state.namedAlarms >= NAMED_ALARMS_MAX) {
-      throw this.#refusal("too-large", `it has ${NAMED_ALARMS_MAX} alarms with a name; keep a queue in the storage`);
+      throw this.#refusal(
+        "too-large",
+        `it has ${NAMED_ALARMS_MAX} alarms with a name; keep a queue in the storage`,
+      );
     }
   }
 
@@ -153,7 +165,11 @@ export class Alarms {
     if (!this.#retries.has(name) && clock.wallTime() > time + LATE_MS) tally.actors.lateAlarms++;
     const job: Job = { ending: new AbortController(), isReplaced: false };
     const { signal } = job.ending;
-    const rung = { name: name === UNNAMED ? null : name, data: data === null ? undefined : JSON.parse(data), signal };
+    const rung = {
+      name: name === UNNAMED ? null : name,
+      data: data === null ? undefined : JSON.parse(data),
+      signal,
+    };
     this.#jobs.set(name, job);
     this.#owner.handlers.invoke({
       name: "onAlarm",
@@ -171,7 +187,9 @@ export class Alarms {
     const { clock, cluster: { node: { random } } } = this.#context;
     const { state, turn } = this.#owner;
     if (turn.isDropped) {
-      if (!hasSucceeded && state.alarms.get(name) === alarm) state.putOffAlarm(name, clock.wallTime() + PUT_OFF_MS);
+      if (!hasSucceeded && state.alarms.get(name) === alarm) {
+        state.putOffAlarm(name, clock.wallTime() + PUT_OFF_MS);
+      }
       return;
     }
     if (job.isReplaced || job.ending.signal.aborted) return;
@@ -180,7 +198,8 @@ export class Alarms {
       state.deleteAlarm(name);
       return;
     }
-    const pauses = this.#retries.get(name)?.pauses ?? new Backoff(random, ALARM_PAUSE_MS.first, ALARM_PAUSE_MS.max);
+    const pauses = this.#retries.get(name)?.pauses ??
+      new Backoff(random, ALARM_PAUSE_MS.first, ALARM_PAUSE_MS.max);
     this.#retries.set(name, { pauses, time: clock.wallTime() + pauses.next() });
   }
 

@@ -204,7 +204,8 @@ export class Attachment {
       bytes += data.length;
       messages.push(data);
     }
-    const calls = this.#calls && messages.flatMap((_, at) => this.#waiting[at]?.isCall === true ? first + at : []);
+    const calls = this.#calls &&
+      messages.flatMap((_, at) => this.#waiting[at]?.isCall === true ? first + at : []);
     return { key, id, hello, first, messages, calls };
   }
 
@@ -226,7 +227,9 @@ export class Attachment {
     for (const [number, { reject }] of this.#calls ?? []) {
       if (!isLost(number)) continue;
       this.#calls?.delete(number);
-      reject(lost(this.arrival.key, "its instance has ended before it replied; the call may have taken effect"));
+      reject(
+        lost(this.arrival.key, "its instance has ended before it replied; the call may have taken effect"),
+      );
     }
   }
 

@@ -17,8 +17,12 @@ const ownMistakes = new WeakSet<InvalidDataError>();
 /** Returns what is wrong if the actor lacks the function for one of its calls. */
 export function missingFunction(actor: AnyActor, events: Events): string | undefined {
   for (const table of ["calls", "serverCalls"] as const) {
-    const missing = Object.keys(events[table] ?? {}).find((name) => typeof functionsOf(actor, table)[name] !== "function");
-    if (missing !== undefined) return `its class needs a function for ${shown(missing)} in the field ${table}`;
+    const missing = Object.keys(events[table] ?? {}).find((name) =>
+      typeof functionsOf(actor, table)[name] !== "function"
+    );
+    if (missing !== undefined) {
+      return `its class needs a function for ${shown(missing)} in the field ${table}`;
+    }
   }
   return undefined;
 }
@@ -91,12 +95,19 @@ export function eventText(events: Events | undefined, event: string, data: unkno
 }
 
 /** The error for the caller of a handler that has not succeeded. */
-export function failureOf(key: string, handler: string, outcome: Exclude<Outcome, "succeeded">): FlotillaError {
+export function failureOf(
+  key: string,
+  handler: string,
+  outcome: Exclude<Outcome, "succeeded">,
+): FlotillaError {
   if (outcome === "interrupted") return lost(key, `a handover has interrupted ${handler}`);
   const why = `${handler} has failed; its host's log says why`;
   return new FlotillaError("handler-failed", `cannot get a reply from the actor ${shown(key)}: ${why}`);
 }
 
 export function withoutCalls(key: string): FlotillaError {
-  return new FlotillaError("unsupported", `cannot call the actor ${shown(key)}: its class has no static events`);
+  return new FlotillaError(
+    "unsupported",
+    `cannot call the actor ${shown(key)}: its class has no static events`,
+  );
 }

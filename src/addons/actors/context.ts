@@ -54,7 +54,10 @@ export function nameOf(key: string): string {
 /** Throws `unsupported` while a node of release 0.5 runs, which could become the host. `action` completes "cannot …". */
 export function demandUpgradedPeers({ cluster }: Context, action: string): void {
   if (cluster.node.links.allPeersHave(ACTORS_2)) return;
-  throw new FlotillaError("unsupported", `cannot ${action}: a node of release 0.5 still runs; upgrade all nodes first`);
+  throw new FlotillaError(
+    "unsupported",
+    `cannot ${action}: a node of release 0.5 still runs; upgrade all nodes first`,
+  );
 }
 
 export function tooOld(key: string, stored: number, own: number): FlotillaError {

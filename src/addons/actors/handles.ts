@@ -24,7 +24,12 @@ export const LIST_LIMIT = { default: 100, max: 1_000 } as const;
 /** This node's part in all actors, as handles see it. */
 interface Parts {
   readonly upkeep: Upkeep;
-  call(name: "request" | "call", call: { key: string; data: Data }, timeoutMs: number, signal?: AbortSignal): Promise<Data>;
+  call(
+    name: "request" | "call",
+    call: { key: string; data: Data },
+    timeoutMs: number,
+    signal?: AbortSignal,
+  ): Promise<Data>;
 }
 
 const isText = (value: unknown): boolean => typeof value === "string";
@@ -45,7 +50,11 @@ export function finderOf(parts: Parts): ActorFinder {
 }
 
 function handleOf(parts: Parts, key: string): ActorHandle {
-  const ask = (name: "request" | "call", data: Data, options: ActorRequestOptions | undefined): Promise<Data> => {
+  const ask = (
+    name: "request" | "call",
+    data: Data,
+    options: ActorRequestOptions | undefined,
+  ): Promise<Data> => {
     if (options !== undefined) {
       checkOptions<ActorRequestOptions>(options, {
         timeoutMs: [whole(1, TIMER_MS_MAX), "whole milliseconds above 0"],
@@ -94,7 +103,10 @@ function repairOf(key: string, changes: ActorRepair): Change {
   for (const [name, value] of Object.entries(set)) {
     const problem = problemOfValue(name, value);
     if (problem !== undefined) {
-      throw new FlotillaError("invalid-option", `cannot store ${shown(name)} in the actor ${shown(key)}: ${problem}`);
+      throw new FlotillaError(
+        "invalid-option",
+        `cannot store ${shown(name)} in the actor ${shown(key)}: ${problem}`,
+      );
     }
     values.push([name, storedFormOf(value)]);
   }

@@ -206,7 +206,9 @@ export class Instance implements Backing {
     // Any record would keep the next instance from hearing of the loss, so none is written before `onStart` has.
     if (recovered) this.#tidy();
     this.#construct(kind);
-    const started = new Promise((resolve) => handlers.run("onStart", [{ recovered, storedVersion }], resolve));
+    const started = new Promise((resolve) =>
+      handlers.run("onStart", [{ recovered, storedVersion }], resolve)
+    );
     if (handlers.count > 0 && !await settlesWithin(this.#context.clock, START_MS, started)) {
       throw this.#cannotStart(`onStart takes more than ${START_MS} ms`);
     }
@@ -312,7 +314,9 @@ export class Instance implements Backing {
     return this.#when(async () => {
       const refusal = (code: FlotillaError["code"], why: string): FlotillaError =>
         new FlotillaError(code, `cannot get a reply from the actor ${shown(this.key)}: ${why}`);
-      if (this.handlers.actor?.onRequest === undefined) throw refusal("unsupported", "its class has no onRequest");
+      if (this.handlers.actor?.onRequest === undefined) {
+        throw refusal("unsupported", "its class has no onRequest");
+      }
       const reply = await this.#ask("onRequest", (actor) => actor.onRequest?.(ownData(data)));
       if (typeof reply === "string" || isBytes(reply)) return reply as Data;
       throw refusal("handler-failed", `onRequest must return text or a Uint8Array, not ${shown(reply)}`);
@@ -323,7 +327,9 @@ export class Instance implements Backing {
     return this.#when(() => {
       const { events } = this;
       if (events === undefined) throw withoutCalls(this.key);
-      return this.#ask("a server call", (actor) => answer(actor, events, "serverCalls", data)) as Promise<string>;
+      return this.#ask("a server call", (actor) => answer(actor, events, "serverCalls", data)) as Promise<
+        string
+      >;
     });
   }
 
@@ -375,7 +381,9 @@ export class Instance implements Backing {
   async #dismissClients(): Promise<void> {
     const { cluster, peers } = this.#context;
     const nodeIds = [cluster, ...peers.list()].map(({ nodeId }) => nodeId);
-    await Promise.allSettled(nodeIds.map((nodeId) => peers.ask(nodeId, "dismiss", { key: this.key }, STOP_DELIVERIES_MS)));
+    await Promise.allSettled(
+      nodeIds.map((nodeId) => peers.ask(nodeId, "dismiss", { key: this.key }, STOP_DELIVERIES_MS)),
+    );
   }
 
   wake(wakeUp: string): Promise<boolean | null> {

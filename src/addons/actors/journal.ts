@@ -124,7 +124,9 @@ function settingsFor(version: number | undefined, expires: boolean): LogSettings
 export async function latestTenure(context: Context, key: string): Promise<Latest | undefined> {
   const { info, entries: [last] } = await read(context, key, LAST_ENTRY);
   if (info === undefined) return undefined;
-  const { epoch, run } = last === undefined ? { epoch: context.clock.wallTime(), run: NOBODY } : decodeEntry(last.bytes);
+  const { epoch, run } = last === undefined
+    ? { epoch: context.clock.wallTime(), run: NOBODY }
+    : decodeEntry(last.bytes);
   const { bytes, contentType, entries, ttlMs } = info;
   const version = contentType === FORMAT_1 ? undefined : Number(contentType.slice(FORMAT_2.length));
   const isReleased = run === NOBODY;
@@ -214,7 +216,11 @@ export class Journal implements Tenure {
   acquire(): Promise<boolean> {
     // A later acquisition cannot know whether the earlier host has just stored something.
     this.expires = this.epoch === 0;
-    return this.#append(this.#acquisitionFor(this.run), settingsFor(this.#version, this.expires), this.epoch > 0);
+    return this.#append(
+      this.#acquisitionFor(this.run),
+      settingsFor(this.#version, this.expires),
+      this.epoch > 0,
+    );
   }
 
   /** Says that this instance has ended. It must commit nothing afterwards. */

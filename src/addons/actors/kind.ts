@@ -26,7 +26,9 @@ export class Kind {
     } else if (typeof given === "function" && !/^class\b/.test(String(given))) {
       this.#make = given as () => AnyActor;
     } else {
-      throw this.#invalid("pass classes that extend Actor, as in { game: Game } or { game: () => new Game(database) }");
+      throw this.#invalid(
+        "pass classes that extend Actor, as in { game: Game } or { game: () => new Game(database) }",
+      );
     }
   }
 
@@ -41,7 +43,9 @@ export class Kind {
   }
 
   #staticsOf(Class: unknown): Statics {
-    if (Class === undefined) throw this.#invalid("its function must return a new actor, as in () => new Game(database)");
+    if (Class === undefined) {
+      throw this.#invalid("its function must return a new actor, as in () => new Game(database)");
+    }
     const { events, version = FIRST_VERSION } = Class as Partial<Statics>;
     if (!Number.isSafeInteger(version) || version < FIRST_VERSION) {
       throw this.#invalid(`its static version must be a whole number from 1 on, not ${shown(version)}`);

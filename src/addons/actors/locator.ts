@@ -167,7 +167,11 @@ export class Locator {
     throw new FlotillaError("timeout", "its host reaches the store, but does not answer this node");
   }
 
-  async #askPeers(key: string, holder: string | undefined, outdated?: FlotillaError): Promise<string | undefined> {
+  async #askPeers(
+    key: string,
+    holder: string | undefined,
+    outdated?: FlotillaError,
+  ): Promise<string | undefined> {
     const { peers, kinds, cluster: { node } } = this.#context, others = peers.list();
     let hasKind = kinds.has(kindOf(key)) && outdated === undefined;
     let tooOldHere: unknown = outdated;

@@ -13,7 +13,15 @@ import type { Sender } from "./contents.ts";
 import { type Context, settlesWithin } from "./context.ts";
 import type { Handlers } from "./handlers.ts";
 import type { Holding } from "./holding.ts";
-import { type Batch, type Closing, type Data, type Hello, type NumberedReply, ownData, type Receipt } from "./peers.ts";
+import {
+  type Batch,
+  type Closing,
+  type Data,
+  type Hello,
+  type NumberedReply,
+  ownData,
+  type Receipt,
+} from "./peers.ts";
 import { LateReplies } from "./replies.ts";
 import type { State } from "./state.ts";
 import type { Turn } from "./turn.ts";
@@ -206,7 +214,9 @@ export class Members {
       (outcome) => {
         if (outcome === "failed") this.#close(member, this.#failureOf(member));
         // `onConnect` may refuse a client, which must then see nothing.
-        if (outcome === "succeeded" && this.#members.get(member.connection.id) === member) this.views?.add(member);
+        if (outcome === "succeeded" && this.#members.get(member.connection.id) === member) {
+          this.views?.add(member);
+        }
         resolve();
       },
       { holder: member.holder, bytes: 0 },
@@ -254,20 +264,31 @@ export class Members {
       const data = ownData(messages[at] as Data);
       const number = first + at;
       const closing = budget.closingBefore(member.holder, data.length);
-      if (closing === undefined) this.#handle(member, id, number, data, calls?.includes(number) ? replies : undefined);
-      else this.#close(member, closing);
+      if (closing === undefined) {
+        this.#handle(member, id, number, data, calls?.includes(number) ? replies : undefined);
+      } else this.#close(member, closing);
       latest = state.senders.get(id) as Sender;
     }
     const [connectionId, run, handled, close] = latest;
     if (replies.length > 0) state.setSender(id, [connectionId, run, handled, close, replies], false);
-    const receipt = { handled, replies: replies.length > 0 ? replies : undefined, pending: this.#lateReplies?.pendingOf(id) };
+    const receipt = {
+      handled,
+      replies: replies.length > 0 ? replies : undefined,
+      pending: this.#lateReplies?.pendingOf(id),
+    };
     if (close !== null) return { ...receipt, close, isFinal: true };
     if (member === undefined) return { ...receipt, needsHello: true };
     return member.hasMissed ? { ...receipt, close: MISSED } : receipt;
   }
 
   /** Passes a message to `onMessage`. With `replies`, it is a call, whose reply is added to them if it comes at once. */
-  #handle(member: Member, id: string, number: number, data: Data, replies: NumberedReply[] | undefined): void {
+  #handle(
+    member: Member,
+    id: string,
+    number: number,
+    data: Data,
+    replies: NumberedReply[] | undefined,
+  ): void {
     const { state, handlers, turn, events, key } = this.#owner;
     const { connection, holder, nodeId } = member;
     const [connectionId, run, before] = state.senders.get(id) as Sender;
@@ -275,7 +296,9 @@ export class Members {
     const isCall = replies !== undefined;
     const call = (actor: AnyActor): unknown => {
       if (!isCall) return actor.onMessage?.(connection, data);
-      return events === undefined ? carriedError(withoutCalls(key)) : answer(actor, events, "calls", data, connection);
+      return events === undefined
+        ? carriedError(withoutCalls(key))
+        : answer(actor, events, "calls", data, connection);
     };
     let phase = "running" as "running" | "waiting" | "ended";
     this.#countRunning(member, 1, bytes);
@@ -292,7 +315,9 @@ export class Members {
           this.#close(member, this.#failureOf(member), isAtOnce ? before : undefined);
         }
         if (!isCall) return;
-        const reply = outcome === "succeeded" ? result as NumberedReply[1] : carriedError(failureOf(key, "the call", outcome));
+        const reply = outcome === "succeeded"
+          ? result as NumberedReply[1]
+          : carriedError(failureOf(key, "the call", outcome));
         this.views?.awaitsReply(member);
         if (isAtOnce) replies.push([number, reply]);
         else this.#replyLate(member, nodeId, id, [number, reply]);
@@ -301,14 +326,18 @@ export class Members {
     if (phase === "ended") return;
     phase = "waiting";
     if (!isCall) return;
-    this.#lateReplies ??= new LateReplies(this.#context, (to, attachment) => this.#owner.poke(to, attachment));
+    this.#lateReplies ??= new LateReplies(
+      this.#context,
+      (to, attachment) => this.#owner.poke(to, attachment),
+    );
     this.#lateReplies.expect(id, number);
   }
 
   #replyLate(member: Member, nodeId: string, id: string, reply: NumberedReply): void {
     this.#owner.commits.hold((failure) => {
-      if (failure === undefined) member.delivery = Promise.all([member.delivery, this.#lateReplies?.send(nodeId, id, reply)]);
-      else this.#owner.poke(nodeId, id);
+      if (failure === undefined) {
+        member.delivery = Promise.all([member.delivery, this.#lateReplies?.send(nodeId, id, reply)]);
+      } else this.#owner.poke(nodeId, id);
     });
   }
 

@@ -88,7 +88,8 @@ export interface Actors<Kinds = Record<never, never>> extends ServedProtocol, Ac
 
 /** What a class with `static events` must have, so that a missing or wrong function does not compile. */
 type Complete<Kind> = Kind extends (new () => infer Instance) | (() => infer Instance)
-  ? Instance extends FunctionsFor<EventsOf<Instance>> ? unknown : { readonly lacks: FunctionsFor<EventsOf<Instance>> }
+  ? Instance extends FunctionsFor<EventsOf<Instance>> ? unknown
+  : { readonly lacks: FunctionsFor<EventsOf<Instance>> }
   : never;
 
 type FunctionsFor<Of> =

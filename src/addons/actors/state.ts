@@ -151,7 +151,8 @@ export class State implements ActorStorage {
     const { turn } = this.#owner;
     const total = this.#bytes + bytes - replacedBytes;
     if (turn.bytes + bytes > TURN_BYTES_MAX) {
-      const why = `one turn may set ${TURN_BYTES_MAX} bytes; split the value, and await storage.sync() between`;
+      const why =
+        `one turn may set ${TURN_BYTES_MAX} bytes; split the value, and await storage.sync() between`;
       this.#refuse(key, "too-large", why, () => TOO_MUCH_AT_ONCE);
     }
     if (total > STORAGE_BYTES_MAX) this.#refuse(key, "too-large", OUTGROWN_WHY, () => OUTGROWN);
@@ -161,14 +162,20 @@ export class State implements ActorStorage {
   }
 
   #refuse(key: string, code: FlotillaError["code"], why: string, closingFor?: Shortage["closingFor"]): never {
-    const refusal = new FlotillaError(code, `cannot store ${shown(key)} in the actor ${shown(this.#owner.key)}: ${why}`);
+    const refusal = new FlotillaError(
+      code,
+      `cannot store ${shown(key)} in the actor ${shown(this.#owner.key)}: ${why}`,
+    );
     this.#owner.turn.refused(refusal, closingFor);
     throw refusal;
   }
 
   #demandWritable(): void {
     if (!this.isReadOnly) return;
-    throw new FlotillaError("invalid-option", `cannot change the actor ${shown(this.#owner.key)} in view(): only read there`);
+    throw new FlotillaError(
+      "invalid-option",
+      `cannot change the actor ${shown(this.#owner.key)} in view(): only read there`,
+    );
   }
 
   #shortageAt(total: number): Shortage | undefined {
@@ -218,7 +225,9 @@ export class State implements ActorStorage {
     const problem = data === undefined ? undefined : jsonProblemOf(data);
     if (problem !== undefined) this.#refuse(name, "invalid-option", problem);
     const alarm: PendingAlarm = [time, JSON.stringify(data) ?? null];
-    if (name !== UNNAMED) this.#makeRoom(name, sizeOfAlarm(name, alarm), sizeOfAlarm(name, this.alarms.get(name)));
+    if (name !== UNNAMED) {
+      this.#makeRoom(name, sizeOfAlarm(name, alarm), sizeOfAlarm(name, this.alarms.get(name)));
+    }
     this.#changeAlarm(name, alarm);
   }
 
@@ -275,9 +284,14 @@ export class State implements ActorStorage {
     }
     const values = new Map(change.values);
     let total = this.#bytes;
-    for (const [key, value] of values) total += sizeOf(key, value ?? undefined) - sizeOf(key, this.#values.get(key));
+    for (const [key, value] of values) {
+      total += sizeOf(key, value ?? undefined) - sizeOf(key, this.#values.get(key));
+    }
     if (total > STORAGE_BYTES_MAX) {
-      throw new FlotillaError("too-large", `cannot repair the actor ${shown(this.#owner.key)}: ${OUTGROWN_WHY}`);
+      throw new FlotillaError(
+        "too-large",
+        `cannot repair the actor ${shown(this.#owner.key)}: ${OUTGROWN_WHY}`,
+      );
     }
     for (const [key, value] of values) this.#put(key, value);
     for (const name of change.alarms) this.#putAlarm(name, null);
@@ -322,13 +336,20 @@ export class State implements ActorStorage {
       alarms.get(UNNAMED)?.[0] ?? null,
       contents.wakeUp,
     ];
-    contents.isFormat2 = version > FIRST_VERSION || this.namedAlarms > 0 || (contents.isFormat2 && !isSnapshot);
+    contents.isFormat2 = version > FIRST_VERSION || this.namedAlarms > 0 ||
+      (contents.isFormat2 && !isSnapshot);
     if (contents.isFormat2) {
-      const names = [...isSnapshot ? alarms.keys() : this.#changedAlarms ?? []].filter((name) => name !== UNNAMED);
+      const names = [...isSnapshot ? alarms.keys() : this.#changedAlarms ?? []].filter((name) =>
+        name !== UNNAMED
+      );
       stored[4] = names.map((name) => [name, alarms.get(name) ?? null]);
       stored[5] = version;
     }
-    this.#changedKeys = this.#deletedKeys = this.#changedSenders = this.#changedAlarms = undefined;
+    this.#changedKeys =
+      this.#deletedKeys =
+      this.#changedSenders =
+      this.#changedAlarms =
+        undefined;
     if (isSnapshot) contents.hasDeleted = false;
     this.isDirty = false;
     this.#recordedBytes = this.#bytes;
@@ -351,7 +372,9 @@ export function storedFormOf(value: unknown): Data {
 function withShortReplies(sender: Sender | null): Sender | null {
   if (sender?.[4] === undefined) return sender;
   const [connectionId, run, number, close, replies] = sender;
-  const short = replies.filter(([, reply]) => typeof reply !== "string" || reply.length <= STORED_REPLY_LENGTH_MAX);
+  const short = replies.filter(([, reply]) =>
+    typeof reply !== "string" || reply.length <= STORED_REPLY_LENGTH_MAX
+  );
   return [connectionId, run, number, close, short];
 }
 

@@ -25,4 +25,7 @@ export type CallOf<Calls, Options> = <Name extends keyof Calls & string>(
 ) => Promise<AsJson<Output<Part<Calls[Name], "output">>>>;
 
 /** Sends one of `Allowed`. Throws an `InvalidDataError` if the data do not match its schema. */
-export type EmitOf<Allowed> = <Name extends keyof Allowed & string>(event: Name, data: Input<Allowed[Name]>) => void;
+export type EmitOf<Allowed> = <Name extends keyof Allowed & string>(
+  event: Name,
+  data: Input<Allowed[Name]>,
+) => void;

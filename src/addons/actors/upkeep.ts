@@ -28,7 +28,11 @@ export class Upkeep {
     let last = after;
     // One more than the limit shows whether there is another page.
     while (actors.length <= limit) {
-      const names = await store.list({ prefix: PREFIX + prefix, after: last && PREFIX + last, limit: limit + 1 });
+      const names = await store.list({
+        prefix: PREFIX + prefix,
+        after: last && PREFIX + last,
+        limit: limit + 1,
+      });
       const keys = names.map((name) => name.slice(PREFIX.length));
       const found = await Promise.all(keys.map((key) => this.#describe(key)));
       actors.push(...found.filter((actor) => actor !== undefined));
@@ -82,11 +86,16 @@ export class Upkeep {
       const host = await this.#nodeOf(latest);
       if (host === undefined && latest.isBlank) return false;
       for (const nodeId of host === undefined ? this.#candidates() : [host]) {
-        const existed = await peers.ask(nodeId, "change", { key, change }, deadline - clock.now()).catch(goOn);
+        const existed = await peers.ask(nodeId, "change", { key, change }, deadline - clock.now()).catch(
+          goOn,
+        );
         if (existed !== null) return existed;
       }
     }
-    throw new FlotillaError("timeout", `cannot ${action}: no node could take it within ${HOST_MS} ms; try again`);
+    throw new FlotillaError(
+      "timeout",
+      `cannot ${action}: no node could take it within ${HOST_MS} ms; try again`,
+    );
   }
 
   /** A guest acquires no actors. */

@@ -111,7 +111,9 @@ export class Views<Member extends { readonly connection: ActorConnection }> {
     const failures = new Map<Member[], unknown>();
     /** By text, so that equal views are encoded once. */
     const views = new Map<string, View>();
-    const groups = this.#view.length === 0 && viewers.length > 0 ? [viewers] : viewers.map((viewer) => [viewer]);
+    const groups = this.#view.length === 0 && viewers.length > 0
+      ? [viewers]
+      : viewers.map((viewer) => [viewer]);
     for (const group of groups) {
       try {
         this.#computeFor(group, views);
@@ -143,7 +145,10 @@ export class Views<Member extends { readonly connection: ActorConnection }> {
     const text = JSON.stringify(value) ?? "null";
     const bytesMax = this.#context.cluster.node.options.messageBytesMax - MESSAGE_BYTES;
     if (3 * text.length <= bytesMax || sizeOf(text) <= bytesMax) return text;
-    throw new FlotillaError("too-large", `a view may have ${bytesMax} bytes; show less, or raise messageBytesMax`);
+    throw new FlotillaError(
+      "too-large",
+      `a view may have ${bytesMax} bytes; show less, or raise messageBytesMax`,
+    );
   }
 
   /** Clients that go from the same view to the same view share one message. */
@@ -162,8 +167,9 @@ export class Views<Member extends { readonly connection: ActorConnection }> {
       viewer.sent = view;
       viewer.unconfirmedBytes += message.length + MESSAGE_BYTES;
       // It goes alone, because a delivery to several ends only with the slowest.
-      if (viewer.unconfirmedBytes >= VIEW_WINDOW_BYTES && !viewer.isConfirming) void this.#confirm(viewer, message);
-      else together.push(viewer.member);
+      if (viewer.unconfirmedBytes >= VIEW_WINDOW_BYTES && !viewer.isConfirming) {
+        void this.#confirm(viewer, message);
+      } else together.push(viewer.member);
     }
     if (together.length > 0) void this.#audience.deliver(together, message, false);
   }

@@ -12,7 +12,7 @@ import { patiently } from "../../store/log/patience.ts";
 import { offsetOfAppend } from "../../store/log/refusals.ts";
 import type { Create, Written } from "../../store/log/store.ts";
 import { type Context, settlesWithin } from "./context.ts";
-import { readContents, PREFIX as JOURNALS } from "./journal.ts";
+import { PREFIX as JOURNALS, readContents } from "./journal.ts";
 import type { State } from "./state.ts";
 
 export const PREFIX = "./wake-ups/";

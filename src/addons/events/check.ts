@@ -22,7 +22,11 @@ export function checkEvent(
   return new InvalidDataError(`${shown(event)} is not an event that you may emit`);
 }
 
-export function check(schema: Schema | undefined, data: unknown, what: () => string): Checked | Promise<Checked> {
+export function check(
+  schema: Schema | undefined,
+  data: unknown,
+  what: () => string,
+): Checked | Promise<Checked> {
   const checkedOf = (result: Validated<unknown>): Checked => {
     if (result.issues === undefined) return { value: result.value };
     const issues = result.issues.slice(0, ISSUES_MAX).map(({ message, path = [] }): Issue => ({

@@ -44,8 +44,12 @@ export function defineEvents<const Of extends Events>(defined: Of): Of {
     if (typeof schema?.["~standard"]?.validate === "function") return;
     refuse(`${shown(name)} needs a Standard Schema, such as one of zod or valibot, not ${shown(schema)}`);
   };
-  const { events = {}, serverEvents = {}, calls = {}, serverCalls = {}, ...others } = { ...defined } as Events;
-  for (const name in others) refuse(`the keys are events, serverEvents, calls and serverCalls, not ${shown(name)}`);
+  const { events = {}, serverEvents = {}, calls = {}, serverCalls = {}, ...others } = {
+    ...defined,
+  } as Events;
+  for (const name in others) {
+    refuse(`the keys are events, serverEvents, calls and serverCalls, not ${shown(name)}`);
+  }
   for (const [name, schema] of Object.entries(events)) {
     if (Object.hasOwn(serverEvents, name)) refuse(`${shown(name)} is in both events and serverEvents`);
     checkSchema(name, schema);

@@ -75,5 +75,7 @@ async function answer(
   const checked = await check(input, data, () => `the input of the call ${shown(name)}`);
   if (checked instanceof InvalidDataError) return encodeError(checked);
   const result = await handlers[name]?.(checked.value, caller);
-  return encode({ data: valueOf(await check(output, result, () => `the output of the call ${shown(name)}`)) });
+  return encode({
+    data: valueOf(await check(output, result, () => `the output of the call ${shown(name)}`)),
+  });
 }

@@ -58,7 +58,9 @@ function patched(view: unknown, operations: readonly Operation[]): unknown {
 
 /** Returns `next` with the parts of `earlier` that are equal, or `earlier` itself. */
 function sharing(earlier: unknown, next: unknown): unknown {
-  if (!isContainer(earlier) || !isContainer(next) || Array.isArray(earlier) !== Array.isArray(next)) return next;
+  if (!isContainer(earlier) || !isContainer(next) || Array.isArray(earlier) !== Array.isArray(next)) {
+    return next;
+  }
   const keys = Object.keys(next);
   let isEqual = keys.length === Object.keys(earlier).length;
   for (const key of keys) {

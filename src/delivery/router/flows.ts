@@ -4,7 +4,7 @@ import { ByteBudget } from "../../lib/byte_budget.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { Deadlines } from "../../lib/load/deadlines.ts";
 import { arrived, type Outcome, OUTCOMES } from "../../lib/outcome.ts";
-import { Tally } from "../../lib/load/tally.ts";
+import type { Tally } from "../../lib/load/tally.ts";
 import type { RouterOptions } from "./contract.ts";
 import { type Answer, type Call, CALL_OVERHEAD_BYTES, type Carrier, type Delivery } from "./delivery.ts";
 import { handAll, Handover } from "./handover.ts";

@@ -18,11 +18,15 @@ const events = defineEvents({
     fail: {},
     ring: { input: z.unknown() },
   },
-  serverCalls: { put: { input: z.tuple([z.string(), z.unknown()]) }, get: { input: z.string(), output: z.unknown() } },
+  serverCalls: {
+    put: { input: z.tuple([z.string(), z.unknown()]) },
+    get: { input: z.string(), output: z.unknown() },
+  },
   serverEvents: { bell: z.null() },
 });
 
-const aborted = (signal) => new Promise((_, reject) => signal.addEventListener("abort", () => reject(signal.reason)));
+const aborted = (signal) =>
+  new Promise((_, reject) => signal.addEventListener("abort", () => reject(signal.reason)));
 
 class Table extends Actor {
   static events = events;
@@ -74,14 +78,23 @@ describe("a class with events", () => {
     await using site = await Site.start(1, { table: Table });
     const ann = await player(site, site.nodes[0], "ann");
     const failures = [];
-    for (const call of [["vote", "x"], ["put", ["a", 1]], ["constructor"], ["refuse"], ["fail"], ["ring", 1]]) {
+    for (
+      const call of [["vote", "x"], ["put", ["a", 1]], ["constructor"], ["refuse"], ["fail"], ["ring", 1]]
+    ) {
       const error = await failureOf(ann.call(...call));
       failures.push([error instanceof InvalidDataError, error.code]);
       expect(error.message).not.toContain("secret");
     }
-    expect(failures).toEqual([...Array(4).fill([true, "malformed"]), ...Array(2).fill([false, "handler-failed"])]);
+    expect(failures).toEqual([
+      ...Array(4).fill([true, "malformed"]),
+      ...Array(2).fill([false, "handler-failed"]),
+    ]);
     await ann.call("ring", null);
-    expect([ann.heard.at(-1), ann.ends, site.complaints.length]).toEqual(['{"event":"bell","data":null}', [], 2]);
+    expect([ann.heard.at(-1), ann.ends, site.complaints.length]).toEqual([
+      '{"event":"bell","data":null}',
+      [],
+      2,
+    ]);
     expect(await site.nodes[0].all.get("table", "1").storage()).toBeUndefined();
   });
 
@@ -92,7 +105,12 @@ describe("a class with events", () => {
     const slow = failureOf(ann.call("later", 60_000));
     expect([await ann.call("later", 5), await ann.call("vote", 1)]).toEqual(["done", 1]);
     await site.stop(site.nodes[0]);
-    expect([(await slow).code, await ann.call("vote", 2), ann.reader.view.own, ann.ends]).toEqual(["node-lost", 1, 2, []]);
+    expect([(await slow).code, await ann.call("vote", 2), ann.reader.view.own, ann.ends]).toEqual([
+      "node-lost",
+      1,
+      2,
+      [],
+    ]);
   });
 
   test("sends no view to a client that it refuses, and closes only the one whose view fails", async () => {
@@ -100,7 +118,11 @@ describe("a class with events", () => {
     const ann = await player(site, site.nodes[0], "ann");
     const others = ["refused", "cursed"].map((user) => site.plain(site.nodes[0], `table/1?user=${user}`));
     const codes = await Promise.all(others.map(async ({ closed }) => (await closed)[0]));
-    expect([codes, others.flatMap(({ heard }) => heard), await ann.call("vote", 1)]).toEqual([[4001, 1011], [], 1]);
+    expect([codes, others.flatMap(({ heard }) => heard), await ann.call("vote", 1)]).toEqual([
+      [4001, 1011],
+      [],
+      1,
+    ]);
   });
 
   test("sends one changed field of a large view in a few bytes, and the rest keeps its identity", async () => {
@@ -112,7 +134,11 @@ describe("a class with events", () => {
     const before = ann.reader.view;
     await ann.call("vote", 5);
     expect([ann.heard[0].length > 100_000, ann.heard[1].length < 100]).toEqual([true, true]);
-    expect([before.own, ann.reader.view.own, ann.reader.view.board === before.board]).toEqual([null, 5, true]);
+    expect([before.own, ann.reader.view.own, ann.reader.view.board === before.board]).toEqual([
+      null,
+      5,
+      true,
+    ]);
   });
 
   test("computes a view without a parameter once for all", async () => {
@@ -142,18 +168,32 @@ test("a class without events publishes neither calls nor a view", async () => {
   }
   await using site = await Site.start(1, { table: Old });
   const ann = await player(site, site.nodes[0], "ann");
-  const errors = [await failureOf(ann.call("vote")), await failureOf(site.nodes[0].all.get("table", "1").call("vote"))];
+  const errors = [
+    await failureOf(ann.call("vote")),
+    await failureOf(site.nodes[0].all.get("table", "1").call("vote")),
+  ];
   expect([errors.map(({ code }) => code), ann.heard]).toEqual([["unsupported", "unsupported"], []]);
 });
 
 test("patches turn any view into any other, whatever its keys", () => {
   const key = fc.constantFrom("a", "b", "a/b", "~1", "", "0", "constructor", "__proto__");
   const { value } = fc.letrec((tie) => ({
-    value: fc.oneof({ maxDepth: 3 }, fc.constantFrom(null, 1, "x"), fc.array(tie("value"), { maxLength: 3 }), tie("object")),
+    value: fc.oneof(
+      { maxDepth: 3 },
+      fc.constantFrom(null, 1, "x"),
+      fc.array(tie("value"), { maxLength: 3 }),
+      tie("object"),
+    ),
     object: fc.array(fc.tuple(key, tie("value")), { maxLength: 3 }).map(Object.fromEntries),
   }));
   const sorted = (view) =>
-    JSON.stringify(view, (_, each) => each?.constructor === Array || typeof each !== "object" || each === null ? each : { entries: Object.entries(each).sort() }.entries);
+    JSON.stringify(
+      view,
+      (_, each) =>
+        each?.constructor === Array || typeof each !== "object" || each === null
+          ? each
+          : { entries: Object.entries(each).sort() }.entries,
+    );
   fc.assert(
     fc.property(value, value, (one, other) => {
       const [from, to] = [one, other].map((each) => JSON.parse(JSON.stringify({ each })));
@@ -188,7 +228,9 @@ describe("alarms with names", () => {
     const log = [];
     await using site = await Site.start(1, { jobs: jobsFor(log) });
     const [node] = site.nodes;
-    for (const alarm of [["job", 0, "long"], ["b", 300, 2], ["gone", 200, 0], ["a", 100, 1], ["gone", null]]) {
+    for (
+      const alarm of [["job", 0, "long"], ["b", 300, 2], ["gone", 200, 0], ["a", 100, 1], ["gone", null]]
+    ) {
       await set(node, ...alarm);
     }
     await until("three have rung", () => log.length === 3);
@@ -217,33 +259,44 @@ describe("versions", () => {
       }
     };
 
-  test("a migration is kept as a whole, and an older class leaves the actor alone until a repair", async () => {
-    await using site = await Site.start(2, { table: versioned(1) }, { idleMs: 50 });
-    const handle = site.nodes[0].all.get("table", "1");
-    await handle.call("put", ["cents", 5]);
-    await site.asleep();
-    let attempts = 0;
-    const migrate = async (storage) => {
-      storage.set("cents", storage.get("cents") * 100);
-      await storage.sync();
-      await new Promise((resolve) => setTimeout(resolve, 20));
-      if (++attempts === 1) throw new Error("half done");
-    };
-    const newer = await site.add({}, { table: () => new (versioned(2, migrate))() });
-    await until("the node has a heartbeat", () => newer.cluster.ready && newer.cluster.node.leases.own !== undefined);
-    await until("the migration", () => newer.all.get("table", "1").call("get", "cents").catch(() => false));
-    await site.asleep();
-    expect([await handle.call("get", "cents"), (await handle.inspect()).version, attempts]).toEqual([500, 2, 2]);
+  test(
+    "a migration is kept as a whole, and an older class leaves the actor alone until a repair",
+    async () => {
+      await using site = await Site.start(2, { table: versioned(1) }, { idleMs: 50 });
+      const handle = site.nodes[0].all.get("table", "1");
+      await handle.call("put", ["cents", 5]);
+      await site.asleep();
+      let attempts = 0;
+      const migrate = async (storage) => {
+        storage.set("cents", storage.get("cents") * 100);
+        await storage.sync();
+        await new Promise((resolve) => setTimeout(resolve, 20));
+        if (++attempts === 1) throw new Error("half done");
+      };
+      const newer = await site.add({}, { table: () => new (versioned(2, migrate))() });
+      await until(
+        "the node has a heartbeat",
+        () => newer.cluster.ready && newer.cluster.node.leases.own !== undefined,
+      );
+      await until("the migration", () => newer.all.get("table", "1").call("get", "cents").catch(() => false));
+      await site.asleep();
+      expect([await handle.call("get", "cents"), (await handle.inspect()).version, attempts]).toEqual([
+        500,
+        2,
+        2,
+      ]);
 
-    await site.stop(newer);
-    const error = await failureOf(handle.call("get", "cents"));
-    expect([error.code, /version 2.*version 1/.test(error.message)]).toEqual(["unsupported", true]);
-    await handle.repair({ set: { cents: 5 }, version: 1 });
-    expect([await handle.call("get", "cents"), (await site.journal("table/1")).contentType]).toEqual([
-      5,
-      "application/x-flotilla-actor.1",
-    ]);
-  }, 30_000);
+      await site.stop(newer);
+      const error = await failureOf(handle.call("get", "cents"));
+      expect([error.code, /version 2.*version 1/.test(error.message)]).toEqual(["unsupported", true]);
+      await handle.repair({ set: { cents: 5 }, version: 1 });
+      expect([await handle.call("get", "cents"), (await site.journal("table/1")).contentType]).toEqual([
+        5,
+        "application/x-flotilla-actor.1",
+      ]);
+    },
+    30_000,
+  );
 });
 
 describe("an operator", () => {
@@ -258,7 +311,9 @@ describe("an operator", () => {
   test("lists and reads actors without starting or creating any", async () => {
     await using site = await Site.start(2, { table: Fragile }, { idleMs: 50 });
     const [{ all }, other] = site.nodes;
-    for (const name of ["acme:1", "acme:2", "acme:3", "zeta:1"]) await all.get("table", name).call("put", ["k", name]);
+    for (const name of ["acme:1", "acme:2", "acme:3", "zeta:1"]) {
+      await all.get("table", name).call("put", ["k", name]);
+    }
     await site.asleep();
     await player(site, other, "ann", "table/acme:2").then((ann) => ann.call("vote", 1));
     const first = await all.list({ prefix: "table/acme:", limit: 2 });
@@ -268,12 +323,19 @@ describe("an operator", () => {
       ["acme:2", true],
       ["acme:3", false],
     ]);
-    expect([second.next, await other.all.get("table", "acme:1").storage()]).toEqual([null, { k: "acme:1", starts: 1 }]);
-    expect([await all.get("table", "none").storage(), await all.get("table", "none").erase()]).toEqual([undefined, false]);
-    expect([(await failureOf(all.get("table", "none").repair({}))).code, await site.journal("table/none")]).toEqual([
-      "not-found",
+    expect([second.next, await other.all.get("table", "acme:1").storage()]).toEqual([null, {
+      k: "acme:1",
+      starts: 1,
+    }]);
+    expect([await all.get("table", "none").storage(), await all.get("table", "none").erase()]).toEqual([
       undefined,
+      false,
     ]);
+    expect([(await failureOf(all.get("table", "none").repair({}))).code, await site.journal("table/none")])
+      .toEqual([
+        "not-found",
+        undefined,
+      ]);
   });
 
   test("repairs a running actor, and one whose onStart throws", async () => {
