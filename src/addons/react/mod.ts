@@ -27,13 +27,16 @@ import {
 } from "react";
 import { FlotillaError } from "../../client/mod.ts";
 import type { Events } from "../events/contract.ts";
+import { actor } from "../stores/actor.ts";
 import type {
+  ActorOptions,
   ChannelOptions,
   EventsOptions,
   InboxState,
   LatestValues,
   Name,
   ProviderOptions,
+  UsedActor,
   UsedChannel,
   UsedConnection,
   UsedEvents,
@@ -119,6 +122,22 @@ export function useInbox(): InboxState {
 /** Reads a log from its beginning, and follows it until it ends. */
 export function useLog(name: Name): UsedLog {
   return useView((session) => views.log(session, name), [name]);
+}
+
+/** Connects to an actor, gives its view, and makes its calls: `useActor<Table>("table", "42")`. */
+export function useActor<Instance>(
+  kind: string,
+  name: Name,
+  options: ActorOptions<Instance> = {},
+): UsedActor<Instance> {
+  const { path } = options;
+  const onEvent = useStable(options.onEvent);
+  return useView((session) => actor<Instance>(session, kind, name, { path, onEvent }), [
+    kind,
+    name,
+    path,
+    onEvent,
+  ]);
 }
 
 function useView<Value>(make: (session: Session) => views.View<Value>, keys: readonly unknown[]): Value {

@@ -10,10 +10,12 @@ import type {
   Member,
   MessageInfo,
   Published,
+  RequestOptions,
   Token,
   Unsubscribe,
 } from "../../client/mod.ts";
-import type { AnyEvent, ClientEmit, Events } from "../events/contract.ts";
+import type { CallOf, EventsOf, ViewOf } from "../actors/typing.ts";
+import type { AnyEvent, ClientEmit, Events, Part } from "../events/contract.ts";
 import type { Bytes } from "../../lib/bytes.ts";
 
 /** A value that changes. It is a Svelte store as it is, and follows the cluster only while it has listeners. */
@@ -177,4 +179,28 @@ export interface LogState {
 export interface UsedLog extends LogState {
   /** Asks the producer to stop. */
   readonly stop: () => Promise<void>;
+}
+
+export interface ActorOptions<Instance> {
+  /** The option `path` of `actors()`. Without a slash in front, it replaces the last part of the `url`. Default `parties`. */
+  readonly path?: string | undefined;
+  /** Called for each event that the actor emits to this client. */
+  readonly onEvent?: ((event: AnyEvent<EventsOf<Instance> & Events>) => void) | undefined;
+}
+
+export interface ActorState<View = unknown> {
+  /** That of the actor's own connection. It is `closed` without a name, while nobody is signed in, and after a refusal. */
+  readonly status: ConnectionState["status"];
+  /** The newest view, or undefined until the first. It stays without a connection. Unchanged parts keep their identity. */
+  readonly view: View | undefined;
+  /** Why the connection has closed, until there is a new one. */
+  readonly error: FlotillaError | null;
+}
+
+export interface UsedActor<Instance> extends ActorState<ViewOf<Instance>> {
+  /**
+   * Makes one of the actor's `calls`, and resolves with its output once its writes are kept. Rejects with an
+   * `InvalidDataError` if the input is invalid or the actor refuses it, and as the client's `request()` does.
+   */
+  readonly call: CallOf<Part<EventsOf<Instance>, "calls">, RequestOptions>;
 }

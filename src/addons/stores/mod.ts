@@ -14,13 +14,17 @@
  */
 import type { FlotillaClient } from "../../client/mod.ts";
 import type { Events } from "../events/contract.ts";
+import { actor } from "./actor.ts";
 import type {
+  ActorOptions,
   ChannelOptions,
   EventsOptions,
   InboxState,
   LatestValues,
   Name,
+  ProviderOptions,
   Store,
+  UsedActor,
   UsedChannel,
   UsedConnection,
   UsedEvents,
@@ -84,4 +88,18 @@ export function inboxStore(client: Client): Store<InboxState> {
 /** Has a log from its beginning, and follows it until it ends. */
 export function logStore(client: Client, name: Name): Store<UsedLog> {
   return views.log(sessionOf(client), name);
+}
+
+/**
+ * Has the view of an actor, and makes its calls: `actorStore<Table>({ token }, "table", "42")`. An actor needs a connection
+ * of its own, so the store takes what to connect with, in place of a client. With null, nothing connects.
+ */
+export function actorStore<Instance>(
+  connection: Pick<ProviderOptions, "url" | "token" | "tokenIn" | "userId" | "options"> | null,
+  kind: string,
+  name: Name,
+  options: ActorOptions<Instance> = {},
+): Store<UsedActor<Instance>> {
+  const userId = connection?.userId ?? connection?.options?.userId;
+  return actor(new Session(connection ?? { client: null }, userId, () => {}), kind, name, options);
 }

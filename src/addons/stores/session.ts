@@ -16,6 +16,8 @@ export type Follow<State> = (
 export interface Source<State> {
   readonly key: string;
   readonly follow: Follow<State>;
+  /** For a source that needs a connection of its own, in place of the session's. */
+  readonly connect?: () => FlotillaClient;
   /** Whether its changes wait for the browser's next frame. */
   readonly isPaced?: boolean;
 }
@@ -25,6 +27,7 @@ const PROPS = ["url", "token", "tokenIn", "userId", "user", "onUserChange", "opt
 interface Shared {
   /** Undefined until the first change. */
   state?: unknown;
+  client?: FlotillaClient;
   readonly listeners: Set<() => void>;
   readonly use: () => Unsubscribe;
 }
@@ -101,24 +104,32 @@ export class Session {
 
   /** Throws `unauthorized` while nobody is signed in. */
   get client(): FlotillaClient {
-    if (this.isSignedOut) {
-      throw new FlotillaError("unauthorized", "there is no connection, because nobody is signed in");
-    }
-    return this.props.client ?? (this.#own ??= this.#connect());
+    this.#demandUser();
+    return this.props.client ?? (this.#own ??= this.#connectOwn());
   }
 
-  #connect(): FlotillaClient {
+  #demandUser(): void {
+    if (!this.isSignedOut) return;
+    throw new FlotillaError("unauthorized", "there is no connection, because nobody is signed in");
+  }
+
+  /** Returns a new client with the session's credentials. `change` gets each of its URLs. */
+  connect(change: (url: string | URL) => string | URL = (url) => url): FlotillaClient {
     const { url = "/ws", options, token, tokenIn = options?.tokenIn } = this.props;
     const latestToken = async (): Promise<string | null | undefined> => {
       const { token } = this.props;
       return typeof token === "function" ? await token() : token;
     };
-    const client = createClient(url, {
+    return createClient([url].flat().map(change), {
       ...options,
       userId: this.#userId,
       ...options?.query && { query: async () => await this.props.options?.query?.() ?? {} },
       ...token && { token: typeof token === "function" ? latestToken : token, tokenIn },
     });
+  }
+
+  #connectOwn(): FlotillaClient {
+    const client = this.connect();
     this.#hasEnded = false;
     client.on("close", ({ reason }) => {
       if (client !== this.#own || this.#isClosed) return;
@@ -142,16 +153,26 @@ export class Session {
     return () => (shared.listeners.delete(listener), release());
   }
 
-  #share({ key, follow, isPaced }: Source<unknown>): Shared {
+  /** Keeps the source's client open until `release` is called once. Throws `unauthorized` while nobody is signed in. */
+  borrow(source: Source<unknown>): { readonly client: FlotillaClient; readonly release: Unsubscribe } {
+    this.#demandUser();
+    const shared = this.#shared.get(source.key) ?? this.#share(source);
+    const release = shared.use();
+    return { client: shared.client as FlotillaClient, release };
+  }
+
+  #share({ key, follow, connect, isPaced }: Source<unknown>): Shared {
     const use = counted(() => {
       if (this.isSignedOut) return () => {};
-      const release = this.hold();
+      const own = connect?.();
+      const release = own === undefined ? this.hold() : () => own.close();
+      shared.client = own ?? this.client;
       let isStopped = false;
       const update = (): Iterable<() => void> => {
         if (!isStopped) shared.state = followed.state();
         return shared.listeners;
       };
-      const followed = follow(this.client, () => (isPaced ? this.#eachFrame : this.#eachTurn).add(update));
+      const followed = follow(shared.client, () => (isPaced ? this.#eachFrame : this.#eachTurn).add(update));
       this.#shared.set(key, shared);
       return () => {
         isStopped = true;

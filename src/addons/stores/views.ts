@@ -49,7 +49,7 @@ export interface View<Value> extends Store<Value> {
 }
 
 /** `valueOf` gets the state of each source that has one yet. `begin` is called for each listener. */
-function view<State, Value>(
+export function view<State, Value>(
   session: Session,
   sources: readonly Source<State>[],
   valueOf: (states: readonly (State | undefined)[]) => Value,

@@ -27,13 +27,16 @@ import {
 } from "vue";
 import { FlotillaError, type Unsubscribe } from "../../client/mod.ts";
 import type { Events } from "../events/contract.ts";
+import { actor } from "../stores/actor.ts";
 import type {
+  ActorOptions,
   ChannelOptions,
   EventsOptions,
   InboxState,
   LatestValues,
   Name,
   ProviderOptions,
+  UsedActor,
   UsedChannel,
   UsedConnection,
   UsedEvents,
@@ -115,6 +118,15 @@ export function useInbox(): Refs<InboxState> {
 /** Reads a log from its beginning, and follows it until it ends. */
 export function useLog(name: MaybeRefOrGetter<Name>): Refs<UsedLog> {
   return refsOf(useView(name, views.log));
+}
+
+/** Connects to an actor, gives its view, and makes its calls: `useActor<Table>("table", "42")`. */
+export function useActor<Instance>(
+  kind: string,
+  name: MaybeRefOrGetter<Name>,
+  options: MaybeRefOrGetter<ActorOptions<Instance>> = {},
+): Refs<UsedActor<Instance>> {
+  return refsOf(useView(name, (session, name) => actor(session, kind, name, toValue(options))));
 }
 
 function useView<Value>(

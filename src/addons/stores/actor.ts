@@ -1,0 +1,98 @@
+/** Follows one actor, on a connection of its own. */
+import { type ClientClose, FlotillaError } from "../../client/mod.ts";
+import { CLOSE } from "../../lib/net/close_codes.ts";
+import { typedClient } from "../events/on_client.ts";
+import { isViewMessage, ViewReader } from "../events/views.ts";
+import { decode } from "../events/wire.ts";
+import type { ActorOptions, ActorState, Name, UsedActor } from "./contract.ts";
+import { followConnection } from "./follow.ts";
+import type { Follow, Session, Source } from "./session.ts";
+import { type View, view } from "./views.ts";
+
+const NO_SUCH_KIND = 4404;
+const CONNECTING: ActorState = { status: "connecting", view: undefined, error: null };
+const CLOSED: ActorState = { ...CONNECTING, status: "closed" };
+/** Stands for the page's own host while a path is resolved. */
+const OWN_HOST = "ws://own.invalid";
+
+export function actor<Instance>(
+  session: Session,
+  kind: string,
+  name: Name,
+  { path = "parties", onEvent }: ActorOptions<Instance>,
+): View<UsedActor<Instance>> {
+  const relative = `${path}/${kind}/${encodeURIComponent(name ?? "")}`;
+  const source: Source<ActorState> = {
+    key: `actor ${relative}`,
+    follow: followActor,
+    connect: () => session.connect((url) => beside(url, relative)),
+  };
+  const isActive = Boolean(name) && !session.isSignedOut;
+  const call = async (call: string, input?: unknown, options?: object): Promise<unknown> => {
+    if (!name) throw new FlotillaError("invalid-option", "cannot call an actor that has no name yet");
+    const { client, release } = session.borrow(source);
+    try {
+      return await typedClient(client).call(call as never, ...[input, options] as never as []);
+    } finally {
+      release();
+    }
+  };
+  const listen = (): () => void => {
+    const { client, release } = session.borrow(source);
+    const stop = client.on("message", (message) => {
+      const { event, data } = isViewMessage(message)
+        ? { event: undefined, data: undefined }
+        : decode(message);
+      if (typeof event === "string") onEvent?.({ event, data } as never);
+    });
+    return () => {
+      stop();
+      release();
+    };
+  };
+  return view(
+    session,
+    isActive ? [source] : [],
+    ([state = isActive ? CONNECTING : CLOSED]) => ({ ...state, call }) as UsedActor<Instance>,
+    isActive && onEvent !== undefined ? listen : undefined,
+  );
+}
+
+/** Resolves `path` against the URL of the provider, and keeps its query, which may sign the user in. */
+function beside(url: string | URL, path: string): string {
+  const base = new URL(url, OWN_HOST);
+  const { href } = new URL(path + base.search, base);
+  return href.startsWith(OWN_HOST) ? href.slice(OWN_HOST.length) : href;
+}
+
+const followActor: Follow<ActorState> = (client, changed) => {
+  const reader = new ViewReader();
+  const connection = followConnection(client, changed);
+  let error: FlotillaError | null = null;
+  const closed = (close: ClientClose): void => {
+    error = errorOf(close);
+    changed();
+  };
+  const stops = [
+    connection.stop,
+    client.on("disconnect", closed),
+    client.on("close", closed),
+    client.on("message", (message) => {
+      if (!isViewMessage(message)) return;
+      reader.read(message);
+      changed();
+    }),
+  ];
+  return {
+    state() {
+      const { status } = connection.state();
+      return { status, view: reader.view, error: status === "connected" ? null : error };
+    },
+    stop: () => stops.forEach((stop) => stop()),
+  };
+};
+
+function errorOf({ code, reason }: ClientClose): FlotillaError {
+  const kind = code === CLOSE.unauthorized ? "unauthorized" : code === NO_SUCH_KIND ? "not-found" : "closed";
+  return new FlotillaError(kind, reason || `the connection has closed with ${code}`);
+}

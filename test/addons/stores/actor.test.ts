@@ -1,0 +1,137 @@
+/** The store of an actor, and its hooks in the real React and Vue, against a real node. */
+import { expect, test } from "bun:test";
+import { Window } from "happy-dom";
+import { createElement as h, StrictMode } from "react";
+import { createRoot } from "react-dom/client";
+import { createRenderer, ref } from "vue";
+import { z } from "zod";
+import { silentLogger } from "../../../mod.ts";
+import { Actor } from "../../../src/addons/actors/mod.ts";
+import { defineEvents, InvalidDataError } from "../../../src/addons/events/mod.ts";
+import * as react from "../../../src/addons/react/mod.ts";
+import { actorStore } from "../../../src/addons/stores/mod.ts";
+import * as vue from "../../../src/addons/vue/mod.ts";
+import { failureOf } from "../../support/log_nodes.ts";
+import { until } from "../../support/until.ts";
+import { Site } from "../actors/site.ts";
+
+class Counter extends Actor {
+  static events = defineEvents({
+    calls: { add: { input: z.number(), output: z.number() } },
+    serverEvents: { added: z.number() },
+  });
+  calls = {
+    add: (step) => {
+      this.storage.set("count", (this.storage.get("count") ?? 0) + step);
+      this.emit("added", step);
+      return this.storage.get("count");
+    },
+  };
+  view({ userId }) {
+    const clients = this.getConnections().length;
+    return { who: { name: this.name, userId }, clients, count: this.storage.get("count") ?? 0 };
+  }
+}
+
+const serve = {
+  authenticate: ({ url }) => ({ userId: new URL(url).searchParams.get("token") }),
+  authorize: ({ name }) => name !== "counter/private",
+};
+const startSite = (count = 1) => Site.start(count, { counter: Counter }, { serve });
+const propsFor = ({ nodes }) => ({
+  url: nodes.map(({ url }) => `${url}/ws`),
+  token: "ann",
+  options: { logger: silentLogger, reconnectDelayMs: 5 },
+});
+
+test("a store has the view through a deploy, and closes its socket after its last listener", async () => {
+  await using site = await startSite(3);
+  const events = [];
+  const store = actorStore(propsFor(site), "counter", "acme/ü 1", { onEvent: (event) => events.push(event) });
+  const stop = store.subscribe(() => {});
+  expect([store.get().status, await store.get().call("add", 2)]).toEqual(["connecting", 2]);
+  await until("the view", () => store.get().view?.count === 2);
+  const { who } = store.get().view;
+  await site.stop(site.nodes.find(({ cluster }) => cluster.node.tally.actors.running > 0));
+  expect(await failureOf(store.get().call("add", "x"))).toBeInstanceOf(InvalidDataError);
+  await store.get().call("add", 3);
+  await until("the next view", () => store.get().view.count === 5);
+  expect([who, store.get().view.who === who, events]).toEqual([
+    { name: "acme/ü 1", userId: "ann" },
+    true,
+    [{ event: "added", data: 2 }, { event: "added", data: 3 }],
+  ]);
+  stop();
+  await until("the socket has closed", () => site.running[0].cluster.view().connections.total === 0);
+});
+
+test("a store says why it was refused, and does nothing without a name or a connection", async () => {
+  await using site = await startSite();
+  const store = actorStore(propsFor(site), "counter", "private");
+  const stop = store.subscribe(() => {});
+  await until("the refusal", () => store.get().status === "closed");
+  const { code, message } = store.get().error;
+  expect([code, message.endsWith("not allowed in this actor")]).toEqual(["unauthorized", true]);
+  stop();
+  const idle = [actorStore(propsFor(site), "counter", null), actorStore(null, "counter", "1")];
+  const failures = await Promise.all(idle.map((each) => failureOf(each.get().call("add", 1))));
+  expect(failures.map(({ code }) => code)).toEqual(["invalid-option", "unauthorized"]);
+});
+
+test("components of React share one socket, and get a new one for a new user", async () => {
+  await using site = await startSite();
+  const window = globalThis.window = new Window();
+  const root = createRoot(window.document.createElement("div"));
+  const seen = [];
+  const Probe = ({ at }) => void (seen[at] = react.useActor("counter", "1"));
+  const show = (token) =>
+    root.render(h(
+      StrictMode,
+      null,
+      h(react.FlotillaProvider, { ...propsFor(site), token }, h(Probe, { at: 0 }), h(Probe, { at: 1 })),
+    ));
+  try {
+    show("ann");
+    await until("the view", () => seen[1]?.view !== undefined);
+    await seen[0].call("add", 1);
+    await until("the change", () => seen[1].view.count === 1);
+    expect([seen[1].status, seen[1].view.clients]).toEqual(["connected", 1]);
+    show("bob");
+    await until("Bob is alone", () => seen[0].view?.who.userId === "bob" && seen[0].view.clients === 1);
+  } finally {
+    root.unmount();
+    await until("the sockets have closed", () => site.nodes[0].cluster.view().connections.total === 0);
+    await window.happyDOM.close();
+    delete globalThis.window;
+  }
+});
+
+test("the hook of Vue follows a name that changes", async () => {
+  await using site = await startSite();
+  const nothing = () => {};
+  const host = {
+    createComment: () => ({}),
+    insert: nothing,
+    remove: nothing,
+    parentNode: nothing,
+    nextSibling: nothing,
+  };
+  const name = ref("1");
+  let counter;
+  const app = createRenderer(host).createApp({
+    setup() {
+      vue.provideFlotilla(propsFor(site));
+      counter = vue.useActor("counter", name);
+      return () => null;
+    },
+  });
+  app.mount({});
+  await counter.call("add", 7);
+  await until("the first view", () => counter.view.value?.count === 7);
+  name.value = "2";
+  await until(
+    "the second view",
+    () => counter.view.value?.who.name === "2" && counter.view.value.count === 0,
+  );
+  app.unmount();
+});
