@@ -381,7 +381,12 @@ const ROOMS: readonly Room[] = [
     types: ["protocol", "node contract", "gateway"],
     because: "also runs in browsers, and uses a cluster only through its public methods",
   },
-  { room: "stores", may: ["lib", "client", "events", "protocol"], because: "runs in browsers" },
+  {
+    room: "stores",
+    may: ["lib", "client", "events", "protocol"],
+    types: ["actors"],
+    because: "runs in browsers",
+  },
   ...["react", "vue"].map((room) => ({
     room,
     may: ["client", "stores"],
@@ -401,7 +406,12 @@ const ROOMS: readonly Room[] = [
     types: ["node contract", "gateway", "log"],
     because: "also runs in serverless functions, and uses a cluster only through its public methods",
   },
-  { room: "testing", may: ["lib", "transports"], because: "exports what runs clusters in memory" },
+  {
+    room: "testing",
+    may: ["lib", "load", "transports", "create", "actors", "events"],
+    types: ["node"],
+    because: "runs clusters and actors in memory",
+  },
 ];
 
 /** Files that use the API of one runtime. Other files must load them with `import()`. */
@@ -466,6 +476,7 @@ const importsIn = (file: string): Import[] => importsByFile.get(file) ?? [];
 const ROOM_PATTERNS: readonly (readonly [RegExp, string])[] = [
   [/^mod\.ts$/, "mod"],
   [/^transports\/.*/, "transports"],
+  [/^src\/testing\w*\.ts$/, "testing"],
   [/^src\/create\w*\.ts$/, "create"],
   [/^src\/node\/contract\.ts$/, "node contract"],
   [/^src\/raft\/(contract|options|state_machine)\.ts$/, "raft contract"],

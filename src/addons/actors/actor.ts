@@ -1,5 +1,6 @@
 /** What applications see of an actor. docs/actors.md is the guide. */
 import type { Bytes } from "../../lib/bytes.ts";
+import type { Clock } from "../../lib/clock.ts";
 import { FlotillaError } from "../../lib/errors.ts";
 import type { ClusterManager } from "../../node/manager.ts";
 import type { All, Events, Input, Part } from "../events/contract.ts";
@@ -100,6 +101,7 @@ export interface Backing {
   readonly name: string;
   readonly cluster: ClusterManager;
   readonly actors: ActorFinder;
+  readonly clock: Clock;
   readonly storage: ActorStorage;
   readonly signal: AbortSignal;
   readonly members: {
@@ -206,7 +208,7 @@ export abstract class Actor<Of = Events> {
 
   /** Returns the time in milliseconds since the Unix epoch, like `Date.now()`. `testActors()` controls it. */
   now(): number {
-    return Math.floor(this.#backing.cluster.node.clock.wallTime());
+    return Math.floor(this.#backing.clock.wallTime());
   }
 
   /**

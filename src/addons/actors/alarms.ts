@@ -122,17 +122,23 @@ export class Alarms {
     return new FlotillaError(code, `cannot set the alarm of the actor ${shown(this.#owner.key)}: ${why}`);
   }
 
+  /** When the next alarm must ring. Infinity if none must. */
+  get nextDue(): number {
+    const { state, isRunning } = this.#owner;
+    let next = Infinity;
+    for (const name of isRunning ? state.alarms.keys() : []) next = Math.min(next, this.#dueTime(name));
+    return next;
+  }
+
   /** Starts or cancels the timer, as the state and the instance need it. */
   arm(): void {
     const { clock } = this.#context;
     this.#timer?.cancel();
     this.#timer = undefined;
-    if (!this.#owner.isRunning) return;
-    let next = Infinity;
-    for (const name of this.#owner.state.alarms.keys()) next = Math.min(next, this.#dueTime(name));
+    const next = this.nextDue;
     if (next === Infinity) return;
     const delayMs = Math.min(Math.max(next - clock.wallTime(), 0), TIMER_MS_MAX);
-    this.#timer = clock.timer(delayMs, () => this.#ringDue());
+    this.#timer = clock.timer(delayMs, () => this.ringDue());
   }
 
   /** Fires the signals of the running jobs. They ring again in the next instance. */
@@ -148,7 +154,7 @@ export class Alarms {
     return Math.max(alarm[0], this.#retries.get(name)?.time ?? 0);
   }
 
-  #ringDue(): void {
+  ringDue(): void {
     const { state } = this.#owner;
     const now = this.#context.clock.wallTime();
     const due = [...state.alarms].filter(([name]) => this.#dueTime(name) <= now);

@@ -90,7 +90,7 @@ export interface ActorList {
   readonly next: string | null;
 }
 
-type InstanceOf<Kind> = Kind extends new () => infer Instance ? Instance
+export type InstanceOf<Kind> = Kind extends new () => infer Instance ? Instance
   : Kind extends () => infer Instance ? Instance
   : never;
 

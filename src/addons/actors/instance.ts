@@ -1,4 +1,5 @@
 import { isBytes } from "../../lib/bytes.ts";
+import type { Clock } from "../../lib/clock.ts";
 import { FlotillaError, hasCode, reasonOf, shown } from "../../lib/errors.ts";
 import { Scheduler } from "../../lib/load/scheduler.ts";
 import type { ClusterManager } from "../../node/manager.ts";
@@ -108,6 +109,10 @@ export class Instance implements Backing {
 
   get cluster(): ClusterManager {
     return this.#context.cluster;
+  }
+
+  get clock(): Clock {
+    return this.#context.clock;
   }
 
   get actors(): ActorFinder {

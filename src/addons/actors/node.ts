@@ -1,5 +1,5 @@
 import type { ClusterManager } from "../../node/manager.ts";
-import { sleep } from "../../lib/clock.ts";
+import { type Clock, sleep } from "../../lib/clock.ts";
 import { FlotillaError, shown } from "../../lib/errors.ts";
 import { onAbort } from "../../lib/on_abort.ts";
 import { ACTORS_TOPIC } from "../../node/observe/actors.ts";
@@ -25,6 +25,7 @@ const FOLLOW_MS = 20;
 export class ActorNode {
   readonly attachments: Attachments;
   readonly instances: Instances;
+  readonly kinds: Map<string, Kind>;
   readonly upkeep: Upkeep;
   readonly finder: ActorFinder = finderOf(this);
   readonly #context: Context;
@@ -39,9 +40,11 @@ export class ActorNode {
     given: ReadonlyMap<string, ActorKind>,
     idleMs: number,
     limits: Limits,
+    clock: Clock = cluster.node.clock,
   ) {
     const { node } = cluster;
     const kinds = new Map(Array.from(given, ([name, kind]) => [name, new Kind(name, kind)]));
+    this.kinds = kinds;
     const budget = new Budget(node, limits);
     const peers = new Peers(cluster, {
       probe: async ({ key }) => await instances.get(key)?.isPresent() || null,
@@ -67,7 +70,7 @@ export class ActorNode {
     });
     const context = this.#context = {
       cluster,
-      clock: node.clock,
+      clock,
       peers,
       kinds,
       finder: this.finder,
