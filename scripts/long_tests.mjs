@@ -50,7 +50,7 @@ export const LONG_TESTS = {
   "test/delivery/channel/chat_page.mixed.test.ts": [],
   "test/addons/react/example.mixed.test.ts": [],
   "test/addons/hocuspocus/editor.mixed.test.ts": [],
-  "test/addons/actors/game.mixed.test.ts": [],
+  "test/addons/actors/game.mixed.test.ts": ["the unit tests"],
   "test/node/observe/console.mixed.test.ts": [],
   "test/cli/commands.mixed.test.ts": ["status, top and connections", "send, publish and subscribe"],
   "test/cli/data.mixed.test.ts": ["on bun", "an operator finds"],

@@ -1,55 +1,109 @@
-/** One game. It keeps nothing in fields, so any node can go on from its storage and its alarm. */
-import process from "node:process";
-import { Actor, type ActorConnection } from "flotilla/actors";
-import { isOver, newTable, nextSeat, PAUSE_MS, ROWS, type Table, TURN_MS, type View } from "./rules.ts";
+/** One table. It keeps nothing in fields, so any node can go on from its storage and its alarms. */
+import { Actor, type ActorCalls, type ActorConnection, type AlarmContext } from "flotilla/actors";
+import { defineEvents, InvalidDataError } from "flotilla/events";
+import { z } from "zod";
+import type { Lobby } from "./lobby.ts";
+import { type Board, COLUMNS, isOver, newBoard, nextSeat, PAUSE_MS, ROWS, SEATS, TURN_MS } from "./rules.ts";
 
-/** Only lets the page show which node runs the game. */
-const host = `node-${process.env["PORT"]}`;
+/** A move that was made in time may have waited for a new host. It gets this long to arrive. */
+const GRACE_MS = 3_000;
 
-export class Game extends Actor {
-  // A new host calls this again for each player, who so gets whatever a crash has cost.
-  override onConnect({ userId }: ActorConnection): void {
-    const table = this.#load(), free = table.seats.indexOf(null);
-    if (free >= 0 && !table.seats.includes(userId)) table.seats[free] = userId;
-    if (this.getAlarm() === null) this.#nextTurn(table);
-    this.#save(table);
+const events = defineEvents({ calls: { drop: { input: z.int().min(0).max(COLUMNS - 1) } } });
+
+interface Table {
+  /** Null is a free seat. */
+  seats: ({ userId: string | null; name: string } | null)[];
+  board: Board;
+  /** The seat that moves next, or that has ended the round. */
+  turn: number;
+}
+
+export class Game extends Actor<typeof events> {
+  static events = events;
+
+  calls: ActorCalls<typeof events> = {
+    drop: (column, { userId }) => {
+      const table = this.#load();
+      const discs = table.board[column] ?? [];
+      if (table.seats[table.turn]?.userId !== userId || isOver(table.board)) {
+        throw new InvalidDataError("It is not your turn.");
+      }
+      if (discs.length === ROWS) throw new InvalidDataError("That column is full.");
+      discs.push(table.turn);
+      if (isOver(table.board)) this.setAlarm(this.now() + PAUSE_MS, { name: "turn" });
+      else this.#nextTurn(table);
+      this.storage.set("table", table);
+    },
+  };
+
+  /** A userId lets anybody play as that user here, so the view has only names. */
+  view({ userId }: ActorConnection) {
+    const { seats, board, turn } = this.#load();
+    const seat = seats.findIndex((player) => player?.userId === userId);
+    return {
+      players: seats.map((player) => player?.name ?? null),
+      ownSeat: seat < 0 ? null : seat,
+      board,
+      turn,
+      endsAt: this.getAlarm({ name: "turn" }),
+      host: this.cluster.nodeId,
+    };
   }
 
-  // A move is the number of a column. Clients can send anything, so check it.
-  override onMessage({ userId }: ActorConnection, data: string | Uint8Array): void {
-    const table = this.#load(), discs = table.columns[Number(data)];
-    if (table.seats[table.turn] !== userId || isOver(table) || !discs || discs.length === ROWS) return;
-    discs.push(table.turn);
-    if (isOver(table)) this.setAlarm(Date.now() + PAUSE_MS);
-    else this.#nextTurn(table);
-    this.#save(table);
+  override onStart(): void {
+    const endsAt = this.getAlarm({ name: "turn" });
+    if (endsAt !== null) this.setAlarm(Math.max(endsAt, this.now() + GRACE_MS), { name: "turn" });
   }
 
-  // The turn has run out, or the pause after a round.
-  override onAlarm(): void {
-    let table = this.#load();
-    const isPresent = this.getConnections().some(({ userId }) => userId === table.seats[table.turn]);
-    if (!isPresent) table.seats[table.turn] = null;
-    if (isOver(table) || nextSeat(table) === undefined) table = newTable(table.seats, table.turn);
+  override onConnect(): void {
+    const table = this.#load();
+    this.#seatVisitors(table);
+    if (this.getAlarm({ name: "turn" }) === null) this.#nextTurn(table);
+    this.storage.set("table", table);
+  }
+
+  override async onAlarm({ name }: AlarmContext): Promise<void> {
+    if (name === "turn") return this.#timeIsUp();
+    // An alarm rings until it has succeeded, so the lobby hears of the players in spite of a crash.
+    const players = this.#load().seats.filter((player) => player !== null).length;
+    await this.actors.get<Lobby>("lobby", "main").call("report", { table: this.name, players });
+  }
+
+  /** The turn has run out, or the pause after a round. */
+  #timeIsUp(): void {
+    const table = this.#load();
+    const present = this.getConnections().map(({ userId }) => userId);
+    const player = table.seats[table.turn];
+    if (player && !present.includes(player.userId)) {
+      table.seats[table.turn] = null;
+      this.setAlarm(this.now(), { name: "report" });
+    }
+    if (isOver(table.board) || nextSeat(table.seats, table.turn) === undefined) table.board = newBoard();
+    this.#seatVisitors(table);
     this.#nextTurn(table);
-    this.#save(table);
+    if (table.seats.some((seat) => seat !== null)) this.storage.set("table", table);
+    else this.storage.delete("table");
+  }
+
+  /** The seat of somebody who has left stays free while her discs are on the board. */
+  #seatVisitors({ seats, board }: Table): void {
+    for (const { userId, info } of this.getConnections()) {
+      const free = seats.findIndex((player, seat) => player === null && !board.flat().includes(seat));
+      if (free < 0 || seats.some((player) => player?.userId === userId)) continue;
+      seats[free] = { userId, name: String(info) };
+      this.setAlarm(this.now(), { name: "report" });
+    }
   }
 
   /** Without players, there is no alarm, and the actor sleeps. */
   #nextTurn(table: Table): void {
-    const seat = nextSeat(table);
+    const seat = nextSeat(table.seats, table.turn);
     table.turn = seat ?? 0;
-    this.setAlarm(seat === undefined ? null : Date.now() + TURN_MS);
+    this.setAlarm(seat === undefined ? null : this.now() + TURN_MS, { name: "turn" });
   }
 
   #load(): Table {
-    return this.storage.get<Table>("table") ?? newTable();
-  }
-
-  /** The table and the alarm are kept together. The broadcast waits for that, so no crash takes back what it shows. */
-  #save(table: Table): void {
-    this.storage.set("table", table);
-    const leftMs = (this.getAlarm() ?? 0) - Date.now();
-    this.broadcast(JSON.stringify({ ...table, leftMs, host } satisfies View));
+    return this.storage.get<Table>("table") ??
+      { seats: Array(SEATS).fill(null), board: newBoard(), turn: SEATS - 1 };
   }
 }

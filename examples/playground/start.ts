@@ -5,7 +5,7 @@ import { fileURLToPath } from "node:url";
 import { type Connect, createServer } from "vite";
 import { createNodes } from "../platform.ts";
 
-/** `example` is the URL of a file beside `server.ts` and `page/`. Sockets at `socketPath` go to the nodes. */
+/** `example` is the URL of a file beside `server.ts` and `page/`. Sockets at `socketPath`, which may be a pattern, go to the nodes. */
 export async function startPlayground(example: string, socketPath: string): Promise<void> {
   const pathOf = (file: string): string => fileURLToPath(new URL(file, example));
   const name = basename(pathOf("."));
@@ -33,7 +33,12 @@ export async function startPlayground(example: string, socketPath: string): Prom
     cacheDir: pathOf(`../../node_modules/.vite/${name}`),
     logLevel: "silent",
     // In your own project, `flotilla` is an npm package and needs no alias.
-    resolve: { alias: { "flotilla/client": pathOf("../../src/client/mod.ts") } },
+    resolve: {
+      alias: {
+        "flotilla/client": pathOf("../../src/client/mod.ts"),
+        "flotilla/stores": pathOf("../../src/addons/stores/mod.ts"),
+      },
+    },
     plugins: [{
       name: "nodes",
       configureServer: ({ middlewares }) => void middlewares.use("/platform", control),

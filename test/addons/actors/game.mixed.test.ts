@@ -1,51 +1,70 @@
 /** `examples/game` in Chromium. */
 import { describe, expect, test } from "bun:test";
 import { openBrowser, withoutBrowser } from "../../support/browser.ts";
-import { startChild } from "../../support/child.ts";
+import { runChild, startChild } from "../../support/child.ts";
 import { freePort } from "../../support/free_port.ts";
-import { commandFor, ROOT } from "../../support/runtimes.ts";
+import { commandFor, programOf, ROOT } from "../../support/runtimes.ts";
 
 const PATIENCE_MS = 60_000;
 
-describe.skipIf(withoutBrowser)("examples/game", () => {
-  test("the board and the timer of a turn outlast the host, and names stay text", async () => {
-    await using example = startChild(
-      ...commandFor("node", `${ROOT}/examples/game/start.ts`, [`${await freePort()}`]),
-      // Without CI, Vite exits at the end of its standard input.
-      { env: { CI: "true" } },
-    );
-    await using browser = await openBrowser();
-    const [, url] = await example.waitFor(/Open ([^,]+)/, PATIENCE_MS);
-    const sees = ({ page }, text) =>
-      page.getByRole("status").getByText(text).waitFor({ timeout: PATIENCE_MS });
-    const move = ({ page }, column) => page.getByRole("button", { name: `Column ${column}` }).click();
-    const host = ({ page }) =>
-      page.getByRole("list", { name: "Nodes" }).getByRole("listitem").filter({ hasText: "host" });
-    const [ann, bob] = await Promise.all([browser.open(url), browser.open(url)]);
-    for (
-      const [player, name, status] of [[ann, "<b>Ann</b>", "Your turn"], [bob, "Bob", "<b>Ann</b>’s turn"]]
-    ) {
-      await player.page.getByLabel("Your name").fill(name);
-      await player.page.keyboard.press("Enter");
-      await sees(player, status);
-    }
-    for (const column of [1, 2, 3]) {
-      await move(ann, column);
-      if (column < 3) await move(bob, column);
-    }
-    await sees(bob, "Your turn");
-    expect([ann.complaints, bob.complaints]).toEqual([[], []]);
+test("the unit tests of examples/game pass", async () => {
+  const { code, output } = await runChild(programOf("bun"), ["test", "./examples/game/actors.test.ts"], {
+    cwd: ROOT,
+  });
+  expect(code === 0 || output).toBe(true);
+}, PATIENCE_MS);
 
-    const first = await host(bob).locator("b").textContent();
-    await host(bob).getByRole("button").click();
-    // Bob lets his turn run out, which only the alarm on the next host can notice.
-    await sees(ann, "Your turn");
-    expect(await host(ann).locator("b").textContent()).not.toBe(first);
-    await move(ann, 4);
-    await Promise.all([sees(ann, "You win!"), sees(bob, "<b>Ann</b> wins!")]);
-    expect(await bob.page.locator(".disc").count()).toBe(6);
-    // Lets the example delete its folder.
-    example.signal("SIGTERM");
-    await example.ended();
-  }, 170_000);
+describe.skipIf(withoutBrowser)("examples/game", () => {
+  test(
+    "the board and the timer of a turn and the coach's answer outlast the host, and names stay text",
+    async () => {
+      await using example = startChild(
+        ...commandFor("node", `${ROOT}/examples/game/start.ts`, [`${await freePort()}`]),
+        // Without CI, Vite exits at the end of its standard input.
+        { env: { CI: "true" } },
+      );
+      await using browser = await openBrowser();
+      const [, url] = await example.waitFor(/Open ([^,]+)/, PATIENCE_MS);
+      const sees = ({ page }, text) =>
+        page.getByRole("status").getByText(text).waitFor({ timeout: PATIENCE_MS });
+      const move = ({ page }, column) => page.getByRole("button", { name: `Column ${column}` }).click();
+      const host = ({ page }) =>
+        page.getByRole("list", { name: "Nodes" }).getByRole("listitem").filter({ hasText: "host" });
+      const [ann, bob] = await Promise.all([browser.open(url), browser.open(url)]);
+      const enter = async ({ page }, label, text) => {
+        await page.getByLabel(label).fill(text);
+        await page.keyboard.press("Enter");
+      };
+      await enter(ann, "Your name", "  ");
+      await ann.page.getByText("A name has 1 to 24 characters.").waitFor();
+      await enter(ann, "Your name", "<b>Ann</b>");
+      await enter(ann, "A new table", "<i>Hafen/1");
+      await sees(ann, "Your turn");
+      await enter(bob, "Your name", "Bob");
+      await bob.page.getByRole("link", { name: "<i>Hafen/1" }).click();
+      await sees(bob, "<b>Ann</b>’s turn");
+      await ann.page.getByRole("button", { name: "Ask the coach" }).click();
+      for (const column of [1, 2, 3]) {
+        await move(ann, column);
+        if (column < 3) await move(bob, column);
+      }
+      await sees(bob, "Your turn");
+      expect([ann.complaints, bob.complaints]).toEqual([[], []]);
+
+      const first = await host(bob).locator("b").textContent();
+      await host(bob).getByRole("button").click();
+      // Bob lets his turn run out, which only the alarm on the next host can notice.
+      await sees(ann, "Your turn");
+      expect(await host(ann).locator("b").textContent()).not.toBe(first);
+      await move(ann, 4);
+      await Promise.all([sees(ann, "You win!"), sees(bob, "<b>Ann</b> wins!")]);
+      expect(await bob.page.locator(".disc").count()).toBe(6);
+      const answer = ann.page.getByRole("complementary").getByText("holes for later.");
+      expect((await answer.textContent({ timeout: PATIENCE_MS })).trim().split(" ").length).toBe(88);
+      // Lets the example delete its folder.
+      example.signal("SIGTERM");
+      await example.ended();
+    },
+    170_000,
+  );
 });
