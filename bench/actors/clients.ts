@@ -1,20 +1,46 @@
-/** All clients, which `trial.ts` starts as `clients.ts URL`. */
+/** All clients, which `trial.ts` starts as `clients.ts URL URL_OF_WORKERD`. */
 import process from "node:process";
+import { typedClient } from "../../src/addons/events/on_client.ts";
+import { ViewReader } from "../../src/addons/events/views.ts";
 import { connect, type FlotillaClient } from "../../src/client/mod.ts";
 import { median } from "../support/numbers.ts";
 import { serveCommands } from "../support/worker.ts";
-import { CROWDS, type Kind, MESSAGE_BYTES, PAIRS, type RoundOrder, type Sent } from "./contract.ts";
+import { CROWDS, type Kind, KINDS, MESSAGE_BYTES, type RoundOrder, type Sent } from "./contract.ts";
 
 /** Sends a message, and resolves with the one that comes back. */
 type Exchange = (text: string) => Promise<unknown>;
 
-const url = (process.argv[2] ?? "").replace("http", "ws"), opened: FlotillaClient[] = [];
+const [url, workerdUrl] = process.argv.slice(2).map((each) => each.replace("http", "ws"));
+const opened: Pick<FlotillaClient, "close">[] = [];
+
+async function openDurableObject(number: number): Promise<Exchange> {
+  const socket = new WebSocket(`${workerdUrl}/${number}`);
+  opened.push(socket);
+  await new Promise((resolve) => socket.onopen = resolve);
+  return (text) =>
+    new Promise((resolve) => {
+      socket.onmessage = ({ data }) => resolve(data);
+      socket.send(text);
+    });
+}
+
+function calling(client: FlotillaClient): Exchange {
+  const reader = new ViewReader();
+  const call = typedClient(client).call as (name: string, input: string) => Promise<unknown>;
+  client.on("message", (data) => reader.read(data));
+  return async (text) => {
+    await call("write", text);
+    return (reader.view as { latest: string }).latest;
+  };
+}
 
 async function open(kind: Kind, number: number): Promise<Exchange> {
+  if (kind === "workerd") return await openDurableObject(number);
   const isPlain = kind === "request" || kind === "publication";
   const client = await connect(isPlain ? `${url}/ws` : `${url}/parties/${kind}/${number}`);
   opened.push(client);
   if (kind === "request") return (text) => client.request(text);
+  if (kind === "call") return calling(client);
   let hear = (_data: unknown): void => {};
   if (!isPlain) {
     client.on("message", (data) => hear(data));
@@ -27,7 +53,7 @@ async function open(kind: Kind, number: number): Promise<Exchange> {
 }
 
 const exchanges = new Map<Kind, Exchange[]>();
-for (const kind of PAIRS.flat()) {
+for (const kind of KINDS) {
   exchanges.set(
     kind,
     await Promise.all(Array.from({ length: Math.max(...CROWDS) }, (_, at) => open(kind, at))),

@@ -1,5 +1,5 @@
 /**
- * `npm run bench -- actors`: what a message to an actor costs beside a plain request or a publication, and the heap of an idle
+ * `npm run bench -- actors`: what a message to an actor costs beside a plain request, a publication or a Durable Object, and the heap of an idle
  * actor. Needs `redis-server`. The node runs on Node. Options:
  *   --stores LIST      `memory`, `disk`, `engine` (default: all)
  *   --rounds N         rounds of each kind of message (default: 11)
@@ -48,23 +48,36 @@ const rows = PAIRS.flatMap((pair) =>
         medianOf(plain, of).toFixed(0),
         medianRatio(own, plain, of).toFixed(2),
       ]);
-      return [pair[0], store, `${clients}`, ...figures];
+      return [...pair, store, `${clients}`, ...figures];
     })
   )
 );
-const head = ["message", "store", "clients", "servers µs", "plain", "× time", "p50 µs", "plain", "× p50"];
+const head = [
+  "message",
+  "beside",
+  "store",
+  "clients",
+  "servers µs",
+  "beside",
+  "× time",
+  "p50 µs",
+  "beside",
+  "× p50",
+];
 const idleRows = results.map(({ store, idleBytes }) => [store, (idleBytes / 1_000).toFixed(1)]);
 const paper = `## Actors
 
 SDK clients send ${MESSAGE_BYTES} bytes to one node, and wait until these come back. Each has an actor or a channel of its own.
-For *answer*, the actor calls \`connection.send()\`, and *plain* is \`client.request()\` with \`onRequest\`. For *write*, it stores
-the message and broadcasts it, and *plain* is a publication in a channel with a history of 100 entries. *memory* and *disk* are the
+For *answer*, the actor calls \`connection.send()\`, and *request* is \`client.request()\` with \`onRequest\`. For *write*, it stores
+the message and broadcasts it, and *publication* is one in a channel with a history of 100 entries. *call* is a typed call that zod
+checks: the actor stores its input, and the client gets its own view and the reply. *workerd* does what *write* does in a Durable
+Object, always with SQLite on disk, for a plain WebSocket. *memory* and *disk* are the
 embedded store without and with \`dataDir\`, and *engine* is a Redis that writes to no disk.
 
-*servers µs* is the processor time of the node and Redis for a message, and *p50 µs* its round trip. The kinds of messages take turns.
+*servers µs* is the processor time of the node and Redis, or of workerd, for a message, and *p50 µs* its round trip. The kinds of messages take turns.
 The table shows the median of ${count} rounds of ${ROUND_MS} ms; ratios compare rounds that ran one after the other.
 
-${markdownTable(head, rows, 2)}
+${markdownTable(head, rows, 3)}
 
 A new node starts ${
   IDLE_ACTORS.toLocaleString("en")

@@ -1,7 +1,9 @@
 /** The server, which `trial.ts` starts as `node.ts ORDER`. ORDER is a `NodeOrder` as JSON. */
 import process from "node:process";
+import { z } from "zod";
 import { createCluster, serve } from "../../mod.ts";
 import { Actor, type ActorConnection, actors } from "../../src/addons/actors/mod.ts";
+import { defineEvents } from "../../src/addons/events/mod.ts";
 import { liveMemory } from "../support/live_memory.ts";
 import { cpuMs, serveCommands } from "../support/worker.ts";
 import { IDLE_ACTORS, type NodeOrder } from "./contract.ts";
@@ -18,6 +20,15 @@ class Write extends Actor {
   override onMessage(_connection: ActorConnection, data: string | Uint8Array): void {
     this.storage.set("latest", data);
     this.broadcast(data);
+  }
+}
+
+class Call extends Actor {
+  static events = defineEvents({ calls: { write: { input: z.string() } } });
+  calls = { write: (text: string): void => this.storage.set("latest", text) };
+
+  view(_connection: ActorConnection): unknown {
+    return { latest: this.storage.get("latest") };
   }
 }
 
@@ -39,7 +50,7 @@ const cluster = createCluster({
     engine: { engine: redisUrl },
   }[store],
 });
-const all = actors(cluster, { answer: Answer, write: Write, idle: Idle }, { idleMs: 3_600_000 });
+const all = actors(cluster, { answer: Answer, write: Write, call: Call, idle: Idle }, { idleMs: 3_600_000 });
 const { url } = await serve(cluster, {
   port: 0,
   hostname: "127.0.0.1",

@@ -4,14 +4,15 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { startRedis } from "../../test/support/redis.ts";
 import { ROOT } from "../../test/support/runtimes.ts";
+import { startWorker } from "../../test/support/workerd.ts";
 import { cpuMsOf } from "../support/programs.ts";
 import { startOn } from "../support/start.ts";
 import { cpuMsOfAll, untilReady, type Worker } from "../support/worker.ts";
 import {
   CROWDS,
   type Kind,
+  KINDS,
   type NodeOrder,
-  PAIRS,
   type RoundOrder,
   type Sent,
   type Store,
@@ -24,7 +25,7 @@ const WARM_UP_ROUNDS = 4;
 export interface Round extends Sent {
   readonly kind: Kind;
   readonly clients: number;
-  /** The processor time of the node and Redis for a message. */
+  /** The processor time of the node and Redis, or of workerd, for a message. */
   readonly cpuUs: number;
 }
 
@@ -64,17 +65,23 @@ export async function trial(store: Store, count: number, profiles: string | unde
   const idleBytes = await idleBytesOn(store);
   await using held = new AsyncDisposableStack();
   const { node, usedMs } = await start(held, store, profiles);
+  const workerd = held.use(await startWorker(`${FOLDER}/durable_object.js`, undefined, { isOnDisk: true }));
   const crowd = held.use(
-    await startOn({ runtime: "bun", file: `${FOLDER}/clients.ts`, args: [node.ready as string] }),
+    await startOn({
+      runtime: "bun",
+      file: `${FOLDER}/clients.ts`,
+      args: [node.ready as string, workerd.url],
+    }),
   );
   const rounds: Round[] = [];
   for (let number = -WARM_UP_ROUNDS; number < count; number++) {
     for (const clients of CROWDS) {
       // A round may have to collect the garbage of the one before it, so the order alternates.
-      for (const kind of PAIRS.flatMap((pair) => number % 2 === 0 ? pair : pair.toReversed())) {
-        const before = await usedMs();
+      for (const kind of number % 2 === 0 ? KINDS : KINDS.toReversed()) {
+        const serversMs = kind === "workerd" ? () => cpuMsOf(workerd) : usedMs;
+        const before = await serversMs();
         const sent = await crowd.ask("round", { kind, clients, ms: ROUND_MS } satisfies RoundOrder) as Sent;
-        const cpuUs = 1_000 * (await usedMs() - before) / sent.messages;
+        const cpuUs = 1_000 * (await serversMs() - before) / sent.messages;
         if (number >= 0) rounds.push({ kind, clients, ...sent, cpuUs });
       }
     }

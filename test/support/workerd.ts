@@ -1,5 +1,5 @@
 /** Runs a Cloudflare Worker on this machine, for `*.mixed.test.ts` files. */
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { runChild, startChild } from "./child.ts";
@@ -7,6 +7,7 @@ import { programOf } from "./runtimes.ts";
 
 export interface RunningWorker extends AsyncDisposable {
   readonly url: string;
+  readonly pid: number;
   /** The output of workerd so far. */
   readonly output: string;
 }
@@ -22,14 +23,15 @@ const COMPATIBILITY_DATE = "2026-11-01";
 
 /**
  * Returns the configuration of workerd for one worker. If the worker exports a class `Room`, it can use that
- * class as a Durable Object through `env.ROOM`.
+ * class as a Durable Object through `env.ROOM`. With `isOnDisk`, its storage is SQLite in files.
  */
-const configOf = (compatibilityDate: string): string =>
+const configOf = (compatibilityDate: string, isOnDisk: boolean): string =>
   `using Workerd = import "/workerd/workerd.capnp";
 const config :Workerd.Config = (
   services = [
     (name = "main", worker = .main),
     (name = "network", network = (allow = ["local"])),
+    (name = "disk", disk = (path = "objects", writable = true)),
   ],
   sockets = [(name = "http", address = "127.0.0.1:0", http = (), service = "main")],
 );
@@ -39,8 +41,8 @@ const main :Workerd.Worker = (
   ],
   compatibilityDate = "${compatibilityDate}",
   globalOutbound = "network",
-  durableObjectNamespaces = [(className = "Room", uniqueKey = "room")],
-  durableObjectStorage = (inMemory = void),
+  durableObjectNamespaces = [(className = "Room", uniqueKey = "room", enableSql = ${isOnDisk})],
+  durableObjectStorage = (${isOnDisk ? 'localDisk = "disk"' : "inMemory = void"}),
   bindings = [(name = "ROOM", durableObjectNamespace = "Room")],
 );
 `;
@@ -49,6 +51,7 @@ const main :Workerd.Worker = (
 export async function startWorker(
   file: string,
   compatibilityDate: string = COMPATIBILITY_DATE,
+  { isOnDisk = false } = {},
 ): Promise<RunningWorker> {
   const folder = mkdtempSync(join(tmpdir(), "flotilla-worker-"));
   const bundled = await runChild(programOf("esbuild"), [
@@ -61,13 +64,15 @@ export async function startWorker(
     `--outfile=${join(folder, "worker.js")}`,
   ]);
   if (bundled.code !== 0) throw new Error(`esbuild cannot bundle ${file}:\n${bundled.output}`);
-  writeFileSync(join(folder, "config.capnp"), configOf(compatibilityDate));
+  writeFileSync(join(folder, "config.capnp"), configOf(compatibilityDate, isOnDisk));
+  mkdirSync(join(folder, "objects"));
   const child = startChild(programOf("workerd"), ["serve", "config.capnp", "--control-fd=1"], {
     cwd: folder,
   });
   const [, port] = await child.waitFor(/"port":(\d+)/);
   return {
     url: `http://127.0.0.1:${port}`,
+    pid: child.pid,
     get output() {
       return child.output;
     },
