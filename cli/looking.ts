@@ -3,7 +3,7 @@ import process from "node:process";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { ClusterView, ConnectionInfo } from "../mod.ts";
 import type { Overview } from "../src/node/observe/contract.ts";
-import { byNodeId, bytesText, NO_ANSWER, ratesOf, stateOf } from "../src/node/observe/rates.ts";
+import { byNodeId, bytesText, crashText, NO_ANSWER, ratesOf, stateOf } from "../src/node/observe/rates.ts";
 import { type Api, part } from "./api.ts";
 import { EXIT, report, table, write } from "./terminal.ts";
 import { notReached } from "./channels.ts";
@@ -11,12 +11,17 @@ import { notReached } from "./channels.ts";
 const PAGE_MAX = 1_000;
 const CLEAR_SCREEN = "\x1b[H\x1b[2J";
 
+function crashesIn({ crashed = [] }: Overview): string[] {
+  return crashed.map(({ nodeId, time }) => `${nodeId}: ${crashText(new Date(time).toISOString())}`);
+}
+
 export async function status(api: Api, options: { json?: boolean }): Promise<number> {
   const view = await api.json<ClusterView>("/api/cluster");
   const overview = await api.json<Overview>("/api/overview");
   const warnings = overview.nodes.flatMap(({ nodeId, report, problem }) =>
     (report?.warnings ?? (problem === NO_ANSWER ? [problem] : [])).map((each) => `${nodeId}: ${each}`)
   );
+  warnings.push(...crashesIn(overview));
   const nodes = view.nodes.map((node) => ({
     ...node,
     version: overview.nodes.find(({ nodeId }) => nodeId === node.nodeId)?.report?.version ?? null,
@@ -85,7 +90,8 @@ export async function top(api: Api, options: { json?: boolean; count?: number })
       "DELAY",
       "RUNTIME",
     ];
-    await report(options, { ...now, nodes }, ...table(head, rows), "");
+    const warnings = crashesIn(now).map((each) => `warning: ${each}`);
+    await report(options, { ...now, nodes }, ...table(head, rows), ...warnings, "");
     before = now;
   }
 }

@@ -13,6 +13,7 @@ import { runNode } from "./node_run.ts";
 import { drain, recover, removeNode } from "./operating.ts";
 import { log, publish, send, stream, subscribe } from "./sending.ts";
 import { EXIT, Failure, plain } from "./terminal.ts";
+import { actor, actors, document, documents, eraseActor, eraseDocument, repairActor } from "./upkeep.ts";
 
 const OF_INBOX = ["--user", "the inbox of the user with this name"] as const;
 
@@ -96,6 +97,21 @@ talking("delete-message <channel> <offset>", "erase one message of a history", d
 talking("clear-history <channel>", "erase all messages of a history", clearHistory).option(...OF_INBOX)
   .option("--yes", "do not ask");
 talking("erase-user <id>", "erase a user's inbox, and the user's messages in all histories", eraseUser)
+  .option("--yes", "do not ask");
+talking("actors [prefix]", "list the actors, sleeping ones too", actors)
+  .option("--limit <n>", "how many", whole, 100);
+talking("actor <kind/name>", "print an actor's storage and alarms, without starting it", actor);
+talking(
+  "repair-actor <kind/name> [changes]",
+  `change what is kept of an actor, as in '{"set":{"round":3}}'; without changes, the standard input`,
+  repairActor,
+);
+talking("erase-actor <kind/name>", "erase an actor, and close its clients", eraseActor)
+  .option("--yes", "do not ask");
+talking("documents [prefix]", "list the shared documents, closed ones too", documents)
+  .option("--limit <n>", "how many", whole, 100);
+talking("document <name>", "print a document's content, without opening it", document);
+talking("erase-document <name>", "close a document, and erase it from the store", eraseDocument)
   .option("--yes", "do not ask");
 talking("consumers", "list the consumers with their backlogs", consumers)
   .addOption(

@@ -17,6 +17,7 @@ import { Emitter } from "../lib/events.ts";
 import { Fence } from "../lib/fence.ts";
 import { Callbacks } from "../lib/load/callbacks.ts";
 import { openAccount } from "../lib/load/ledger.ts";
+import { Crashes } from "./crashes.ts";
 import { Shortages } from "../lib/load/shortages.ts";
 import type { Tally } from "../lib/load/tally.ts";
 import type { Logger } from "../lib/logger.ts";
@@ -63,6 +64,7 @@ export interface Node {
   readonly random: Random;
   readonly logger: Logger;
   readonly tally: Tally;
+  readonly crashes: Crashes;
   readonly shortages: Shortages;
   readonly events: Emitter<ClusterEvents>;
 
@@ -152,9 +154,14 @@ export function wireNode(parts: ClusterParts, isDiscovering: () => boolean): Nod
     joined: (options) => lifecycle.joined("use channels", options),
   });
   router.closeOutbox = (outbox, code, reason) => bans.effects.close(outbox, { code, reason });
-  statuses.onHostLost = (nodeId) => hosts.lost(nodeId);
+  const crashes = new Crashes(clock);
+  statuses.onHostLost = (nodeId) => {
+    hosts.lost(nodeId);
+    crashes.lost(nodeId);
+  };
   statuses.onHost = (session) => {
     hosts.met(session.nodeId);
+    crashes.met(session.nodeId);
     bans.exchange.met(session);
   };
 
@@ -235,6 +242,7 @@ export function wireNode(parts: ClusterParts, isDiscovering: () => boolean): Nod
   const node: Node = {
     ...wired,
     tally: directory.tally,
+    crashes,
     shortages: new Shortages(clock, logger),
     endpoint: new Endpoint(statuses, options),
     logs,

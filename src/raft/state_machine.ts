@@ -53,8 +53,8 @@ export interface TableFile {
   shrink(): void;
   /** Removes all traces of what was deleted from the storage, and all unused space, in short steps. Each may commit. */
   wipe(): Iterable<void>;
-  /** The paths of the files that may have content which `wipe()` does not reach. */
-  unwipedFiles(): string[];
+  /** The paths of the files that may have content which `wipe()` does not reach. `members` wipe their own files. */
+  unwipedFiles(members: readonly string[]): string[];
 }
 
 /**

@@ -23,6 +23,17 @@ const PREFLIGHTS = ["/ws", "/events", "/connection/http_stream", "/connection/ss
   .map((path) => `OPTIONS ${path}`);
 /** These need an API token. Each route below `/api` is tried. */
 const isOfBackend = (route) => /^\w+ (\/api\/|\/metrics$|\/centrifuge\/api)/.test(route);
+/** These show or change what actors and documents keep, each with the rights that allow it. */
+const OF_OPERATORS = {
+  "GET /api/actors": ["read", "all"],
+  "GET /api/actors/:flotillaName": ["read", "all"],
+  "POST /api/actors/:flotillaName/repair": ["all"],
+  "DELETE /api/actors/:flotillaName": ["all"],
+  "GET /api/documents": ["read", "all"],
+  "GET /api/documents/:flotillaName": ["read", "all"],
+  "DELETE /api/documents/:flotillaName": ["all"],
+};
+const RIGHTS = ["monitor", "read", "send", "all"];
 const OF_NODES = ["GET /cluster"];
 
 let site, users = 0;
@@ -49,6 +60,7 @@ async function start() {
   const answer = (userId, isAllowed) => (isAllowed || refused.add(userId), isAllowed);
   const app = flotillaRoutes(cluster, {
     apiToken: TOKEN,
+    apiTokens: Object.fromEntries(RIGHTS.map((right) => [`${TOKEN}-${right}`, right])),
     logsPath: "/logs",
     metrics: true,
     console: true,
@@ -187,6 +199,24 @@ test("no route of the backend answers a stranger, or a user's own token", async 
       const response = await ask(route, headers, "?token=ann");
       await response.arrayBuffer();
       expect(`${route} ${response.status}`).toBe(`${route} 401`);
+    }
+  }
+});
+
+test("actors and documents need the right read or all, also with a name that looks like another route", async () => {
+  expect(servedRoutes().filter((route) => /\/api\/(actors|documents)/.test(route)).sort())
+    .toEqual(Object.keys(OF_OPERATORS).sort());
+  for (const [route, rights] of Object.entries(OF_OPERATORS)) {
+    for (const name of ["api%2Fstats", "api%2Fopenapi.json", "api%2Fmessages"]) {
+      const allowed = [];
+      for (const right of RIGHTS) {
+        const response = await ask(route.replace(/:\w+/, name), {
+          authorization: `Bearer ${TOKEN}-${right}`,
+        });
+        await response.arrayBuffer();
+        if (response.status !== 403) allowed.push(right);
+      }
+      expect([route, name, allowed]).toEqual([route, name, rights]);
     }
   }
 });

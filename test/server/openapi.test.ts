@@ -4,6 +4,9 @@ import { once } from "node:events";
 import { createServer } from "node:http";
 import { validate } from "@readme/openapi-parser";
 import { attach, createCluster, listen, silentLogger } from "../../mod.ts";
+import { Hocuspocus } from "@hocuspocus/server";
+import { Actor, actors } from "../../src/addons/actors/mod.ts";
+import { documents } from "../../src/addons/hocuspocus/mod.ts";
 import { backend, webhook } from "../../src/addons/backend/mod.ts";
 import { apiRoutes } from "../../src/server/api/routes.ts";
 import { LogNodes } from "../support/log_nodes.ts";
@@ -59,6 +62,31 @@ function checkerOf(url, seen) {
     if (status < 300) seen.add(operation.operationId);
     return { answer, headers: response.headers };
   };
+}
+
+async function checkAddons({ cluster, listener }, seen) {
+  class Game extends Actor {
+    onRequest() {
+      this.storage.set("round", 1);
+      this.setAlarm(Date.UTC(2100, 0), { name: "end", data: [1] });
+    }
+  }
+  await actors(cluster, { game: Game }).get("game", "1").request("");
+  await documents(cluster, new Hocuspocus()).edit("plan", (doc) => doc.getText("text").insert(0, "hi"));
+  const repair = {
+    set: { round: 2 },
+    setBase64: { map: "AQ==" },
+    delete: ["old"],
+    cancelAlarms: [null],
+    version: 1,
+  };
+  // deno-fmt-ignore
+  const steps = [
+    ["GET actors?sleeping=true", 200], ["POST actors/game%2F1/repair", 200, repair], ["GET actors?sleeping=true", 200], ["GET actors/game%2F1", 200],
+    ["DELETE actors/game%2F1", 200], ["DELETE actors/game%2F2", 404], ["GET actors/game%2F1", 404], ["POST actors/game%2F2/repair", 404, repair],
+    ["GET documents?prefix=p", 200], ["GET documents/-?literal=plan", 200], ["DELETE documents/plan", 200], ["GET documents/plan", 404],
+  ];
+  for (const step of steps) await checkerOf(listener.url, seen)(...step);
 }
 
 test("docs/openapi.json is a valid OpenAPI 3.1 document", async () => {
@@ -139,6 +167,10 @@ test("each route answers as the document says, also with errors", async () => {
     ["POST drain", 202, { deadlineMs: 100 }], ["DELETE drain", 200], ["POST nodes/a/drain", 202], ["DELETE nodes/a/drain", 200],
     ["POST nodes/none/drain", 404], ["DELETE nodes/none/drain", 404], ["DELETE nodes/none", 404], ["POST shutdown", 202],
   ];
+  for (const line of ["GET actors?sleeping=true", "GET actors/game%2F1", "DELETE documents/plan"]) {
+    await check(line, 501);
+  }
+  await checkAddons(empty.nodes[0], seen);
   for (const step of steps) await check(...step);
   // A real removal needs three nodes with disks: see test/cli/data.mixed.test.ts.
   cluster.removeNode = () => Promise.resolve();

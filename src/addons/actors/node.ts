@@ -2,7 +2,6 @@ import type { ClusterManager } from "../../node/manager.ts";
 import { type Clock, sleep } from "../../lib/clock.ts";
 import { FlotillaError, shown } from "../../lib/errors.ts";
 import { onAbort } from "../../lib/on_abort.ts";
-import { ACTORS_TOPIC } from "../../node/observe/actors.ts";
 import type { ActorKind } from "./actor.ts";
 import { Attachments } from "./attachments.ts";
 import { Budget, type Limits } from "./budget.ts";
@@ -12,7 +11,7 @@ import { finderOf } from "./handles.ts";
 import { Instances } from "./instances.ts";
 import { latestTenure } from "./journal.ts";
 import { Kind } from "./kind.ts";
-import { runningOn } from "./listing.ts";
+import { serveOperators } from "./listing.ts";
 import { Locator } from "./locator.ts";
 import { type HostCalls, Peers } from "./peers.ts";
 import { Upkeep } from "./upkeep.ts";
@@ -90,10 +89,7 @@ export class ActorNode {
       if (await locator.isOutOfReach(key)) return false;
       return await this.call("wake", { key, wakeUp }, ROUND_MS);
     });
-    cluster.onNodeRequest(
-      ACTORS_TOPIC,
-      (query) => JSON.stringify(runningOn(cluster.nodeId, instances, JSON.parse(query as string))),
-    );
+    serveOperators(cluster, instances, this.finder);
     node.leases.join(LEASE, () => this.#review());
     // Without another node, the actors serve their clients until these have left.
     node.lifecycle.beforeDrain(async () =>

@@ -16,7 +16,7 @@ import { Copy, DOUBLED } from "./copy.ts";
 import { Database, type Probe } from "./database.ts";
 import { eraseLog } from "./erase.ts";
 import { SYNC } from "./frames.ts";
-import { type LoadPayload, probeOf } from "./probe.ts";
+import { type LoadPayload, optionsOf, probeOf, type YjsOptions } from "./probe.ts";
 import { type EarlyTail, tailOf } from "./reader.ts";
 import { PREFIX } from "./records.ts";
 import { type Relay, relay } from "./relay.ts";
@@ -50,16 +50,18 @@ export interface Watcher {
  */
 export class Copies {
   readonly watchers: WeakMap<object, Watcher> = new WeakMap();
+  readonly database: Database;
   readonly #context: Context;
   /** Runs only those of the application. */
   readonly #hooks: Hocuspocus["hooks"];
-  readonly #database: Database;
   readonly #saves: Saves;
   /** The names whose load is being repeated without the application's hook. */
   readonly #doubled = new Set<string>();
   readonly #copies = new WeakMap<Document, Copy>();
   /** Those that have not ended. */
   readonly #open = new Set<Copy>();
+  /** The `connectionConfig` of each load that only asks for a model: see `probeWithoutCopy`. */
+  readonly #modelLoads = new WeakSet<object>();
   readonly #relays = new WeakMap<Document, Relay>();
 
   constructor(context: Context) {
@@ -67,9 +69,15 @@ export class Copies {
     const hooks = hocuspocus.hooks.bind(hocuspocus), open = hocuspocus.openDirectConnection.bind(hocuspocus);
     this.#context = context;
     this.#hooks = hooks;
-    this.#database = new Database(context);
-    this.#saves = new Saves(context, this.#database);
+    this.database = new Database(context);
+    this.#saves = new Saves(context, this.database);
     hocuspocus.hooks = (name, payload, callback) => {
+      const { connectionConfig, document } = (payload ?? {}) as Partial<LoadPayload>;
+      if (document !== undefined && this.#modelLoads.has(connectionConfig as object)) {
+        // Later, Hocuspocus would tell the application that the model's cursor has left.
+        if (!document.isDestroyed) document.destroy();
+        return Promise.resolve();
+      }
       const take = name === "onLoadDocument"
         ? (loaded: unknown) => callback?.(this.#screened(payload, loaded))
         : callback;
@@ -197,7 +205,7 @@ export class Copies {
     const probe: Probe = probeOf(this.#context, hooks, payload);
     const { budget } = this.#context;
     const holder = budget.holders.get(payload.connectionConfig);
-    const copy = new Copy(this.#context, this.#database, document, probe, holder);
+    const copy = new Copy(this.#context, this.database, document, probe, holder);
     const relaying = relay(this.#context, copy);
     this.#copies.set(document, copy);
     const early = await tailOf(logs.store, PREFIX + name).then(
@@ -261,6 +269,34 @@ export class Copies {
     if (skip !== undefined) throw skip;
   }
 
+  /**
+   * Resolves with a probe of a document that this node need not have open. Only a load shows the class of Hocuspocus's
+   * documents, and their options. So this begins one, whose empty document is the probe's model, and which opens nothing.
+   */
+  async probeWithoutCopy(name: string, context: unknown): Promise<{ probe: Probe; options: YjsOptions }> {
+    const { hocuspocus: instance } = this.#context;
+    const request = new Request("http://localhost");
+    const modelConfig = { isAuthenticated: true, readOnly: true };
+    this.#modelLoads.add(modelConfig);
+    const document = await instance.loadDocument(name, request, "server", modelConfig, context);
+    const probe = probeOf(this.#context, this.#hooks, {
+      instance,
+      context,
+      document,
+      documentName: name,
+      socketId: "server",
+      connectionConfig: { ...modelConfig },
+      requestHeaders: request.headers,
+      requestParameters: new URLSearchParams(),
+    });
+    return { probe, options: optionsOf(document) };
+  }
+
+  /** Resolves when the store has all edits of an open document. Rejects if its copy ends first. */
+  kept(document: Document): Promise<unknown> {
+    return (this.#copies.get(document) as Copy).writer.kept;
+  }
+
   /** See `Documents.erase`. */
   async erase(name: string): Promise<void> {
     checkName(name);
@@ -271,7 +307,7 @@ export class Copies {
   /** See `Documents.replaced`. */
   async replaced(name: string): Promise<Uint8Array | undefined> {
     checkName(name);
-    return await this.#database.replaced(name);
+    return await this.database.replaced(name);
   }
 
   /** Saves what the clients have left behind. The shutdown waits for that until its deadline. */
@@ -296,7 +332,8 @@ function logged(run: RunHooks): Promise<unknown> {
   return run().catch(() => {});
 }
 
-function checkName(name: string): void {
+/** Throws `invalid-option`. */
+export function checkName(name: string): void {
   if (isName(name, NAME_BYTES_MAX)) return;
   const rule = `its name must be 1 to ${NAME_BYTES_MAX} bytes of text without control characters`;
   throw refusal("invalid-name", "invalid-option", `cannot use the document ${shown(name)}: ${rule}`);

@@ -93,6 +93,15 @@ export class Database {
     return contentType;
   }
 
+  /** Resolves with the log's content, or with the database's if that would win in a load. Writes nothing. */
+  async currentState(name: string, probe: Probe): Promise<Uint8Array | undefined> {
+    const tail = await tailOf(this.#store, PREFIX + name);
+    if (tail === undefined || tail.isEmpty) return await probe(stateOf);
+    const isOutdated = this.isComparable && await this.#outdatedDigest(name, tail, probe) !== undefined;
+    const logged = isOutdated ? undefined : await inspectLog(this.#store, PREFIX + name, stateOf);
+    return logged ?? await probe(stateOf);
+  }
+
   /** Resolves with what the database had by the log, if it has something else now that must win. */
   async #outdatedDigest(
     name: string,
@@ -171,4 +180,9 @@ export class Database {
 async function commonDigest(probe: Probe, digestOfLog: () => Promise<string>): Promise<string | undefined> {
   const loaded = await probe(digestOf);
   return loaded === await digestOfLog() ? loaded : undefined;
+}
+
+/** Returns undefined for a document that nobody has written to. */
+function stateOf(doc: Doc): Uint8Array | undefined {
+  return doc.store.clients.size === 0 ? undefined : Y.encodeStateAsUpdate(doc);
 }

@@ -16,7 +16,7 @@ import { FlotillaError, shown } from "../../lib/errors.ts";
 import { TIMER_MS_MAX } from "../../lib/limits.ts";
 import { callable, checkOptions, having, whole } from "../../lib/option_rules.ts";
 import { USER_BYTES_PER_HOUR_DEFAULT } from "../../lib/load/growth.ts";
-import type { Hocuspocus } from "../../lib/runtime/packages/yjs.ts";
+import type { Doc, Hocuspocus } from "../../lib/runtime/packages/yjs.ts";
 import type { ServedProtocol } from "../../server/protocols.ts";
 import { PLAIN_PATH } from "../../server/routes.ts";
 import { Budget } from "./budget.ts";
@@ -24,7 +24,11 @@ import type { HookContext } from "./context.ts";
 import { Copies } from "./copies.ts";
 import { ADDRESS_BYTES_MAX } from "./frames.ts";
 import { Gate } from "./gate.ts";
+import { serveOperators } from "./operators.ts";
 import { routesOf } from "./routes.ts";
+import { type DocumentList, type DocumentListOptions, Upkeep } from "./upkeep.ts";
+
+export type { DocumentList, DocumentListOptions, ListedDocument } from "./upkeep.ts";
 
 const DOCUMENT_BYTES_DEFAULT = 16 * 1_048_576;
 /** No runtime's socket takes more than 64 MiB. */
@@ -62,6 +66,20 @@ export interface DocumentsOptions<Context = HookContext> {
 
 /** The shared documents of a cluster. Pass this object in the option `protocols`. */
 export interface Documents extends ServedProtocol {
+  /** Resolves with a page of the documents in the store, open or closed. Those that only your database has are not listed. */
+  list(options?: DocumentListOptions): Promise<DocumentList>;
+  /**
+   * Resolves with a private copy of a document, or with undefined if neither the store nor `onLoadDocument` has content for
+   * it. Opens, creates and saves nothing. The hook gets `context`, by default an empty one. Rejects like `erase()`, or
+   * with the hook's error.
+   */
+  read(name: string, context?: object): Promise<Doc | undefined>;
+  /**
+   * Opens or creates a document, and runs `change` in one transaction. Resolves with its result when the store has the
+   * change. Your hooks get `context`. Rejects like `read()`, and with `closed` if the document is erased meanwhile. After
+   * `timeout`, the change may still be kept. If `change` throws, what it has changed until then stays.
+   */
+  edit<Result>(name: string, change: (document: Doc) => Result, context?: object): Promise<Awaited<Result>>;
   /**
    * Closes a document on all nodes, and deletes its content from the store. No save of it begins after this has
    * resolved. Rejects with `invalid-option`, or with the errors of a log.
@@ -116,12 +134,17 @@ export function documents<Context>(
   const context = { cluster, hocuspocus, budget, keepMs, documentBytesMax, hookTimeoutMs, userIdOf };
   const copies = new Copies(context);
   const gate = new Gate(context);
+  const upkeep = new Upkeep(context, copies);
+  serveOperators(context, copies, upkeep);
   return {
     paths: path === "/" ? [path] : [path, `${path}/*`],
     onlyUpgrades: true,
     messageBytesMax: documentBytesMax + ADDRESS_BYTES_MAX,
     routes: (_cluster, given) => routesOf(context, copies, gate, path, given),
     signedIn: (identity) => identity,
+    list: (query) => upkeep.list(query),
+    read: (name, hookContext) => upkeep.read(name, hookContext),
+    edit: (name, change, hookContext) => upkeep.edit(name, change, hookContext),
     erase: (name) => copies.erase(name),
     replaced: (name) => copies.replaced(name),
   };

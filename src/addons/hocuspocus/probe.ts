@@ -11,9 +11,10 @@ import { type Context, inTime } from "./context.ts";
 import type { Probe } from "./database.ts";
 
 export type LoadPayload = HookPayloadByName<unknown>["onLoadDocument"];
+export type YjsOptions = ConstructorParameters<typeof Y.Doc>[0];
 
 /** The application's options for Yjs, as a document has got them. */
-export function optionsOf({ gc, gcFilter, meta, collectionid }: Doc): ConstructorParameters<typeof Y.Doc>[0] {
+export function optionsOf({ gc, gcFilter, meta, collectionid }: Doc): YjsOptions {
   return { gc, gcFilter, meta, ...collectionid !== null && { collectionid } };
 }
 

@@ -1,5 +1,6 @@
 /** What the HTTP API tells the console and the command about the whole cluster. */
 import type { DrainReport, NodeView } from "../contract.ts";
+import type { Crash } from "../crashes.ts";
 import type { Tally } from "../../lib/load/tally.ts";
 import type { TraceEvent } from "../../lib/load/traces.ts";
 import type { Usage } from "../../lib/runtime/usage.ts";
@@ -9,6 +10,9 @@ import type { Usage } from "../../lib/runtime/usage.ts";
  * content too, including inboxes. `send` allows only sending messages and streams, and `all` allows every request.
  */
 export type ApiRight = "monitor" | "read" | "send" | "all";
+
+/** What the HTTP API looks after, on the nodes that have called the function of that name. */
+export type Addon = "actors" | "documents";
 
 /** What a node says about itself. Rates follow from two reports of one incarnation. */
 export interface NodeReport extends Usage {
@@ -20,7 +24,9 @@ export interface NodeReport extends Usage {
   readonly ready: boolean;
   readonly warnings: readonly string[];
   readonly subscriptions: number;
-  /** The shared documents that are open. */
+  /** Missing in release 0.5. */
+  readonly addons?: readonly Addon[];
+  /** This node's copies of shared documents. */
   readonly documents: number;
   /** The counters of actors, once this node has started one. */
   readonly actors?: Readonly<Tally["actors"]>;
@@ -51,6 +57,10 @@ export interface Overview {
   /** What the caller's token may do. */
   readonly right: ApiRight;
   readonly nodes: readonly NodeOverview[];
+  /** How many shared documents are open on at least one node. */
+  readonly documents: number;
+  /** The nodes that have crashed lately, and that `nodes` no longer has. Missing in release 0.5. */
+  readonly crashed?: readonly Crash[];
 }
 
 /** `GET /api/trace`: what has happened since the last request with the same `watch`. */
@@ -73,10 +83,59 @@ export interface RunningActor {
   readonly alarm: number | null;
 }
 
+export interface ListedActor extends Pick<RunningActor, "name" | "bytes"> {
+  /** Null while the actor sleeps. */
+  readonly nodeId: string | null;
+  readonly version: number;
+}
+
 /** `GET /api/actors` */
-export interface ActorPage {
-  readonly actors: readonly RunningActor[];
+export interface ActorPage<Actor = RunningActor> {
+  readonly actors: readonly Actor[];
   readonly next: string | null;
   /** How many nodes have not answered. */
   readonly unknown: number;
+}
+
+export type StoredActorPage = Omit<ActorPage<ListedActor>, "unknown">;
+
+/** `GET /api/actors?sleeping=true`. Only a host knows an actor's connections and its next alarm. */
+export type WholeActorPage = ActorPage<ListedActor & Partial<Pick<RunningActor, "connections" | "alarm">>>;
+
+/** `GET /api/actors/:name` */
+export interface ActorContent {
+  readonly name: string;
+  readonly version: number;
+  /** The values that are JSON, by key. */
+  readonly storage: Readonly<Record<string, unknown>>;
+  /** The values that are bytes. */
+  readonly storageBase64: Readonly<Record<string, string>>;
+  readonly alarms: readonly {
+    readonly name: string | null;
+    readonly time: number;
+    readonly data?: unknown;
+    readonly dataBase64?: string;
+  }[];
+}
+
+/** `GET /api/documents` */
+export interface DocumentPage {
+  readonly documents: readonly { readonly name: string; readonly isOpen: boolean; readonly bytes: number }[];
+  readonly next: string | null;
+}
+
+/** `GET /api/documents/:name` */
+export interface DocumentContent {
+  readonly name: string;
+  /** Each root as JSON, for people. */
+  readonly content: Readonly<Record<string, unknown>>;
+  /** The whole document, as an update of Yjs. */
+  readonly base64: string;
+}
+
+/** Asks for the first `limit` names that begin with `prefix`, and come after the name `after`. */
+export interface PageQuery {
+  readonly prefix: string;
+  readonly after: string;
+  readonly limit: number;
 }

@@ -53,6 +53,12 @@ const backlogs = (read: (backlog: ConsumerInfo["backlog"]) => number): Metric["r
 const handlers = (count: "handled" | "failures"): Metric["read"] => ({ cluster }) =>
   Object.fromEntries(cluster.node.consumers.counts.map(([name, counts]) => [name, counts[count]]));
 
+function peersByStatus(sources: Sources): Record<string, number> {
+  const count = (wanted: string): number => peersOf(sources).filter(({ status }) => status === wanted).length;
+  const crashed = sources.cluster.node.crashes.missingFrom(sources.view.nodes);
+  return { up: count("up"), suspect: count("suspect"), down: count("down") + crashed.length };
+}
+
 // deno-fmt-ignore
 export const METRICS: readonly Metric[] = [
   metric("build_info{version}", "Always 1; the label is the release of Flotilla", () => ({ [VERSION]: 1 })),
@@ -90,7 +96,7 @@ export const METRICS: readonly Metric[] = [
   metric("consumer_backlog_age_seconds{consumer}", "How long its oldest event has waited", backlogs(({ ageMs }) => ageMs / 1_000)),
   metric("index_names{use}", "With engine: connections, users and channels that this node holds, or only sends to", ({ stats: { index } }) => index === null ? undefined : { held: index.names - index.followed, followed: index.followed }),
   metric("index_filled", "1 while Redis has all these names; otherwise nodes send to each other in case of doubt", ({ stats }) => stats.index?.isFilled),
-  metric("peers{status}", "Other nodes, as this node sees them", (sources) => Object.fromEntries(["up", "suspect", "down"].map((status) => [status, peersOf(sources).filter((peer) => peer.status === status).length]))),
+  metric("peers{status}", "Other nodes, as this node sees them; with engine, a crashed one counts as down for 15 minutes", peersByStatus),
   metric("link_latency_seconds{peer}", "Round-trip time to another node", (sources) => Object.fromEntries(peersOf(sources).map(({ nodeId, latencyMs, status }) => [nodeId, status === "down" || latencyMs === null ? null : latencyMs / 1_000]))),
   metric("link_bytes_total{direction}", "Traffic with other nodes", ({ stats }) => ({ in: stats.links.bytesReceived, out: stats.links.bytesSent })),
   metric("link_retransmits_total", "Fragments that were sent to other nodes again", ({ stats }) => stats.links.retransmits),

@@ -6,6 +6,7 @@ import { describeThrown, FlotillaError, shown } from "../../lib/errors.ts";
 import { VERSION } from "../../lib/version.ts";
 import type { Watch } from "../../lib/load/traces.ts";
 import { usage } from "../../lib/runtime/usage.ts";
+import { addonsOf } from "./addons.ts";
 import type { NodeOverview, NodeReport, Trace } from "./contract.ts";
 import { prometheusResponse, reportToOpenTelemetry } from "./exporters.ts";
 import { LoopDelay } from "./loop_delay.ts";
@@ -177,6 +178,7 @@ export class Observer {
       ready: cluster.ready,
       warnings: cluster.warnings,
       subscriptions: tally.subscriptions,
+      addons: addonsOf(cluster),
       documents: tally.documents,
       ...tally.actors.claims > 0 && { actors: tally.actors },
       messagesIn: tally.messagesIn,

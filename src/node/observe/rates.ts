@@ -35,3 +35,8 @@ export function bytesText(bytes: number): string {
 
 /** The `problem` of a node that is connected, but has sent no report in time. Earlier releases have the same text. */
 export const NO_ANSWER = "it does not answer";
+
+/** What the console and the command say about a node in `Overview.crashed`. */
+export function crashText(when: string): string {
+  return `It crashed or was cut off at ${when}, and has not returned. Look at its log, and check that it was replaced.`;
+}

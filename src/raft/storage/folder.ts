@@ -86,12 +86,10 @@ export function abandonedFile(dataDir: string, ownPath: string): NodeFile | unde
   return withIndex(dataDir, (index) => choose(filesIn(dataDir, ownPath), lastClusterIn(index)));
 }
 
-/** Returns the paths of the files that no running node uses, apart from those that were set aside. */
-export function idleFiles(dataDir: string, ownPath: string): string[] {
+/** Returns the files that no running node uses, apart from those that were set aside. */
+export function idleFiles(dataDir: string, ownPath: string): NodeFile[] {
   if (pathsIn(dataDir, ownPath).length === 0) return [];
-  return withIndex(dataDir, () => filesIn(dataDir, ownPath)).filter(({ state }) => state !== "busy").map((
-    { path },
-  ) => path);
+  return withIndex(dataDir, () => filesIn(dataDir, ownPath)).filter(({ state }) => state !== "busy");
 }
 
 /**

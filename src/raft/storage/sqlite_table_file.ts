@@ -101,10 +101,11 @@ export class SqliteTableFile implements TableFile {
     while (this.#transactions.outside(() => steps.next()).done !== true) yield;
   }
 
-  unwipedFiles(): string[] {
+  unwipedFiles(members: readonly string[]): string[] {
     return [
       ...filesSetAside(this.#path),
-      ...idleFiles(dirname(this.#path), this.#path),
+      ...idleFiles(dirname(this.#path), this.#path).filter(({ nodeId }) => !members.includes(nodeId))
+        .map(({ path }) => path),
       ...isWipeable(this.#db) ? [] : [this.#path],
     ];
   }

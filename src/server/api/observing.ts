@@ -3,7 +3,7 @@ import type { ClusterManager } from "../../node/manager.ts";
 import { utf8 } from "../../lib/bytes.ts";
 import { every } from "../../lib/clock.ts";
 import { FlotillaError, shown } from "../../lib/errors.ts";
-import { runningActors } from "../../node/observe/actors.ts";
+import { countOpenDocuments } from "../../node/observe/addons.ts";
 import type { Overview } from "../../node/observe/contract.ts";
 import { Observer } from "../../node/observe/observer.ts";
 import { errorResponse } from "../sockets/errors.ts";
@@ -21,8 +21,11 @@ const KEEP_ALIVE_MS = 1_000;
 
 /** `GET /api/overview`: all nodes, each with its own report. */
 export async function getOverview(c: HttpContext, cluster: ClusterManager): Promise<Response> {
-  const nodes = await Observer.of(cluster).nodes(), { nodeId, leaderId } = cluster.view();
-  return Response.json({ nodeId, leaderId, right: rightOf(c), nodes } satisfies Overview);
+  const nodes = await Observer.of(cluster).nodes();
+  const crashed = cluster.node.crashes.missingFrom(nodes);
+  const documents = await countOpenDocuments(cluster, nodes);
+  const { nodeId, leaderId } = cluster.view();
+  return Response.json({ nodeId, leaderId, right: rightOf(c), nodes, documents, crashed } satisfies Overview);
 }
 
 /** `GET /api/trace?watch=&connection=`, or `&user=`, or `&channel=`. Only the right `all` shows the texts. */
@@ -77,13 +80,6 @@ export async function listState(c: HttpContext, { state }: ClusterManager): Prom
   const { prefix, after } = c.req.query();
   const keys = await state.keys({ limit: limit + 1, ...prefix && { prefix }, ...after && { after } });
   return Response.json({ keys: keys.slice(0, limit), next: keys.length > limit ? keys[limit - 1] : null });
-}
-
-/** `GET /api/actors?prefix=&limit=&after=`: one page of the running actors. */
-export async function listActors(c: HttpContext, cluster: ClusterManager): Promise<Response> {
-  const limit = wholeNumber("limit", c.req.query("limit") ?? `${PAGE_DEFAULT}`, 1, PAGE_MAX);
-  const { prefix = "", after = "" } = c.req.query();
-  return Response.json(await runningActors(cluster, { prefix, after, limit }));
 }
 
 /** `GET /api/logs/:name?last=&before=`: a log's state, and its newest entries. */

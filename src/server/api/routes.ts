@@ -30,9 +30,10 @@ import { getChannelHistory, getInbox } from "./history.ts";
 import { parseJson, readText } from "./input.ts";
 import { listLogs } from "./logs.ts";
 import { postBroadcast, postMessage, postMessages } from "./messages.ts";
-import { followChannel, getLog, getOverview, getTrace, listActors, listState } from "./observing.ts";
+import { followChannel, getLog, getOverview, getTrace, listState } from "./observing.ts";
 import { deleteState, getState, putState } from "./state.ts";
 import { putStream, putStreams, putToUser } from "./streams.ts";
+import { eraseOne, listActors, listDocuments, readOne, repairActor } from "./upkeep.ts";
 
 const DRAIN_BODY_BYTES_MAX = 1_024;
 
@@ -119,6 +120,13 @@ function unguardedRoutes(cluster: ClusterManager, options: RouteOptions): HonoAp
     return c.json({ skipped: true });
   });
   app.get("/actors", (c) => listActors(c, cluster));
+  app.get("/documents", (c) => listDocuments(c, cluster));
+  // An actor's kind and name are one segment. As two, `api/stats` would look like a route for the right `monitor`.
+  for (const addon of ["actors", "documents"] as const) {
+    app.get(`/${addon}/:flotillaName`, (c) => readOne(c, cluster, addon));
+    app.delete(`/${addon}/:flotillaName`, (c) => eraseOne(c, cluster, addon));
+  }
+  app.post("/actors/:flotillaName/repair", (c) => repairActor(c, cluster));
   app.get("/backup", needsAll, (c) => getBackup(c, cluster));
   app.put("/backup", (c) => putBackup(c, cluster));
   app.get("/logs", (c) => listLogs(c, cluster));

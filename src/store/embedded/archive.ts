@@ -122,7 +122,7 @@ export class EmbeddedArchive implements LogArchive {
   async #report(): Promise<Report> {
     return await this.#copy.current((table) => ({
       members: this.#copy.host.members(),
-      files: table.tableFile?.unwipedFiles() ?? [],
+      files: table.tableFile?.unwipedFiles(this.#copy.host.members()) ?? [],
       withinMs: scrubMs(table),
     }));
   }

@@ -170,3 +170,11 @@ test("a wipe leaves no copy of a deleted block in the pages that SQLite has rear
   ]);
   db.close();
 });
+
+test("with a shared folder, the file of an absent member is not among those to delete", async () => {
+  await using sim = await SimStores.start("abc", { ...OPTIONS, dataDir: emptyFolder() });
+  const [offset] = await sim.publish("a", "room", ["secret"]);
+  await sim.kill("c");
+  expect(await sim.settle(sim.nodes.a.channel("room").deleteMessage(offset)))
+    .toMatchObject({ absentMembers: ["c"], filesSetAside: [] });
+});

@@ -84,6 +84,15 @@ const ETAG: Fields = { ETag: text };
 const STREAM_RESULTS = answer({ results: map(ref("StreamResult")) });
 const NO_CONNECTION = { 404: "No node has the connection." };
 const NO_HISTORY = { 501: "There is no history." };
+const DOT_NAME: Fields = {
+  "literal?": about(text, "Replaces the name `-` in the path, for the documents `.` and `..`."),
+};
+const NO_ACTORS = { 501: "No node has called `actors()`." };
+const NO_ACTOR_TO_CHANGE = {
+  404: "There is no such actor.",
+  501: "No node has called `actors()`, or one of release 0.5 runs.",
+};
+const NO_DOCUMENTS = { 501: "No node has called `documents()`." };
 const NO_NODE = { 404: "There is no such node." };
 
 // deno-fmt-ignore
@@ -187,9 +196,23 @@ export const OPERATIONS: Readonly<Record<string, Readonly<Record<string, Operati
   },
   Actors: {
     "GET /actors": {
-      id: "listActors", summary: "List the running actors with their hosts", right: "read", query: PAGE,
-      answer: pageOf("actors", ref("Actor"), { unknown: UNREACHED }),
+      id: "listActors", summary: "List actors with their hosts", right: "read", query: { ...PAGE, "sleeping?": about(flag, "Also list those that do not run.") },
+      answer: pageOf("actors", ref("Actor"), { unknown: UNREACHED }), others: NO_ACTORS,
     },
+    "GET /actors/{name}": { id: "getActor", summary: "Read what is kept of the actor KIND/NAME, without starting it", right: "read", answer: named("ActorContent"), others: { 404: "Nothing is kept of it.", ...NO_ACTORS } },
+    "POST /actors/{name}/repair": { id: "repairActor", summary: "Change what is kept of an actor", right: "all", body: named("ActorRepair"), answer: answer({ repaired: flag }), others: NO_ACTOR_TO_CHANGE },
+    "DELETE /actors/{name}": { id: "eraseActor", summary: "Erase an actor, and close its clients", right: "all", answer: answer({ erased: flag }), others: NO_ACTOR_TO_CHANGE },
+  },
+  Documents: {
+    "GET /documents": {
+      id: "listDocuments", summary: "List the documents in the store", right: "read", query: PAGE,
+      answer: pageOf("documents", object({ name: text, isOpen: flag, bytes: about(whole, "What it takes in the store.") })), others: NO_DOCUMENTS,
+    },
+    "GET /documents/{name}": {
+      id: "getDocument", summary: "Read a document, without opening it", right: "read", query: DOT_NAME, answer: named("Document"),
+      others: { 404: "Neither the store nor `onLoadDocument` has content for it.", 502: "`onLoadDocument` has failed.", ...NO_DOCUMENTS },
+    },
+    "DELETE /documents/{name}": { id: "eraseDocument", summary: "Close a document, and erase it from the store", right: "all", query: DOT_NAME, answer: answer({ erased: flag }), others: NO_DOCUMENTS },
   },
   Data: {
     "GET /logs": { id: "listLogs", summary: "List logs", right: "read", query: PAGE, answer: pageOf("logs", object({ name: text })) },

@@ -4,6 +4,7 @@ import {
   about,
   anyObject,
   anything,
+  base64,
   DATA,
   type Fields,
   flag,
@@ -81,10 +82,20 @@ export const SCHEMAS: Fields = {
     failingEvent: about(orNull(ref("EventSummary")), "The event of that call, if it had only one."),
     backlog: object({ events: whole, bytes: whole, bytesMax: whole, ageMs: number, dropped: whole }),
   }),
-  Actor: object({
-    name: about(text, "Its kind, a slash and its name."), nodeId: about(text, "Its host."), connections: whole,
-    bytes: about(whole, "About the size of its storage, with the records of its connections."), alarm: orNull(time),
+  Actor: about(object({
+    name: about(text, "Its kind, a slash and its name."), nodeId: about(orNull(text), "Its host. Null while it sleeps."), "connections?": whole,
+    bytes: about(whole, "About the size of its storage, with the records of its connections. With `sleeping`, what it takes in the store."),
+    "alarm?": orNull(time), "version?": about(whole, "Only with `sleeping`."),
+  }), "Only an actor whose host has answered has `connections` and `alarm`."),
+  ActorContent: object({
+    name: text, version: whole, storage: about(anyObject, "The values that are JSON, by key."), storageBase64: about(map(base64), "The values that are bytes."),
+    alarms: list(object({ name: orNull(text), time, "data?": anything, "dataBase64?": base64 })),
   }),
+  ActorRepair: object({
+    "set?": about(anyObject, "The values to store, by key."), "setBase64?": about(map(base64), "The bytes to store, by key."), "delete?": list(text),
+    "cancelAlarms?": about(list(orNull(text)), "Null stands for the alarm without a name."), "version?": whole,
+  }),
+  Document: object({ name: text, content: about(anyObject, "Each root as JSON, for people."), base64: about(base64, "The whole document, as an update of Yjs.") }),
   LogInfo: object({
     contentType: text, state: words("open", "closed", "failed"), failure: orNull(text), firstOffset: text, lastOffset: text,
     entries: whole, bytes: whole, createdAt: time, "ttlMs?": whole, "expiresAt?": time, "idleMs?": whole,
@@ -97,6 +108,8 @@ export const SCHEMAS: Fields = {
   Overview: object({
     nodeId: text, leaderId: orNull(text), right: about(words("monitor", "read", "all"), "That of the caller's token."),
     nodes: list(object({ ...NODE, report: orNull(anyObject), problem: about(orNull(text), "Why there is no report.") })),
+    documents: about(whole, "How many are open on at least one node."),
+    crashed: about(list(object({ nodeId: text, time })), "The nodes that have crashed lately, and that `nodes` no longer has."),
   }),
   Stats: object({
     memory: map(number), connections: map(whole), routed: map(whole), publications: whole, messagesOut: whole, bytesOut: whole,

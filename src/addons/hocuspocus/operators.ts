@@ -1,0 +1,45 @@
+/** This node's part of the routes below `/api/documents`. */
+import { type Bytes, isBytes } from "../../lib/bytes.ts";
+import { toBase64 } from "../../lib/codec/base64.ts";
+import { FlotillaError, shown } from "../../lib/errors.ts";
+import { type Doc, Y } from "../../lib/runtime/packages/yjs.ts";
+import { offer } from "../../node/observe/addons.ts";
+import type { DocumentContent } from "../../node/observe/contract.ts";
+import type { Context } from "./context.ts";
+import type { Copies } from "./copies.ts";
+import type { Upkeep } from "./upkeep.ts";
+
+export function serveOperators({ cluster, hocuspocus }: Context, copies: Copies, upkeep: Upkeep): void {
+  offer(cluster, "documents", {
+    list: (query) => upkeep.list(query),
+    open: () => [...hocuspocus.documents.keys()],
+    read: async (name) => contentOf(name, await upkeep.read(name)),
+    erase: (name) => copies.erase(name),
+  });
+}
+
+function contentOf(name: string, doc: Doc | undefined): DocumentContent {
+  if (doc === undefined) throw new FlotillaError("not-found", `there is no document ${shown(name)}`);
+  const roots = Array.from(doc.share.keys(), (key) => [key, rootOf(doc, key).toJSON()]);
+  const content = JSON.parse(JSON.stringify(Object.fromEntries(roots), withinJson));
+  return { name, content, base64: toBase64(Y.encodeStateAsUpdate(doc) as Bytes) };
+}
+
+/** An update does not say which class a root has, so its first item decides. */
+function rootOf(doc: Doc, key: string): { toJSON(): unknown } {
+  const root = doc.get(key);
+  let first = root._start;
+  while (first?.deleted === true) first = first.right;
+  if (first === null) return root._map.size > 0 ? doc.getMap(key) : doc.getText(key);
+  const { content } = first;
+  const isText = [Y.ContentString, Y.ContentFormat, Y.ContentEmbed].some((Class) => content instanceof Class);
+  if (isText) return doc.getText(key);
+  const isXml = content instanceof Y.ContentType &&
+    (content.type instanceof Y.XmlElement || content.type instanceof Y.XmlText);
+  return isXml ? doc.getXmlFragment(key) : doc.getArray(key);
+}
+
+function withinJson(_key: string, value: unknown): unknown {
+  if (typeof value === "bigint") return String(value);
+  return isBytes(value) ? { base64: toBase64(value as Bytes) } : value;
+}
