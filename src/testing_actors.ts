@@ -41,7 +41,7 @@ export interface TestClient<Of> {
   /** The newest view. */
   readonly view: ViewOf<Of>;
   /** All events so far. */
-  readonly events: readonly AnyEvent<EventsOf<Of> & Events>[];
+  readonly events: readonly AnyEvent<Extract<EventsOf<Of>, Events>>[];
   /** All messages so far that are neither views nor events. */
   readonly messages: readonly (string | Bytes)[];
   /** Set once the connection has closed. */

@@ -209,6 +209,8 @@ export const LIMITS = {
     ["`memoryBytesMax` of `actors()`", "see [Memory](#memory)", "`too-large`; closed with 4429 or 1013"],
     ["`newActorsPerHour`", `${count(constant("NEW_ACTORS_PER_HOUR_DEFAULT"))} for each user or address, on each node`, "closed with 1013"],
     ["an actor's storage", bytes(constant("STORAGE_BYTES_MAX")), "`too-large`"],
+    ["an actor's alarms with a name", count(constant("NAMED_ALARMS_MAX")), "`too-large`"],
+    ["views that a client has not confirmed", `about ${bytes(2 * constant("VIEW_WINDOW_BYTES"))}`, "it skips views"],
     ["what one turn sets", bytes(constant("TURN_BYTES_MAX", "actors/state.ts")), "`too-large`"],
     ["a key", bytes(constant("STORAGE_KEY_BYTES_MAX")), "`invalid-option`"],
     ["an actor's messages that wait for a commit", bytes(constant("HELD_BYTES_MAX", "actors/members.ts")), "`backpressure`"],

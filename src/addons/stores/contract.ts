@@ -185,7 +185,7 @@ export interface ActorOptions<Instance> {
   /** The option `path` of `actors()`. Without a slash in front, it replaces the last part of the `url`. Default `parties`. */
   readonly path?: string | undefined;
   /** Called for each event that the actor emits to this client. */
-  readonly onEvent?: ((event: AnyEvent<EventsOf<Instance> & Events>) => void) | undefined;
+  readonly onEvent?: ((event: AnyEvent<Extract<EventsOf<Instance>, Events>>) => void) | undefined;
 }
 
 export interface ActorState<View = unknown> {

@@ -40,7 +40,8 @@ async function historyOf(client: FlotillaClient, name: string): Promise<Entry[]>
   const channel = client.channel(name), all: Entry[] = [];
   let page = await channel.history({ last: 200 });
   for (; page[0] !== undefined; page = await channel.history({ last: 200, before: page[0].offset })) {
-    all.unshift(...page);
+    // The SDK of the last release has no `position`.
+    all.unshift(...page.map(({ position: _, ...entry }) => entry));
   }
   return all;
 }
