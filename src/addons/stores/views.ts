@@ -144,19 +144,33 @@ function handled<Value>(promise: Promise<Value>): Promise<Value> {
 }
 
 /** Each message is parsed once, so that the objects in the list stay the same. */
-const parsed = new WeakMap<ChannelMessage, readonly unknown[]>();
+/** Null for a message that is no event. */
+const parsed = new WeakMap<ChannelMessage, object | null>();
 
-function eventsIn(message: ChannelMessage): readonly unknown[] | undefined {
-  if (!parsed.has(message)) {
-    const { event, data } = decode(message.data), { error } = message;
-    parsed.set(
-      message,
-      typeof event === "string"
-        ? [{ ...message, event, data, ...error && { error: withIssues(error) } }]
-        : [],
+function eventIn(message: ChannelMessage): object | null {
+  const known = parsed.get(message);
+  if (known !== undefined) return known;
+  const { event, data } = decode(message.data);
+  const { error } = message;
+  const found = typeof event === "string"
+    ? { ...message, event, data, ...error && { error: withIssues(error) } }
+    : null;
+  parsed.set(message, found);
+  return found;
+}
+
+/** Returns a function that finds the events in a list. It looks only at the messages that its previous list lacked. */
+function eventFinder(): (messages: readonly ChannelMessage[]) => object[] {
+  let earlier: readonly ChannelMessage[] = [];
+  let found: (object | null)[] = [];
+  return (messages) => {
+    const dropped = Math.max(earlier.indexOf(messages[0] as ChannelMessage), 0);
+    found = messages.map((message, at) =>
+      message === earlier[at + dropped] ? found[at + dropped] as object | null : eventIn(message)
     );
-  }
-  return parsed.get(message);
+    earlier = messages;
+    return found.filter((event) => event !== null);
+  };
 }
 
 export function events<Of extends Events>(
@@ -169,10 +183,11 @@ export function events<Of extends Events>(
     const { event, data } = decode(message);
     if (typeof event === "string") onEvent({ ...info, event, data } as never);
   });
+  const eventsIn = eventFinder();
   let emitHere: UsedEvents<Of>["emit"] | undefined;
   return messages(session, name, { ...options, onMessage }, ({ messages, publish, ...state }) => ({
     ...state,
-    events: messages.flatMap(eventsIn) as UsedEvents<Of>["events"],
+    events: eventsIn(messages) as unknown as UsedEvents<Of>["events"],
     emit: emitHere ??= (event: string, data: unknown, how?: EmitOptions) => {
       const emitted = emit({ publish }, event, data, how);
       return options.optimistic ? handled(emitted) : emitted;
