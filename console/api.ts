@@ -82,7 +82,8 @@ export function usePolled<Answer>(
   path: string,
   pauseMs = 2_000,
   onAnswer?: (answer: Answer) => void,
-): Loaded<Answer> {
+): Loaded<Answer> & { reload(): void } {
+  const [reloads, setReloads] = useState(0);
   const [state, setState] = useState<Loaded<Answer> & { path?: string }>({});
   useEffect(() => {
     let timer: ReturnType<typeof setTimeout> | undefined, isWanted = true;
@@ -108,6 +109,6 @@ export function usePolled<Answer>(
     };
     void load();
     return () => (isWanted = false, clearTimeout(timer));
-  }, [path]);
-  return state.path === path ? state : {};
+  }, [path, reloads]);
+  return { ...state.path === path && state, reload: () => setReloads((old) => old + 1) };
 }

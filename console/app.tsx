@@ -1,10 +1,11 @@
 import { type JSX, render } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import type { Overview } from "../src/node/observe/contract.ts";
-import { actorCount, Actors } from "./actors.tsx";
+import { Actor, Actors } from "./actors.tsx";
 import { setToken, token, usePolled } from "./api.ts";
 import { Channel, Channels, Connection, Connections, User } from "./clients.tsx";
 import { ClusterView, type Moment, withMoment } from "./cluster.tsx";
+import { Documents, SharedDocument } from "./documents.tsx";
 import { Histories } from "./histories.tsx";
 import { Problem, Right } from "./parts.tsx";
 import { Log, Logs, State, StateValue } from "./stores.tsx";
@@ -18,7 +19,8 @@ const VIEWS: Record<
   users: [Connections, User],
   channels: [Channels, Channel],
   histories: [Histories, Channel],
-  actors: [Actors],
+  actors: [Actors, Actor],
+  documents: [Documents, SharedDocument],
   logs: [Logs, Log],
   state: [State, StateValue],
 };
@@ -27,9 +29,19 @@ const VIEWS: Record<
 const PARTS: Record<Overview["right"], string[]> = {
   send: [],
   monitor: ["Cluster"],
-  read: ["Cluster", "Connections", "Channels", "Actors", "Logs", "State"],
-  all: ["Cluster", "Connections", "Channels", "Histories", "Actors", "Logs", "State"],
+  read: ["Cluster", "Connections", "Channels", "Actors", "Documents", "Logs", "State"],
+  all: ["Cluster", "Connections", "Channels", "Histories", "Actors", "Documents", "Logs", "State"],
 };
+
+/** Actors and documents are offered only if a node has them. */
+function partsOf(overview: Overview | undefined): string[] {
+  const addons = overview?.nodes.flatMap(({ report }) => report?.addons ?? []) ?? [];
+  const isOffered: Record<string, boolean> = {
+    Actors: addons.includes("actors"),
+    Documents: addons.includes("documents"),
+  };
+  return PARTS[overview?.right ?? "monitor"].filter((each) => isOffered[each] ?? true);
+}
 
 function routeOf(hash: string): [string, string] {
   const [view = "", name = ""] = hash.slice(1).split("/");
@@ -54,7 +66,6 @@ function Console({ signIn }: { signIn(token: string): void }): JSX.Element {
     return () => removeEventListener("hashchange", follow);
   }, []);
   const { answer, error } = loaded, [List, One] = VIEWS[view] ?? [];
-  const hasActors = view === "actors" || (answer && actorCount(answer, "claims") > 0);
   if (error?.status === 401 || error?.status === 403) {
     return (
       <form
@@ -77,7 +88,7 @@ function Console({ signIn }: { signIn(token: string): void }): JSX.Element {
       <header>
         <h1>Flotilla</h1>
         <nav>
-          {PARTS[answer?.right ?? "monitor"].filter((each) => each !== "Actors" || hasActors).map((each) => (
+          {partsOf(answer).map((each) => (
             <a
               key={each}
               href={`#${each.toLowerCase()}`}

@@ -1,8 +1,8 @@
 /** The views of connections, users and channels. */
 import type { JSX } from "preact";
-import { useState } from "preact/hooks";
+import { useContext, useState } from "preact/hooks";
 import type { Member } from "../src/protocol/values.ts";
-import type { ConnectionInfo } from "../src/node/contract.ts";
+import type { ConnectionInfo, HistorySummary } from "../src/node/contract.ts";
 import type { Trace } from "../src/node/observe/contract.ts";
 import { bytesText } from "../src/node/observe/rates.ts";
 import { part, usePolled } from "./api.ts";
@@ -13,12 +13,15 @@ import {
   Content,
   count,
   Cut,
+  dateText,
   Link,
   Listing,
   Problem,
+  Right,
   Sender,
   Table,
   timeText,
+  Title,
 } from "./parts.tsx";
 
 const ROWS_MAX = 200;
@@ -26,11 +29,6 @@ const ROWS_MAX = 200;
 const toConnection = (id: string | null | undefined): JSX.Element => <Link to="connections" name={id} />;
 const toUser = (id: string | null | undefined): JSX.Element => <Link to="users" name={id} />;
 const toChannel = (name: string): JSX.Element => <Link to="channels" name={name} />;
-const Title = ({ kind, name }: { kind: string; name: string }): JSX.Element => (
-  <h2 class="title">
-    <small>{kind}</small> <bdi>{name}</bdi>
-  </h2>
-);
 
 export function Connections(): JSX.Element {
   return (
@@ -39,6 +37,8 @@ export function Connections(): JSX.Element {
         path="connections"
         search="The beginning of a connection's id, or a user"
         more={(prefix) => prefix && <span>Open the user {toUser(prefix)}</span>}
+        noMatch="No connection's id begins like this."
+        related={(prefix) => <ConnectionsOfUser userId={prefix} />}
         head={["Connection", "User", "Node", "Address", "Since"]}
         rows={({ connections }) =>
           connections.map((
@@ -48,10 +48,37 @@ export function Connections(): JSX.Element {
             toUser(each.userId),
             each.nodeId,
             each.remoteAddress,
-            timeText(each.connectedAt),
+            dateText(each.connectedAt),
           ])}
       />
     </Card>
+  );
+}
+
+/** Shows nothing unless this is the whole id of a connected user. */
+function ConnectionsOfUser({ userId }: { userId: string }): JSX.Element | null {
+  const { connections = [] } =
+    usePolled<{ connections?: ConnectionInfo[] }>(`users/${part(userId)}`).answer ?? {};
+  if (connections.length === 0) return null;
+  return (
+    <>
+      <h2>The user {toUser(userId)} is connected</h2>
+      <UserTable connections={connections} />
+    </>
+  );
+}
+
+function UserTable({ connections }: { connections: readonly ConnectionInfo[] | undefined }): JSX.Element {
+  const rows = connections?.slice(0, ROWS_MAX).map((
+    each,
+  ) => [toConnection(each.connectionId), each.nodeId, dateText(each.connectedAt)]);
+  return (
+    <Table
+      head={["Connection", "Node", "Since"]}
+      rows={rows}
+      total={connections?.length}
+      empty="This user is not connected."
+    />
   );
 }
 
@@ -62,7 +89,7 @@ export function Connection({ name }: { name: string }): JSX.Element {
     <>
       <Title kind="connection" name={name} />
       <Card title="Details">
-        <Problem of={loaded} />
+        <Problem of={loaded} missing="This connection is closed." />
         {answer && (
           <>
             <Table
@@ -71,7 +98,7 @@ export function Connection({ name }: { name: string }): JSX.Element {
                 toUser(answer.userId),
                 answer.nodeId,
                 answer.remoteAddress,
-                timeText(answer.connectedAt),
+                dateText(answer.connectedAt),
               ]]}
               empty=""
             />
@@ -82,13 +109,14 @@ export function Connection({ name }: { name: string }): JSX.Element {
             </p>
           </>
         )}
-        <Sender label="Send" path={`messages/${part(name)}`} />
+        {answer && <Sender label="Send" path={`messages/${part(name)}`} />}
         {answer && (
           <Action
             label="Close"
             method="DELETE"
             path={path}
             harm="Close this connection? A client of the SDK does not come back by itself."
+            onDone={loaded.reload}
           />
         )}
       </Card>
@@ -100,9 +128,6 @@ export function Connection({ name }: { name: string }): JSX.Element {
 export function User({ name }: { name: string }): JSX.Element {
   const path = `users/${part(name)}`,
     loaded = usePolled<{ connections: ConnectionInfo[]; unknown: number }>(path);
-  const rows = loaded.answer?.connections.slice(0, ROWS_MAX).map((
-    each,
-  ) => [toConnection(each.connectionId), each.nodeId, timeText(each.connectedAt)]);
   return (
     <>
       <Title kind="user" name={name} />
@@ -111,12 +136,7 @@ export function User({ name }: { name: string }): JSX.Element {
         {Boolean(loaded.answer?.unknown) && (
           <p role="status" class="warning">A node was not reached, so this list may be incomplete.</p>
         )}
-        <Table
-          head={["Connection", "Node", "Since"]}
-          rows={rows}
-          total={loaded.answer?.connections.length}
-          empty="This user is not connected."
-        />
+        <UserTable connections={loaded.answer?.connections} />
         <Sender label="Send" path={path} />
       </Card>
       <History title="Inbox" path={path} />
@@ -127,6 +147,7 @@ export function User({ name }: { name: string }): JSX.Element {
 }
 
 export function Channels(): JSX.Element {
+  const mayListHistories = useContext(Right) === "all";
   return (
     <Card title="Channels">
       <Listing<{ channels: { name: string; members: number }[]; next: string | null }>
@@ -135,11 +156,41 @@ export function Channels(): JSX.Element {
         pauseMs={10_000}
         search="The beginning of a name"
         more={(prefix) => prefix && <span>Open {toChannel(prefix)}</span>}
+        noMatch="No channel with subscribers begins like this."
+        related={(prefix) => mayListHistories ? <HistoriesBy prefix={prefix} /> : <HistoryOf name={prefix} />}
         head={["Channel", "Members"]}
         rows={({ channels }) => channels.map(({ name, members }) => [toChannel(name), count(members)])}
       />
     </Card>
   );
+}
+
+function HistoriesBy({ prefix }: { prefix: string }): JSX.Element | null {
+  const query = new URLSearchParams({ prefix, kind: "channel", limit: "50" });
+  const { answer } = usePolled<{ histories: HistorySummary[]; next: string | null }>(
+    `histories?${query}`,
+    30_000,
+  );
+  if (!answer?.histories.length) return null;
+  return (
+    <>
+      <h2>Channels with a history</h2>
+      <Table
+        head={["Channel", "Messages", "Last write"]}
+        rows={answer.histories.map((
+          { name, entries, writtenAt },
+        ) => [toChannel(name), count(entries), dateText(writtenAt)])}
+        empty=""
+      />
+      {answer.next !== null && <p class="faint">There are more. Type more of the name.</p>}
+    </>
+  );
+}
+
+/** For a token that may not list the histories. Shows nothing unless this is the whole name of one. */
+function HistoryOf({ name }: { name: string }): JSX.Element | null {
+  const { answer } = usePolled<{ messages?: unknown[] }>(`channels/${part(name)}/history?last=1`, 30_000);
+  return answer?.messages?.length ? <p>The channel {toChannel(name)} has a history.</p> : null;
 }
 
 export function Channel({ name }: { name: string }): JSX.Element {

@@ -1,12 +1,12 @@
 /** The view of the whole cluster. */
 import type { JSX } from "preact";
 import type { NodeOverview, Overview } from "../src/node/observe/contract.ts";
-import { byNodeId, bytesText, type Rates, ratesOf, stateOf } from "../src/node/observe/rates.ts";
+import { byNodeId, bytesText, crashText, type Rates, ratesOf, stateOf } from "../src/node/observe/rates.ts";
 import { actorCount } from "./actors.tsx";
 import { part } from "./api.ts";
 import { Chart, colourOf } from "./chart.tsx";
 import { Consumers } from "./consumers.tsx";
-import { Action, Card, count, Figures, Table } from "./parts.tsx";
+import { Action, Card, count, dateText, Figures, Table } from "./parts.tsx";
 import { Picture } from "./picture.tsx";
 
 const MOMENTS_MAX = 300;
@@ -70,8 +70,7 @@ export function ClusterView(
     nodes: `${sum(({ status }) => Number(status === "up"))} of ${nodes.length}`,
     connections: count(sum(({ connections }) => connections)),
     subscriptions: count(sum(({ report }) => report?.subscriptions)),
-    ...nodes.some(({ report }) => report?.documents) &&
-      { "open documents": count(sum(({ report }) => report?.documents)) },
+    ...overview.documents > 0 && { "open documents": count(overview.documents) },
     ...actorCount(overview, "claims") > 0 && { "running actors": count(actorCount(overview, "running")) },
     "messages in / s": count(sum(({ rates }) => rates?.messagesIn)),
     "messages out / s": count(sum(({ rates }) => rates?.messagesOut)),
@@ -115,10 +114,13 @@ export function ClusterView(
         />
       )),
   ]);
+  const crashes = (overview.crashed ?? []).map(
+    ({ nodeId, time }): [string, string[]] => [crashText(dateText(time)), [nodeId]],
+  );
   return (
     <>
-      {warningsOf(nodes).map(([text, ids]) => (
-        <p key={text} role="status" class="warning">
+      {[...crashes, ...warningsOf(nodes)].map(([text, ids]) => (
+        <p key={text + ids.join()} role="status" class="warning">
           <b>
             <bdi>{ids.join(", ")}</bdi>
           </b>{" "}

@@ -1,12 +1,12 @@
 /** The list of histories, and the messages of one. */
 import type { JSX } from "preact";
-import { useState } from "preact/hooks";
+import { useRef, useState } from "preact/hooks";
 import type { MessageInfo } from "../src/protocol/values.ts";
 import type { Erased, EraseProgress, HistorySummary } from "../src/node/contract.ts";
 import { erasedLines, WHAT_STAYS } from "../src/node/observe/erased.ts";
 import { bytesText } from "../src/node/observe/rates.ts";
 import { ask, askWithProgress, part, usePolled } from "./api.ts";
-import { Button, Card, Content, count, Link, Listing, Problem, Table, timeText } from "./parts.tsx";
+import { Button, Card, Content, count, dateText, Link, Listing, Problem, Table } from "./parts.tsx";
 
 /** To find the largest histories, a node looks at all of them. So the list is loaded seldom. */
 const LIST_PAUSE_MS = 30_000;
@@ -48,7 +48,7 @@ export function Histories(): JSX.Element {
             kind === "user" ? "inbox" : "channel",
             bytesText(bytes),
             count(entries),
-            new Date(writtenAt).toLocaleString([], { hour12: false }),
+            dateText(writtenAt),
             <Button
               key="clear"
               label="Clear"
@@ -69,8 +69,9 @@ export function History({ title, path }: { title: string; path: string }): JSX.E
   );
   if (loaded.error?.status === 501) return null;
   const messages = loaded.answer?.messages;
+  const oldest = messages?.[0]?.offset;
   const rows = messages?.toReversed().map((each) => [
-    timeText(each.time),
+    dateText(each.time),
     <Link key="user" to="users" name={each.userId} />,
     <Content key="text" {...each} />,
     <Button
@@ -84,7 +85,11 @@ export function History({ title, path }: { title: string; path: string }): JSX.E
     <Card title={title}>
       <Problem of={loaded} />
       {outcome}
-      <Table head={["Time", "User", "Message", "Action"]} rows={rows} empty="Nothing is kept." />
+      <Table
+        head={["Time", "User", "Message", "Action"]}
+        rows={rows}
+        empty={befores.length > 1 ? "Nothing older is kept." : "Nothing is kept."}
+      />
       <div class="row">
         <button
           type="button"
@@ -93,13 +98,9 @@ export function History({ title, path }: { title: string; path: string }): JSX.E
         >
           Newer
         </button>
-        <button
-          type="button"
-          disabled={!messages?.length}
-          onClick={() => setBefores([...befores, messages?.[0]?.offset ?? ""])}
-        >
-          Older
-        </button>
+        {oldest === undefined
+          ? <button type="button" disabled>Older</button>
+          : <Older path={path} before={oldest} onClick={() => setBefores([...befores, oldest])} />}
         <span class="spacer" />
         <Button
           label="Clear all messages"
@@ -109,6 +110,16 @@ export function History({ title, path }: { title: string; path: string }): JSX.E
       </div>
     </Card>
   );
+}
+
+/** A short page need not be the last one, because pages are also cut by their size. So this looks behind it. */
+function Older({ path, before, onClick }: { path: string; before: string; onClick(): void }): JSX.Element {
+  const query = new URLSearchParams({ before, last: "1" });
+  const { answer } = usePolled<{ messages: unknown[] }>(`${path}/history?${query}`, LIST_PAUSE_MS);
+  // A busy history has a new oldest message at each load, and the button must not flicker.
+  const hasOlder = useRef(false);
+  if (answer !== undefined) hasOlder.current = answer.messages.length > 0;
+  return <button type="button" disabled={!hasOlder.current} onClick={onClick}>Older</button>;
 }
 
 export function UserErasing({ name }: { name: string }): JSX.Element {

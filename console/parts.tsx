@@ -15,6 +15,18 @@ export const count = (value: number | undefined): string =>
   value === undefined ? "–" : Math.round(value).toLocaleString("en");
 export const timeText = (time: number | undefined): string =>
   time ? new Date(time).toLocaleTimeString([], { hour12: false }) : "";
+export const dateText = (time: number | undefined): string =>
+  time
+    ? new Date(time).toLocaleString([], { dateStyle: "medium", timeStyle: "medium", hourCycle: "h23" })
+    : "–";
+
+export function Title({ kind, name }: { kind: string; name: string }): JSX.Element {
+  return (
+    <h2 class="title">
+      <small>{kind}</small> <bdi>{name}</bdi>
+    </h2>
+  );
+}
 
 export function Link({ to, name }: { to: string; name: string | null | undefined }): JSX.Element {
   return name
@@ -60,7 +72,11 @@ export function Figures({ of: figures }: { of: Record<string, string> }): JSX.El
   );
 }
 
-export function Problem({ of: { error } }: { of: Loaded<unknown> }): JSX.Element | null {
+/** `missing` takes the place of the error 404, where that is nothing to worry about. */
+export function Problem(
+  { of: { error }, missing }: { of: Loaded<unknown>; missing?: string },
+): JSX.Element | null {
+  if (missing !== undefined && error?.status === 404) return <p role="status" class="faint">{missing}</p>;
   return error ? <p role="alert">{error.message}</p> : null;
 }
 
@@ -102,7 +118,9 @@ export function Table(
               <tr>{head.map((each) => <th key={each}>{each}</th>)}</tr>
             </thead>
             <tbody>
-              {rows.map((row, at) => <tr key={at}>{row.map((cell, at) => <td key={at}>{cell}</td>)}</tr>)}
+              {rows.map((row, at) => (
+                <tr key={at}>{row.map((cell, at) => <td key={at} data-head={head[at]}>{cell}</td>)}</tr>
+              ))}
             </tbody>
           </table>
         </div>
@@ -124,6 +142,10 @@ export function Listing<Page extends { next: string | null }>(
     rows(page: Page): ComponentChildren[][];
     warning?(page: Page): string | false;
     more?(prefix: string): ComponentChildren;
+    /** What a search says if it has found nothing. */
+    noMatch?: string;
+    /** What else a search finds. */
+    related?(prefix: string): ComponentChildren;
   },
 ): JSX.Element {
   const [prefix, setPrefix] = useState(""), [afters, setAfters] = useState([""]);
@@ -155,7 +177,11 @@ export function Listing<Page extends { next: string | null }>(
       </div>
       <Problem of={loaded} />
       {warning && <p role="status" class="warning">{warning}</p>}
-      <Table head={props.head} rows={loaded.answer && props.rows(loaded.answer)} empty="There are none." />
+      <Table
+        head={props.head}
+        rows={loaded.answer && props.rows(loaded.answer)}
+        empty={prefix ? props.noMatch ?? "No name begins like this." : "There are none."}
+      />
       {(next || afters.length > 1) && (
         <div class="row">
           <button type="button" disabled={afters.length === 1} onClick={() => setAfters(afters.slice(0, -1))}>
@@ -166,17 +192,47 @@ export function Listing<Page extends { next: string | null }>(
           </button>
         </div>
       )}
+      {prefix && props.related?.(prefix)}
     </>
   );
 }
 
+/** Returns a function that starts a request, unless the one before is still on its way. */
+function useOneAtATime(): (request: () => unknown) => Promise<void> {
+  const isBusy = useRef(false);
+  return async (request) => {
+    if (isBusy.current) return;
+    isBusy.current = true;
+    try {
+      await request();
+    } finally {
+      isBusy.current = false;
+    }
+  };
+}
+
 /** A button for a request that changes something. With `harm`, it asks first. */
 export function Action(
-  props: { label: string; path: string; method: string; harm?: string; isReversible?: boolean },
+  props: {
+    label: string;
+    path: string;
+    method: string;
+    body?: string;
+    harm?: string;
+    isReversible?: boolean;
+    onDone?(): void;
+  },
 ): JSX.Element {
   const [problem, setProblem] = useState("");
-  const run = (): unknown =>
-    ask(props.path, props.method).then(() => setProblem(""), ({ message }) => setProblem(message));
+  const run = async (): Promise<void> => {
+    try {
+      await ask(props.path, props.method, props.body);
+      setProblem("");
+      props.onDone?.();
+    } catch (thrown) {
+      setProblem((thrown as Error).message);
+    }
+  };
   return (
     <>
       <Button label={props.label} harm={props.harm} isReversible={props.isReversible} run={run} />
@@ -192,6 +248,20 @@ export function Button(
   const dialog = useRef<HTMLDialogElement>(null), isAllowed = useContext(Right) === "all";
   // A table may put another row here while the dialog is open. The answer is about the one that was clicked.
   const [asked, setAsked] = useState<typeof props>();
+  const inTurn = useOneAtATime();
+  const click = ({ detail: clicks }: MouseEvent): void => {
+    // A fast answer arrives between the two clicks of a double click.
+    if (clicks > 1) return;
+    if (props.harm === undefined) return void inTurn(props.run);
+    setAsked(props);
+    dialog.current?.showModal();
+  };
+  const agree = ({ detail: clicks }: MouseEvent): void => {
+    // The dialog may have opened under a double click.
+    if (clicks > 1) return;
+    dialog.current?.close();
+    void asked?.run();
+  };
   return (
     <>
       <button
@@ -199,7 +269,7 @@ export function Button(
         class={props.harm && !props.isReversible ? "harm" : undefined}
         disabled={!isAllowed}
         title={isAllowed ? undefined : "This token may only read."}
-        onClick={() => props.harm ? (setAsked(props), dialog.current?.showModal()) : props.run()}
+        onClick={click}
       >
         {props.label}
       </button>
@@ -207,7 +277,7 @@ export function Button(
         <p>{asked?.harm}</p>
         <div class="row">
           <button type="button" onClick={() => dialog.current?.close()}>Cancel</button>
-          <button type="button" class="harm" onClick={() => (dialog.current?.close(), asked?.run())}>
+          <button type="button" class="harm" onClick={agree}>
             {props.label}
           </button>
         </div>
@@ -221,10 +291,18 @@ export function Sender({ label, path, harm }: { label: string; path: string; har
   const [text, setText] = useState(""),
     [result, setResult] = useState(""),
     isAllowed = useContext(Right) === "all";
+  const inTurn = useOneAtATime();
   const submit = (event: Event): void => {
     event.preventDefault();
+    void inTurn(send);
+  };
+  const send = async (): Promise<void> => {
     if (harm !== undefined && !confirm(harm)) return;
-    ask<{ outcome?: string; connections?: number; unknown?: number; offset?: string }>(path, "POST", text)
+    await ask<{ outcome?: string; connections?: number; unknown?: number; offset?: string }>(
+      path,
+      "POST",
+      text,
+    )
       .then(
         ({ outcome, connections, unknown, offset }) => {
           setResult(
@@ -250,7 +328,7 @@ export function Sender({ label, path, harm }: { label: string; path: string; har
         value={text}
         onInput={({ currentTarget }) => setText(currentTarget.value)}
       />
-      <button type="submit" disabled={!isAllowed}>{label}</button>
+      <button type="submit" disabled={!isAllowed || text === ""}>{label}</button>
       <output>{result}</output>
     </form>
   );

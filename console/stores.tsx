@@ -3,7 +3,7 @@ import type { JSX } from "preact";
 import type { LogInfo } from "../src/store/log/contract.ts";
 import { bytesText } from "../src/node/observe/rates.ts";
 import { part, usePolled } from "./api.ts";
-import { Card, Content, count, Link, Listing, Problem, Table, timeText } from "./parts.tsx";
+import { Card, Content, count, dateText, Link, Listing, Problem, Table, Title } from "./parts.tsx";
 
 export function Logs(): JSX.Element {
   return (
@@ -25,9 +25,7 @@ export function Log({ name }: { name: string }): JSX.Element {
   const { info, entries } = loaded.answer ?? {};
   return (
     <>
-      <h2 class="title">
-        <small>log</small> <bdi>{name}</bdi>
-      </h2>
+      <Title kind="log" name={name} />
       <Card title="Newest entries">
         <Problem of={loaded} />
         {info && (
@@ -38,7 +36,7 @@ export function Log({ name }: { name: string }): JSX.Element {
         )}
         <Table
           head={["Time", "Entry"]}
-          rows={entries?.toReversed().map((each) => [timeText(each.time), <Content key="text" {...each} />])}
+          rows={entries?.toReversed().map((each) => [dateText(each.time), <Content key="text" {...each} />])}
           empty="It is empty."
         />
         {info && entries && info.entries > entries.length && (
@@ -66,9 +64,7 @@ export function StateValue({ name }: { name: string }): JSX.Element {
   const loaded = usePolled<string>(`state/${part(name)}`);
   return (
     <>
-      <h2 class="title">
-        <small>key</small> <bdi>{name}</bdi>
-      </h2>
+      <Title kind="key" name={name} />
       <Card title="Value">
         <Problem of={loaded} />
         {loaded.answer !== undefined && <Content text={loaded.answer} />}

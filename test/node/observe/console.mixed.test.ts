@@ -1,6 +1,8 @@
 /** The console in Chromium, on three real nodes. The tests build on each other. */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
+import { Hocuspocus } from "@hocuspocus/server";
 import { Actor } from "../../../src/addons/actors/mod.ts";
+import { documents } from "../../../src/addons/hocuspocus/mod.ts";
 import { Site } from "../../addons/actors/site.ts";
 import { openBrowser, withoutBrowser } from "../../support/browser.ts";
 import { LogNodes } from "../../support/log_nodes.ts";
@@ -9,6 +11,11 @@ import { startThree, TOKEN } from "./three_nodes.ts";
 
 const PATIENCE_MS = 90_000;
 const EVIL = '<img src=x onerror="document.title=1">';
+
+async function confirmed(page, name) {
+  await page.getByRole("button", { name, exact: true }).click();
+  await page.getByRole("dialog").getByRole("button", { name }).click();
+}
 
 describe.skipIf(withoutBrowser)("the console", () => {
   let three, browser, page, complaints, evil;
@@ -148,26 +155,90 @@ describe.skipIf(withoutBrowser)("the console", () => {
     await page.close();
   }, PATIENCE_MS);
 
-  test("it lists actors with their hosts once there are any, and their names stay text", async () => {
-    await using site = await Site.start(2, {
-      game: class extends Actor {
-        onRequest() {}
-      },
-    });
-    const [a, b] = site.nodes, { page } = await browser.open(`${a.listener.url}/console`);
-    const link = page.getByRole("link", { name: "Actors" }), rows = page.getByRole("row");
-    await page.getByText("2 of 2").waitFor();
-    expect(await link.count()).toBe(0);
+  test("it lists actors, repairs and erases one, and their names stay text", async () => {
+    class Game extends Actor {
+      onRequest() {
+        this.storage.set(EVIL, 1);
+      }
+    }
+    await using site = await Site.start(2, { game: Game });
+    const [a, b] = site.nodes;
+    const game = b.all.get("game", EVIL);
     await a.all.get("game", "chess").request("");
-    await b.all.get("game", EVIL).request("");
-    await link.click();
+    await game.request("");
+    await using tab = await browser.open(`${a.listener.url}/console`);
+    const { page } = tab;
+    const rows = page.getByRole("row");
+    await page.getByRole("link", { name: "Actors" }).click();
     await rows.filter({ hasText: `game/${EVIL}` }).getByText(b.cluster.nodeId).waitFor();
     await page.locator(".figures div").filter({ hasText: /^running2$/ }).waitFor();
+    expect(await page.getByRole("link", { name: "Documents" }).count()).toBe(0);
+    await page.getByRole("searchbox").fill("game/<");
+    await rows.filter({ hasText: "game/chess" }).waitFor({ state: "detached" });
+    await page.getByRole("link", { name: EVIL }).click();
+    await rows.filter({ hasText: EVIL }).getByRole("button", { name: "Edit" }).click();
+    await page.getByLabel("Changes").fill(
+      (await page.getByLabel("Changes").inputValue()).replace(": 1", ": 42"),
+    );
+    await confirmed(page, "Repair");
+    await rows.filter({ hasText: EVIL }).getByText("42").waitFor();
+    expect([await game.storage(), await page.locator("img").count()]).toEqual([{ [EVIL]: 42 }, 0]);
+    await confirmed(page, "Erase this actor");
+    await page.getByText("Nothing is kept of this actor.").waitFor();
+    expect([await game.storage(), await page.getByRole("alert").count()]).toEqual([undefined, 0]);
+  }, PATIENCE_MS);
+
+  test("it lists documents, and shows and erases one", async () => {
+    await using all = await LogNodes.start(1);
+    const [{ cluster, listener }] = all.nodes;
+    const papers = documents(cluster, new Hocuspocus());
+    await papers.edit(`a/${EVIL}`, (doc) => doc.getText("text").insert(0, EVIL));
+    await using tab = await browser.open(`${listener.url}/console`);
+    const { page } = tab;
+    await page.getByRole("link", { name: "Documents" }).click();
+    await page.getByRole("link", { name: EVIL }).click();
+    await page.locator("code").getByText(EVIL).waitFor();
     expect(await page.locator("img").count()).toBe(0);
-    await page.getByRole("searchbox").fill("game/c");
-    await rows.filter({ hasText: EVIL }).waitFor({ state: "detached" });
-    await rows.filter({ hasText: "game/chess" }).getByText(a.cluster.nodeId).waitFor();
-    await page.close();
+    await confirmed(page, "Erase this document");
+    await page.getByText("There is no such document.").waitFor();
+    expect((await papers.list()).documents).toEqual([]);
+  }, PATIENCE_MS);
+
+  test("it finds a user and a history, sends a double click once, and closes without an error", async () => {
+    await using all = await LogNodes.start(1, { channels: { "*": { history: { entries: 200 } } } });
+    const [{ cluster, listener }] = all.nodes;
+    const ann = await all.client(all.nodes[0]);
+    const heard = [];
+    ann.on("message", (data) => heard.push(data));
+    await Promise.all(
+      Array.from({ length: 120 }, (_, at) => cluster.channel("archive").publish(`line ${at}`)),
+    );
+    await using tab = await browser.open(`${listener.url}/console#connections`);
+    const { page } = tab;
+    await page.getByRole("searchbox").fill("ann");
+    await page.getByText("The user ann is connected").waitFor();
+    await page.getByRole("link", { name: ann.connectionId }).click();
+    await page.getByLabel("Text").fill("once");
+    await page.getByRole("button", { name: "Send" }).dblclick();
+    await page.locator("output").getByText("delivered").waitFor();
+    await confirmed(page, "Close");
+    await page.getByText("This connection is closed.").waitFor();
+    expect([heard, await page.getByRole("alert").count()]).toEqual([["once"], 0]);
+
+    await page.setViewportSize({ width: 360, height: 740 });
+    await page.getByRole("link", { name: "Channels" }).click();
+    await page.getByRole("searchbox").fill("arch");
+    await page.getByRole("link", { name: "archive" }).click();
+    const history = page.getByRole("region", { name: "History" });
+    const first = history.getByText("line 0", { exact: true });
+    await history.getByText(String(new Date().getFullYear())).first().waitFor();
+    expect(await history.locator(".scroll").evaluate((box) => box.scrollWidth - box.clientWidth)).toBe(0);
+    while (await first.count() === 0) {
+      const newest = await history.locator("code").first().textContent();
+      await history.getByRole("button", { name: "Older" }).click();
+      await history.locator("code").first().filter({ hasNotText: newest }).waitFor();
+    }
+    await history.getByRole("button", { name: "Older", disabled: true }).waitFor();
   }, PATIENCE_MS);
 
   test("a drain is confirmed first, and followed to its end", async () => {
@@ -211,7 +282,9 @@ describe.skipIf(withoutBrowser)("the console", () => {
       { length: 30 },
       (_, at) => ({ ...overview.nodes[0], nodeId: `flotilla-7d9f8b6c5-${at}` }),
     );
-    await page.route("**/api/overview", (route) => route.fulfill({ json: { ...overview, nodes } }));
+    const crashed = [{ nodeId: "flotilla-old", time: Date.now() }];
+    await page.route("**/api/overview", (route) => route.fulfill({ json: { ...overview, nodes, crashed } }));
+    await page.getByText(/flotilla-old It crashed/).waitFor();
     await page.getByText("30 of 30").waitFor();
     await page.getByRole("img").scrollIntoViewIfNeeded();
     const covered = await page.locator(".node text").evaluateAll((names) =>
