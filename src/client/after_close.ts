@@ -10,6 +10,7 @@ const FINAL: ReadonlySet<number> = new Set([
   CLOSE.normal,
   CLOSE.protocolError,
   CLOSE.unauthorized,
+  CLOSE.notFound,
   CLOSE.replaced,
   CLOSE.overLimit,
 ]);

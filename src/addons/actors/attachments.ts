@@ -6,8 +6,9 @@ import { sleep } from "../../lib/clock.ts";
 import { hasCode, reasonOf, shown } from "../../lib/errors.ts";
 import { CLOSE } from "../../lib/net/close_codes.ts";
 import { errorOf } from "../../peers/rpc/errors.ts";
+import { isForeignStore } from "../../store/log/refusals.ts";
 import { HOLDS_TOO_MUCH } from "./budget.ts";
-import { type Context, demandUpgradedPeers, HOST_MS, lost } from "./context.ts";
+import { type Context, demandUpgradedPeers, HOST_MS, isTooOld, lost } from "./context.ts";
 import type { Caller, Locator } from "./locator.ts";
 import type { Batch, Closing, Data, Hello, NumberedReply, Receipt } from "./peers.ts";
 
@@ -18,7 +19,13 @@ const BATCH_BYTES = 1_048_576;
 const MOVED_MS = 10_000;
 const PAUSE_MS = { first: 10, max: 1_000 } as const;
 const ERASED: Closing = [CLOSE.normal, "the actor was erased"];
-const NO_SUCH_KIND = 4404;
+const NO_SUCH_KIND: Closing = [CLOSE.notFound, "no node has this kind of actor"];
+const KIND_IS_AWAY: Closing = [CLOSE.tryAgainLater, "no running node has the class of this actor"];
+const TOO_OLD: Closing = [
+  CLOSE.tryAgainLater,
+  "the actor needs a higher version of its class than any node has",
+];
+const FOREIGN_STORE: Closing = [CLOSE.tryAgainLater, "the store of this node belongs to another cluster"];
 
 /** A client of an actor that has connected to this node. */
 export interface Arrival
@@ -43,6 +50,7 @@ export class Attachment {
   readonly #context: Context;
   readonly #locator: Locator;
   readonly #over: () => void;
+  readonly #caller: Caller;
   readonly #waiting: Waiting[] = [];
   /** The calls without a reply, by their number. */
   #calls: Map<number, PromiseWithResolvers<string>> | undefined;
@@ -60,7 +68,19 @@ export class Attachment {
     this.#locator = locator;
     this.arrival = arrival;
     this.#over = over;
+    const { holder, beforeCreating, hasMoved } = arrival;
+    this.#caller = { holder, beforeCreating, mayRevive: () => this.#isWaiting && !hasMoved };
     this.id = hex(context.cluster.node.random.bytes(10));
+  }
+
+  /** Whether its client is here, and has had no host yet. */
+  get #isWaiting(): boolean {
+    return !this.#wasAdmitted && this.#state === "open" && this.#end === undefined;
+  }
+
+  /** Whether a host that starts must know of it. */
+  get isExpected(): boolean {
+    return this.#wasAdmitted || this.#isWaiting;
   }
 
   /** Undefined while this node has no heartbeat. */
@@ -155,7 +175,7 @@ export class Attachment {
     for (let heardAt = clock.now(), pauses: Backoff | undefined; this.#hasWork;) {
       let why = "this node has lost touch with the store";
       try {
-        const found = this.#locator.hostOf(key, this.arrival),
+        const found = this.#locator.hostOf(key, this.#caller),
           host = typeof found === "string" ? found : await found;
         const { standing } = this.arrival.sink;
         if (standing?.decision !== undefined) await standing.decision;
@@ -172,12 +192,8 @@ export class Attachment {
         if (receipt === null) why = "its host keeps changing";
       } catch (thrown) {
         why = reasonOf(thrown);
-        if (hasCode(thrown, "not-found")) {
-          return this.#giveUp([NO_SUCH_KIND, "no node has this kind of actor"]);
-        }
-        if (hasCode(thrown, "unauthorized")) return this.#giveUp([CLOSE.tryAgainLater, why]);
-        if (hasCode(thrown, "too-large")) return this.#giveUp(HOLDS_TOO_MUCH);
-        if (hasCode(thrown, "not-running")) return this.#giveUp([CLOSE.leaving, "the node has stopped"]);
+        const closing = await this.#closingAfter(thrown);
+        if (closing !== undefined) return this.#giveUp(closing);
       }
       this.#locator.forget(key);
       this.host = undefined;
@@ -188,6 +204,25 @@ export class Attachment {
       await sleep(clock, (pauses ??= new Backoff(node.random, PAUSE_MS.first, PAUSE_MS.max)).next());
     }
     this.#isSending = false;
+  }
+
+  /** Resolves with undefined if another attempt may succeed. */
+  async #closingAfter(thrown: unknown): Promise<Closing | undefined> {
+    const { key } = this.arrival;
+    const reason = reasonOf(thrown);
+    // The SDK ends for an unknown kind, but must outlast a restart of the only node that has a known one.
+    if (hasCode(thrown, "not-found")) return await this.#locator.exists(key) ? KIND_IS_AWAY : NO_SUCH_KIND;
+    if (hasCode(thrown, "closed")) return ERASED;
+    if (hasCode(thrown, "unauthorized")) return [CLOSE.tryAgainLater, reason];
+    if (hasCode(thrown, "too-large")) return HOLDS_TOO_MUCH;
+    if (hasCode(thrown, "not-running")) return [CLOSE.leaving, "the node has stopped"];
+    if (isForeignStore(thrown)) return FOREIGN_STORE;
+    if (!isTooOld(thrown)) return undefined;
+    this.#context.cluster.node.logger.warn("closing a client whose actor has no host", {
+      actor: shown(key),
+      reason,
+    });
+    return TOO_OLD;
   }
 
   #batchFor(host: string): Batch | undefined {
@@ -213,9 +248,10 @@ export class Attachment {
     if (this.#state === "over") return;
     this.#wasAdmitted = true;
     for (const reply of replies) this.replied(reply);
-    this.#failCalls((number) => number <= handled && pending?.includes(number) !== true);
     for (const { resolve } of this.#waiting.splice(0, Math.max(handled + 1 - this.#first, 0))) resolve();
     this.#first = Math.max(this.#first, handled + 1);
+    // `handled` may be lower than before, because a call that has written nothing yet is in no record.
+    this.#failCalls((number) => number < this.#first && pending?.includes(number) !== true);
     if (end !== undefined) return this.#giveUp(end);
     if (needsHello === true) this.poke();
     if (close === undefined) return;
@@ -251,7 +287,8 @@ export class Attachments {
   readonly #context: Context;
   readonly #locator: Locator;
   readonly #byId = new Map<string, Attachment>();
-  readonly #byConnection = new Map<string, Attachment>();
+  /** By key, and then by connectionId. A client that has moved away and back has only its latest attachment here. */
+  readonly #byActor = new Map<string, Map<string, Attachment>>();
 
   constructor(context: Context, locator: Locator) {
     this.#context = context;
@@ -259,23 +296,24 @@ export class Attachments {
   }
 
   open(arrival: Arrival): Attachment {
-    const { connectionId } = arrival;
+    const { key, connectionId } = arrival;
+    const ofActor = this.#byActor.get(key) ?? new Map<string, Attachment>();
     const attachment: Attachment = new Attachment(this.#context, this.#locator, arrival, () => {
       this.#byId.delete(attachment.id);
-      if (this.#byConnection.get(connectionId) === attachment) this.#byConnection.delete(connectionId);
+      if (ofActor.get(connectionId) !== attachment) return;
+      ofActor.delete(connectionId);
+      if (ofActor.size === 0) this.#byActor.delete(key);
     });
     this.#byId.set(attachment.id, attachment);
-    this.#byConnection.set(connectionId, attachment);
+    this.#byActor.set(key, ofActor.set(connectionId, attachment));
     attachment.poke();
     return attachment;
   }
 
   /** See `Calls.fetch`. */
-  fetch(key: string, connectionIds: readonly string[]): Hello[] {
-    return connectionIds.flatMap((connectionId) => {
-      const attachment = this.#byConnection.get(connectionId);
-      return attachment?.arrival.key === key ? attachment.hello ?? [] : [];
-    });
+  fetch(key: string): Hello[] {
+    const attachments = [...this.#byActor.get(key)?.values() ?? []];
+    return attachments.filter(({ isExpected }) => isExpected).flatMap(({ hello }) => hello ?? []);
   }
 
   replied(id: string, reply: NumberedReply): void {
@@ -284,7 +322,7 @@ export class Attachments {
 
   /** See `Calls.dismiss`. */
   dismiss(key: string): void {
-    for (const attachment of this.#byId.values()) if (attachment.arrival.key === key) attachment.dismiss();
+    for (const attachment of this.#byActor.get(key)?.values() ?? []) attachment.dismiss();
   }
 
   poke(ids: readonly string[]): void {

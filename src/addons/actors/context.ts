@@ -1,10 +1,11 @@
 import type { ClusterManager } from "../../node/manager.ts";
 import type { ByteBudget } from "../../lib/byte_budget.ts";
 import type { Clock } from "../../lib/clock.ts";
-import { FlotillaError, shown } from "../../lib/errors.ts";
+import { FlotillaError, hasCode, reasonOf, shown } from "../../lib/errors.ts";
 import { isName } from "../../lib/ids.ts";
 import { within } from "../../lib/within.ts";
 import { ACTORS_2 } from "../../peers/link/capabilities.ts";
+import type { Session } from "../../peers/link/contract.ts";
 import type { Budget } from "./budget.ts";
 import type { ActorFinder } from "./handle_contract.ts";
 import type { Kind } from "./kind.ts";
@@ -53,7 +54,9 @@ export function nameOf(key: string): string {
 
 /** Throws `unsupported` while a node of release 0.5 runs, which could become the host. `action` completes "cannot …". */
 export function demandUpgradedPeers({ cluster }: Context, action: string): void {
-  if (cluster.node.links.allPeersHave(ACTORS_2)) return;
+  // A peer that has only just connected has named no capabilities yet, and counts as not there.
+  const isOld = ({ capabilities }: Session): boolean => capabilities.size > 0 && !capabilities.has(ACTORS_2);
+  if (![...cluster.node.links.sessions()].some(isOld)) return;
   throw new FlotillaError(
     "unsupported",
     `cannot ${action}: a node of release 0.5 still runs; upgrade all nodes first`,
@@ -64,6 +67,11 @@ export function tooOld(key: string, stored: number, own: number): FlotillaError 
   const why = `a class of version ${stored} has run it, and the class here has version ${own}`;
   const remedy = "deploy the newer class, or lower the version with repair()";
   return new FlotillaError("unsupported", `cannot load the actor ${shown(key)}: ${why}; ${remedy}`);
+}
+
+/** The error may have come from another node, which keeps only its code and message. */
+export function isTooOld(thrown: unknown): boolean {
+  return hasCode(thrown, "unsupported") && reasonOf(thrown).includes("a class of version");
 }
 
 export function lost(key: string, why: string): FlotillaError {

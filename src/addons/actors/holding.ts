@@ -8,6 +8,8 @@ export interface Need {
   readonly holder: string | undefined;
   /** An estimate of the storage, which counts until that is loaded. */
   readonly bytes: number;
+  /** The nodeId of the peer that has asked for the acquisition, and may have waiting clients. */
+  readonly askedBy?: string | undefined;
 }
 
 /** What an instance takes of its node's memory. The holders of its connections hold it, or else the last of them. */

@@ -6,10 +6,10 @@ import type { ClusterManager } from "../../node/manager.ts";
 import type { Events } from "../events/contract.ts";
 import type { ActorStorage, AnyActor, Backing } from "./actor.ts";
 import { Alarms } from "./alarms.ts";
-import { answer, failureOf, missingFunction, withoutCalls } from "./calls.ts";
+import { answer, failureOf, withoutCalls } from "./calls.ts";
 import { Commits } from "./commits.ts";
 import { Contents } from "./contents.ts";
-import { type Context, demandUpgradedPeers, kindOf, lost, nameOf, settlesWithin } from "./context.ts";
+import { type Context, kindOf, lost, nameOf, settlesWithin } from "./context.ts";
 import type { ActorFinder } from "./handle_contract.ts";
 import { Handlers, RUNNING_MAX } from "./handlers.ts";
 import { Holding, type Need } from "./holding.ts";
@@ -17,13 +17,14 @@ import { Journal, type Latest } from "./journal.ts";
 import type { Kind } from "./kind.ts";
 import { Members } from "./members.ts";
 import { type Batch, type Change, type Data, ownData, type Receipt } from "./peers.ts";
+import { type Found, rollCall } from "./roll_call.ts";
+import { startActor } from "./start.ts";
 import { State } from "./state.ts";
 import { Turn } from "./turn.ts";
-import type { ViewFunction } from "./views.ts";
 import { deleteWakeUp } from "./wake_ups.ts";
 
-/** How long `onStart` may take, in ms. */
-export const START_MS = 20_000;
+/** An instance that was used within so many ms is in use. */
+const IN_USE_MS = 2_000;
 /** How long a stop waits for the running handlers, and then for `onStop`, in ms. */
 export const STOP_HANDLERS_MS = 5_000;
 /** How long it then waits for its last messages to arrive, and for its release to be kept, in ms. */
@@ -96,7 +97,10 @@ export class Instance implements Backing {
       this.end(thrown);
       return false;
     });
-    this.#start().catch((thrown: unknown) => this.end(thrown));
+    // Without a release, clients have had the time to gather on any node.
+    const askers = need?.askedBy === undefined ? [] : [need.askedBy];
+    const waitingOn = latest?.isReleased === false ? "all" : askers;
+    this.#start(waitingOn).catch((thrown: unknown) => this.end(thrown));
   }
 
   get kind(): string {
@@ -131,6 +135,13 @@ export class Instance implements Backing {
 
   get isRunning(): boolean {
     return this.#phase === "running" && this.#runsActor;
+  }
+
+  /** Whether a handover must start the actor on its next host. */
+  get isInUse(): boolean {
+    if (!this.#runsActor) return false;
+    const isRecent = this.#context.clock.now() < this.#usedAt + IN_USE_MS;
+    return this.members.size > 0 || this.alarms.isNear || isRecent;
   }
 
   wrote(): void {
@@ -168,7 +179,7 @@ export class Instance implements Backing {
     this.#host.poke(nodeId, id);
   }
 
-  async #start(): Promise<void> {
+  async #start(waitingOn: readonly string[] | "all"): Promise<void> {
     const { key, journal, state, members } = this;
     if (!await this.acquired) throw lost(key, "another node has acquired it");
     this.cluster.node.tally.actors.claims++;
@@ -185,10 +196,16 @@ export class Instance implements Backing {
       await journal.release();
       throw lost(key, "a class of a higher version has run it");
     }
-    await this.#startActor(kind, recovered);
-    const hellos = await members.fetch();
+    const findClients = async (): Promise<Found[]> => {
+      const found = await rollCall(this.#context, key, state.senders, waitingOn);
+      this.#goOn();
+      return found;
+    };
+    const expected = await findClients();
+    members.expect(expected);
+    const hasWaited = await startActor(this.#context, this, kind, recovered);
     this.#goOn();
-    await members.meet(hellos);
+    await members.meet(hasWaited ? [...expected, ...await findClients()] : expected);
     if (this.#phase !== "starting") return;
     this.#enter("running");
     this.alarms.arm();
@@ -197,71 +214,6 @@ export class Instance implements Backing {
 
   #goOn(): void {
     if (this.#failure !== undefined) throw this.#failure;
-  }
-
-  async #startActor(kind: Kind, recovered: boolean): Promise<void> {
-    const { state, commits, handlers, key } = this;
-    const { version } = kind.statics;
-    const storedVersion = state.isEmpty ? version : state.version;
-    if (version > state.version) {
-      demandUpgradedPeers(this.#context, `start the actor ${shown(key)}, whose class has a static version`);
-      state.setVersion(version);
-    }
-    if (version > storedVersion) commits.pause();
-    // Any record would keep the next instance from hearing of the loss, so none is written before `onStart` has.
-    if (recovered) this.#tidy();
-    this.#construct(kind);
-    const started = new Promise((resolve) =>
-      handlers.run("onStart", [{ recovered, storedVersion }], resolve)
-    );
-    if (handlers.count > 0 && !await settlesWithin(this.#context.clock, START_MS, started)) {
-      throw this.#cannotStart(`onStart takes more than ${START_MS} ms`);
-    }
-    if (await started !== "succeeded") throw this.#cannotStart("onStart has failed");
-    commits.resume();
-    if (recovered) return;
-    this.#tidy();
-    state.changed();
-  }
-
-  #construct(kind: Kind): void {
-    const { events } = kind.statics;
-    let actor: AnyActor & { readonly view?: ViewFunction };
-    this.events = events;
-    try {
-      actor = kind.create(this);
-    } catch (thrown) {
-      this.handlers.failed("constructor", thrown);
-      throw this.#cannotStart("its constructor has failed");
-    }
-    this.handlers.actor = actor;
-    if (events === undefined) return;
-    const missing = missingFunction(actor, events);
-    if (missing !== undefined) throw this.#cannotStart(missing);
-    if (typeof actor.view === "function") this.members.showViews(this.#readOnly(actor.view.bind(actor)));
-  }
-
-  /** The result has as many parameters as `view`, because that says whether all clients get the same. */
-  #readOnly(view: ViewFunction): ViewFunction {
-    const call: ViewFunction = (connection) => {
-      this.state.isReadOnly = true;
-      try {
-        return view(connection);
-      } finally {
-        this.state.isReadOnly = false;
-      }
-    };
-    return view.length === 0 ? () => call() : call;
-  }
-
-  #cannotStart(why: string): FlotillaError {
-    return new FlotillaError("handler-failed", `cannot start the actor ${shown(this.key)}: ${why}`);
-  }
-
-  #tidy(): void {
-    const { state, journal, commits } = this;
-    if (state.isEmpty !== journal.expires || commits.isOutgrown) state.changed();
-    commits.purge();
   }
 
   #enter(phase: "running" | "stopping" | "ended"): void {
@@ -281,6 +233,11 @@ export class Instance implements Backing {
     if (!await this.acquired) return false;
     while (this.#phase === "stopping") await this.#phaseChange();
     return this.#phase !== "ended";
+  }
+
+  /** Resolves when the instance runs, or has ended. */
+  async started(): Promise<void> {
+    while (this.#phase === "starting") await this.#phaseChange();
   }
 
   /** Calls `handle` as soon as the instance runs and has room. Resolves with null if it ends first. */
@@ -372,6 +329,7 @@ export class Instance implements Backing {
     const hasExisted = this.#runsActor || !state.isEmpty || state.isFormat2;
     // What the actor still does must not undo the change, and its views would no longer match its fields.
     this.handlers.actor = undefined;
+    this.journal.isErased = change.kind === "erase";
     try {
       if (hasExisted || change.kind === "erase") state.apply(change);
       commits.snapshot();
@@ -379,7 +337,10 @@ export class Instance implements Backing {
     } finally {
       await this.#finish(failure);
     }
-    if (change.kind === "erase" && wakeUp !== null) await deleteWakeUp(this.#context, key, wakeUp);
+    if (change.kind === "repair") return hasExisted;
+    // Only the release keeps clients and wake-ups from starting the actor again.
+    if (!this.journal.isReleased) return null;
+    if (wakeUp !== null) await deleteWakeUp(this.#context, key, wakeUp);
     return hasExisted;
   }
 

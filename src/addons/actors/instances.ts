@@ -10,8 +10,6 @@ import type { Latest } from "./journal.ts";
 /** The pause before an actor that has failed starts again, in ms. It doubles with each further failure. */
 export const RESTART_PAUSE_MS = { first: 500, max: 30_000 } as const;
 const REVIEW_MS = 1_000;
-/** How many instances stop at once when the node leaves. */
-const STOPPING_MAX = 2_000;
 
 interface Failure {
   readonly pauses: Backoff;
@@ -29,6 +27,8 @@ export class Instances implements Host {
   readonly #failures = new Map<string, Failure>();
   /** The ids of attachments, by nodeId. */
   readonly #pokes = new Map<string, Set<string>>();
+  /** The handovers under way, by key. */
+  readonly #handovers = new Map<string, Promise<void>>();
   #review: Timer | undefined;
   #isClosed = false;
 
@@ -55,6 +55,29 @@ export class Instances implements Host {
     const failure = this.#failures.get(key);
     if (failure !== undefined && this.#context.clock.now() < failure.until) throw failure.fault;
     return this.all.get(key);
+  }
+
+  /** Whether the calls for an actor belong here. */
+  has(key: string): boolean {
+    return this.all.has(key) || this.#handovers.has(key);
+  }
+
+  /** Resolves with null if the actor does not run here. After a handover, the caller then finds the next host at work. */
+  async serve<Answer>(
+    key: string,
+    ask: (instance: Instance) => Promise<Answer | null>,
+  ): Promise<Answer | null> {
+    const instance = this.get(key);
+    const answer = instance === undefined ? null : await ask(instance);
+    if (answer === null) await this.#handovers.get(key);
+    return answer;
+  }
+
+  /** Holds the callers of an actor until `handover` has resolved, because each would acquire it for its own node. */
+  async handingOver(key: string, handover: Promise<void>): Promise<void> {
+    this.#handovers.set(key, handover);
+    await handover;
+    if (this.#handovers.get(key) === handover) this.#handovers.delete(key);
   }
 
   /** Resolves with whether this node hosts the actor now. `canHost()` must be true. */
@@ -111,14 +134,9 @@ export class Instances implements Host {
     if (this.all.size === 0) this.#stopReviewing();
   }
 
-  /** Stops all instances in good order. With `isFinal`, no further one is acquired. */
-  async stop(isFinal: boolean): Promise<void> {
-    this.#isClosed ||= isFinal;
-    const instances = [...this.all.values()].values();
-    const work = async (): Promise<void> => {
-      for (const instance of instances) await instance.stop();
-    };
-    await Promise.all(Array.from({ length: Math.min(this.all.size, STOPPING_MAX) }, work));
+  /** No further instance is acquired. */
+  close(): void {
+    this.#isClosed = true;
   }
 
   /** The pokes of a turn share one request. A node that is down calls its hosts by itself. */

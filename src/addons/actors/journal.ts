@@ -3,7 +3,7 @@
  *
  *   head = kind: 1 byte | epoch: varint | run of the host
  *
- * A _release_ is an acquisition for `NOBODY`.
+ * A _release_ is an acquisition for `NOBODY`, or after `erase()` for `ERASED`.
  */
 import { type Bytes, getUint32 } from "../../lib/bytes.ts";
 import { ByteReader, type ByteWriter } from "../../lib/codec/varint.ts";
@@ -37,6 +37,7 @@ const EMPTY_MS = 3_600_000;
 const KINDS = { acquisition: 1, changes: 2, snapshot: 3 } as const;
 /** A run that is in no lease table, so any node may acquire the actor without asking. */
 const NOBODY = "nobody";
+const ERASED = "erased";
 /** For so many ms after a loss in the store, an actor without records may be one whose whole journal was lost. */
 const AFTER_LOSS_MS = 3_600_000;
 const HEAD_BYTES_MAX = 64;
@@ -63,8 +64,8 @@ export interface Latest extends Tenure {
   readonly isReleased: boolean;
   /** Whether the actor has neither storage nor an alarm. */
   readonly isEmpty: boolean;
-  /** Whether the journal has nothing but an empty snapshot and a release, as after `erase()`. */
-  readonly isBlank: boolean;
+  /** Whether nobody has acquired the actor since `erase()`. */
+  readonly isErased: boolean;
 }
 
 interface Entry extends Tenure {
@@ -89,6 +90,10 @@ interface Replayed {
   readonly bytes: number;
   /** At the acquisition: whether the store may have lost records. */
   readonly mayLack?: boolean;
+}
+
+function isRelease(run: string): boolean {
+  return run === NOBODY || run === ERASED;
 }
 
 function decodeEntry(bytes: Uint8Array): Entry {
@@ -127,11 +132,10 @@ export async function latestTenure(context: Context, key: string): Promise<Lates
   const { epoch, run } = last === undefined
     ? { epoch: context.clock.wallTime(), run: NOBODY }
     : decodeEntry(last.bytes);
-  const { bytes, contentType, entries, ttlMs } = info;
+  const { bytes, contentType, ttlMs } = info;
   const version = contentType === FORMAT_1 ? undefined : Number(contentType.slice(FORMAT_2.length));
-  const isReleased = run === NOBODY;
   const isEmpty = ttlMs !== undefined;
-  return { epoch, run, bytes, version, isReleased, isEmpty, isBlank: isReleased && isEmpty && entries <= 2 };
+  return { epoch, run, bytes, version, isReleased: isRelease(run), isEmpty, isErased: run === ERASED };
 }
 
 /** Applies the records up to the acquisition of `own`. */
@@ -161,7 +165,7 @@ async function replay(
       if (entry.epoch === own?.epoch && entry.run === own.run) {
         return { stop: "acquisition", bytes: size, mayLack: isLossAfter(slice, wholeTo, time) };
       }
-      if (kind !== KINDS.acquisition || entry.run === NOBODY) wholeTo = end;
+      if (kind !== KINDS.acquisition || isRelease(entry.run)) wholeTo = end;
       const body = joiner.add(piece);
       if (body !== undefined && kind !== KINDS.acquisition) contents.apply(body, kind === KINDS.snapshot);
     }
@@ -192,6 +196,10 @@ export class Journal implements Tenure {
   bytes = 0;
   /** Whether the journal has a `ttlMs`. */
   expires = false;
+  /** Makes the release say that the actor was erased. */
+  isErased = false;
+  /** Whether the store has the release. */
+  isReleased = false;
   readonly #context: Context;
   readonly #key: string;
   /** Tells this instance's appends from those of another one, which has the same epoch after a loss in the store. */
@@ -225,7 +233,8 @@ export class Journal implements Tenure {
 
   /** Says that this instance has ended. It must commit nothing afterwards. */
   async release(): Promise<void> {
-    await this.#append(this.#acquisitionFor(NOBODY), settingsFor(this.#version, this.expires), true);
+    const release = this.#acquisitionFor(this.isErased ? ERASED : NOBODY);
+    this.isReleased = await this.#append(release, settingsFor(this.#version, this.expires), true);
   }
 
   #acquisitionFor(run: string): Entry {

@@ -4,10 +4,11 @@ import { BoundedMap } from "../../lib/collections/bounded_map.ts";
 import { OrderedNameMap } from "../../lib/collections/name_map.ts";
 import { FlotillaError, hasCode, reasonOf, shown } from "../../lib/errors.ts";
 import { randomBelow } from "../../lib/random.ts";
-import { isPassing } from "../../store/log/refusals.ts";
-import { type Context, HOST_MS, kindOf, tooOld } from "./context.ts";
+import { isForeignStore, isPassing } from "../../store/log/refusals.ts";
+import { type Context, HOST_MS, isTooOld, kindOf, tooOld } from "./context.ts";
 import type { Instances } from "./instances.ts";
 import { type Latest, latestTenure } from "./journal.ts";
+import type { Placing } from "./peers.ts";
 import { STORAGE_BYTES_MAX } from "./state.ts";
 
 /** How many hosts of actors this node remembers. */
@@ -19,7 +20,12 @@ export interface Caller {
   readonly holder?: string | undefined;
   /** Throws `unauthorized` if the client may not create another actor. */
   readonly beforeCreating?: (() => void) | undefined;
+  /** Whether the caller may create an erased actor again. By default it may. */
+  readonly mayRevive?: (() => boolean) | undefined;
 }
+
+/** For what the cluster does by itself, such as ringing an alarm. */
+export const ONLY_EXISTING: Caller = { mayRevive: () => false };
 
 interface Search {
   readonly holder: string | undefined;
@@ -41,10 +47,10 @@ export class Locator {
 
   /**
    * Returns the nodeId of the probable host. Rejects with `timeout` after `HOST_MS`, with `not-found` if no node has the
-   * kind, with `too-large` if the caller holds too much, or with the fault of an actor that pauses.
+   * kind, with `too-large` if the caller holds too much, with `closed` if it may not revive the actor, or with the fault of an actor that pauses.
    */
   hostOf(key: string, caller: Caller = {}): string | Promise<string> {
-    if (this.#instances.all.has(key)) return this.#context.cluster.nodeId;
+    if (this.#instances.has(key)) return this.#context.cluster.nodeId;
     const known = this.#known.get(key);
     if (known !== undefined) return known;
     const shared = this.#searches.get(key);
@@ -53,10 +59,11 @@ export class Locator {
       this.#searches.set(key, { holder: caller.holder, host });
       return host;
     }
-    if (shared.holder === caller.holder) return shared.host;
     return shared.host.catch((thrown: unknown) => {
-      // Such a refusal is meant for the other caller.
-      if (hasCode(thrown, "too-large") || hasCode(thrown, "unauthorized")) return this.hostOf(key, caller);
+      const isOverLimit = hasCode(thrown, "too-large") || hasCode(thrown, "unauthorized");
+      const isForOtherCaller = (isOverLimit && shared.holder !== caller.holder) ||
+        (hasCode(thrown, "closed") && caller.mayRevive?.() !== false);
+      if (isForOtherCaller) return this.hostOf(key, caller);
       throw thrown;
     });
   }
@@ -82,15 +89,33 @@ export class Locator {
   }
 
   /** See `Calls.place`. It does not share a search, which might be waiting for the caller. */
-  async place(key: string, holder: string | undefined): Promise<string | boolean> {
+  async place({ key, holder, mayRevive = true }: Placing, from: string): Promise<string | boolean> {
     const { cluster, kinds, clock } = this.#context;
     if (!cluster.ready || !this.#instances.canHost(key)) {
       return kinds.has(kindOf(key)) && !cluster.node.leases.isGuest;
     }
-    return await this.#attempt(key, clock.now() + HOST_MS, false, { holder }) ?? true;
+    const caller = { holder, mayRevive: () => mayRevive };
+    const host = await this.#attempt(key, clock.now() + HOST_MS, from, caller).catch((thrown: unknown) => {
+      if (!hasCode(thrown, "closed")) throw thrown;
+    });
+    return host ?? true;
   }
 
-  async #search(key: string, { holder, beforeCreating }: Caller): Promise<string> {
+  /** See `Calls.adopt`. */
+  async adopt({ key, holder }: Placing, from: string): Promise<boolean> {
+    if (!this.#context.cluster.ready || !this.#instances.canHost(key)) return false;
+    this.forget(key);
+    await this.place({ key, holder, mayRevive: false }, from);
+    await this.#instances.all.get(key)?.started();
+    return true;
+  }
+
+  /** Resolves with whether an actor has a journal, so that its kind is no mistake. */
+  exists(key: string): Promise<boolean> {
+    return latestTenure(this.#context, key).then((latest) => latest !== undefined, () => true);
+  }
+
+  async #search(key: string, { holder, beforeCreating, mayRevive }: Caller): Promise<string> {
     const { clock, cluster: { nodeId, node } } = this.#context;
     const deadline = clock.now() + HOST_MS;
     const pauses = new Backoff(node.random, PAUSE_MS.first, PAUSE_MS.max);
@@ -100,10 +125,10 @@ export class Locator {
       mayCreate?.();
       mayCreate = undefined;
     };
-    const caller = { holder, beforeCreating: once };
+    const caller = { holder, beforeCreating: once, mayRevive };
     for (; clock.now() < deadline; await sleep(clock, pauses.next())) {
-      const host = await this.#attempt(key, deadline, true, caller).catch((thrown: unknown) => {
-        if (!isPassing(thrown)) throw thrown;
+      const host = await this.#attempt(key, deadline, undefined, caller).catch((thrown: unknown) => {
+        if (!isPassing(thrown) || isForeignStore(thrown)) throw thrown;
         why = reasonOf(thrown);
       });
       if (host === undefined) continue;
@@ -113,32 +138,43 @@ export class Locator {
     throw new FlotillaError("timeout", `cannot reach the actor ${shown(key)}: ${why}`);
   }
 
-  /** Resolves with undefined if it is worth another attempt. */
+  /** Resolves with undefined if it is worth another attempt. A node that is `askedBy` a peer asks no further one. */
   async #attempt(
     key: string,
     deadline: number,
-    mayAskPeers: boolean,
-    { holder, beforeCreating }: Caller,
+    askedBy: string | undefined,
+    { holder, beforeCreating, mayRevive }: Caller,
   ): Promise<string | undefined> {
-    const { cluster, budget } = this.#context,
-      instances = this.#instances,
+    const { cluster, budget } = this.#context;
+    const instances = this.#instances;
+    let tenure = await latestTenure(this.#context, key);
+    if (tenure?.isReleased === false) {
+      const { run, epoch } = tenure;
+      const host = await this.#runner(key, run, deadline);
+      if (host !== undefined) return host;
+      // The host may have erased the actor before it has ended.
       tenure = await latestTenure(this.#context, key);
-    if (tenure === undefined) beforeCreating?.();
-    const host = tenure && await this.#runner(key, tenure.run, deadline);
-    if (host !== undefined) return host;
+      if (tenure?.isReleased === false && tenure.epoch !== epoch) return undefined;
+    }
+    const isErased = tenure?.isErased === true;
+    if (isErased && mayRevive?.() === false) {
+      throw new FlotillaError("closed", `cannot reach the actor ${shown(key)}: it was erased`);
+    }
+    if (tenure === undefined || isErased) beforeCreating?.();
     const bytes = Math.min(tenure?.bytes ?? 0, STORAGE_BYTES_MAX);
+    const placing = { key, holder, mayRevive: isErased };
     const outdated = this.#outdatedFor(key, tenure);
     if (outdated !== undefined) {
-      if (!mayAskPeers) throw outdated;
-      return await this.#askPeers(key, holder, outdated);
+      if (askedBy !== undefined) throw outdated;
+      return await this.#askPeers(placing, outdated);
     }
     const isWelcome = cluster.ready && instances.canHost(key) && budget.mayLoad(holder, bytes);
-    const placed = mayAskPeers && !isWelcome ? await this.#askPeers(key, holder) : undefined;
+    const placed = askedBy === undefined && !isWelcome ? await this.#askPeers(placing) : undefined;
     if (placed !== undefined) return placed;
     budget.demandLoad(key, holder, bytes);
     // A leaving node is the last resort.
     if (!instances.canHost(key)) return undefined;
-    const isHost = await instances.acquire(key, tenure, { holder, bytes });
+    const isHost = await instances.acquire(key, tenure, { holder, bytes, askedBy });
     return isHost ? cluster.nodeId : undefined;
   }
 
@@ -167,12 +203,10 @@ export class Locator {
     throw new FlotillaError("timeout", "its host reaches the store, but does not answer this node");
   }
 
-  async #askPeers(
-    key: string,
-    holder: string | undefined,
-    outdated?: FlotillaError,
-  ): Promise<string | undefined> {
-    const { peers, kinds, cluster: { node } } = this.#context, others = peers.list();
+  async #askPeers(placing: Placing, outdated?: FlotillaError): Promise<string | undefined> {
+    const { peers, kinds, cluster: { node } } = this.#context;
+    const { key } = placing;
+    const others = peers.list();
     let hasKind = kinds.has(kindOf(key)) && outdated === undefined;
     let tooOldHere: unknown = outdated;
     let refusal: unknown;
@@ -180,10 +214,10 @@ export class Locator {
       const [{ nodeId }] = others.splice(randomBelow(node.random, others.length), 1) as [
         { nodeId: string; draining: boolean },
       ];
-      const answer = await peers.ask(nodeId, "place", { key, holder }).catch((thrown: unknown) => {
+      const answer = await peers.ask(nodeId, "place", placing).catch((thrown: unknown) => {
         if (hasCode(thrown, "handler-failed")) throw thrown;
         if (hasCode(thrown, "too-large")) refusal = thrown;
-        if (reasonOf(thrown).startsWith("cannot load the actor")) tooOldHere ??= thrown;
+        if (isTooOld(thrown)) tooOldHere ??= thrown;
         return !hasCode(thrown, "unsupported");
       });
       if (typeof answer === "string") return answer;

@@ -1,8 +1,4 @@
-import { isBytes } from "../../lib/bytes.ts";
-import { FlotillaError, shown } from "../../lib/errors.ts";
-import { arrived, type Outcome } from "../../lib/outcome.ts";
 import { ABNORMAL, CLOSE } from "../../lib/net/close_codes.ts";
-import { sizeOf } from "../../protocol/contract.ts";
 import { checkClose } from "../../delivery/router/checks.ts";
 import { carriedError } from "../../peers/rpc/errors.ts";
 import type { Events } from "../events/contract.ts";
@@ -23,12 +19,12 @@ import {
   type Receipt,
 } from "./peers.ts";
 import { LateReplies } from "./replies.ts";
+import type { Found } from "./roll_call.ts";
+import { type Recipient, Sending } from "./sending.ts";
 import type { State } from "./state.ts";
 import type { Turn } from "./turn.ts";
 import { type ViewFunction, Views } from "./views.ts";
 
-/** How many bytes of an instance's messages may wait for a commit. */
-export const HELD_BYTES_MAX = 16_777_216;
 /** How long a connection's messages wait for `onConnect`, in ms. */
 export const GREETING_MS = 10_000;
 /** While so many handlers of one connection's messages run, or while these messages have so many bytes, its next ones wait. */
@@ -36,7 +32,6 @@ export const OWN_RUNNING_MAX = 64;
 const OWN_RUNNING_BYTES = 1_048_576;
 /** After so many ms, the rest of a batch waits, so that the scheduler can give others a turn. */
 const SLICE_MS = 5;
-const OUTPUT_BYTES = 256;
 const FAILED: Closing = [CLOSE.internal, "a handler failed"];
 const NO_VIEW: Closing = [CLOSE.internal, "the view of the actor failed"];
 const MISSED: Closing = [CLOSE.tryAgainLater, "a message of the actor did not arrive"];
@@ -57,17 +52,16 @@ interface Owner {
   poke(nodeId: string, id: string): void;
 }
 
-interface Member {
-  readonly connection: ActorConnection;
+interface Member extends Recipient {
   readonly holder: string | undefined;
-  /** Its present attachment. */
-  id: string;
-  nodeId: string;
+  /** The run of the node to which it has first connected. */
+  readonly run: string;
+  /** Whether an earlier instance has had it. */
+  readonly isResumed: boolean;
+  /** Whether this instance has called `onConnect`. */
+  isGreeted: boolean;
   /** Set while `onConnect` runs. */
   greeting: Promise<unknown> | undefined;
-  /** It gets no more messages, but the actor still takes those that it has sent. */
-  hasMissed: boolean;
-  delivery: Promise<unknown> | undefined;
   /** Its messages whose handlers have not ended, and their size. */
   running: number;
   runningBytes: number;
@@ -81,8 +75,8 @@ export class Members {
   readonly #owner: Owner;
   /** By connectionId. */
   readonly #members = new Map<string, Member>();
+  readonly #sending: Sending;
   #lateReplies: LateReplies | undefined;
-  #heldBytes = 0;
   #runningBytes = 0;
   #hasEnded = false;
   #isAfterLoss = false;
@@ -90,6 +84,7 @@ export class Members {
   constructor(context: Context, owner: Owner) {
     this.#context = context;
     this.#owner = owner;
+    this.#sending = new Sending(context, owner);
   }
 
   get size(): number {
@@ -110,7 +105,7 @@ export class Members {
   /** Must be called before the first connection is met. */
   showViews(view: ViewFunction): void {
     this.views = new Views<Member>(this.#context, {
-      deliver: (members, text, mustConfirm) => this.#deliver(members, text, mustConfirm),
+      deliver: (members, text, mustConfirm) => this.#sending.deliver(members, text, mustConfirm),
       failed: (members, thrown) => {
         this.#owner.handlers.failed("view", thrown);
         for (const member of members) this.#close(member, NO_VIEW);
@@ -129,70 +124,83 @@ export class Members {
     }
   }
 
-  /** Meets the connections that the journal lists. Their nodes that do not answer bring them later. */
-  async fetch(): Promise<[nodeId: string, hello: Hello][]> {
-    const { peers, cluster } = this.#context, { key, state } = this.#owner, found: [string, Hello][] = [];
-    const open = [...state.senders.values()].filter((sender) => sender[3] === null);
-    const missing = new Set(open.map(([connectionId]) => connectionId));
-    const ask = async (nodeId: string | undefined): Promise<void> => {
-      if (nodeId === undefined || missing.size === 0) return;
-      const hellos = await peers.ask(nodeId, "fetch", { key, connectionIds: [...missing] }).catch(() => []);
-      for (const hello of hellos) {
-        const isCurrent = state.senders.has(hello.id) || (hello.hasMoved && !hello.wasAdmitted);
-        if (isCurrent && missing.delete(hello.connectionId)) found.push([nodeId, hello]);
-      }
-    };
-    const runs = [...new Set(open.map(([, run]) => run))];
-    const listed = await Promise.all(runs.map((run) => cluster.node.leases.nodeOf(run)));
-    await Promise.all(listed.map(ask));
-    // A client may have moved since, to any node.
-    if (missing.size > 0) await Promise.all([cluster, ...peers.list()].map(({ nodeId }) => ask(nodeId)));
-    return found;
+  /** Makes connections visible to `onStart`. Nothing of them is kept until they are met. */
+  expect(found: readonly Found[]): void {
+    for (const [nodeId, hello] of found) {
+      if (this.#closingOf(hello) === null) this.#newMember(hello, nodeId);
+    }
   }
 
   /** Takes in several attachments, and then calls `onConnect` for the new ones. Returns a promise while one of those runs. */
-  meet(hellos: readonly (readonly [nodeId: string, hello: Hello])[]): Promise<unknown> | undefined {
-    const greetings = hellos.map(([nodeId, hello]) => this.#enter(nodeId, hello)).flatMap((greet) =>
-      greet() ?? []
-    );
+  meet(found: readonly Found[]): Promise<unknown> | undefined {
+    const entered = found.map(([nodeId, hello]) => ({ member: this.#enter(nodeId, hello), hello }));
+    const greetings = entered.flatMap(({ member, hello }) => {
+      // An earlier `onConnect` may have closed it.
+      if (member === undefined || !this.#has(member)) return [];
+      return (member.isGreeted ? member.greeting : this.#greet(member, hello)) ?? [];
+    });
     return greetings.length === 0 ? undefined : Promise.all(greetings);
   }
 
-  #enter(nodeId: string, hello: Hello): () => Promise<unknown> | undefined {
-    const { state } = this.#owner, { id, connectionId, run, hasMoved } = hello, known = state.senders.get(id);
-    if (known === undefined && hello.wasAdmitted) return () => undefined;
-    const earlier = known === undefined && hasMoved
-      ? state.senders.entries().find(([, sender]) => sender[0] === connectionId)
-      : undefined;
-    const listed = known ?? earlier?.[1];
-    const isForgotten = listed === undefined && hasMoved && this.#isAfterLoss;
-    const close = isForgotten ? AFTER_LOSS : listed?.[3] ?? null;
-    if (earlier !== undefined) state.setSender(earlier[0], null, true);
-    if (known?.[1] !== run) state.setSender(id, [connectionId, run, known?.[2] ?? 0, close], true);
-    if (close !== null) return () => undefined;
-    const met = this.#members.get(connectionId), member = met ?? this.#newMember(hello, nodeId);
-    [member.id, member.nodeId] = [id, nodeId];
-    return () =>
-      met === undefined ? this.#greet(member, hello, known !== undefined || hasMoved) : met.greeting;
+  #has(member: Member): boolean {
+    return this.#members.get(member.connection.id) === member;
   }
 
-  #newMember({ id, connectionId, userId, holder, info = "null" }: Hello, nodeId: string): Member {
+  /** Returns the id under which the state lists a connection. After a move, that is the id of its earlier attachment. */
+  #listedAs({ id, connectionId, hasMoved }: Hello): string | undefined {
+    const { senders } = this.#owner.state;
+    if (senders.has(id)) return id;
+    return hasMoved ? senders.entries().find(([, sender]) => sender[0] === connectionId)?.[0] : undefined;
+  }
+
+  /** Returns null if the connection is open. */
+  #closingOf(hello: Hello): Closing | null {
+    const id = this.#listedAs(hello);
+    if (id !== undefined) return (this.#owner.state.senders.get(id) as Sender)[3];
+    return hello.hasMoved && this.#isAfterLoss ? AFTER_LOSS : null;
+  }
+
+  #enter(nodeId: string, hello: Hello): Member | undefined {
+    const { state } = this.#owner;
+    const { id, connectionId, run } = hello;
+    const known = state.senders.get(id);
+    if (known === undefined && hello.wasAdmitted) return undefined;
+    const listedAs = this.#listedAs(hello);
+    const close = this.#closingOf(hello);
+    const member = close === null
+      ? this.#members.get(connectionId) ?? this.#newMember(hello, nodeId)
+      : undefined;
+    if (listedAs !== undefined && listedAs !== id) state.setSender(listedAs, null, true);
+    if (known?.[1] !== run) state.setSender(id, [connectionId, run, known?.[2] ?? 0, close], true);
+    if (member === undefined) return undefined;
+    member.id = id;
+    member.nodeId = nodeId;
+    return member;
+  }
+
+  #newMember(
+    { id, connectionId, userId, holder, run, hasMoved, info = "null" }: Hello,
+    nodeId: string,
+  ): Member {
     const connection: ActorConnection = {
       id: connectionId,
       userId,
       info: JSON.parse(info),
-      send: (data) => this.#send(this.#members.get(connectionId) === member ? [member] : [], data),
+      send: (data) => this.#sending.send(this.#has(member) && isAdmitted(member) ? [member] : [], data),
       emit: (event, data) => connection.send(eventText(this.#owner.events, event, data)),
-      close: (
-        code = CLOSE.normal,
-        reason = "",
-      ) => (checkClose(code, reason), this.#close(member, [code, reason])),
+      close: (code = CLOSE.normal, reason = "") => {
+        checkClose(code, reason);
+        this.#close(member, [code, reason]);
+      },
     };
     const member: Member = {
       connection,
       holder,
       id,
       nodeId,
+      run,
+      isResumed: hasMoved || this.#owner.state.senders.has(id),
+      isGreeted: false,
       greeting: undefined,
       hasMissed: false,
       delivery: undefined,
@@ -204,19 +212,18 @@ export class Members {
     return member;
   }
 
-  #greet(member: Member, { url, headers }: Hello, resumed: boolean): Promise<unknown> | undefined {
-    const { promise, resolve } = Promise.withResolvers<void>(),
-      { handlers } = this.#owner,
-      { count } = handlers;
+  #greet(member: Member, { url, headers }: Hello): Promise<unknown> | undefined {
+    const { promise, resolve } = Promise.withResolvers<void>();
+    const { handlers } = this.#owner;
+    const { count } = handlers;
+    member.isGreeted = true;
     handlers.run(
       "onConnect",
-      [member.connection, { request: new Request(url, { headers }), resumed }],
+      [member.connection, { request: new Request(url, { headers }), resumed: member.isResumed }],
       (outcome) => {
         if (outcome === "failed") this.#close(member, this.#failureOf(member));
         // `onConnect` may refuse a client, which must then see nothing.
-        if (outcome === "succeeded" && this.#members.get(member.connection.id) === member) {
-          this.views?.add(member);
-        }
+        if (outcome === "succeeded" && this.#has(member)) this.views?.add(member);
         resolve();
       },
       { holder: member.holder, bytes: 0 },
@@ -369,74 +376,29 @@ export class Members {
   // --- To clients ---
 
   broadcast(data: string | Uint8Array, without: readonly string[]): void {
-    const members = [...this.#members.values()];
-    this.#send(
-      without.length === 0 ? members : members.filter(({ connection }) => !without.includes(connection.id)),
-      data,
+    const members = [...this.#members.values()].filter((member) =>
+      isAdmitted(member) && !without.includes(member.connection.id)
     );
+    this.#sending.send(members, data);
   }
 
   emit(event: string, data: unknown): void {
     this.broadcast(eventText(this.#owner.events, event, data), []);
   }
 
-  #send(members: readonly Member[], given: string | Uint8Array): void {
-    const { cluster, memory } = this.#context;
-    const { messageBytesMax } = cluster.node.options;
-    const refuse = (code: FlotillaError["code"], why: string): never => {
-      throw new FlotillaError(code, `cannot send from the actor ${shown(this.#owner.key)}: ${why}`);
-    };
-    if (typeof given !== "string" && !isBytes(given)) {
-      refuse(
-        "invalid-option",
-        `a message must be text or a Uint8Array, not ${shown(given)}; use JSON.stringify()`,
-      );
-    }
-    const data = ownData(given), bytes = data.length + OUTPUT_BYTES;
-    if (3 * data.length > messageBytesMax && sizeOf(data) > messageBytesMax) {
-      refuse("too-large", `a message may have ${messageBytesMax} bytes (messageBytesMax)`);
-    }
-    if (members.length === 0) return;
-    if (this.#heldBytes > HELD_BYTES_MAX) {
-      refuse("backpressure", "too many messages wait; await storage.sync()");
-    }
-    this.#heldBytes += bytes;
-    memory.add(bytes);
-    this.#owner.commits.hold((failure) => {
-      this.#heldBytes -= bytes;
-      memory.give(bytes);
-      if (failure === undefined) void this.#deliver(members, data, false);
-    });
-  }
-
-  /** Never rejects. */
-  #deliver(given: readonly Member[], data: string | Uint8Array, acknowledge: boolean): Promise<unknown> {
-    const members = given.filter(({ hasMissed }) => !hasMissed);
-    const check = (outcomes?: ReadonlyMap<string, Outcome>): void => {
-      for (const member of members) {
-        if (member.hasMissed || arrived(outcomes?.get(member.connection.id) ?? "not-found")) continue;
-        member.hasMissed = true;
-        this.#owner.poke(member.nodeId, member.id);
-      }
-    };
-    const ids = members.map(({ connection }) => connection.id);
-    const delivery = this.#context.cluster.deliver(ids, data, { acknowledge }).then(check, () => check());
-    for (const member of members) member.delivery = delivery;
-    return delivery;
-  }
-
   #close(member: Member, closing: Closing, number?: number): void {
-    const { state, commits, handlers, turn } = this.#owner,
-      { connection, id } = member,
-      sender = state.senders.get(id);
-    if (this.#members.get(connection.id) !== member || sender === undefined) return;
+    const { state, commits, handlers, turn } = this.#owner;
+    const { connection, id } = member;
+    if (!this.#has(member)) return;
+    // One that is only expected has no sender yet.
+    const sender = state.senders.get(id) ?? [connection.id, member.run, 0, null];
     this.#members.delete(connection.id);
     this.views?.remove(member);
     this.#owner.holding.leave(member.holder);
     turn.onDrop(() => this.#members.set(connection.id, member));
     state.setSender(id, [sender[0], sender[1], Math.min(number ?? Infinity, sender[2]), closing], true);
     commits.hold(() => void Promise.resolve(member.delivery).then(() => this.#owner.poke(member.nodeId, id)));
-    handlers.run("onClose", [connection, ...closing]);
+    if (isAdmitted(member)) handlers.run("onClose", [connection, ...closing]);
   }
 
   /** Settles when the messages to the members have arrived, or have failed to. */
@@ -452,4 +414,9 @@ export class Members {
     this.#hasEnded = true;
     this.#context.memory.give(this.#runningBytes);
   }
+}
+
+/** A new client gets nothing before its `onConnect`, which may refuse it. */
+function isAdmitted({ isGreeted, isResumed }: Member): boolean {
+  return isGreeted || isResumed;
 }

@@ -81,6 +81,8 @@ export interface ActorsOptions {
   readonly userBytesPerHour?: number | undefined;
   /** How much memory the running actors of this node may take, in bytes. Default an eighth of the process's memory, up to 1 GiB. */
   readonly memoryBytesMax?: number | undefined;
+  /** Whether a node with clearly more than its share of the actors hands some over, slowly, as in a deploy. Default true. */
+  readonly rebalance?: boolean | undefined;
 }
 
 /** The actors of a cluster. Pass this object in the option `protocols`, so that clients can connect. */
@@ -118,6 +120,7 @@ export function actors<Kinds extends Readonly<Record<string, ActorKind>>>(
     ],
     userBytesPerHour: [whole(1, Number.MAX_SAFE_INTEGER), "whole bytes above 0"],
     memoryBytesMax: [whole(1, Number.MAX_SAFE_INTEGER), "whole bytes above 0"],
+    rebalance: [(value) => typeof value === "boolean", "true or false"],
   });
   const classes = kindsIn(kinds);
   if (served.has(cluster)) {
@@ -133,8 +136,10 @@ export function actors<Kinds extends Readonly<Record<string, ActorKind>>>(
     newActorsPerHour = NEW_ACTORS_PER_HOUR_DEFAULT,
     userBytesPerHour = USER_BYTES_PER_HOUR_DEFAULT,
     memoryBytesMax,
+    rebalance = true,
   } = options;
-  const node = new ActorNode(cluster, classes, idleMs, { memoryBytesMax, userBytesPerHour });
+  const limits = { memoryBytesMax, userBytesPerHour };
+  const node = new ActorNode(cluster, classes, idleMs, limits, cluster.node.clock, rebalance);
   served.add(cluster);
   const routes = new Routes(cluster, node, path, newActorsPerHour === false ? Infinity : newActorsPerHour);
   return {

@@ -12,8 +12,9 @@ import { Instances } from "./instances.ts";
 import { latestTenure } from "./journal.ts";
 import { Kind } from "./kind.ts";
 import { serveOperators } from "./listing.ts";
-import { Locator } from "./locator.ts";
+import { Locator, ONLY_EXISTING } from "./locator.ts";
 import { type HostCalls, Peers } from "./peers.ts";
+import { Placement } from "./placement.ts";
 import { Upkeep } from "./upkeep.ts";
 import { LEASE, ROUND_MS, WakeUps } from "./wake_ups.ts";
 
@@ -40,6 +41,7 @@ export class ActorNode {
     idleMs: number,
     limits: Limits,
     clock: Clock = cluster.node.clock,
+    rebalances: boolean = true,
   ) {
     const { node } = cluster;
     const kinds = new Map(Array.from(given, ([name, kind]) => [name, new Kind(name, kind)]));
@@ -47,13 +49,15 @@ export class ActorNode {
     const budget = new Budget(node, limits);
     const peers = new Peers(cluster, {
       probe: async ({ key }) => await instances.get(key)?.isPresent() || null,
-      batch: (batch, from) => instances.get(batch.key)?.batch(batch, from) ?? null,
-      request: ({ key, data }) => instances.get(key)?.request(data) ?? null,
-      call: ({ key, data }) => instances.get(key)?.call(data) ?? null,
+      batch: (batch, from) => instances.serve(batch.key, (instance) => instance.batch(batch, from)),
+      request: ({ key, data }) => instances.serve(key, (instance) => instance.request(data)),
+      call: ({ key, data }) => instances.serve(key, (instance) => instance.call(data)),
       change: ({ key, change }) => this.upkeep.changeHere(key, change),
-      wake: ({ key, wakeUp }) => instances.get(key)?.wake(wakeUp) ?? null,
-      place: ({ key, holder }) => locator.place(key, holder),
-      fetch: ({ key, connectionIds }) => this.attachments.fetch(key, connectionIds),
+      wake: ({ key, wakeUp }) => instances.serve(key, (instance) => instance.wake(wakeUp)),
+      place: (placing, from) => locator.place(placing, from),
+      adopt: (placing, from) => locator.adopt(placing, from),
+      load: ({ kinds: names }) => placement.load(names),
+      fetch: ({ key }) => this.attachments.fetch(key),
       poke: ({ ids }) => {
         this.attachments.poke(ids);
         return true;
@@ -80,22 +84,29 @@ export class ActorNode {
     const instances: Instances = this.instances = new Instances(context);
     const locator: Locator = this.#locator = new Locator(context, instances);
     this.attachments = new Attachments(context, locator);
-    this.upkeep = new Upkeep(context, instances);
+    this.upkeep = new Upkeep(context, instances, locator);
+    const placement: Placement = new Placement(context, instances);
     this.#wakeUps = new WakeUps(context, async (key, wakeUp) => {
       // Starting an actor that was erased would create it again.
       const latest = await latestTenure(context, key);
-      if (latest === undefined || latest.isBlank) return true;
+      if (latest === undefined || latest.isErased) return true;
       // Such a host rings the alarm by itself, or releases the actor.
       if (await locator.isOutOfReach(key)) return false;
       return await this.call("wake", { key, wakeUp }, ROUND_MS);
     });
     serveOperators(cluster, instances, this.finder);
-    node.leases.join(LEASE, () => this.#review());
+    node.leases.join(LEASE, () => {
+      this.#review();
+      if (rebalances) placement.review();
+    });
     // Without another node, the actors serve their clients until these have left.
-    node.lifecycle.beforeDrain(async () =>
-      peers.list().some(({ draining }) => !draining) && await instances.stop(false)
-    );
-    node.lifecycle.beforeStop(() => instances.stop(true));
+    node.lifecycle.beforeDrain(async () => {
+      if (peers.list().some(({ draining }) => !draining)) await placement.leave();
+    });
+    node.lifecycle.beforeStop(() => {
+      instances.close();
+      return placement.leave();
+    });
     cluster.on("nodedown", ({ nodeId, reason }) => {
       if (reason === "stopping") return;
       locator.forgetNode(nodeId);
@@ -126,7 +137,8 @@ export class ActorNode {
     const stopListening = onAbort(signal, abort);
     const follow = async (): Promise<void> => {
       for (let pauseMs = 0; !isOver; pauseMs = FOLLOW_MS) {
-        const found = this.#locator.hostOf(key), host = typeof found === "string" ? found : await found;
+        const found = this.#locator.hostOf(key, name === "wake" ? ONLY_EXISTING : {});
+        const host = typeof found === "string" ? found : await found;
         const answer = isOver ? null : await peers.ask(host, name, call as never, deadline - clock.now());
         if (answer !== null) return resolve(answer as NonNullable<HostCalls[Name][1]>);
         this.#locator.forget(key);

@@ -77,14 +77,31 @@ export interface HostCalls {
   wake: [{ readonly key: string; readonly wakeUp: string }, boolean | null];
 }
 
+/** How many actors are in use on a node, and the versions of its classes by kind. */
+export interface Load {
+  readonly actors: number;
+  readonly versions: readonly (readonly [kind: string, version: number])[];
+}
+
+export interface Placing {
+  readonly key: string;
+  readonly holder?: string | undefined;
+  /** Whether an erased actor may be created again. Release 0.5 does not say. */
+  readonly mayRevive?: boolean | undefined;
+}
+
 export interface Calls extends HostCalls {
   /** Asks a node to find or to become the host. It answers with the host, or says whether it could do that later. */
-  place: [{ readonly key: string; readonly holder?: string | undefined }, string | boolean];
-  /** Asks for these connections of an actor. */
+  place: [Placing, string | boolean];
+  /** Asks a node to start an actor that has been handed over. It answers then, or at once with false if it takes none. */
+  adopt: [Placing, boolean];
+  /** Answers null if the node takes no actors. */
+  load: [{ readonly kinds: readonly string[] }, Load | null];
+  /** Asks for the connections of an actor. Release 0.5 answers only with those that are named. */
   fetch: [{ readonly key: string; readonly connectionIds: readonly string[] }, Hello[]];
   /** Gives an attachment the reply to a call that was `pending`. */
   reply: [{ readonly id: string; readonly reply: NumberedReply }, true];
-  /** Closes all clients of an actor that is being erased. They do not call a host again, which would create the actor. */
+  /** Closes all clients of an actor that is being erased. */
   dismiss: [{ readonly key: string }, true];
   /** Asks these attachments to call their host. */
   poke: [{ readonly ids: readonly string[] }, true];

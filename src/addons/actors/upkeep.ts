@@ -8,6 +8,7 @@ import type { ActorList, ListedActor, StoredActor } from "./handle_contract.ts";
 import type { Instances } from "./instances.ts";
 import { type Latest, latestTenure, PREFIX, readContents } from "./journal.ts";
 import { FIRST_VERSION } from "./kind.ts";
+import { type Locator, ONLY_EXISTING } from "./locator.ts";
 import type { Change } from "./peers.ts";
 
 /** The pause before a change follows an actor that keeps changing its host, in ms. */
@@ -16,10 +17,12 @@ const FOLLOW_MS = 20;
 export class Upkeep {
   readonly #context: Context;
   readonly #instances: Instances;
+  readonly #locator: Locator;
 
-  constructor(context: Context, instances: Instances) {
+  constructor(context: Context, instances: Instances, locator: Locator) {
     this.#context = context;
     this.#instances = instances;
+    this.#locator = locator;
   }
 
   async list(prefix: string, after: string, limit: number): Promise<ActorList> {
@@ -80,16 +83,18 @@ export class Upkeep {
     const action = `${change.kind} the actor ${shown(key)}`;
     const deadline = clock.now() + HOST_MS;
     demandUpgradedPeers(this.#context, action);
+    // An attempt whose answer is lost may have erased it.
+    let isErasing = false;
     for (; clock.now() < deadline; await sleep(clock, FOLLOW_MS)) {
       const latest = await latestTenure(this.#context, key);
-      if (latest === undefined) return false;
+      if (latest === undefined || latest.isErased) return isErasing;
       const host = await this.#nodeOf(latest);
-      if (host === undefined && latest.isBlank) return false;
+      isErasing ||= change.kind === "erase" && (host !== undefined || !latest.isEmpty);
       for (const nodeId of host === undefined ? this.#candidates() : [host]) {
         const existed = await peers.ask(nodeId, "change", { key, change }, deadline - clock.now()).catch(
           goOn,
         );
-        if (existed !== null) return existed;
+        if (existed !== null) return existed || isErasing;
       }
     }
     throw new FlotillaError(
@@ -109,13 +114,22 @@ export class Upkeep {
     const instances = this.#instances;
     if (!instances.all.has(key)) {
       const latest = await latestTenure(this.#context, key);
-      if (latest === undefined) return false;
+      if (latest === undefined || latest.isErased) return false;
       const host = await this.#nodeOf(latest);
       const isElsewhere = host !== undefined && host !== this.#context.cluster.nodeId;
       if (isElsewhere || !instances.isOpen) return null;
       instances.acquireToChange(key, latest);
     }
-    return await instances.all.get(key)?.change(change) ?? null;
+    const instance = instances.all.get(key);
+    const existed = await instance?.change(change) ?? null;
+    // Its clients look for a host by themselves, but its wake-up would only come with the next round.
+    if (existed === true && instance?.alarms.isNear === true) void this.#start(key);
+    return existed;
+  }
+
+  async #start(key: string): Promise<void> {
+    this.#locator.forget(key);
+    await Promise.allSettled([this.#locator.hostOf(key, ONLY_EXISTING)]);
   }
 }
 

@@ -30,6 +30,8 @@ export const CLOSE = {
    * connection.
    */
   peerRefused: 4009,
+  /** No node has the kind of actor that the client has asked for. The SDK does not reconnect. */
+  notFound: 4404,
   /** A newer connection with the same connectionId replaced this one. The client must not reconnect. */
   replaced: 4409,
   /** The client has taken more than its share of the actors' memory or store. The SDK does not reconnect. */

@@ -1,4 +1,5 @@
-import { FlotillaError, hasCode, shown } from "../../lib/errors.ts";
+import { FlotillaError, hasCode, reasonOf, shown } from "../../lib/errors.ts";
+import { asWarning, type Warning } from "../../lib/warning.ts";
 import { REMEDIES } from "./fullness.ts";
 import type { ProducerMark, Written } from "./store.ts";
 
@@ -7,6 +8,17 @@ export function isPassing(thrown: unknown): boolean {
   return (["no-leader", "unavailable", "timeout", "backpressure"] as const).some((code) =>
     hasCode(thrown, code)
   );
+}
+
+export const FOREIGN_STORE: Warning = asWarning(
+  "the data in Redis belong to a cluster with another secret: give each cluster its own clusterName " +
+    "(--cluster-name). Change a secret in rounds, beginning with the old and the new one. If the old one is lost, " +
+    "stop the old nodes, and start the new ones once with adoptStore (--adopt-store)",
+);
+
+/** Whether the store refuses this node until an operator steps in. */
+export function isForeignStore(thrown: unknown): boolean {
+  return hasCode(thrown, "unavailable") && reasonOf(thrown).includes(FOREIGN_STORE);
 }
 
 /**

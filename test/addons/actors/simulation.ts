@@ -5,6 +5,7 @@ import { sleep } from "../../../src/lib/clock.ts";
 import { FlotillaError } from "../../../src/lib/errors.ts";
 import { randomBelow, seededRandom } from "../../../src/lib/random.ts";
 import { Site } from "../../operations/site.ts";
+import { Tables } from "./simulation_tables.ts";
 
 const NAMES = ["busy", "calm", "asleep"];
 const STEPS = 5;
@@ -108,6 +109,7 @@ export class Simulation extends Site {
   isGraceful = true;
   /** The machines whose clients the present step may close. */
   mayClose = [];
+  tables = new Tables(this);
   #random;
   #requests = 0;
   #isPlaying = false;
@@ -126,27 +128,34 @@ export class Simulation extends Site {
     if (!this.mayClose.includes(client.machine)) this.fault(`${client.id} was closed with ${code} ${reason}`);
   }
 
-  #below(count) {
+  /** Whether a node may find no class of the version that an actor needs. */
+  get mayLackVersion() {
+    return this.machines.some(({ version }) => version === undefined) && this.steps.length > 0;
+  }
+
+  below(count) {
     return randomBelow(this.#random, count);
   }
 
-  #oneOf(list) {
-    return list[this.#below(list.length)];
+  oneOf(list) {
+    return list[this.below(list.length)];
   }
 
   async #boot(machine) {
     const { run } = await machine.start(),
       { store } = run.cluster.node.logs,
       write = store.write.bind(store);
-    run.node = new ActorNode(run.cluster, new Map([["game", gameFor(this, run.clock)]]), 1_000, {
-      userBytesPerHour: 1e9,
-    });
+    const kinds = [
+      ["game", gameFor(this, run.clock)],
+      ...this.tables.kindsFor(run.clock, machine.version ?? 1),
+    ];
+    run.node = new ActorNode(run.cluster, new Map(kinds), 1_000, { userBytesPerHour: 1e9 });
     store.write = async (name, given) => {
       if (run.store === "away") throw new FlotillaError("unavailable", "the store is away");
       if (run.stall !== undefined) await run.stall;
       const written = await write(name, given);
       if (run.store === "last" && name.startsWith("./actors/")) await new Promise(() => run.store = "deaf");
-      if (run.store === "mute" && name.startsWith("./") && this.#below(3) === 0) {
+      if (run.store === "mute" && name.startsWith("./") && this.below(3) === 0) {
         throw new FlotillaError("timeout", "no answer");
       }
       return written;
@@ -161,22 +170,23 @@ export class Simulation extends Site {
   #play() {
     const open = this.clients.filter(({ isOpen, run, machine }) => isOpen && machine.run === run);
     const ready = this.#awake.filter(({ cluster }) => cluster.ready),
-      client = this.#oneOf(open),
-      dice = this.#below(100);
+      client = this.oneOf(open),
+      dice = this.below(100);
+    this.tables.play(ready);
     if (open.length < 5 && ready.length > 0) {
-      new Client(this, this.#oneOf(ready), this.#oneOf(["busy", "busy", "calm"]));
+      new Client(this, this.oneOf(ready), this.oneOf(["busy", "busy", "calm"]));
     }
     if (client === undefined || client.run.clock.paused) return;
     if (dice < 3) client.leave();
-    else if (dice < 10 && ready.length > 0) this.#request(this.#oneOf(ready), this.#oneOf(NAMES), dice < 5);
+    else if (dice < 10 && ready.length > 0) this.#request(this.oneOf(ready), this.oneOf(NAMES), dice < 5);
     else if (client.name === "busy" || dice < 20) {
-      for (let count = 1 + this.#below(3); count > 0; count--) client.send(dice > 90);
+      for (let count = 1 + this.below(3); count > 0; count--) client.send(dice > 90);
     }
   }
 
   #request({ run }, name, isAlarm) {
     const id = ++this.#requests,
-      data = isAlarm ? `alarm ${this.clock.wallTime() + this.#below(40_000)} ${id}` : `request ${id}`;
+      data = isAlarm ? `alarm ${this.clock.wallTime() + this.below(40_000)} ${id}` : `request ${id}`;
     run.node.call("request", { key: `game/${name}`, data }, 30_000).then(
       (count) => this.seen[name].push([Number(count), data]),
       () => {},
@@ -185,9 +195,9 @@ export class Simulation extends Site {
 
   async #step() {
     const host = this.running.find(({ run }) => run.node.instances.all.has("game/busy"));
-    const machine = (this.#below(3) > 0 ? host : undefined) ?? this.#oneOf(this.machines), { run } = machine;
-    const other = this.#oneOf(this.machines.filter((each) => each !== machine));
-    const ms = this.#oneOf([300, 2_000, 4_800, 6_000, 9_000]), pass = () => this.clock.advance(ms);
+    const machine = (this.below(3) > 0 ? host : undefined) ?? this.oneOf(this.machines), { run } = machine;
+    const other = this.oneOf(this.machines.filter((each) => each !== machine));
+    const ms = this.oneOf([300, 2_000, 4_800, 6_000, 9_000]), pass = () => this.clock.advance(ms);
     const withStore = async (machines, store) => {
       for (const each of machines) each.run.store = store;
       await pass();
@@ -195,6 +205,16 @@ export class Simulation extends Site {
     };
     const steps = {
       deploy: () => this.stop(machine).then(() => this.#boot(machine)),
+      upgrade: () => {
+        machine.version = 2;
+        return steps.deploy();
+      },
+      crowd: async () => {
+        this.tables.crowd(machine);
+        await this.clock.advance(1_000);
+        const before = run.node.instances.all.size;
+        await this.until("the crowd has spread", () => run.node.instances.all.size < before);
+      },
       drain: () => this.settle(run.cluster.drain()).then(() => run.cluster.undrain()),
       crash: () => machine.kill().then(pass).then(() => this.#boot(machine)),
       "crash in a commit": async () => {
@@ -214,15 +234,15 @@ export class Simulation extends Site {
       "lost answers": () => withStore(this.machines, "mute"),
       "late writes": () => (run.stall = sleep(this.clock, ms).then(() => run.stall = undefined), pass()),
     };
-    const name = this.#oneOf(
+    const name = this.oneOf(
       Object.keys(steps).filter((name) => !this.steps.some((step) => step.startsWith(`${name}:`))),
     );
     this.steps.push(`${name}: ${machine.nodeId} ${ms} at ${Math.round(this.clock.now())}`);
     this.trace?.(this.steps.at(-1));
-    this.isGraceful = ["deploy", "drain"].includes(name);
+    this.isGraceful = ["deploy", "upgrade", "crowd", "drain"].includes(name);
     this.mayClose = name === "cut"
       ? this.machines
-      : ["outage", "lost answers"].includes(name)
+      : ["outage", "lost answers", "crowd"].includes(name)
       ? []
       : [machine];
     await steps[name]();
@@ -242,6 +262,7 @@ export class Simulation extends Site {
       "all clients have the state",
       () => this.#open.every(({ isBehind, count }) => !isBehind && count !== undefined),
     );
+    await this.tables.settled();
     await this.clock.advance(6_000);
     this.#isPlaying = true;
   }
@@ -255,14 +276,14 @@ export class Simulation extends Site {
     for (const nodeId of "abc") await this.#boot(this.machine(nodeId, this.newFolder()));
     await this.#settled();
     const tick =
-      () => (this.#isPlaying && this.#play(), timer = this.clock.timer(20 + this.#below(200), tick));
+      () => (this.#isPlaying && this.#play(), timer = this.clock.timer(20 + this.below(200), tick));
     let timer = this.clock.timer(0, tick);
     try {
       while (this.steps.length < STEPS && this.faults.length === 0) {
         await this.clock.advance(1_000).then(() => this.#step());
       }
       timer.cancel();
-      for (const client of this.#open) client.leave();
+      for (const client of [...this.#open, ...this.tables.open]) client.leave();
       // Long enough for each alarm. The histories then come from the journals, after a start of all nodes.
       await this.clock.advance(45_000);
       const endedAt = this.clock.wallTime();
@@ -270,6 +291,7 @@ export class Simulation extends Site {
       for (const machine of this.machines) await this.#boot(machine);
       await this.until("the cluster is whole", () => this.isWhole);
       for (const name of NAMES) await this.#judge(name, endedAt);
+      await this.tables.judge(this.machines[0]);
     } catch (thrown) {
       this.fault(thrown.message);
     }

@@ -7,19 +7,15 @@ import { derivedBits } from "../../../lib/derived_bits.ts";
 import { StoreError } from "../../../lib/errors.ts";
 import type { Logger } from "../../../lib/logger.ts";
 import { type Secret, secretsOf } from "../../../lib/secret.ts";
-import { asWarning, type Warning } from "../../../lib/warning.ts";
+import type { Warning } from "../../../lib/warning.ts";
 import type { RedisAccess, RunStep } from "./access.ts";
 import { clusterPrefix } from "./keys.ts";
 import { type Attendance, type Attended, TENANTS_KEYS, TENANTS_LUA } from "./script_tenants.ts";
 import { plainStep } from "./step.ts";
+import { FOREIGN_STORE } from "../../log/refusals.ts";
 import { WRITERS_LUA } from "./writers.ts";
 
 const FINGERPRINT_BYTES = 4;
-const FOREIGN_STORE: Warning = asWarning(
-  "the data in Redis belong to a cluster with another secret: give each cluster its own clusterName " +
-    "(--cluster-name). Change a secret in rounds, beginning with the old and the new one. If the old one is lost, " +
-    "stop the old nodes, and start the new ones once with adoptStore (--adopt-store)",
-);
 const ADOPTED =
   "this node may take the data in Redis from any stopped cluster of its name: they belong to its own now, so " +
   "remove adoptStore (--adopt-store)";
