@@ -10,6 +10,8 @@ import type { Latest } from "./journal.ts";
 /** The pause before an actor that has failed starts again, in ms. It doubles with each further failure. */
 export const RESTART_PAUSE_MS = { first: 500, max: 30_000 } as const;
 const REVIEW_MS = 1_000;
+/** How many instances stop at once when no node takes them over. */
+const STOPPING_MAX = 2_000;
 
 interface Failure {
   readonly pauses: Backoff;
@@ -134,9 +136,14 @@ export class Instances implements Host {
     if (this.all.size === 0) this.#stopReviewing();
   }
 
-  /** No further instance is acquired. */
-  close(): void {
-    this.#isClosed = true;
+  /** Stops all instances in good order, without a next host. With `isFinal`, no further one is acquired. */
+  async stop(isFinal: boolean): Promise<void> {
+    this.#isClosed ||= isFinal;
+    const instances = [...this.all.values()].values();
+    const work = async (): Promise<void> => {
+      for (const instance of instances) await instance.stop();
+    };
+    await Promise.all(Array.from({ length: Math.min(this.all.size, STOPPING_MAX) }, work));
   }
 
   /** The pokes of a turn share one request. A node that is down calls its hosts by itself. */

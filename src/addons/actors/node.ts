@@ -103,10 +103,7 @@ export class ActorNode {
     node.lifecycle.beforeDrain(async () => {
       if (peers.list().some(({ draining }) => !draining)) await placement.leave();
     });
-    node.lifecycle.beforeStop(() => {
-      instances.close();
-      return placement.leave();
-    });
+    node.lifecycle.beforeStop(() => instances.stop(true));
     cluster.on("nodedown", ({ nodeId, reason }) => {
       if (reason === "stopping") return;
       locator.forgetNode(nodeId);

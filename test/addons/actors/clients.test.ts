@@ -303,6 +303,11 @@ describe("a client that may not connect", () => {
     await using site = await Site.start(2, rooms().kinds);
     const [a] = site.nodes;
     expect([(await site.plain(a, "constructor/1").closed)[0], await site.logs()]).toEqual([4404, []]);
+    const { client } = await site.sdk(a, "rom/1");
+    expect(await new Promise((resolve) => client.on("close", resolve))).toMatchObject({
+      code: 4404,
+      reason: "no node has this kind of actor",
+    });
     expect(await failureOf(a.all.get("rom", "1").request(""))).toMatchObject({
       code: "not-found",
       message: expect.stringContaining('"room"'),

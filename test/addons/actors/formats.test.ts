@@ -1,5 +1,6 @@
 import { expect, test } from "bun:test";
 import { readFileSync } from "node:fs";
+import { readContents } from "../../../src/addons/actors/journal.ts";
 import { Actor } from "../../../src/addons/actors/mod.ts";
 import { failureOf } from "../../support/log_nodes.ts";
 import { until } from "../../support/until.ts";
@@ -26,6 +27,34 @@ test("an actor of the first format opens whole, and its wake-up rings its alarm"
     "text",
     "ü".repeat(300),
   ]]]);
+}, 60_000);
+
+/** The actor `box/2` has version 3, a cancelled alarm, three others of which one is due, and the reply to a call. */
+const BACKUP_2 = new URL("./fixtures/actors-2.backup", import.meta.url);
+
+test("an actor of the second format has its version, its named alarms and its replies", async () => {
+  const log = [];
+  class Box extends Actor {
+    static version = 4;
+    async onStart({ storedVersion }) {
+      const { senders } = await readContents(this, "box/2");
+      log.push(storedVersion, Array.from(senders.values(), (sender) => sender[4]));
+    }
+    onAlarm({ name, data }) {
+      log.push([name, data]);
+    }
+  }
+  await using site = await Site.start(1, { box: Box });
+  const [{ cluster, all }] = site.nodes;
+  await cluster.restore(new Blob([readFileSync(BACKUP_2)]).stream());
+  await until("the alarm", () => log.length === 3, 30_000);
+  expect(log).toEqual([3, [[[2, '{"data":"kept second"}']]], ["due", { a: [1, "ü"] }]]);
+  await until("its end", async () => (await all.get("box", "2").inspect()).alarms.length === 2);
+  expect(await all.get("box", "2").inspect()).toEqual({
+    version: 4,
+    storage: { text: "second" },
+    alarms: [{ name: null, time: 7e15, data: undefined }, { name: "far", time: 8e15, data: undefined }],
+  });
 }, 60_000);
 
 test("an actor of a later format stays as it is, and the error names the remedy", async () => {

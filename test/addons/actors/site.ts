@@ -25,7 +25,9 @@ export class Site {
 
   async restart(count) {
     for (let at = 0; at < count; at++) await this.add();
-    const hasHeartbeat = ({ cluster }) => cluster.ready && cluster.node.leases.own !== undefined;
+    // Release 0.5 has its leases elsewhere.
+    const leasesOf = (cluster) => cluster.node?.leases ?? cluster.serving.consumers.runs;
+    const hasHeartbeat = ({ cluster }) => cluster.ready && leasesOf(cluster).own !== undefined;
     await until("the nodes to be ready", () => this.running.every(hasHeartbeat), 20_000);
   }
 
