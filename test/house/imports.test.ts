@@ -347,6 +347,7 @@ const ROOMS: readonly Room[] = [
       "connection",
       "consumer",
       "log",
+      "observe",
       "sockets",
       "gateway",
       "server",

@@ -334,7 +334,9 @@ function logged(run: RunHooks): Promise<unknown> {
 
 /** Throws `invalid-option`. */
 export function checkName(name: string): void {
-  if (isName(name, NAME_BYTES_MAX)) return;
-  const rule = `its name must be 1 to ${NAME_BYTES_MAX} bytes of text without control characters`;
+  // Hocuspocus refuses a name of spaces, but with an error that has no code.
+  if (isName(name, NAME_BYTES_MAX) && name.trim() !== "") return;
+  const rule =
+    `its name must be 1 to ${NAME_BYTES_MAX} bytes of text without control characters, and not only spaces`;
   throw refusal("invalid-name", "invalid-option", `cannot use the document ${shown(name)}: ${rule}`);
 }

@@ -104,7 +104,7 @@ describe.each(withoutBrokers ? ["embedded"] : ["embedded", "engine"])("with the 
     const [a] = site.nodes;
     await expect(a.all.edit("plan", () => JSON.parse("{"))).rejects.toThrow(SyntaxError);
     await expect(a.all.edit("plan", "text")).rejects.toMatchObject({ code: "invalid-option" });
-    await expect(a.all.edit("", append("x"))).rejects.toMatchObject({ code: "invalid-option" });
+    await expect(a.all.edit(" ", append("x"))).rejects.toMatchObject({ code: "invalid-option" });
     expect(await a.all.edit("plan", (doc) => doc.getText("text").length)).toBe(0);
     await site.unloaded();
     expect(site.saves).toEqual([]);
