@@ -103,14 +103,19 @@ export class Members {
   }
 
   /** Must be called before the first connection is met. */
-  showViews(view: ViewFunction): void {
-    this.views = new Views<Member>(this.#context, {
-      deliver: (members, text, mustConfirm) => this.#sending.deliver(members, text, mustConfirm),
-      failed: (members, thrown) => {
-        this.#owner.handlers.failed("view", thrown);
-        for (const member of members) this.#close(member, NO_VIEW);
+  showViews(view: ViewFunction, epoch: number): void {
+    this.views = new Views<Member>(
+      this.#context,
+      {
+        deliver: (members, text, mustConfirm) => this.#sending.deliver(members, text, mustConfirm),
+        failed: (members, thrown) => {
+          this.#owner.handlers.failed("view", thrown);
+          for (const member of members) this.#close(member, NO_VIEW);
+        },
       },
-    }, view);
+      view,
+      epoch,
+    );
   }
 
   // --- From clients ---

@@ -14,6 +14,8 @@ const LEAVING_AT_ONCE = 32;
 const LEAVING_ROUNDS = 40;
 /** How long one handover holds up the next, in ms. */
 const PATIENCE_MS = 250;
+/** How often a leaving node asks for the loads again, in ms. Its successor may have only just started. */
+const ASK_AGAIN_MS = 250;
 /** How often a node compares its load with that of the others, in ms. */
 export const REBALANCE_MS = 5_000;
 /** A node has too many actors if it has its share times this factor, and `SURPLUS_MIN` more. */
@@ -61,13 +63,20 @@ export class Placement {
   /** Stops all instances, a few at a time so that each pauses only briefly. Ends early if the drain is cancelled. */
   async leave(): Promise<void> {
     const { clock, cluster } = this.#context;
-    const targets = await this.#targetsFor(this.#inUse());
+    let targets = await this.#targetsFor(this.#inUse());
+    let askAt = clock.now() + ASK_AGAIN_MS;
+    const askAgain = async (): Promise<void> => {
+      askAt = Infinity;
+      targets = await this.#targetsFor(this.#inUse());
+      askAt = clock.now() + ASK_AGAIN_MS;
+    };
     const { all } = this.#instances;
     const rest = [...all.values()].values();
     const handovers: Promise<void>[] = [];
     const work = async (): Promise<void> => {
       for (const instance of rest) {
         if (cluster.ready) return;
+        if (clock.now() >= askAt) void askAgain();
         const handover = this.#handOver(instance, instance.isInUse ? targets : new Set());
         handovers.push(handover);
         await settlesWithin(clock, PATIENCE_MS, handover);
@@ -112,13 +121,12 @@ export class Placement {
 
   /** Resolves with the nodes that would take some of these actors. A node of release 0.5 cannot tell its load. */
   async #targetsFor(instances: readonly Instance[]): Promise<Set<Target>> {
-    const { peers, cluster: { node: { links, leases } } } = this.#context;
+    const { peers, cluster: { node: { links } } } = this.#context;
     const kinds = [...new Set(instances.map(({ kind }) => kind))];
-    const alive = new Set(Array.from(leases.listed.values(), ({ nodeId }) => nodeId));
     const targets = new Set<Target>();
     if (kinds.length === 0) return targets;
     const asked = peers.list().filter(({ nodeId, draining }) =>
-      !draining && alive.has(nodeId) && links.session(nodeId)?.capabilities.has(ACTORS_2) === true
+      !draining && links.session(nodeId)?.capabilities.has(ACTORS_2) === true
     );
     await Promise.all(asked.map(async ({ nodeId }) => {
       const load = await peers.ask(nodeId, "load", { kinds }, LOAD_MS).catch(() => null);
@@ -137,10 +145,10 @@ export class Placement {
     target.actors++;
     const move = async (): Promise<void> => {
       await instance.stop();
-      const isOpen = await this.#context.peers.ask(target.nodeId, "adopt", { key, holder }, ADOPT_MS)
-        // Such a failure may concern only this actor.
-        .catch(() => this.#context.peers.list().some(({ nodeId }) => nodeId === target.nodeId));
-      if (!isOpen) targets.delete(target);
+      const { peers } = this.#context;
+      const isTaken = await peers.ask(target.nodeId, "adopt", { key, holder }, ADOPT_MS).catch(() => false);
+      // Until it tells its load again.
+      if (!isTaken) targets.delete(target);
     };
     return this.#instances.handingOver(key, move());
   }

@@ -73,7 +73,9 @@ function construct(owner: Owner, kind: Kind): void {
   if (events === undefined) return;
   const missing = missingFunction(actor, events);
   if (missing !== undefined) throw cannotStart(key, missing);
-  if (typeof actor.view === "function") members.showViews(readOnly(state, actor.view.bind(actor)));
+  if (typeof actor.view === "function") {
+    members.showViews(readOnly(state, actor.view.bind(actor)), owner.journal.epoch);
+  }
 }
 
 /** The result has as many parameters as `view`, because that says whether all clients get the same. */

@@ -38,14 +38,14 @@ class View {
   }
 
   /** Returns the message for a client that has `base`. */
-  messageAfter(base: View | undefined): string {
+  messageAfter(base: View | undefined, epoch: number): string {
     const { text, at } = this;
     const hasSameShape = text[0] === base?.text[0] && (text[0] === "{" || text[0] === "[");
     if (base !== undefined && hasSameShape && text.length >= PATCHED_LENGTH_MIN) {
       const patch = JSON.stringify(compare(base.#parsed, this.#parsed));
       if (patch.length < text.length) return `{"patch":${patch},"from":${base.at},"at":${at}}`;
     }
-    return `{"view":${text},"at":${at}}`;
+    return `{"view":${text},"at":${at},"epoch":${epoch}}`;
   }
 
   get #parsed(): object {
@@ -73,13 +73,16 @@ export class Views<Member extends { readonly connection: ActorConnection }> {
   readonly #audience: Audience<Member>;
   readonly #view: ViewFunction;
   readonly #viewers = new Map<Member, Viewer<Member>>();
-  #round = 0;
+  readonly #epoch: number;
+  #round: number;
   #memoryBytes = 0;
 
-  constructor(context: Context, audience: Audience<Member>, view: ViewFunction) {
+  constructor(context: Context, audience: Audience<Member>, view: ViewFunction, epoch: number) {
     this.#context = context;
     this.#audience = audience;
     this.#view = view;
+    this.#epoch = epoch;
+    this.#round = Math.floor(context.clock.wallTime());
   }
 
   add(member: Member): void {
@@ -156,7 +159,7 @@ export class Views<Member extends { readonly connection: ActorConnection }> {
     const behind = viewers.filter(({ kept, sent }) => kept !== sent);
     for (const [view, toView] of Map.groupBy(behind, ({ kept }) => kept as View)) {
       for (const [base, group] of Map.groupBy(toView, ({ sent }) => sent)) {
-        this.#sendTo(group, view, view.messageAfter(base));
+        this.#sendTo(group, view, view.messageAfter(base, this.#epoch));
       }
     }
   }

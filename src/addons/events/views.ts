@@ -1,7 +1,8 @@
 /**
- * The views of an actor, as JSON text. `at` numbers a view within one instance of the actor.
+ * The views of an actor, as JSON text. `at` numbers the views of one instance of the actor, from the time of its start on.
+ * `epoch` numbers the instances.
  *
- *   a whole view   {"view":…,"at":7}
+ *   a whole view   {"view":…,"at":7,"epoch":2}
  *   its changes    {"patch":[…],"from":7,"at":9}, with `add`, `remove` and `replace` of JSON Patch (RFC 6902)
  */
 import { decode } from "./wire.ts";
@@ -10,6 +11,14 @@ interface Operation {
   readonly op: "add" | "remove" | "replace";
   readonly path: string;
   readonly value?: unknown;
+}
+
+interface Fields {
+  readonly view?: unknown;
+  readonly patch?: readonly Operation[];
+  readonly from?: number;
+  readonly at: number;
+  readonly epoch?: number;
 }
 
 type Container = Record<string, unknown>;
@@ -22,15 +31,19 @@ export function isViewMessage(message: unknown): boolean {
 export class ViewReader {
   /** Undefined until the first view. */
   view: unknown;
-  #at: unknown;
+  #at = 0;
+  #epoch = 0;
 
   /** Takes a message for which `isViewMessage()` is true. */
   read(message: unknown): void {
-    const { view, patch, from, at } = decode(message);
+    const { view, patch, from, at, epoch = this.#epoch } = decode(message) as unknown as Fields;
+    // A view of an earlier host may arrive late. Either number alone can also fall: by a restore, or by a wrong clock.
+    if (epoch < this.#epoch && at < this.#at) return;
     // The actor closes a client that has missed a message. The next connection begins with a whole view.
     if (patch !== undefined && from !== this.#at) return;
-    this.view = patch === undefined ? sharing(this.view, view) : patched(this.view, patch as Operation[]);
+    this.view = patch === undefined ? sharing(this.view, view) : patched(this.view, patch);
     this.#at = at;
+    this.#epoch = epoch;
   }
 }
 

@@ -2,6 +2,8 @@
 import { describe, expect, test } from "bun:test";
 import { Actor } from "../../../src/addons/actors/mod.ts";
 import { ActorNode } from "../../../src/addons/actors/node.ts";
+import { defineEvents } from "../../../src/addons/events/mod.ts";
+import { ViewReader } from "../../../src/addons/events/views.ts";
 import { sleep } from "../../../src/lib/clock.ts";
 import { Site } from "../../operations/site.ts";
 
@@ -34,6 +36,7 @@ class Fleet extends Site {
   #gameFor(nodeId, version, handlers) {
     const { log } = this;
     class Game extends Actor {
+      static events = defineEvents({});
       static version = version;
       onRequest(delayMs) {
         this.setAlarm(this.now() + Number(delayMs));
@@ -202,3 +205,30 @@ test.each([[1, /higher version/], [null, /no running node/]])(
     expect(client.closing).toEqual([1013, expect.stringMatching(reason)]);
   },
 );
+
+test("a view that arrives late from an earlier host does not replace that of the next", async () => {
+  const handlers = {
+    onRequest(round) {
+      this.storage.set("round", round);
+    },
+    view() {
+      return this.storage.get("round");
+    },
+  };
+  await using fleet = await Fleet.of({ a: 1, b: 1, c: 1 }, { handlers });
+  const a = fleet.machines.find(({ cluster }) => cluster.view().role === "leader");
+  const [b, c] = fleet.machines.filter((machine) => machine !== a);
+  await fleet.settle(fleet.handle(b, "1").request("first"));
+  const client = fleet.connect(c, "1");
+  await fleet.clock.advance(500);
+  fleet.hub.block(b.nodeId, c.nodeId);
+  await fleet.settle(fleet.handle(b, "1").request("late"));
+  await fleet.settle(fleet.handle(a, "1").repair({}));
+  await fleet.settle(fleet.handle(a, "1").request("newest"));
+  await fleet.clock.advance(100);
+  fleet.hub.heal();
+  await fleet.clock.advance(10_000);
+  const reader = new ViewReader();
+  for (const message of client.heard) reader.read(message);
+  expect([reader.view, client.closing]).toEqual(["newest", undefined]);
+});

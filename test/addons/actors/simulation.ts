@@ -9,6 +9,8 @@ import { Tables } from "./simulation_tables.ts";
 
 const NAMES = ["busy", "calm", "asleep"];
 const STEPS = 5;
+/** So many actors are clearly more than a node's share. */
+const CROWD = 14;
 
 /** Each move gets the next number of one history. The padding causes snapshots, and records in pieces. */
 function gameFor(world, clock) {
@@ -117,7 +119,13 @@ export class Simulation extends Site {
   constructor(seed) {
     super(seed);
     this.#random = seededRandom(seed);
-    this.options = { bootstrapExpect: 3, logs: { appendBytesMax: 4_096 } };
+    // Heartbeats are most of the cost of a seed.
+    this.options = {
+      bootstrapExpect: 3,
+      heartbeatMs: 300,
+      electionTimeoutMs: 900,
+      logs: { appendBytesMax: 4_096 },
+    };
   }
 
   fault(text) {
@@ -210,10 +218,9 @@ export class Simulation extends Site {
         return steps.deploy();
       },
       crowd: async () => {
-        this.tables.crowd(machine);
+        this.tables.crowd(machine, CROWD);
         await this.clock.advance(1_000);
-        const before = run.node.instances.all.size;
-        await this.until("the crowd has spread", () => run.node.instances.all.size < before);
+        await this.until("the crowd has spread", () => run.node.instances.all.size < CROWD);
       },
       drain: () => this.settle(run.cluster.drain()).then(() => run.cluster.undrain()),
       crash: () => machine.kill().then(pass).then(() => this.#boot(machine)),
@@ -229,6 +236,12 @@ export class Simulation extends Site {
       },
       freeze: () => (run.clock.pause(), pass().then(() => run.clock.resume())),
       cut: () => (this.hub.partition([[machine.nodeId], [other.nodeId]]), pass().then(() => this.hub.heal())),
+      "one link": async () => {
+        this.hub.block(machine.nodeId, other.nodeId);
+        this.hub.block(other.nodeId, machine.nodeId);
+        await pass();
+        this.hub.heal();
+      },
       outage: () => withStore(this.machines, "away"),
       "own outage": () => withStore([machine], "away"),
       "lost answers": () => withStore(this.machines, "mute"),
@@ -240,7 +253,7 @@ export class Simulation extends Site {
     this.steps.push(`${name}: ${machine.nodeId} ${ms} at ${Math.round(this.clock.now())}`);
     this.trace?.(this.steps.at(-1));
     this.isGraceful = ["deploy", "upgrade", "crowd", "drain"].includes(name);
-    this.mayClose = name === "cut"
+    this.mayClose = ["cut", "one link"].includes(name)
       ? this.machines
       : ["outage", "lost answers", "crowd"].includes(name)
       ? []

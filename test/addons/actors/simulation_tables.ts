@@ -251,9 +251,9 @@ export class Tables {
     return this.#alive.filter(({ isOpen }) => isOpen);
   }
 
-  /** Opens so many tables on one node that it must hand some over. */
-  crowd(machine) {
-    for (let count = 0; count < 12; count++) {
+  /** Opens further tables on one node. */
+  crowd(machine, size) {
+    for (let count = 0; count < size; count++) {
       new Player(this.#world, machine, this.#create("shared"), "plain");
     }
   }
