@@ -57,6 +57,8 @@ export class Attachment {
   /** The number of the first waiting message. */
   #first = 1;
   #wasAdmitted = false;
+  /** The latest host that has asked for this connection by itself. */
+  #fetchedBy: string | undefined;
   #end: Closing | undefined;
   #state: "open" | "moved" | "over" = "open";
   /** Whether a poke has come since the latest batch left. */
@@ -78,9 +80,11 @@ export class Attachment {
     return !this.#wasAdmitted && this.#state === "open" && this.#end === undefined;
   }
 
-  /** Whether a host that starts must know of it. */
-  get isExpected(): boolean {
-    return this.#wasAdmitted || this.#isWaiting;
+  /** Returns the hello for a host that starts, if that must know of this connection. */
+  helloFor(host: string): Hello | undefined {
+    if (!this.#wasAdmitted && !this.#isWaiting) return undefined;
+    this.#fetchedBy = host;
+    return this.hello;
   }
 
   /** Undefined while this node has no heartbeat. */
@@ -276,6 +280,11 @@ export class Attachment {
   #giveUp(closing: Closing): void {
     if (this.#state === "open" && this.#end === undefined) this.arrival.sink.close(...closing);
     this.#state = "over";
+    if (!this.#wasAdmitted && this.#fetchedBy !== undefined) {
+      // That host would keep the connection, and stay awake for it.
+      const batch = { key: this.arrival.key, id: this.id, first: this.#first, messages: [], end: closing };
+      this.#context.peers.ask(this.#fetchedBy, "batch", batch).catch(() => {});
+    }
     this.#dropWaiting();
     this.#failCalls(() => true);
     this.#over();
@@ -311,9 +320,9 @@ export class Attachments {
   }
 
   /** See `Calls.fetch`. */
-  fetch(key: string): Hello[] {
+  fetch(key: string, host: string): Hello[] {
     const attachments = [...this.#byActor.get(key)?.values() ?? []];
-    return attachments.filter(({ isExpected }) => isExpected).flatMap(({ hello }) => hello ?? []);
+    return attachments.flatMap((attachment) => attachment.helloFor(host) ?? []);
   }
 
   replied(id: string, reply: NumberedReply): void {

@@ -57,7 +57,7 @@ export class ActorNode {
       place: (placing, from) => locator.place(placing, from),
       adopt: (placing, from) => locator.adopt(placing, from),
       load: ({ kinds: names }) => placement.load(names),
-      fetch: ({ key }) => this.attachments.fetch(key),
+      fetch: ({ key }, from) => this.attachments.fetch(key, from),
       poke: ({ ids }) => {
         this.attachments.poke(ids);
         return true;

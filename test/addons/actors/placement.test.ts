@@ -36,8 +36,9 @@ class Fleet extends Site {
   #gameFor(nodeId, version, handlers) {
     const { log } = this;
     class Game extends Actor {
-      static events = defineEvents({});
+      static events = defineEvents({ calls: { wait: {}, ping: {} } });
       static version = version;
+      calls = { wait: () => new Promise(() => {}), ping: () => {} };
       onRequest(delayMs) {
         this.setAlarm(this.now() + Number(delayMs));
       }
@@ -231,4 +232,26 @@ test("a view that arrives late from an earlier host does not replace that of the
   const reader = new ViewReader();
   for (const message of client.heard) reader.read(message);
   expect([reader.view, client.closing]).toEqual(["newest", undefined]);
+});
+
+test("a call that a crash interrupts before its first write fails, and does not hang", async () => {
+  await using fleet = await Fleet.of({ a: 1, b: 1, c: 1 });
+  const [a, b] = fleet.machines;
+  await fleet.fill(a, 1);
+  const call = fleet.connect(b, "a0").attachment.call('{"call":"wait"}').catch(({ code }) => code);
+  await fleet.clock.advance(500);
+  await a.kill();
+  expect(await fleet.settle(call)).toBe("node-lost");
+});
+
+test("a peer that has not named its capabilities yet does not count as release 0.5", async () => {
+  await using fleet = await Fleet.of({ a: 1, b: 1 });
+  const [a] = fleet.machines;
+  const { attachment } = fleet.connect(a, "1");
+  const session = a.cluster.node.links.session("b");
+  const { capabilities } = session;
+  session.capabilities = new Set();
+  const reply = attachment.call('{"call":"ping"}');
+  session.capabilities = capabilities;
+  expect(await fleet.settle(reply)).toBe("{}");
 });

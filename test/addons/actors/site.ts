@@ -97,7 +97,7 @@ export class Site {
   asleep() {
     return until(
       "the actors to sleep",
-      () => this.running.every(({ cluster }) => cluster.node.tally.actors.running === 0),
+      () => this.running.every(({ cluster }) => (cluster.node ?? cluster.serving).tally.actors.running === 0),
       20_000,
     );
   }
