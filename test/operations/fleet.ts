@@ -9,7 +9,7 @@ import { freePort } from "../support/free_port.ts";
 import { commandFor, ROOT, RUNTIMES } from "../support/runtimes.ts";
 import { until } from "../support/until.ts";
 
-const SECRET = "0123456789abcdef0123456789abcdef";
+export const SECRET = "0123456789abcdef0123456789abcdef";
 const ENV = { FLOTILLA_SECRET: SECRET, FLOTILLA_JWT_SECRET: SECRET, FLOTILLA_API_TOKEN: SECRET };
 const MAIN = `${ROOT}/cli/main.ts`;
 export const WAIT_MS = 60_000;

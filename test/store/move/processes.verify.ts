@@ -2,7 +2,7 @@ import { expect, test } from "bun:test";
 import { Buffer } from "node:buffer";
 import { setTimeout as sleep } from "node:timers/promises";
 import { createCluster, silentLogger } from "../../../mod.ts";
-import { Fleet, WAIT_MS } from "../../operations/fleet.ts";
+import { Fleet, SECRET, WAIT_MS } from "../../operations/fleet.ts";
 import { numbers, record } from "../../support/log_nodes.ts";
 import { report } from "../../support/measure.ts";
 import { askRedis, startRedis } from "../../support/redis.ts";
@@ -94,7 +94,12 @@ for (const kills of [false, true]) {
       }
       await fleet.stop(fleet.running, "SIGKILL");
 
-      await using reader = createCluster({ engine: redis.url, channels, dev: true, logger: silentLogger });
+      await using reader = createCluster({
+        engine: redis.url,
+        channels,
+        secret: SECRET,
+        logger: silentLogger,
+      });
       await reader.start();
       await inRounds(ROOMS, async (room) => {
         const kept = await reader.channel(room).history({ last: 10_000 });
