@@ -220,7 +220,9 @@ export class Simulation extends Site {
       crowd: async () => {
         this.tables.crowd(machine, CROWD);
         await this.clock.advance(1_000);
-        await this.until("the crowd has spread", () => run.node.instances.all.size < CROWD);
+        const canSpread = machine.version === undefined ||
+          this.machines.filter(({ version }) => version === 2).length > 1;
+        if (canSpread) await this.until("the crowd has spread", () => run.node.instances.all.size < CROWD);
       },
       drain: () => this.settle(run.cluster.drain()).then(() => run.cluster.undrain()),
       crash: () => machine.kill().then(pass).then(() => this.#boot(machine)),
