@@ -2,6 +2,7 @@
 import { type Bytes, isBytes } from "../../lib/bytes.ts";
 import { encodeCbor } from "../../lib/codec/cbor.ts";
 import { utf8Length } from "../../lib/codec/utf8_length.ts";
+import { OrderedKeys } from "../../lib/collections/ordered_keys.ts";
 import { FlotillaError, shown } from "../../lib/errors.ts";
 import { CLOSE } from "../../lib/net/close_codes.ts";
 import type { ActorStorage } from "./actor.ts";
@@ -50,6 +51,8 @@ export class State implements ActorStorage {
   readonly #owner: Owner;
   readonly #budget: Budget;
   #contents = new Contents();
+  /** Made by the first call of `keys()`. */
+  #order: OrderedKeys | undefined;
   #bytes = 0;
   /** The size at the latest record. */
   #recordedBytes = 0;
@@ -68,6 +71,7 @@ export class State implements ActorStorage {
   /** Takes over what a journal has, or with new contents forgets everything. */
   load(contents: Contents): void {
     this.#contents = contents;
+    this.#order = undefined;
     this.#nextAlarm = undefined;
     this.#bytes = 0;
     for (const [key, value] of contents.values) this.#bytes += sizeOf(key, value);
@@ -192,7 +196,10 @@ export class State implements ActorStorage {
   }
 
   keys(prefix: string = ""): string[] {
-    return [...this.#values.keys()].filter((key) => key.startsWith(prefix)).sort();
+    this.#order ??= new OrderedKeys();
+    const keys = this.#order.page(this.#values, prefix, "", Infinity);
+    // A page leaves out the key that it follows.
+    return prefix === "" && this.#values.has("") ? ["", ...keys] : keys;
   }
 
   sync(): Promise<void> {
@@ -261,6 +268,8 @@ export class State implements ActorStorage {
   /** Returns by how many bytes the storage has grown. */
   #put(key: string, value: Data | null): number {
     const growth = sizeOf(key, value ?? undefined) - sizeOf(key, this.#values.get(key));
+    if (value === null) this.#order?.delete(key);
+    else if (!this.#values.has(key)) this.#order?.add(key);
     put(this.#values, key, value);
     return this.#grow(growth);
   }

@@ -236,7 +236,8 @@ export class Copy {
 
   async #compact(): Promise<void> {
     const { info, offset, assembler } = this.#reader, covered = assembler.unfinishedAfter ?? offset;
-    if (info === undefined || covered === undefined || info.bytes <= SLACK_BYTES) return;
+    if (info === undefined || covered === undefined) return;
+    if (info.bytes <= 2 * this.footprint.leastBytes + SLACK_BYTES) return;
     const state = this.footprint.measure(), { store } = this.#context.cluster.node.logs;
     if (info.bytes <= 2 * state.length + SLACK_BYTES) return;
     if (await this.writer.append(KINDS.snapshot, bodyOf([state])) === undefined) return;

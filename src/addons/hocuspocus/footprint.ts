@@ -4,7 +4,7 @@ import { type Document, Y } from "../../lib/runtime/packages/yjs.ts";
 import type { Holding } from "./budget.ts";
 import type { Context } from "./context.ts";
 import { refusal } from "./reasons.ts";
-import { stepsFor, STRUCT_BYTES, structsIn, weigh, type Weight } from "./weight.ts";
+import { bytesDeletedBy, stepsFor, STRUCT_BYTES, structsIn, weigh, type Weight } from "./weight.ts";
 
 /** The most that the state of one cursor may have, as JSON. */
 export const CURSOR_BYTES_MAX = 65_536;
@@ -37,6 +37,8 @@ export class Footprint implements Holding {
   readonly #charged = new Map<string, number>();
   #measuredAt = -Infinity;
   #measuredBytes = 0;
+  /** The encoded size of what was deleted since the document was measured. */
+  #deletedBytes = 0;
 
   /** `holder` opens the document. Throws if there is no room for an empty one. */
   constructor(context: Context, document: Document, holder: string | undefined, evict: () => void) {
@@ -49,6 +51,7 @@ export class Footprint implements Holding {
     budget.demandMemory(this, EMPTY_BYTES, holder);
     budget.holdings.add(this);
     this.#settle();
+    document.on("afterTransaction", (transaction) => this.#deletedBytes += bytesDeletedBy(transaction));
     document.on("afterAllTransactions", () => this.#settle());
     document.awareness.on(
       "update",
@@ -63,6 +66,12 @@ export class Footprint implements Holding {
   /** The scheduler's steps to encode or to load the whole document. */
   get steps(): number {
     return stepsFor(structsIn(this.#document), this.bytes);
+  }
+
+  /** What the encoded document has at least. After large deletions it is 0, since holders then wait for a measurement. */
+  get leastBytes(): number {
+    if (this.#deletedBytes > UNMEASURED_BYTES) return 0;
+    return Math.max(this.#measuredBytes - this.#deletedBytes, 0);
   }
 
   /** Counts an update that no limit applies to, such as the server's own. */
@@ -152,6 +161,7 @@ export class Footprint implements Holding {
     this.#charged.clear();
     this.bytes = state.length;
     this.#measuredBytes = state.length;
+    this.#deletedBytes = 0;
     this.#contentBytes = weigh(state).contentBytes;
     this.#measuredAt = this.#context.cluster.node.clock.now();
     this.#settle();

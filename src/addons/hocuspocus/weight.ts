@@ -3,7 +3,7 @@
  * run of typed characters.
  */
 import { isBytes } from "../../lib/bytes.ts";
-import { type Doc, Y } from "../../lib/runtime/packages/yjs.ts";
+import { type Doc, type Transaction, Y } from "../../lib/runtime/packages/yjs.ts";
 
 export const STRUCT_BYTES = 300;
 /** What a nested map, array or text takes besides its struct. */
@@ -77,6 +77,14 @@ export function weigh(update: Uint8Array): Weight {
   // A character of the heap's strings may take two bytes.
   const contentBytes = 2 * update.length + scale.extraBytes;
   return { structs: scale.structs, deletions: scale.countDeletions(), contentBytes, from };
+}
+
+/** Call it before Yjs collects the transaction's garbage. */
+export function bytesDeletedBy(transaction: Transaction): number {
+  if (transaction.deleteSet.clients.size === 0) return 0;
+  const encoder = new Y.UpdateEncoderV1();
+  Y.iterateDeletedStructs(transaction, transaction.deleteSet, (struct) => struct.write(encoder, 0));
+  return encoder.toUint8Array().length;
 }
 
 export function structsIn(doc: Doc): number {

@@ -89,6 +89,19 @@ describe.each(withoutBrokers ? ["embedded"] : ["embedded", "engine"])("actors in
     30_000,
   );
 
+  test("list their keys in order while these change", async () => {
+    const { kinds, run } = boxes();
+    await using site = await start(1, kinds);
+    const lists = await run(site.nodes[0], "1", ({ storage }) => {
+      for (const key of ["b/2", "a", "b/1"]) storage.set(key, 1);
+      const before = storage.keys("b/");
+      storage.delete("b/2");
+      for (const key of ["b/1", "", "b/0", "c"]) storage.set(key, 2);
+      return [before, storage.keys("b/"), storage.keys()];
+    });
+    expect(lists).toEqual([["b/1", "b/2"], ["b/0", "b/1"], ["", "a", "b/0", "b/1", "c"]]);
+  });
+
   test("are created once when three nodes ask at the same time", async () => {
     const { kinds, run } = boxes();
     await using site = await start(3, kinds);

@@ -69,6 +69,17 @@ describe.each(withoutBrokers ? ["embedded"] : ["embedded", "engine"])(
       await ann.shows("one two");
     }, 30_000);
 
+    test("give their room in the store back when a saved text is deleted", async () => {
+      await using site = await start(2);
+      const [ann, bob] = site.nodes.map((node) => site.page(node, "plan"));
+      const text = "x".repeat(300_000);
+      ann.type(text);
+      await Promise.all([site.stored("plan", text), bob.shows(text)]);
+      bob.text.delete(1, text.length - 1);
+      await until("a short log", async () => (await site.log("plan")).info.bytes < 10_000);
+      await ann.shows("x");
+    }, 30_000);
+
     test("keep a paste whose pieces a snapshot has overtaken", async () => {
       await using site = await start(2, { cluster: SMALL_APPENDS });
       const [a, b] = site.nodes,

@@ -3,6 +3,6 @@ import { orFromNpm } from "./npm_package.ts";
 
 type Yjs = typeof import("yjs");
 
-export const Y: Yjs = await import("yjs").catch(orFromNpm<Yjs>("yjs@^13.6.8"));
-export type { Doc } from "yjs";
+export const Y: Yjs = await import("yjs").catch(orFromNpm<Yjs>("yjs@^13.6.9"));
+export type { Doc, Transaction } from "yjs";
 export type { Connection, Document, Hocuspocus, HookName, HookPayloadByName } from "@hocuspocus/server";
