@@ -7,7 +7,7 @@ import { describeThrown, FlotillaError, shown } from "../lib/errors.ts";
 import type { Emitter } from "../lib/events.ts";
 import { Connection, type ConnectionParts } from "./connection.ts";
 import type { ClusterEvents } from "./contract.ts";
-import { ConnectionHealth } from "./health.ts";
+import { ConnectionHealth } from "./stale_connections.ts";
 import type { ResolvedOptions } from "./options.ts";
 
 /** An empty tags object, shared by all untagged connections to save memory. */

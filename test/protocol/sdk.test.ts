@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { decodeCommand } from "../../src/protocol/sdk/commands.ts";
+import { decodeCommand } from "../../src/protocol/sdk/to_commands.ts";
 import { encodeRenewal } from "../../src/protocol/sdk/frames.ts";
 import { SDK_CLIENT } from "./clients.ts";
 import { protocolSuite } from "./suite.ts";

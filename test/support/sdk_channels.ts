@@ -1,6 +1,6 @@
 import { ClientChannels } from "../../src/server/gateway/client_channels.ts";
 import { PLAIN } from "../../src/protocol/plain/protocol.ts";
-import { decodeCall } from "../../src/protocol/sdk/commands.ts";
+import { decodeCall } from "../../src/protocol/sdk/to_commands.ts";
 import { payloadOf, SDK } from "../../src/protocol/sdk/protocol.ts";
 
 /** Tests read the publications of a plain sink as they were sent. */

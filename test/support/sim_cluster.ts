@@ -5,7 +5,7 @@ import type { ConnectionDetails } from "../../src/delivery/connection/sink.ts";
 import { seededRandom } from "../../src/lib/random.ts";
 import { CLOSE } from "../../src/lib/net/close_codes.ts";
 import { silentLogger } from "../../src/lib/logger.ts";
-import { decodeCommand } from "../../src/protocol/sdk/commands.ts";
+import { decodeCommand } from "../../src/protocol/sdk/to_commands.ts";
 import { FakeSdk } from "./fake_sdk.ts";
 import { FakeSink } from "./fake_sink.ts";
 import { SimBase } from "./sim_base.ts";

@@ -4,7 +4,7 @@ import { Backoff } from "../../lib/backoff.ts";
 import { hex } from "../../lib/bytes.ts";
 import { sleep } from "../../lib/clock.ts";
 import { hasCode, reasonOf, shown } from "../../lib/errors.ts";
-import { CLOSE } from "../../lib/net/close_codes.ts";
+import { ACTOR_ERASED, CLOSE } from "../../lib/net/close_codes.ts";
 import { errorOf } from "../../peers/rpc/errors.ts";
 import { isForeignStore } from "../../store/log/refusals.ts";
 import { HOLDS_TOO_MUCH } from "./budget.ts";
@@ -18,7 +18,7 @@ const BATCH_BYTES = 1_048_576;
 /** After its client has moved away, a node speaks for it this long, in ms. By then, the new node has reached the host. */
 const MOVED_MS = 10_000;
 const PAUSE_MS = { first: 10, max: 1_000 } as const;
-const ERASED: Closing = [CLOSE.normal, "the actor was erased"];
+const ERASED: Closing = [CLOSE.normal, ACTOR_ERASED];
 const NO_SUCH_KIND: Closing = [CLOSE.notFound, "no node has this kind of actor"];
 const KIND_IS_AWAY: Closing = [CLOSE.tryAgainLater, "no running node has the class of this actor"];
 const TOO_OLD: Closing = [

@@ -1,6 +1,6 @@
 /** Follows one actor, on a connection of its own. */
 import { type ClientClose, FlotillaError } from "../../client/mod.ts";
-import { CLOSE } from "../../lib/net/close_codes.ts";
+import { ACTOR_ERASED, CLOSE } from "../../lib/net/close_codes.ts";
 import { typedClient } from "../events/on_client.ts";
 import { isViewMessage, ViewReader } from "../events/views.ts";
 import { decode } from "../events/wire.ts";
@@ -9,7 +9,6 @@ import { followConnection } from "./follow.ts";
 import type { Follow, Session, Source } from "./session.ts";
 import { type View, view } from "./views.ts";
 
-const NO_SUCH_KIND = 4404;
 const CONNECTING: ActorState = { status: "connecting", view: undefined, error: null };
 const CLOSED: ActorState = { ...CONNECTING, status: "closed" };
 /** Stands for the page's own host while a path is resolved. */
@@ -71,6 +70,7 @@ const followActor: Follow<ActorState> = (client, changed) => {
   let error: FlotillaError | null = null;
   const closed = (close: ClientClose): void => {
     error = errorOf(close);
+    if (close.reason === ACTOR_ERASED) reader.view = undefined;
     changed();
   };
   const stops = [
@@ -93,6 +93,10 @@ const followActor: Follow<ActorState> = (client, changed) => {
 };
 
 function errorOf({ code, reason }: ClientClose): FlotillaError {
-  const kind = code === CLOSE.unauthorized ? "unauthorized" : code === NO_SUCH_KIND ? "not-found" : "closed";
+  const kind = code === CLOSE.unauthorized
+    ? "unauthorized"
+    : code === CLOSE.notFound
+    ? "not-found"
+    : "closed";
   return new FlotillaError(kind, reason || `the connection has closed with ${code}`);
 }

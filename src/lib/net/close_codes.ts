@@ -38,6 +38,9 @@ export const CLOSE = {
   overLimit: 4429,
 } as const;
 
+/** The reason with which the clients of an erased actor are closed. */
+export const ACTOR_ERASED = "the actor was erased";
+
 /** The code that is reported for a connection that ended without a close frame (RFC 6455, 7.1.5). */
 export const ABNORMAL = 1006;
 

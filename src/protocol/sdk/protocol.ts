@@ -14,7 +14,7 @@ import type {
 import { listJson, memberJson } from "../members.ts";
 import { encodeReply } from "../relayed.ts";
 import type { ReplyData } from "../values.ts";
-import { decodeCommand } from "./commands.ts";
+import { decodeCommand } from "./to_commands.ts";
 import {
   CAPABILITIES,
   CLEARED,

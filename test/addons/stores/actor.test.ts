@@ -65,6 +65,18 @@ test("a store has the view through a deploy, and closes its socket after its las
   await until("the socket has closed", () => site.running[0].cluster.view().connections.total === 0);
 });
 
+test("a store drops the view of an actor that is erased", async () => {
+  await using site = await startSite();
+  const store = actorStore(propsFor(site), "counter", "1");
+  const stop = store.subscribe(() => {});
+  await store.get().call("add", 2);
+  await until("the view", () => store.get().view?.count === 2);
+  await site.nodes[0].all.get("counter", "1").erase();
+  await until("the close", () => store.get().status === "closed");
+  expect([store.get().view, store.get().error.message]).toEqual([undefined, "the actor was erased"]);
+  stop();
+});
+
 test("a store says why it was refused, and does nothing without a name or a connection", async () => {
   await using site = await startSite();
   const store = actorStore(propsFor(site), "counter", "private");

@@ -1,5 +1,5 @@
 /** Tests `StreamPeer` with a lane that is full, and with a peer that breaks the protocol. */
-import { decodeCommand } from "../../../src/protocol/sdk/commands.ts";
+import { decodeCommand } from "../../../src/protocol/sdk/to_commands.ts";
 import { describe, expect, test } from "bun:test";
 import { encodeCredit } from "../../../src/protocol/sdk/frames.ts";
 import { ClientMemory } from "../../../src/delivery/connection/client_memory.ts";

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "bun:test";
-import { ConnectionHealth } from "../../src/node/health.ts";
+import { ConnectionHealth } from "../../src/node/stale_connections.ts";
 import type { LocalConnection } from "../../src/delivery/connection/local_connection.ts";
 import { Outboxes } from "../../src/delivery/connection/outboxes.ts";
 import { FakeSink } from "../support/fake_sink.ts";
