@@ -12,7 +12,7 @@ import { Instances } from "./instances.ts";
 import { latestTenure } from "./journal.ts";
 import { Kind } from "./kind.ts";
 import { serveOperators } from "./listing.ts";
-import { Locator, ONLY_EXISTING } from "./locator.ts";
+import { type Caller, Locator, ONLY_EXISTING } from "./locator.ts";
 import { type HostCalls, Peers } from "./peers.ts";
 import { Placement } from "./placement.ts";
 import { Upkeep } from "./upkeep.ts";
@@ -92,7 +92,7 @@ export class ActorNode {
       if (latest === undefined || latest.isErased) return true;
       // Such a host rings the alarm by itself, or releases the actor.
       if (await locator.isOutOfReach(key)) return false;
-      return await this.call("wake", { key, wakeUp }, ROUND_MS);
+      return await this.call("wake", { key, wakeUp }, ROUND_MS, undefined, ONLY_EXISTING);
     });
     serveOperators(cluster, instances, this.finder);
     node.leases.join(LEASE, () => {
@@ -117,6 +117,7 @@ export class ActorNode {
     call: HostCalls[Name][0],
     timeoutMs: number,
     signal?: AbortSignal,
+    caller?: Caller,
   ): Promise<NonNullable<HostCalls[Name][1]>> {
     const { clock, peers } = this.#context;
     const { key } = call;
@@ -134,7 +135,7 @@ export class ActorNode {
     const stopListening = onAbort(signal, abort);
     const follow = async (): Promise<void> => {
       for (let pauseMs = 0; !isOver; pauseMs = FOLLOW_MS) {
-        const found = this.#locator.hostOf(key, name === "wake" ? ONLY_EXISTING : {});
+        const found = this.#locator.hostOf(key, caller);
         const host = typeof found === "string" ? found : await found;
         const answer = isOver ? null : await peers.ask(host, name, call as never, deadline - clock.now());
         if (answer !== null) return resolve(answer as NonNullable<HostCalls[Name][1]>);

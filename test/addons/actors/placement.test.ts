@@ -5,6 +5,7 @@ import { ActorNode } from "../../../src/addons/actors/node.ts";
 import { defineEvents } from "../../../src/addons/events/mod.ts";
 import { ViewReader } from "../../../src/addons/events/views.ts";
 import { sleep } from "../../../src/lib/clock.ts";
+import { testActors } from "../../../src/testing.ts";
 import { Site } from "../../operations/site.ts";
 
 class Fleet extends Site {
@@ -254,4 +255,12 @@ test("a peer that has not named its capabilities yet does not count as release 0
   const reply = attachment.call('{"call":"ping"}');
   session.capabilities = capabilities;
   expect(await fleet.settle(reply)).toBe("{}");
+});
+
+test("a client of testActors() creates an erased actor again", async () => {
+  await using site = await testActors({ game: class extends Actor {} });
+  await site.connect("game", "1");
+  expect(await site.get("game", "1").erase()).toBe(true);
+  await site.connect("game", "1");
+  expect((await site.list()).actors).toHaveLength(1);
 });
