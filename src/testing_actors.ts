@@ -2,7 +2,7 @@
 import type { ActorKind } from "./addons/actors/actor.ts";
 import type { Attachment } from "./addons/actors/attachments.ts";
 import { HOST_MS, keyOf, lost, settlesWithin } from "./addons/actors/context.ts";
-import type { ActorFinder, InstanceOf } from "./addons/actors/handle_contract.ts";
+import type { ActorFinder, ActorList, InstanceOf } from "./addons/actors/handle_contract.ts";
 import type { Instance } from "./addons/actors/instance.ts";
 import { Kind } from "./addons/actors/kind.ts";
 import { ActorNode } from "./addons/actors/node.ts";
@@ -23,7 +23,7 @@ import type { ClusterOptions } from "./node/options.ts";
 import { MemoryHub } from "../transports/memory.ts";
 
 /** How long `advance()` waits for the asynchronous part of an `onAlarm`, in real ms. It may be a job that never ends. */
-const HANDLER_WAIT_MS = 100;
+const HANDLER_WAIT_MS = 1_000;
 
 export interface TestActorsOptions extends Pick<ClusterOptions, "channels" | "users" | "logger"> {
   /** The time at which the fake clock starts, in milliseconds since the Unix epoch. Default: now. */
@@ -88,6 +88,8 @@ export async function testActors<Kinds extends Readonly<Record<string, ActorKind
 class Bench {
   readonly cluster: ServableCluster;
   readonly #node: ActorNode;
+  /** How many handlers of an instance `advance()` has given up waiting for. */
+  readonly #endless = new WeakMap<Instance, number>();
   #time: number;
   #clients = 0;
 
@@ -110,7 +112,12 @@ class Bench {
   readonly list: ActorFinder["list"] = (options) => this.#node.finder.list(options);
 
   readonly get = (kind: string, name: string): unknown => {
-    const functions = Object.entries(this.#node.finder.get(kind, name)).map((
+    const handle = this.#node.finder.get(kind, name);
+    const repair: typeof handle.repair = async (changes) => {
+      await handle.repair(changes);
+      await this.#wakeAll();
+    };
+    const functions = Object.entries({ ...handle, repair }).map((
       [key, call],
     ) => [key, (...args: unknown[]) => this.#settled(call(...args))]);
     return Object.fromEntries(functions);
@@ -139,6 +146,8 @@ class Bench {
       );
     }
     const end = this.#time + ms;
+    await this.#wakeAll();
+    await this.#settled(this.#ring());
     for (let due = this.#nextDue; due <= end; due = this.#nextDue) {
       this.#time = Math.max(this.#time, due);
       await this.#settled(this.#ring());
@@ -175,11 +184,23 @@ class Bench {
   }
 
   async #ring(): Promise<void> {
-    await Promise.all(this.#instances.map(({ alarms, handlers }) => {
-      const { count } = handlers;
+    await Promise.all(this.#instances.map(async (instance) => {
+      const { alarms, handlers } = instance;
+      const endless = Math.min(this.#endless.get(instance) ?? 0, handlers.count);
       alarms.ringDue();
-      return settlesWithin(systemClock, HANDLER_WAIT_MS, handlers.below(count));
+      await settlesWithin(systemClock, HANDLER_WAIT_MS, handlers.below(endless));
+      this.#endless.set(instance, handlers.count);
     }));
+  }
+
+  /** Only running instances ring on the fake clock. An actor whose `onStart` fails stays asleep. */
+  async #wakeAll(): Promise<void> {
+    for (let after: string | null = ""; after !== null;) {
+      const { actors, next }: ActorList = await this.list({ after });
+      const asleep = actors.filter(({ nodeId }) => nodeId === null);
+      await Promise.allSettled(asleep.map(({ kind, name }) => this.#wake(keyOf(kind, name))));
+      after = next;
+    }
   }
 
   async #replaceInstances(end: () => Promise<void> | void): Promise<void> {

@@ -17,7 +17,7 @@ const vite = await createServer({
   root: pathOf("page"),
   logLevel: "silent",
   // In your own project, `flotilla` is an npm package and needs no alias.
-  resolve: { alias: [{ find: /^flotilla\/(.+)$/, replacement: pathOf("../../src/$1/mod.ts") }] },
+  resolve: { alias: [{ find: /^flotilla\/(.+)$/, replacement: pathOf("../../src/addons/$1/mod.ts") }] },
   server: {
     host: "127.0.0.1",
     port: Number(process.argv[2] ?? 5173),

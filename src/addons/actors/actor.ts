@@ -235,8 +235,8 @@ export abstract class Actor<Of = Events> {
   /** Answers `request()` of a server with text or bytes. Clients cannot call it. */
   onRequest?(data: string | Bytes): unknown;
   /**
-   * Called at least once for an alarm, and never early. It may run for long. If it fails, or a handover fires its signal, it
-   * is called again, unless the alarm was cancelled or set anew.
+   * Called at least once for an alarm, and never early. It may run for long. If it fails, or a handover fires a signal that it
+   * has taken, it is called again, unless the alarm was cancelled or set anew.
    */
   onAlarm?(alarm: AlarmContext): unknown;
   /** Called before the instance sleeps or is handed over, but not in a crash. Its writes are kept. */

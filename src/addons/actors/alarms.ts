@@ -29,6 +29,8 @@ interface Owner {
   readonly handlers: Handlers;
   readonly turn: Turn;
   readonly isRunning: boolean;
+  /** Whether the actor has taken `this.signal`. */
+  readonly hasSignal: boolean;
 }
 
 /** One call of `onAlarm`. */
@@ -36,6 +38,8 @@ interface Job {
   readonly ending: AbortController;
   /** Whether the alarm was cancelled or set anew meanwhile. */
   isReplaced: boolean;
+  /** Whether the handler has taken its signal. */
+  hasSignal: boolean;
 }
 
 interface Retry {
@@ -169,12 +173,15 @@ export class Alarms {
     const { clock, cluster: { node: { tally } } } = this.#context;
     const [time, data] = alarm;
     if (!this.#retries.has(name) && clock.wallTime() > time + LATE_MS) tally.actors.lateAlarms++;
-    const job: Job = { ending: new AbortController(), isReplaced: false };
+    const job: Job = { ending: new AbortController(), isReplaced: false, hasSignal: false };
     const { signal } = job.ending;
     const rung = {
       name: name === UNNAMED ? null : name,
       data: data === null ? undefined : JSON.parse(data),
-      signal,
+      get signal(): AbortSignal {
+        job.hasSignal = true;
+        return signal;
+      },
     };
     this.#jobs.set(name, job);
     this.#owner.handlers.invoke({
@@ -198,7 +205,9 @@ export class Alarms {
       }
       return;
     }
-    if (job.isReplaced || job.ending.signal.aborted) return;
+    // A handler that knows of the handover may resolve although it has not finished.
+    const isFinished = hasSucceeded && !job.hasSignal && !this.#owner.hasSignal;
+    if (job.isReplaced || (job.ending.signal.aborted && !isFinished)) return;
     if (hasSucceeded) {
       this.#retries.delete(name);
       state.deleteAlarm(name);

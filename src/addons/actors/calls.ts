@@ -3,7 +3,7 @@ import { FlotillaError, shown } from "../../lib/errors.ts";
 import { isPromise } from "../../lib/is_promise.ts";
 import { check, type Checked, checkEvent } from "../events/check.ts";
 import type { Events, Schema } from "../events/contract.ts";
-import { decode, encode, encodeError, InvalidDataError } from "../events/wire.ts";
+import { decode, decodeError, encode, encodeError, InvalidDataError } from "../events/wire.ts";
 import type { ActorConnection, AnyActor } from "./actor.ts";
 import { lost } from "./context.ts";
 import type { Outcome } from "./handlers.ts";
@@ -11,8 +11,15 @@ import type { Outcome } from "./handlers.ts";
 export type Table = "calls" | "serverCalls";
 type Functions = Readonly<Record<string, (input: unknown, connection?: ActorConnection) => unknown>>;
 
-/** The errors of `emit()`. They are the actor's own mistakes, and say nothing about a caller's input. */
-const ownMistakes = new WeakSet<InvalidDataError>();
+/** The errors of `emit()`, and the refusals of other actors. They say nothing about a caller's input, and are not for it. */
+const ownMistakes = new WeakSet<Error>();
+
+/** Returns the error for the refusal of a server call. */
+export function refusalIn(reply: unknown): Error | undefined {
+  const refusal = decodeError(reply);
+  if (refusal !== undefined) ownMistakes.add(refusal);
+  return refusal;
+}
 
 /** Returns what is wrong if the actor lacks the function for one of its calls. */
 export function missingFunction(actor: AnyActor, events: Events): string | undefined {

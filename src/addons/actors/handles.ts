@@ -4,7 +4,8 @@ import { FlotillaError, shown } from "../../lib/errors.ts";
 import { TIMER_MS_MAX } from "../../lib/limits.ts";
 import { checkOptions, whole } from "../../lib/option_rules.ts";
 import { isPlainObject } from "../../lib/plain_object.ts";
-import { decode, decodeError, encode } from "../events/wire.ts";
+import { decode, encode } from "../events/wire.ts";
+import { refusalIn } from "./calls.ts";
 import { UNNAMED } from "./contents.ts";
 import { HOST_MS, keyOf } from "./context.ts";
 import type {
@@ -74,7 +75,7 @@ function handleOf(parts: Parts, key: string): ActorHandle {
     async call(call: string, data?: unknown, options?: ActorRequestOptions) {
       const reply = await ask("call", encode({ call, data }), options);
       const fields = decode(reply);
-      if ("error" in fields) throw decodeError(reply);
+      if ("error" in fields) throw refusalIn(reply);
       return fields.data as never;
     },
     storage: async () => (await parts.upkeep.inspect(key))?.storage,

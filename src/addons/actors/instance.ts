@@ -133,6 +133,10 @@ export class Instance implements Backing {
     return this.#ending.signal;
   }
 
+  get hasSignal(): boolean {
+    return this.#ending !== undefined;
+  }
+
   get isRunning(): boolean {
     return this.#phase === "running" && this.#runsActor;
   }

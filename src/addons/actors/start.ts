@@ -74,21 +74,27 @@ function construct(owner: Owner, kind: Kind): void {
   const missing = missingFunction(actor, events);
   if (missing !== undefined) throw cannotStart(key, missing);
   if (typeof actor.view === "function") {
-    members.showViews(readOnly(state, actor.view.bind(actor)), owner.journal.epoch);
+    members.showViews(readOnly(state, actor, actor.view), owner.journal.epoch);
   }
 }
 
-/** The result has as many parameters as `view`, because that says whether all clients get the same. */
-function readOnly(state: State, view: ViewFunction): ViewFunction {
+/** The result has no parameter if all clients get the same. */
+function readOnly(state: State, actor: AnyActor, view: ViewFunction): ViewFunction {
   const call: ViewFunction = (connection) => {
     state.isReadOnly = true;
     try {
-      return view(connection);
+      return view.call(actor, connection);
     } finally {
       state.isReadOnly = false;
     }
   };
-  return view.length === 0 ? () => call() : call;
+  return takesNoArgument(view) ? () => call() : call;
+}
+
+/** `length` omits a parameter with a default, and a view that misses its connection may show what others must not see. */
+function takesNoArgument(view: ViewFunction): boolean {
+  const source = String(view);
+  return view.length === 0 && /^[^(]*\(\s*\)/.test(source) && !/\barguments\b|\[native code\]/.test(source);
 }
 
 function cannotStart(key: string, why: string): FlotillaError {

@@ -1,10 +1,10 @@
 /** Computes what each client of an instance may see, and sends the changes. ../events/views.ts has the format. */
 import { FlotillaError } from "../../lib/errors.ts";
 import { isPromise } from "../../lib/is_promise.ts";
-import { compare } from "../../lib/runtime/packages/json_patch.ts";
 import { sizeOf } from "../../protocol/contract.ts";
 import type { ActorConnection } from "./actor.ts";
 import type { Context } from "./context.ts";
+import { patchBetween } from "./patches.ts";
 
 /** A shorter view is always sent whole, because a patch would save little. */
 const PATCHED_LENGTH_MIN = 256;
@@ -42,7 +42,7 @@ class View {
     const { text, at } = this;
     const hasSameShape = text[0] === base?.text[0] && (text[0] === "{" || text[0] === "[");
     if (base !== undefined && hasSameShape && text.length >= PATCHED_LENGTH_MIN) {
-      const patch = JSON.stringify(compare(base.#parsed, this.#parsed));
+      const patch = JSON.stringify(patchBetween(base.#parsed, this.#parsed));
       if (patch.length < text.length) return `{"patch":${patch},"from":${base.at},"at":${at}}`;
     }
     return `{"view":${text},"at":${at},"epoch":${epoch}}`;

@@ -3,12 +3,14 @@
  * `epoch` numbers the instances.
  *
  *   a whole view   {"view":…,"at":7,"epoch":2}
- *   its changes    {"patch":[…],"from":7,"at":9}, with `add`, `remove` and `replace` of JSON Patch (RFC 6902)
+ *   its changes    {"patch":[…],"from":7,"at":9}, with `add`, `remove` and `replace` of JSON Patch (RFC 6902).
+ *                  A `move` of a key to its own path makes it the last of its object.
  */
 import { decode } from "./wire.ts";
 
-interface Operation {
-  readonly op: "add" | "remove" | "replace";
+export interface Operation {
+  readonly op: "add" | "remove" | "replace" | "move";
+  readonly from?: string;
   readonly path: string;
   readonly value?: unknown;
 }
@@ -47,7 +49,7 @@ export class ViewReader {
   }
 }
 
-function patched(view: unknown, operations: readonly Operation[]): unknown {
+export function patched(view: unknown, operations: readonly Operation[]): unknown {
   const copies = new Set<unknown>();
   const copyOf = (container: unknown): Container => {
     if (copies.has(container)) return container as Container;
@@ -61,12 +63,19 @@ function patched(view: unknown, operations: readonly Operation[]): unknown {
     const last = keys.pop() as string;
     let parent = root;
     for (const key of keys) parent = put(parent, key, copyOf(parent[key]));
-    if (Array.isArray(parent) && op === "add") parent.splice(Number(last), 0, value);
+    if (op === "move") moveToEnd(parent, last);
+    else if (Array.isArray(parent) && op === "add") parent.splice(Number(last), 0, value);
     else if (op !== "remove") put(parent, last, value);
     else if (Array.isArray(parent)) parent.splice(Number(last), 1);
     else delete parent[last];
   }
   return root;
+}
+
+function moveToEnd(container: Container, key: string): void {
+  const value = container[key];
+  delete container[key];
+  put(container, key, value);
 }
 
 /** Returns `next` with the parts of `earlier` that are equal, or `earlier` itself. */
@@ -75,16 +84,16 @@ function sharing(earlier: unknown, next: unknown): unknown {
     return next;
   }
   const keys = Object.keys(next);
-  let isEqual = keys.length === Object.keys(earlier).length;
-  for (const key of keys) {
-    const isKnown = Object.hasOwn(earlier, key);
-    if (isKnown) next[key] = sharing(earlier[key], next[key]);
-    isEqual &&= isKnown && next[key] === earlier[key];
+  const earlierKeys = Object.keys(earlier);
+  let isEqual = keys.length === earlierKeys.length;
+  for (const [at, key] of keys.entries()) {
+    if (Object.hasOwn(earlier, key)) next[key] = sharing(earlier[key], next[key]);
+    isEqual &&= key === earlierKeys[at] && next[key] === earlier[key];
   }
   return isEqual ? earlier : next;
 }
 
-function isContainer(value: unknown): value is Container {
+export function isContainer(value: unknown): value is Container {
   return typeof value === "object" && value !== null;
 }
 

@@ -31,8 +31,12 @@ export function actor<Instance>(
     if (!name) throw new FlotillaError("invalid-option", "cannot call an actor that has no name yet");
     const { client, release } = session.borrow(source);
     try {
+      const state = session.stateOf(source);
+      if (state?.status === "closed") throw state.error;
       return await typedClient(client).call(call as never, ...[input, options] as never as []);
     } finally {
+      // The caller expects the view that its call has changed.
+      session.flush();
       release();
     }
   };

@@ -35,11 +35,11 @@ export class Batch {
   }
 
   add(update: Update): void {
-    if (this.#updates.size === 0) this.#schedule(() => this.#run());
+    if (this.#updates.size === 0) this.#schedule(() => this.run());
     this.#updates.add(update);
   }
 
-  #run(): void {
+  run(): void {
     const updates = [...this.#updates];
     this.#updates.clear();
     for (const listener of new Set(updates.flatMap((update) => [...update()]))) listener();

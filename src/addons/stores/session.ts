@@ -62,11 +62,13 @@ type Replace = (session: Session, isOtherUser: boolean) => void;
 export class Session {
   /** The latest ones for this user. */
   props: ProviderOptions;
-  readonly #userId: ProviderOptions["userId"];
+  /** Without one from the props, the first of the session's connections that has a user sets it. */
+  #userId: ProviderOptions["userId"];
   readonly #replace: Replace;
   /** The client that has ended before this session's, and may have left unsent messages. */
   #earlier: FlotillaClient | undefined;
   #hasEnded = false;
+  #hasUserChanged = false;
   #own: FlotillaClient | undefined;
   #isClosed = false;
   readonly #shared = new Map<string, Shared>();
@@ -86,7 +88,7 @@ export class Session {
   readonly reconnect = (): void => {
     if (this.isSignedOut) return;
     if (!this.#hasEnded) return this.client.reconnect();
-    const next = new Session(this.props, this.client.userId, this.#replace);
+    const next = new Session(this.props, this.#userId, this.#replace);
     next.#earlier = this.client;
     this.#replace(next, false);
   };
@@ -120,25 +122,45 @@ export class Session {
       const { token } = this.props;
       return typeof token === "function" ? await token() : token;
     };
-    return createClient([url].flat().map(change), {
+    const client = createClient([url].flat().map(change), {
       ...options,
-      userId: this.#userId,
+      userId: this.#userId ?? this.props.client?.userId,
       ...options?.query && { query: async () => await this.props.options?.query?.() ?? {} },
       ...token && { token: typeof token === "function" ? latestToken : token, tokenIn },
     });
+    const compareUsers = (): void => {
+      this.#userId ??= client.userId;
+      if (client.userId !== null && client.userId !== String(this.#userId)) this.#changeUser();
+    };
+    client.on("connect", compareUsers);
+    client.on("reconnect", compareUsers);
+    client.on("close", ({ reason }) => {
+      if (reason === USER_CHANGED) this.#changeUser();
+    });
+    return client;
+  }
+
+  /** A client of the application's own would stay with its user in the next session, too. */
+  #changeUser(): void {
+    if (this.#hasUserChanged || this.#isClosed || this.props.client) return;
+    this.#hasUserChanged = true;
+    this.#replace(new Session(this.props, null, this.#replace), true);
   }
 
   #connectOwn(): FlotillaClient {
     const client = this.connect();
     this.#hasEnded = false;
     client.on("close", ({ reason }) => {
-      if (client !== this.#own || this.#isClosed) return;
-      if (reason === USER_CHANGED) this.#replace(new Session(this.props, null, this.#replace), true);
-      else this.#hasEnded = true;
+      if (client === this.#own && !this.#isClosed && reason !== USER_CHANGED) this.#hasEnded = true;
     });
     if (this.#earlier !== undefined) OwnMessages.handOver(this.#earlier, client);
     this.#earlier = undefined;
     return client;
+  }
+
+  /** Shows the changes that wait for the next turn at once. */
+  flush(): void {
+    this.#eachTurn.run();
   }
 
   /** Returns undefined while nobody watches the source, and until its first change. */

@@ -3,9 +3,9 @@ import { describe, expect, test } from "bun:test";
 import fc from "fast-check";
 import { z } from "zod";
 import { Actor } from "../../../src/addons/actors/mod.ts";
+import { patchBetween } from "../../../src/addons/actors/patches.ts";
 import { defineEvents, InvalidDataError, typed } from "../../../src/addons/events/mod.ts";
 import { isViewMessage, ViewReader } from "../../../src/addons/events/views.ts";
-import { compare } from "../../../src/lib/runtime/packages/json_patch.ts";
 import { failureOf } from "../../support/log_nodes.ts";
 import { until } from "../../support/until.ts";
 import { Site } from "./site.ts";
@@ -157,6 +157,28 @@ describe("a class with events", () => {
     await until("all have the vote", () => players.every(({ reader }) => reader.view.length === 1));
     expect(computed).toBe(1);
   });
+
+  test("gives the connection to a view whose parameter has a default", async () => {
+    class Hands extends Table {
+      view(viewer = null) {
+        return this.storage.keys(viewer === null ? "vote " : `vote ${viewer.userId}`);
+      }
+    }
+    await using site = await Site.start(1, { table: Hands });
+    const [ann, bob] = await Promise.all(["ann", "bob"].map((user) => player(site, site.nodes[0], user)));
+    await ann.call("vote", 1);
+    await bob.call("vote", 2);
+    expect([ann.reader.view, bob.reader.view]).toEqual([["vote ann"], ["vote bob"]]);
+  });
+
+  test("keeps another actor's refusal from the client", async () => {
+    class Asking extends Table {
+      calls = { ...this.calls, fail: () => this.actors.get("table", "2").call("put", "a secret") };
+    }
+    await using site = await Site.start(1, { table: Asking });
+    const ann = await player(site, site.nodes[0], "ann");
+    expect((await failureOf(ann.call("fail"))).code).toBe("handler-failed");
+  });
 });
 
 test("a class without events publishes neither calls nor a view", async () => {
@@ -175,7 +197,7 @@ test("a class without events publishes neither calls nor a view", async () => {
   expect([errors.map(({ code }) => code), ann.heard]).toEqual([["unsupported", "unsupported"], []]);
 });
 
-test("patches turn any view into any other, whatever its keys", () => {
+test("patches turn any view into any other, whatever its keys and their order", () => {
   const key = fc.constantFrom("a", "b", "a/b", "~1", "", "0", "constructor", "__proto__");
   const { value } = fc.letrec((tie) => ({
     value: fc.oneof(
@@ -186,24 +208,19 @@ test("patches turn any view into any other, whatever its keys", () => {
     ),
     object: fc.array(fc.tuple(key, tie("value")), { maxLength: 3 }).map(Object.fromEntries),
   }));
-  const sorted = (view) =>
-    JSON.stringify(
-      view,
-      (_, each) =>
-        each?.constructor === Array || typeof each !== "object" || each === null
-          ? each
-          : { entries: Object.entries(each).sort() }.entries,
-    );
   fc.assert(
     fc.property(value, value, (one, other) => {
       const [from, to] = [one, other].map((each) => JSON.parse(JSON.stringify({ each })));
       const reader = new ViewReader();
       reader.read(JSON.stringify({ view: from, at: 1 }));
       const first = reader.view;
-      reader.read(JSON.stringify({ patch: compare(from, to), from: 1, at: 2 }));
-      expect([sorted(first), sorted(reader.view)]).toEqual([sorted(from), sorted(to)]);
+      reader.read(JSON.stringify({ patch: patchBetween(from, to), from: 1, at: 2 }));
+      expect([JSON.stringify(first), JSON.stringify(reader.view)]).toEqual([
+        JSON.stringify(from),
+        JSON.stringify(to),
+      ]);
       reader.read(JSON.stringify({ view: from, at: 3 }));
-      expect(sorted(reader.view)).toBe(sorted(from));
+      expect(JSON.stringify(reader.view)).toBe(JSON.stringify(from));
     }),
     { seed: 1, numRuns: 2_000 },
   );

@@ -70,10 +70,11 @@ test("a store drops the view of an actor that is erased", async () => {
   const store = actorStore(propsFor(site), "counter", "1");
   const stop = store.subscribe(() => {});
   await store.get().call("add", 2);
-  await until("the view", () => store.get().view?.count === 2);
+  expect(store.get().view.count).toBe(2);
   await site.nodes[0].all.get("counter", "1").erase();
   await until("the close", () => store.get().status === "closed");
   expect([store.get().view, store.get().error.message]).toEqual([undefined, "the actor was erased"]);
+  expect((await failureOf(store.get().call("add", 1))).code).toBe("closed");
   stop();
 });
 
@@ -110,6 +111,36 @@ test("components of React share one socket, and get a new one for a new user", a
     expect([seen[1].status, seen[1].view.clients]).toEqual(["connected", 1]);
     show("bob");
     await until("Bob is alone", () => seen[0].view?.who.userId === "bob" && seen[0].view.clients === 1);
+  } finally {
+    root.unmount();
+    await until("the sockets have closed", () => site.nodes[0].cluster.view().connections.total === 0);
+    await window.happyDOM.close();
+    delete globalThis.window;
+  }
+});
+
+test("a page shows no actor as another user when its token begins to name one", async () => {
+  await using site = await startSite();
+  const window = globalThis.window = new Window();
+  const root = createRoot(window.document.createElement("div"));
+  const seen = [];
+  let user = "ann";
+  let changes = 0;
+  const Probe = ({ name }) => {
+    const { userId } = react.useConnection();
+    const { view } = react.useActor("counter", name);
+    if (view !== undefined && userId !== null) seen.push(`${userId} sees ${view.who.userId}`);
+  };
+  const props = { ...propsFor(site), token: () => user, onUserChange: () => changes++ };
+  props.options = { ...props.options, tokenIn: "url" };
+  const show = (name) => root.render(h(react.FlotillaProvider, props, h(Probe, { name })));
+  try {
+    show("1");
+    await until("Ann's view", () => seen.length > 0);
+    user = "bob";
+    show("2");
+    await until("Bob's view", () => seen.at(-1).endsWith("bob"));
+    expect([[...new Set(seen)], changes]).toEqual([["ann sees ann", "bob sees bob"], 1]);
   } finally {
     root.unmount();
     await until("the sockets have closed", () => site.nodes[0].cluster.view().connections.total === 0);
