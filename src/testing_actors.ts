@@ -117,9 +117,11 @@ class Bench {
       await handle.repair(changes);
       await this.#wakeAll();
     };
-    const functions = Object.entries({ ...handle, repair }).map((
-      [key, call],
-    ) => [key, (...args: unknown[]) => this.#settled(call(...args))]);
+    const calls = Object.entries({ ...handle, repair }) as [
+      string,
+      (...args: unknown[]) => Promise<unknown>,
+    ][];
+    const functions = calls.map(([key, call]) => [key, (...args: unknown[]) => this.#settled(call(...args))]);
     return Object.fromEntries(functions);
   };
 
