@@ -35,7 +35,7 @@ test("the directory hears of a peer before those who use it, and the application
     "MEMBERS",
     "HISTORY",
     "PUBLISHER",
-    "ORDERS",
+    "BANS",
     "NODE_REQUESTS",
     "MOVES",
   ]
