@@ -26,9 +26,9 @@ import type { ClusterLinks } from "../peers/link/links.ts";
 import { GREETING_PORT, MOVES_PORT, NODE_REQUESTS_PORT, STATUS_PORT } from "../peers/link/ports.ts";
 import type { RaftPart } from "../raft/contract.ts";
 import { Consumers } from "../store/consumer/consumers.ts";
-import type { Store } from "../store/contract.ts";
+import type { RedisUser, Store } from "../store/contract.ts";
 import { Leases } from "../store/leases/leases.ts";
-import { openStore, type StoreParts } from "../store/open.ts";
+import { openStore } from "../store/open.ts";
 import { Arrivals, type MoveRequests } from "./arrivals.ts";
 import type { ClusterEvents } from "./contract.ts";
 import { Departures } from "./departures.ts";
@@ -53,7 +53,7 @@ export interface ClusterParts {
   /** This node's Raft component. Undefined if the node takes no part in Raft. */
   readonly raft?: RaftPart | undefined;
   /** The index of `engine`, which is given the node's Redis. Only `createCluster()` sets it. */
-  readonly index?: StoreParts["index"];
+  readonly index?: RedisUser | undefined;
   readonly options: ResolvedOptions;
 }
 

@@ -6,6 +6,12 @@ import type { StateArchive } from "../raft/state_machine.ts";
 import type { LogLocations } from "./embedded/locations.ts";
 import type { LogArchive, Unreached } from "./log/archive.ts";
 import type { Logs } from "./log/logs.ts";
+import type { RedisAccess } from "./redis/calls/access.ts";
+
+/** The index of `engine`, as the store sees it. */
+export interface RedisUser {
+  use(redis: RedisAccess): void;
+}
 
 /** A node's logs, with what histories, consumers, backups and operators need to know of their store. */
 export interface NodeLogs extends Logs {

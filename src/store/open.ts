@@ -10,13 +10,12 @@ import { RAFT_PORT } from "../peers/link/ports.ts";
 import { HEAD_BYTES } from "./embedded/head.ts";
 import { EmbeddedLogStore } from "./embedded/store.ts";
 import { type ResolvedLogsOptions, resolveLogsOptions } from "./log/options.ts";
-import type { RedisAccess } from "./redis/calls/access.ts";
 import { LOG_SCRIPTS } from "./redis/logs/scripts.ts";
 import { Redis } from "./redis/redis.ts";
 import { RedisLogStore } from "./redis/logs/store.ts";
 import type { RaftPart } from "../raft/contract.ts";
 import type { StoreContext, StoreOptions } from "./context.ts";
-import type { Store } from "./contract.ts";
+import type { RedisUser, Store } from "./contract.ts";
 import { ActiveStore } from "./active_store.ts";
 import { logRefusals } from "./in_memory.ts";
 import { RedisNote } from "./move/redis_note.ts";
@@ -32,7 +31,7 @@ export interface StoreParts {
   readonly links: ClusterLinks;
   readonly directory: { readonly joining: boolean };
   readonly raft?: RaftPart | undefined;
-  readonly index?: { use(redis: RedisAccess): void } | undefined;
+  readonly index?: RedisUser | undefined;
   readonly options: StoreOptions;
 }
 

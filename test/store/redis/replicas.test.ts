@@ -133,7 +133,7 @@ describe.skipIf(withoutBrokers)("by default", () => {
       expect((await append(store, "log", ["text"])).outcome).toBe("done");
     }
     expect(await waitsOf(alone)).toBe(0);
-    expect(stores.map(({ warnings }) => warnings.join())).toEqual([
+    expect(stores.map(({ redis }) => redis.warnings.join())).toEqual([
       "",
       expect.stringMatching(/may run WAIT/),
     ]);
