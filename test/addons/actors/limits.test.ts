@@ -150,6 +150,21 @@ test("a nearly full store keeps its last room for small actors", async () => {
   expect([pinned, await a.all.get("board", "1").request("")]).toEqual([26, "26"]);
 });
 
+test("an actor can be erased in a full store, which makes room", async () => {
+  await using site = await Site.start(1, KINDS, { cluster: { logs: { bytesMax: 3_000_000 } } });
+  const [a] = site.nodes;
+  await pin(await site.sdk(a, "board/1?user=hog"), 10);
+  const log = a.cluster.log("filler");
+  for (const length of [100_000, 1_000, 10]) {
+    let refusal;
+    while (refusal === undefined) await log.append("x".repeat(length)).catch((thrown) => refusal = thrown);
+    expect(refusal.code).toBe("store-full");
+  }
+  expect(await a.all.get("board", "1").erase()).toBe(true);
+  expect(await a.all.get("board", "1").storage()).toBeUndefined();
+  await log.append("x".repeat(100_000));
+});
+
 test.each([
   ["name", `board/${"n".repeat(257)}`, "1 to 256 bytes"],
   ["kind", "bo.ard/1", "1 to 64 letters"],
