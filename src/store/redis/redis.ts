@@ -17,6 +17,8 @@ import { Bucket, type BucketOptions, failure } from "./calls/bucket.ts";
 import { Canaries } from "./calls/canaries.ts";
 import { Checkup } from "./calls/checkup.ts";
 import { bucketPrefix, BUCKETS } from "./calls/keys.ts";
+import { FullScript } from "./calls/full_script.ts";
+import { JoinedCalls } from "./calls/joined_calls.ts";
 import type { LogScripts } from "./calls/log_scripts.ts";
 import { Masters } from "./calls/masters.ts";
 import { plainStep, type Step } from "./calls/step.ts";
@@ -27,9 +29,6 @@ import { Writers } from "./calls/writers.ts";
 import { PeerLinks } from "./losses/peer_links.ts";
 import { LossChecks, type Peers } from "./losses/loss_checks.ts";
 
-/** How many bytes of calls may wait for Redis. Each call counts with its entries and `STEP_BYTES`. */
-const REDIS_WAITING_BYTES_MAX = 64 * 1_024 * 1_024;
-const STEP_BYTES = 512;
 const STORE_ID_BYTES = 8;
 /** How long a node without peers waits at its end for Redis to remove its lease, in milliseconds. */
 const QUIT_MS = 500;
@@ -71,7 +70,6 @@ export class Redis implements RedisAccess {
   /** Empty until `start()`. */
   #buckets: readonly Bucket[] = [];
   #shared: BucketOptions | undefined;
-  #waitingBytes = 0;
 
   /** Does not connect yet. Throws `invalid-option` for an invalid `url` or `redisTls`. */
   constructor(options: RedisOptions, scripts: LogScripts) {
@@ -158,13 +156,15 @@ export class Redis implements RedisAccess {
   /** Connects. Each part that uses Redis may call it. */
   async start(): Promise<void> {
     const { redisTls, clusterName, bytesMax, clock, logger } = this.options;
-    const [{ evaluate, runScript }] = await Promise.all([
+    const [{ evaluate }] = await Promise.all([
       import("./calls/call_tcp.ts"),
       loadRedis(),
       checkBrokerTlsFiles(redisTls),
     ]);
     if (this.#life.signal.aborted || this.#buckets.length > 0) return;
     const forCalls = {
+      clock,
+      evaluate,
       database: this.database,
       storeId: this.#writers.id,
       bytesMax: Math.min(bytesMax, Number.MAX_SAFE_INTEGER),
@@ -172,12 +172,13 @@ export class Redis implements RedisAccess {
     const shared: BucketOptions = {
       ...this.#surroundings,
       ...forCalls,
-      scripts: this.#scripts,
-      appends: this.#scripts.shortCalls({ ...forCalls, clock, evaluate }),
+      full: new JoinedCalls(new FullScript(this.#scripts.full, false, forCalls)),
+      short: new JoinedCalls(this.#scripts.short(forCalls)),
+      isShort: this.#scripts.isShort,
+      waiting: { bytes: 0 },
       topology: this.#topology,
       masters: this.masters,
       tenants: this.#tenants,
-      runScript,
       trouble: () => this.#checkup.trouble,
       evicted: () => this.#checkup.evicted(),
       shed: (name: string) => this.#checkup.shed(name),
@@ -253,20 +254,9 @@ export class Redis implements RedisAccess {
     return (step) => this.#runIn(bucket ??= this.#shared && create(this.#shared), step);
   }
 
-  async #runIn<Result>(bucket: Bucket | undefined, step: Step<Result>): Promise<Result> {
-    const bytes = step.bytes + STEP_BYTES;
-    if (bucket === undefined || this.#life.signal.aborted) {
-      throw failure(step, "not-running", "this node is not running");
-    }
-    if (this.#waitingBytes >= REDIS_WAITING_BYTES_MAX) {
-      throw failure(step, "backpressure", `${this.#waitingBytes} bytes already wait for it; try again later`);
-    }
-    this.#waitingBytes += bytes;
-    try {
-      return await bucket.run(step);
-    } finally {
-      this.#waitingBytes -= bytes;
-    }
+  #runIn<Result>(bucket: Bucket | undefined, step: Step<Result>): Promise<Result> {
+    if (bucket !== undefined && !this.#life.signal.aborted) return bucket.run(step);
+    return Promise.reject(failure(step, "not-running", "this node is not running"));
   }
 
   /** Runs the script once on each master, and renews this node's lease. */

@@ -13,42 +13,44 @@ import {
   StoreError,
 } from "../../../lib/errors.ts";
 import { whyFailed } from "../../../lib/net/redis/redis.ts";
+import { isPromise } from "../../../lib/is_promise.ts";
+import type { Written } from "../../log/store.ts";
 import type { Space } from "./access.ts";
-import type { runScript, ScriptResult } from "./call_tcp.ts";
-import { type Expectation, LastSeenWrites } from "./last_seen_writes.ts";
-import { countChange, Inflow, isTight, shareBytesOf, SHED_BYTES } from "./crowding.ts";
-import { isHistory, type Written } from "../../log/store.ts";
-import { BACKLOGS_KEY, bucketKeys, logKeys, spareKey } from "./keys.ts";
-import { type Appended, type LogScripts, Part, type PlainStep, type ShortCalls } from "./log_scripts.ts";
+import { Inflow, isTight, shareBytesOf } from "./crowding.ts";
+import { type FullResult, FullScript, type FullTerms } from "./full_script.ts";
+import { CALL_BYTES_MAX, CALL_STEPS_MAX, JoinedCalls, Part } from "./joined_calls.ts";
+import { bucketKeys } from "./keys.ts";
+import { type Expectation, LastSeenWrites, type Settled } from "./last_seen_writes.ts";
+import type { Appended, LogScripts, ScriptOptions, ShortTerms } from "./log_scripts.ts";
 import type { Master, Masters } from "./masters.ts";
 import { scriptOf } from "./script_start.ts";
 import type { Reply, Step } from "./step.ts";
 import type { Tenants } from "./tenants.ts";
 import { RETRY_MS, type Surroundings, type Topology } from "./topology.ts";
 
+/** How many bytes of steps may wait for Redis. Each step counts with its entries and `STEP_BYTES`. */
+const REDIS_WAITING_BYTES_MAX = 64 * 1_024 * 1_024;
+const STEP_BYTES = 512;
 /** How long a step waits for a master, in milliseconds. */
 const REDIS_WAIT_MS_MAX = 5_000;
 /** How often waiting steps look for their master, in milliseconds. */
 const POLL_MS = 20;
-const CALL_STEPS_MAX = 256;
-const CALL_BYTES_MAX = 1_048_576;
+const FULL_CALLS_MAX = 32;
 /** The errors with which Redis, or the beginning of the script, refuses a call for now. Nothing was changed. */
 const NOT_NOW =
   /^(MOVED|ASK|TRYAGAIN|CLUSTERDOWN|LOADING|BUSY|READONLY|MASTERDOWN|MISCONF|NOREPLICAS|OOM|ERR DB capacity|ERR max (daily )?requests? limit)\b/;
 
-export interface BucketOptions extends Surroundings {
+export interface BucketOptions extends Surroundings, Omit<ScriptOptions, "clock"> {
   readonly topology: Topology;
   readonly masters: Masters;
-  readonly runScript: typeof runScript;
-  /** For the buckets of logs. A space has a script of its own. */
-  readonly scripts: Pick<LogScripts, "full" | "append">;
-  readonly appends: ShortCalls;
+  /** These three are for the buckets of logs. A space has a script of its own. */
+  readonly full: JoinedCalls<FullTerms, FullResult>;
+  readonly short: JoinedCalls<ShortTerms, Appended>;
+  readonly isShort: LogScripts["isShort"];
   /** Undefined for the space in which the owner is found. */
   readonly tenants: Pick<Tenants, "isOwner" | "admit"> | undefined;
-  /** A random name of the store object. */
-  readonly storeId: string;
-  readonly bytesMax: number;
-  readonly database: number;
+  /** Of all buckets. */
+  readonly waiting: { bytes: number };
   /** Returns the reason that was last given to `complain`, with its remedy. */
   trouble(): string;
   /** Reports that Redis has evicted keys of a log. */
@@ -61,14 +63,31 @@ export interface BucketOptions extends Surroundings {
 class Waiting {
   readonly step: Step;
   readonly deadline: number;
-  readonly resolve: (result: unknown) => void;
-  readonly reject: (error: FlotillaError) => void;
+  readonly #result: PromiseWithResolvers<unknown> = Promise.withResolvers();
+  readonly #all: { bytes: number };
 
-  constructor(step: Step, deadline: number, { resolve, reject }: PromiseWithResolvers<unknown>) {
+  constructor(step: Step, deadline: number, all: { bytes: number }) {
     this.step = step;
     this.deadline = deadline;
-    this.resolve = resolve;
-    this.reject = reject;
+    this.#all = all;
+    all.bytes += step.bytes + STEP_BYTES;
+  }
+
+  get promise(): Promise<unknown> {
+    return this.#result.promise;
+  }
+
+  resolve(result: unknown): void {
+    if (isPromise(result)) {
+      return void result.then((value) => this.resolve(value), (error) => this.reject(error));
+    }
+    this.#all.bytes -= this.step.bytes + STEP_BYTES;
+    this.#result.resolve(result);
+  }
+
+  reject(error: FlotillaError): void {
+    this.#all.bytes -= this.step.bytes + STEP_BYTES;
+    this.#result.reject(error);
   }
 }
 
@@ -76,22 +95,24 @@ export class Bucket {
   readonly prefix: string;
   readonly lastSeen: LastSeenWrites;
   readonly #options: BucketOptions;
-  readonly #spaceScript: string | undefined;
+  readonly #isSpace: boolean;
+  readonly #full: JoinedCalls<FullTerms, FullResult>;
   readonly #replicatedKinds: readonly unknown[];
   readonly #keys: readonly string[];
   readonly #queue = new Deque<Waiting>();
   readonly #inflow = new Inflow();
-  /** See `Inflow`. */
-  #floodShare = 0;
   #isSending = false;
   #calls = 0;
   /** Whether a write got no answer. It may still be on its way, so the next call makes Redis refuse it. */
   #mustFence = false;
-  /** Whether the short script has left the first step of the queue to the full one. */
-  #needsFullScript = false;
+  /** How many calls must take the full script, because the short one has left steps to it. */
+  #fullCalls = 0;
+  /** The same after the next such call. It grows while that keeps happening, because each costs a round trip. */
+  #nextFullCalls = 1;
 
   constructor(prefix: string, options: BucketOptions, space?: Space) {
-    this.#spaceScript = space && scriptOf(space.lua);
+    this.#isSpace = space !== undefined;
+    this.#full = space ? new JoinedCalls(new FullScript(scriptOf(space.lua), true, options)) : options.full;
     this.#replicatedKinds = space?.replicatedKinds ?? [];
     this.#keys = bucketKeys(prefix).concat(space?.keys.map((key) => prefix + key) ?? []);
     this.lastSeen = new LastSeenWrites(this.#keys[0] as string);
@@ -100,11 +121,15 @@ export class Bucket {
   }
 
   run<Result>(step: Step<Result>): Promise<Result> {
-    const deadline = this.#options.clock.now() + REDIS_WAIT_MS_MAX;
-    const result = Promise.withResolvers<unknown>();
-    this.#queue.pushBack(new Waiting(step, deadline, result));
+    const { clock, waiting: all } = this.#options;
+    if (all.bytes >= REDIS_WAITING_BYTES_MAX) {
+      const why = `${all.bytes} bytes already wait for it; try again later`;
+      return Promise.reject(failure(step, "backpressure", why));
+    }
+    const waiting = new Waiting(step, clock.now() + REDIS_WAIT_MS_MAX, all);
+    this.#queue.pushBack(waiting);
     if (!this.#isSending) void this.#sendAll();
-    return result.promise as Promise<Result>;
+    return waiting.promise as Promise<Result>;
   }
 
   async #sendAll(): Promise<void> {
@@ -129,20 +154,32 @@ export class Bucket {
 
   /** Returns whether the script has run. A space does not queue behind the logs, because it has the leases. */
   async #sendInTurn(master: Master): Promise<boolean> {
-    const pipeline = this.#spaceScript === undefined ? master.pipeline : undefined;
-    await (pipeline?.enter() ?? sleep(this.#options.clock, 0));
+    const { clock, topology, short } = this.#options;
+    const pipeline = this.#isSpace ? undefined : master.pipeline;
+    await (pipeline?.enter() ?? sleep(clock, 0));
     try {
-      if (!master.client.isReady || this.#options.topology.isHeld) return false;
-      const call = this.#nextCall(), now = this.#options.clock.now();
-      const appended = call.reduce((sum, { step }) => sum + (step.isFromClient === true ? step.bytes : 0), 0);
-      this.#floodShare = this.#inflow.add(appended, now, master);
+      if (!master.client.isReady || topology.isHeld) return false;
+      const call = this.#nextCall();
+      const steps = call.map(({ step }) => step);
+      const now = clock.now();
+      const appended = steps.reduce((sum, step) => sum + (step.isFromClient === true ? step.bytes : 0), 0);
+      const floodShare = this.#inflow.add(appended, now, master);
+      const shareBytes = shareBytesOf(master, now, floodShare);
       // The short script has one share for all buckets.
-      const isFlooding = this.#floodShare > 0 && shareBytesOf(master, now, this.#floodShare) !== undefined;
-      const isShort = !this.#mustFence && !this.#needsFullScript && !isFlooding && !isTight(master) &&
-        this.#options.appends.accepts(call);
-      const part = isShort ? this.#partOf(master, call) : undefined;
-      this.#needsFullScript = false;
-      return await (part === undefined ? this.#send(master, call) : this.#append(master, call, part));
+      const isFlooding = floodShare > 0 && shareBytes !== undefined;
+      const settled = isFlooding ? undefined : this.#settledForShort(master, steps);
+      if (this.#fullCalls > 0) this.#fullCalls--;
+      if (settled === undefined) return await this.#send(master, call, steps, shareBytes);
+      const { epoch, writes, eraFloor } = settled;
+      const terms = { epoch, writes, eraFloor, number: ++this.#calls };
+      let result: Appended;
+      try {
+        result = await short.run(master, new Part(this.prefix, terms, steps));
+      } catch (thrown) {
+        return this.#failed(master, call, whyFailed(thrown), true);
+      }
+      this.#appended(master, call, epoch, result);
+      return true;
     } finally {
       pipeline?.leave();
     }
@@ -158,60 +195,55 @@ export class Bucket {
     return call;
   }
 
-  #partOf(master: Master, call: readonly Waiting[]): Part | undefined {
-    const settled = this.lastSeen.settledOn(master);
-    return settled &&
-      new Part(this.prefix, settled, ++this.#calls, call.map(({ step }) => step as PlainStep));
+  /** Returns undefined unless the short script may run the steps. */
+  #settledForShort(master: Master, steps: readonly Step[]): Settled | undefined {
+    const isOrdinary = !this.#mustFence && this.#fullCalls === 0 && !isTight(master);
+    return isOrdinary && this.#options.isShort(steps) ? this.lastSeen.settledOn(master) : undefined;
   }
 
-  /** Like `#send()`, with the short script. */
-  async #append(master: Master, call: readonly Waiting[], part: Part): Promise<boolean> {
-    let result: Appended;
-    try {
-      result = await this.#options.appends.run(master, part);
-    } catch (thrown) {
-      const reason = whyFailed(thrown);
-      if (!reason.includes("CROSSSLOT")) {
-        this.#failed(master, call, reason, true);
-        return false;
-      }
-      master.isSharded = true;
-      result = { writes: 0, offsets: [] };
-    }
-    const { writes, offsets } = result;
-    this.lastSeen.note(part.epoch, writes);
+  #appended(master: Master, call: readonly Waiting[], epoch: number, { writes, offsets }: Appended): void {
+    this.lastSeen.note(epoch, writes);
     for (const [index, offset] of offsets.entries()) {
-      const { step, resolve } = call[index] as Waiting;
-      resolve(this.#replicated(master, step, { outcome: "done", offset, isClosed: false } satisfies Written));
+      const waiting = call[index] as Waiting;
+      const written: Written = { outcome: "done", offset, isClosed: false };
+      waiting.resolve(this.#replicated(master, waiting.step, written));
     }
-    this.#needsFullScript = offsets.length < call.length;
-    if (this.#needsFullScript) this.#putBack(call.slice(offsets.length));
-    return true;
+    if (offsets.length > 0) this.#nextFullCalls = 1;
+    if (offsets.length === call.length) return;
+    this.#fullCalls = this.#nextFullCalls;
+    this.#nextFullCalls = Math.min(2 * this.#nextFullCalls, FULL_CALLS_MAX);
+    this.#putBack(call.slice(offsets.length));
   }
 
-  /** Settles the steps of `call`, or puts them back into the queue. Returns whether the script has run. */
-  async #send(master: Master, call: readonly Waiting[]): Promise<boolean> {
-    const { clock } = this.#options, sentAt = clock.now();
-    let expected = this.lastSeen.expectation(master), result: ScriptResult;
+  /** Settles the steps of `call` with the full script, or puts them back. Returns whether the script has run. */
+  async #send(
+    master: Master,
+    call: readonly Waiting[],
+    steps: readonly Step[],
+    shareBytes: number | undefined,
+  ): Promise<boolean> {
+    let expected: Expectation | undefined = this.lastSeen.expectation(master);
+    let result: FullResult;
     try {
       expected ??= await master.link.watch(this.lastSeen.inquire(master));
-      result = await master.link.watch(this.#runScript(master, call, expected));
+      const terms = {
+        keys: this.#keys,
+        number: ++this.#calls,
+        fences: this.#mustFence,
+        expected,
+        shareBytes,
+      };
+      result = await this.#full.run(master, new Part(this.prefix, terms, steps));
     } catch (thrown) {
-      this.#failed(master, call, whyFailed(thrown), expected !== undefined);
-      return false;
+      return this.#failed(master, call, whyFailed(thrown), expected !== undefined);
     }
+    if (typeof result === "string") return this.#failed(master, call, result, true);
     const { answers, bytes, generation, isOutOfMemory, checkResult } = result;
-    master.serverClock.sample(result.time, result.time + 1, sentAt, clock.now());
-    master.roundTripMs.add(clock.now() - sentAt);
     this.lastSeen.answered(master, expected, result);
     this.#mustFence = false;
     if (isOutOfMemory) master.fullAt = this.#options.clock.now();
     if (result.hasFoundEviction) this.#options.evicted();
-    if (result.shedName !== "") this.#options.shed(result.shedName);
-    countChange(
-      master,
-      call.reduce((sum, { step }) => sum + step.bytes, result.shedName === "" ? 0 : SHED_BYTES),
-    );
+    if (result.shedName !== undefined) this.#options.shed(result.shedName);
     let at = 0;
     const reply: Reply = {
       generation,
@@ -221,10 +253,11 @@ export class Bucket {
       take: (length) => bytes.subarray(at, at += length),
     };
     for (const [index, answer] of answers.entries()) {
-      const { step, resolve, reject } = call[index] as Waiting;
-      if (answer === "restoring") reject(failure(step, "unavailable", RESTORING, "restoring"));
-      else if (answer !== false) resolve(this.#replicated(master, step, step.decode(answer, reply)));
-      else reject(failure(step, "unsupported", "a newer release has stored it; upgrade this node"));
+      const waiting = call[index] as Waiting;
+      const { step } = waiting;
+      if (answer === "restoring") waiting.reject(failure(step, "unavailable", RESTORING, "restoring"));
+      else if (answer !== false) waiting.resolve(this.#replicated(master, step, step.decode(answer, reply)));
+      else waiting.reject(failure(step, "unsupported", "a newer release has stored it; upgrade this node"));
     }
     this.#putBack(call.slice(answers.length));
     return true;
@@ -244,75 +277,25 @@ export class Bucket {
     }) ?? result;
   }
 
-  #runScript(master: Master, call: readonly Waiting[], expected: Expectation): Promise<ScriptResult> {
-    const { clock, storeId, bytesMax, database, runScript, scripts } = this.#options;
-    const keys = [...this.#keys];
-    /** By name: the number of each log in this call, counted from 1 as in Lua. */
-    const logs = new Map<string, number>();
-    let bytes = 0;
-    const steps = call.map(({ step }): object => {
-      const { name, fields } = step, at = bytes;
-      bytes += step.bytes;
-      if (name === undefined) return { at, ...fields };
-      if (!logs.has(name)) {
-        logs.set(name, logs.size + 1);
-        keys.push(...logKeys(this.prefix, name));
-      }
-      return { log: logs.get(name), at, ...fields };
-    });
-    call.forEach(({ step: { name = "", usesSpare, ownKey } }, index) => {
-      if (usesSpare === true) {
-        steps[index] = { ...steps[index], spare: keys.push(spareKey(this.prefix, name)) };
-      }
-      if (ownKey !== undefined) steps[index] = { ...steps[index], own: keys.push(this.prefix + ownKey) };
-    });
-    if (this.#spaceScript === undefined) keys.push(this.prefix + BACKLOGS_KEY);
-    const script = this.#spaceScript ??
-      (call.every(({ step }) => step.isAppend) ? scripts.append : scripts.full);
-    // Redis is slow at parsing, so fields that are not set are left out.
-    return runScript(master.client, script, keys, {
-      number: ++this.#calls,
-      fences: this.#mustFence || undefined,
-      store: storeId,
-      isSpace: this.#spaceScript !== undefined || undefined,
-      isWrite: call.some(({ step }) => step.isWrite),
-      serverId: expected.serverId,
-      run: expected.runId,
-      isOriginal: expected.isOriginal || undefined,
-      seen: expected.seen,
-      doubted: expected.doubted,
-      marker: expected.marker,
-      knownMarker: expected.knownMarker,
-      steadyMs: Math.floor(clock.now() - master.steadySince),
-      publish: master.isCluster ? "SPUBLISH" : "PUBLISH",
-      bytesMax,
-      lingerBytes: master.lingerBytes,
-      shareBytes: shareBytesOf(master, clock.now(), this.#floodShare),
-      isTight: isTight(master) || undefined,
-      database: database || undefined,
-      names: [...logs.keys()].map((name) => !isHistory(name) && name),
-      steps,
-    }, call.flatMap(({ step }) => step.entries));
-  }
-
-  #failed(master: Master, call: readonly Waiting[], reason: string, wasSent: boolean): void {
+  #failed(master: Master, call: readonly Waiting[], reason: string, wasSent: boolean): false {
     const { clock, topology, signal, complain, trouble } = this.#options;
     // If the connection has ended, that was reported with a better reason.
     if (!master.link.signal.aborted) complain(reason, reason.startsWith("NEWER"));
     if (/^(NOPERM|NEWER|ERR unknown command)/.test(reason)) {
-      for (const { step, reject } of call) reject(failure(step, "unsupported", trouble()));
-      return;
+      for (const waiting of call) waiting.reject(failure(waiting.step, "unsupported", trouble()));
+      return false;
     }
     topology.recheck();
     master.steadySince = clock.now();
     if (/\bREADONLY\b/.test(reason)) master.isDemoted = true;
-    if (!wasSent || NOT_NOW.test(reason)) return this.#putBack(call);
-    this.#putBack(call.filter(({ step }) => !step.isWrite));
+    const mayHaveRun = wasSent && !NOT_NOW.test(reason);
+    this.#putBack(call.filter(({ step }) => !(mayHaveRun && step.isWrite)));
     const why = signal.aborted ? "this node has stopped" : trouble();
-    for (const { step, reject } of call.filter(({ step }) => step.isWrite)) {
+    for (const waiting of call.filter(({ step }) => mayHaveRun && step.isWrite)) {
       this.#mustFence = true;
-      reject(failure(step, "timeout", why));
+      waiting.reject(failure(waiting.step, "timeout", why));
     }
+    return false;
   }
 
   #putBack(call: readonly Waiting[]): void {
@@ -321,8 +304,8 @@ export class Bucket {
 
   #rejectUntil(time: number, code: ErrorCode, reason: string): void {
     while (this.#queue.size > 0 && (this.#queue.front() as Waiting).deadline <= time) {
-      const { step, reject } = this.#queue.popFront() as Waiting;
-      reject(failure(step, code, reason));
+      const waiting = this.#queue.popFront() as Waiting;
+      waiting.reject(failure(waiting.step, code, reason));
     }
   }
 }

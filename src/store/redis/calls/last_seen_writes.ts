@@ -1,10 +1,10 @@
 /** What one node knows about a bucket's stamp. From that, the script tells whether Redis has lost writes. */
-import type { ScriptResult } from "./call_tcp.ts";
+import type { ScriptResult } from "./full_script.ts";
 import type { Master } from "./masters.ts";
 import { READ_STAMP } from "./script_start.ts";
 
 /** What a call tells the script. */
-export interface Expectation extends Partial<Pick<Master, "serverId" | "runId" | "isOriginal">> {
+export interface Expectation {
   /** Epochs, each followed by the highest count of writes that was seen in it. */
   readonly seen: readonly number[];
   /** The script ends this epoch and any earlier one. */
@@ -61,9 +61,8 @@ export class LastSeenWrites {
 
   /** Returns undefined if `inquire()` must find it out. */
   expectation(master: Master): Expectation | undefined {
-    const { serverId, runId, isOriginal } = master;
     const { seen } = this;
-    if (serverId !== undefined) return { serverId, runId, isOriginal, seen };
+    if (master.serverId !== undefined) return { seen };
     return master === this.#master ? { seen, knownMarker: this.#knownMarker } : undefined;
   }
 

@@ -3,10 +3,12 @@ import type { Clock } from "../../../lib/clock.ts";
 /** With so many unanswered calls, further ones would only wait in Redis. Here they take more steps meanwhile. */
 const BUSY_CALLS = 16;
 
-/** Lets the calls of all buckets leave for one master together, once a turn. node-redis joins them in its writes. */
+/** Lets the calls of all buckets leave for one master together, once a turn. */
 export class Pipeline {
   readonly #clock: Pick<Clock, "timer">;
-  readonly #waiting: (() => void)[] = [];
+  /** Resolves for the next `#waiting` calls. */
+  #turn: PromiseWithResolvers<void> = Promise.withResolvers();
+  #waiting = 0;
   #inFlight = 0;
   #isPlanned = false;
 
@@ -16,10 +18,9 @@ export class Pipeline {
 
   /** Resolves when a call may be sent. `leave()` must follow. */
   enter(): Promise<void> {
-    return new Promise((resolve) => {
-      this.#waiting.push(resolve);
-      this.#plan();
-    });
+    this.#waiting++;
+    this.#plan();
+    return this.#turn.promise;
   }
 
   leave(): void {
@@ -28,13 +29,14 @@ export class Pipeline {
   }
 
   #plan(): void {
-    if (this.#isPlanned || this.#waiting.length === 0 || this.#inFlight >= BUSY_CALLS) return;
+    if (this.#isPlanned || this.#waiting === 0 || this.#inFlight >= BUSY_CALLS) return;
     this.#isPlanned = true;
     this.#clock.timer(0, () => {
-      const calls = this.#waiting.splice(0);
       this.#isPlanned = false;
-      this.#inFlight += calls.length;
-      for (const send of calls) send();
+      this.#inFlight += this.#waiting;
+      this.#waiting = 0;
+      this.#turn.resolve();
+      this.#turn = Promise.withResolvers();
     });
   }
 }

@@ -39,17 +39,15 @@ if not (redis.acl_check_cmd and redis.acl_check_cmd(call.publish, KEYS[8] or KEY
 end
 `;
 
-export const START: string = `
-local call, newBytes = cjson.decode(ARGV[1]), ARGV[2]
-local STAMP, NAMES, EXPIRIES, STOPS, HISTORIES, RESTORE, BOUNDARIES = unpack(KEYS, 1, 7)
-local readParts, readBytes = {}, 0
+/** The locals describe the bucket whose part is running, and `KEYS` has only that part's keys. */
+const START = `
+local shared, newBytes, ALL_KEYS = cjson.decode(ARGV[1]), ARGV[2], KEYS
+local call, readBytes, readParts = shared, 0
 ${PRELUDE}
 local function earlier(a, b) return a and b and math.min(a, b) or a or b end
 
-local packed, hold, boundaries = unpack(redis.call('MGET', STAMP, RESTORE, BOUNDARIES))
-local format, generation, epoch, writes, serverId, marker, fences
-if packed then format, generation, epoch, writes, serverId, marker, fences = cmsgpack.unpack(packed) end
-boundaries = packed and boundaries and cmsgpack.unpack(boundaries)
+local KEYS, STAMP, NAMES, EXPIRIES, STOPS, HISTORIES, RESTORE, BOUNDARIES
+local hold, boundaries, generation, epoch, writes, serverId, marker, fences
 local isOutOfMemory, hasFoundEviction, shedName
 
 local function saveStamp()
@@ -57,14 +55,21 @@ local function saveStamp()
     call.marker or marker or call.knownMarker or false, fences or false))
 end
 
-do
+-- Returns why the part must not run.
+local function enter()
+  STAMP, NAMES, EXPIRIES, STOPS, HISTORIES, RESTORE, BOUNDARIES = unpack(KEYS, 1, 7)
+  readParts, hasFoundEviction, shedName, generation, epoch, writes, serverId, marker, fences = {}
+  local packed, format
+  packed, hold, boundaries = unpack(redis.call('MGET', STAMP, RESTORE, BOUNDARIES))
+  if packed then format, generation, epoch, writes, serverId, marker, fences = cmsgpack.unpack(packed) end
+  hold, boundaries = hold and cjson.decode(hold), packed and boundaries and cmsgpack.unpack(boundaries)
   if packed and format > ${STAMP_FORMAT} then
-    return redis.error_reply('NEWER a newer release has stored these data; upgrade this node')
+    return 'NEWER a newer release has stored these data; upgrade this node'
   end
 
   local isChanged = call.isWrite or call.fences or call.marker
   if fences then
-    if fences[call.store] and fences[call.store][1] > call.number then return redis.error_reply('TRYAGAIN a late call') end
+    if fences[call.store] and fences[call.store][1] > call.number then return 'TRYAGAIN a late call' end
     for store, fence in pairs(fences) do
       if fence[2] < now then fences[store], isChanged = nil, true end
     end
@@ -148,16 +153,16 @@ do
   -- This write also shows whether Redis is out of memory, or takes no writes at all.
   local probe
   if isChanged then probe = saveStamp() else probe = redis.pcall('SET', STAMP, '', 'NX') end
-  isOutOfMemory = type(probe) == 'table' and probe.err ~= nil
-  if isOutOfMemory then
+  if type(probe) == 'table' and probe.err then
     if not (${OUT_OF_MEMORY.map((words) => `probe.err:find('${words}')`).join(" or ")}) then
-      return redis.error_reply('TRYAGAIN ' .. probe.err)
+      return 'TRYAGAIN ' .. probe.err
     end
-    -- After any write that needs no memory, Redis lets a script finish. Other servers do not.
+    -- After any write that needs no memory, Redis lets a script finish, so later parts cannot tell. Other servers do not.
+    isOutOfMemory = true
     redis.pcall('PERSIST', STAMP)
     probe = isChanged and saveStamp()
     if type(probe) == 'table' and probe.err then
-      if isBoundary or isAhead or call.fences then return redis.error_reply('OOM ' .. probe.err) end
+      if isBoundary or isAhead or call.fences then return 'OOM ' .. probe.err end
       writes, isNoted = uncounted, false
     end
   end
@@ -166,22 +171,47 @@ do
 end
 `;
 
-/** Returns `answers`, as `ScriptResult` describes. cjson would round the long numbers. */
-export const FINISH = `
-return { cjson.encode(answers), table.concat(readParts), call.generation, epoch, writes,
-  isOutOfMemory and 1 or 0, hasFoundEviction and 1 or 0, shedName or '', now,
-  boundaries.generation, boundaries.eraFloor, boundaries.lostAt, boundaries.doubt and 1 or 0 }
+/** Returns the time, and three texts for each part that has run: see full_script.ts. cjson would round the numbers. */
+const FINISH = `
+local function runPart()
+  local refusal = enter()
+  if refusal then return '', refusal, '' end
+  local run, answers = open(), {}
+  for index, step in ipairs(call.steps) do
+    answers[index] = run(step)
+    if readBytes > ${ANSWER_BYTES_MAX} then break end
+  end
+  if close then close() end
+  return struct.pack('>ddddddddd', call.generation, epoch, writes, isOutOfMemory and 1 or 0, hasFoundEviction and 1 or 0,
+      boundaries.generation, boundaries.eraFloor, boundaries.lostAt, boundaries.doubt and 1 or 0),
+    cjson.encode({ answers, shedName }), #readParts == 1 and readParts[1] or table.concat(readParts)
+end
+
+local reply, keysAt, fallback = { now }, 0, { __index = shared }
+for index, part in ipairs(shared.parts) do
+  call, KEYS = setmetatable(part, fallback), { unpack(ALL_KEYS, keysAt + 1, keysAt + part.keyCount) }
+  keysAt = keysAt + part.keyCount
+  -- An error in one bucket must not hide what the others have done.
+  local isDone, numbers, json, bytes = pcall(runPart)
+  if not isDone then numbers, json, bytes = '', type(numbers) == 'table' and numbers.err or tostring(numbers), '' end
+  reply[3 * index - 1], reply[3 * index], reply[3 * index + 1] = numbers, json, bytes
+  if readBytes > ${ANSWER_BYTES_MAX} then break end
+end
+return reply
 `;
+
+/** `lua` defines `open()`, which begins a part and returns the function that runs a step, and may define `close()`. */
+export function scriptWith(lua: string): string {
+  return `${START}local open, close${lua}${FINISH}`;
+}
 
 /** Returns the script of a `Space`. */
 export function scriptOf(lua: string): string {
-  return `${START}
-local steps, OWN = {}, { unpack(KEYS, 8) }
-${lua}
-local answers = {}
-for index, step in ipairs(call.steps) do
-  answers[index] = steps[step.kind](step)
-  if readBytes > ${ANSWER_BYTES_MAX} then break end
+  return scriptWith(`
+function open()
+  local steps, OWN = {}, { unpack(KEYS, 8) }
+  ${lua}
+  return function(step) return steps[step.kind](step) end
 end
-${FINISH}`;
+`);
 }

@@ -28,8 +28,6 @@ export interface Step<Result = unknown> {
   readonly action?: string;
   /** Whether the step must not run twice. */
   readonly isWrite: boolean;
-  /** Whether `APPEND_SCRIPT` can run the step. */
-  readonly isAppend?: boolean;
   /** As in `Append`. */
   readonly isFromClient?: boolean;
   /** Set if the short script may be able to run the step. */
@@ -47,7 +45,7 @@ export interface Step<Result = unknown> {
   decode(answer: unknown, reply: Reply): Result;
 }
 
-/** An append of one entry to a history or an internal log that has these settings already, which changes nothing else. */
+/** An append of one entry that changes nothing else, if the log exists and has these settings already. */
 export type PlainAppend = Append & { readonly settings: LogSettings };
 
 export function plainStep<Result>(

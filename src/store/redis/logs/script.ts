@@ -1,9 +1,9 @@
 /**
  * The Lua script that runs all steps of one call atomically. ../README.md describes the keys, and steps.ts the steps.
  *
- * KEYS are those of the bucket, of each log, of single steps, and of the backlogs. ARGV[1] is the call as JSON, and ARGV[2]
- * has the bytes of all new entries. The script returns its answers as JSON, and the bytes of all entries that it has read. Redis does
- * not undo a script that fails, so everything that can be refused is tried before the first change.
+ * A part's KEYS are those of its bucket, of each log, of single steps, and of the backlogs. ARGV[1] is the call as JSON, and
+ * ARGV[2] has the bytes of all new entries. A part returns its answers as JSON, and the bytes of the entries that it has read.
+ * Redis does not undo a script that fails, so everything that can be refused is tried before the first change.
  */
 import { KINDS } from "../../log/events.ts";
 import { EARLY_STOP_MS, EARLY_STOPS_MAX, PRODUCER_IDLE, PRODUCER_LOST } from "../../log/store.ts";
@@ -14,7 +14,7 @@ import { ARCHIVE } from "./script_archive.ts";
 import { BACKLOG_STEPS, RECORDING } from "./script_backlogs.ts";
 import { EDITS } from "./script_edits.ts";
 import { EDITED_FORMAT, FORMAT } from "./script_head.ts";
-import { ANSWER_BYTES_MAX, FINISH, START } from "../calls/script_start.ts";
+import { scriptWith } from "../calls/script_start.ts";
 import { UPKEEP } from "./script_upkeep.ts";
 import { LOSS_CHECKS } from "../losses/script_loss_check.ts";
 
@@ -93,7 +93,7 @@ local function shed(log, bytesMax)
   log.isUrgent = call.isTight
 end
 
-local logs = {}
+local logs
 local function logAt(index)
   local log, isFirstUse = logs[index], not logs[index]
   if isFirstUse then
@@ -314,16 +314,15 @@ function steps.read(log, step)
       head.isClosed and (head.closedAt or head.lastTime) < boundaries.lostAt or false
   end
   trim(log)
-  local last, found, bytes = idOf(head.era, head.count), {}, 0
+  local last, ids, sizes, count, bytes, partsAt = idOf(head.era, head.count), {}, {}, 0, 0, #readParts
   local function take(id, value)
     bytes = bytes + #value - ${TIME_BYTES}
-    if #found > 0 and bytes > step.bytesMax then return true end
-    table.insert(found, id)
-    table.insert(found, #value)
-    table.insert(readParts, value)
-    readBytes = readBytes + #value
+    if count > 0 and bytes > step.bytesMax then return true end
+    count, readBytes = count + 1, readBytes + #value
+    ids[count], sizes[count], readParts[partsAt + count] = id, #value, value
   end
   local function newest(from)
+    if from == '+' then return last end
     local entry = redis.call('XREVRANGE', log.entries, from, '-', 'COUNT', 1)[1]
     return entry and entry[1] or head.first
   end
@@ -332,16 +331,18 @@ function steps.read(log, step)
     -- Redis refuses a range that ends before the lowest id.
     if step.id == '0-0' then from = step.id end
     walk(log, 'XREVRANGE', from, step.limit, take)
-    answer.start = newest(#found > 0 and '(' .. found[#found - 1] or from)
+    answer.start = count == head.kept and head.first or newest(count > 0 and '(' .. ids[count] or from)
   else
     answer.start = not step.id and head.first or step.id == last and last or newest(step.id)
     local lingering = step.isLive and step.id and step.id ~= answer.start and walkLingering(log, step, function(id, value)
-      return #found >= 2 * step.limit or take(id, value)
+      return count >= step.limit or take(id, value)
     end)
     if lingering then answer.start = lingering
     elseif answer.start ~= last then walk(log, 'XRANGE', '(' .. answer.start, step.limit, take) end
   end
-  answer.found = #found > 0 and found or nil
+  if count > 0 then
+    answer.sizes, answer.ids = sizes, count > 1 and ids[1]:match('%d+') == ids[count]:match('%d+') and { ids[1] } or ids
+  end
   answer.log = {
     head.settings.json, head.isClosed or false, head.failure or 'null', head.first, last, messagesOf(head), head.bytes,
     head.createdAt,
@@ -373,24 +374,31 @@ end
 `;
 
 const RUN = `
-local answers = {}
-for index, step in ipairs(call.steps) do
-  if not step.log then
-    answers[index] = steps[step.kind](nil, step)
-  elseif hold and not step.passesHold then
-    answers[index] = 'restoring'
-  else
-    local log = logAt(step.log)
-    answers[index] = log and steps[step.kind](log, step) or false
-  end
-  if readBytes > ${ANSWER_BYTES_MAX} then break end
+-- Redis creates all functions of a script anew for each call, so these wait until a step needs one.
+local function defineRareSteps()
+${EDITS}${LOSS_CHECKS}${ARCHIVE}${BACKLOG_STEPS}
 end
-for _, log in pairs(logs) do save(log) end
-for _, log in pairs(logs) do announce(log) end
-saveBacklogs()
-${FINISH}`;
 
-export const SCRIPT: string = START + UPKEEP + LOGS + NOTICES + RECORDING + APPENDS + WRITES + READS + EDITS +
-  LOSS_CHECKS + ARCHIVE + BACKLOG_STEPS + RUN;
-/** Redis creates all functions of a script anew for each call, so calls that only append leave most of them out. */
-export const APPEND_SCRIPT: string = START + UPKEEP + LOGS + NOTICES + RECORDING + APPENDS + RUN;
+local function run(step)
+  if not steps[step.kind] then defineRareSteps() end
+  if not step.log then return steps[step.kind](nil, step) end
+  if hold and not step.passesHold then return 'restoring' end
+  local log = logAt(step.log)
+  return log and steps[step.kind](log, step) or false
+end
+
+function open()
+  logs, BACKLOGS, registry, isRegistryChanged, hasFirstEvent = {}, KEYS[#KEYS]
+  return run
+end
+
+function close()
+  for _, log in pairs(logs) do save(log) end
+  for _, log in pairs(logs) do announce(log) end
+  saveBacklogs()
+end
+`;
+
+export const SCRIPT: string = scriptWith(
+  UPKEEP + LOGS + NOTICES + RECORDING + APPENDS + WRITES + READS + RUN,
+);

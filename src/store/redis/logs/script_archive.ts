@@ -48,7 +48,6 @@ function steps.export(log, step)
   return answer
 end
 
-hold = hold and cjson.decode(hold)
 local function holds(step) return hold and hold.token == step.token end
 -- A server that has restarted or was promoted may lack pieces that it has acknowledged.
 local function isIntact(step) return holds(step) and hold.generation == whole(call.generation) end

@@ -17,8 +17,7 @@ export const ID_BYTES = 40;
 const PREFIX_BYTES = TIME_BYTES + ID_BYTES;
 
 export const RECORDING: string = `
-local BACKLOGS = KEYS[#KEYS]
-local registry, isRegistryChanged, hasFirstEvent
+local BACKLOGS, registry, isRegistryChanged, hasFirstEvent
 
 -- Returns the backlogs by consumer, false if there is none, or nil if a newer release has stored them.
 local function backlogs()

@@ -1,6 +1,6 @@
 /**
  * How a head is stored: as a MessagePack map. Decoding and encoding that would be a third of the short script's work. So
- * the head of an open history or internal log begins with its counters as doubles, which that script changes in place,
+ * the head of an open log without deadlines begins with its counters as doubles, which that script changes in place,
  * and then has a `digest1` of what else it needs. An older release reads such a head like any other. When it writes
  * the head, the counters are whole numbers in another order, so the short script leaves the next append to the full one.
  */
@@ -42,7 +42,7 @@ const DOUBLES = "d".repeat(Object.keys(DIGEST).length);
 const skipping = (name: string): string => "x".repeat(name.length + 2);
 
 export const HEADS: string = `
--- Only histories and internal logs get a digest, and notices with entries. A history has no log.name.
+-- Only histories and internal logs get notices with entries. A history has no log.name.
 local function isPublic(log) return log.name and log.name:sub(1, ${INTERNAL_PREFIX.length}) ~= '${INTERNAL_PREFIX}' end
 
 local function packCounters(head)
@@ -56,7 +56,7 @@ local function saveHead(log)
   local head, rest = log.head, {}
   local settings = head.settings
   head.format, head.${DIGEST_KEY}, head.${NO_PRODUCER} = head.notices and ${EDITED_FORMAT} or ${FORMAT}, nil, nil
-  if isPublic(log) or not head.generation or head.isClosed or head.holdMs or head.isStopRequested or settings.idleMs or
+  if not head.generation or head.isClosed or head.holdMs or head.isStopRequested or settings.idleMs or
     settings.expiresAt then return redis.call('SET', log.key, cmsgpack.pack(head), 'KEEPTTL') end
   for field, value in pairs(head) do rest[field] = value end
   ${COUNTERS.map((name) => `rest.${name}`).join(", ")} = nil

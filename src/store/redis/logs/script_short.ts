@@ -56,12 +56,12 @@ local expiriesAt = backlogsAt + bucketCount
 local logsAt = expiriesAt + bucketCount
 local hasBacklogs = redis.call('EXISTS', unpack(KEYS, backlogsAt + 1, expiriesAt)) > 0
 
--- Returns nothing unless the history goes on in its era with these settings.
+-- Returns nothing unless the log goes on in its era with these settings.
 local function open(index, eraFloor, json)
   local packed = found[headsAt + index]
   local head = packed and unpackDigest(packed)
   if not head or head.generation ~= call.generation or head.era < eraFloor or head.expiry <= now or
-    head.bytes > shareBytes or not packed:find(json, 1, true) then return end
+    head.bytes > shareBytes then return end
   local keysAt = logsAt + 4 * index - 3
   local log = {
     key = KEYS[headsAt + index], entries = KEYS[keysAt], producers = KEYS[keysAt + 1], recency = KEYS[keysAt + 2],
@@ -69,7 +69,8 @@ local function open(index, eraFloor, json)
   }
   local name = nameOf(log)
   if name:sub(1, 1) ~= '/' then log.name = name end
-  return log
+  -- An append to an application's log brings settings only for creating it.
+  return (isPublic(log) or packed:find(json, 1, true)) and log
 end
 
 local time = struct.pack('>I${TIME_BYTES}', now)
@@ -77,7 +78,7 @@ local time = struct.pack('>I${TIME_BYTES}', now)
 -- Returns whether the entry was appended. If not, no reader or writer can tell that it was tried.
 local function append(log, json, mark, onceKey, once, entry)
   local head, latest = log.head
-  if json ~= log.json or once and recall(onceKey, once) or
+  if json ~= log.json and not isPublic(log) or once and recall(onceKey, once) or
     #entry + (head.retains == 1 and 0 or head.bytes) > bytesMax then return false end
   if mark then
     if not head.producerWrites then return false end
@@ -121,6 +122,7 @@ local function save(log)
     saveHead(log)
     if isRenewed then saveExpiry(log) end
   end
+  if isPublic(log) then return redis.call(call.publish, log.key, whole(ttlMs > 0 and math.min(head.expiry - now, 1e9) or -1)) end
   notice[1] = ${NOTICE_HEAD}
   redis.call(call.publish, log.key, table.concat(notice))
 end

@@ -1,9 +1,5 @@
 import type { LogScripts } from "../calls/log_scripts.ts";
-import { Appends } from "./appends.ts";
-import { APPEND_SCRIPT, SCRIPT } from "./script.ts";
+import { Appends, isShort } from "./appends.ts";
+import { SCRIPT } from "./script.ts";
 
-export const LOG_SCRIPTS: LogScripts = {
-  full: SCRIPT,
-  append: APPEND_SCRIPT,
-  shortCalls: (options) => new Appends(options),
-};
+export const LOG_SCRIPTS: LogScripts = { full: SCRIPT, short: (options) => new Appends(options), isShort };

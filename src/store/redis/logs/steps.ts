@@ -3,7 +3,7 @@
  * keeps or compares travels as JSON within JSON, because Lua's parser refuses half a surrogate pair.
  */
 import { getUint48 } from "../../../lib/bytes.ts";
-import { countOf, DIGITS, eraOf, ZERO_OFFSET } from "../../../lib/offset.ts";
+import { countOf, eraOf, offsetOf, ZERO_OFFSET } from "../../../lib/offset.ts";
 import type { BacklogWrite } from "../../log/backlogs.ts";
 import {
   type Append,
@@ -60,14 +60,14 @@ interface ReadAnswer {
   readonly order?: string;
   readonly log?: LogAnswer;
   readonly start?: string;
-  /** The id and the length of each entry, in the direction of the query. */
-  readonly found?: readonly (string | number)[];
+  /** Those of the entries, in the direction of the query. If all entries have one era, only the first has an id. */
+  readonly ids?: readonly string[];
+  readonly sizes?: readonly number[];
 }
 
 export class WriteStep implements Step<Written> {
   readonly name: string;
   readonly isWrite = true;
-  readonly isAppend: boolean;
   readonly plain: PlainAppend | undefined;
   readonly entries: readonly Uint8Array[];
   readonly bytes: number;
@@ -76,7 +76,6 @@ export class WriteStep implements Step<Written> {
 
   constructor(name: string, write: Exclude<Write, BacklogWrite>) {
     this.name = name;
-    this.isAppend = write.kind === "append";
     this.plain = write.kind === "append" && isPlain(name, write) ? write : undefined;
     this.entries = "entries" in write ? write.entries : [];
     this.bytes = this.entries.reduce((sum, { length }) => sum + length, 0);
@@ -103,7 +102,8 @@ function isPlain(name: string, append: Append): append is PlainAppend {
     return false;
   }
   if (isHistory(name)) return mediaType === undefined;
-  return isInternal(name) && (mediaType === undefined || mediaType === cachedFields(settings).mediaType);
+  if (!isInternal(name)) return mediaType === undefined && append.replacesSettings !== true;
+  return mediaType === undefined || mediaType === cachedFields(settings).mediaType;
 }
 
 /** Its result has the number of the copy that `wipeStep()` must complete, or 0: see script_edits.ts. */
@@ -142,14 +142,8 @@ export function readStep(
     entries: [],
     bytes: 0,
     decode(answer, reply) {
-      const { dueInMs, isStopRequested = false, log, start: startId = "", found = [] } = answer as ReadAnswer;
-      const entries: StoredEntry[] = [];
-      for (let at = 0; at < found.length; at += 2) {
-        const value = reply.take(found[at + 1] as number);
-        const bytes = value.subarray(TIME_BYTES);
-        entries.push({ offset: offsetOfId(found[at] as string), time: getUint48(value, 0), bytes });
-      }
-      if (isBackward) entries.reverse();
+      const { dueInMs, isStopRequested = false, log, start: startId = "" } = answer as ReadAnswer;
+      const entries = entriesOf(answer as ReadAnswer, reply, isBackward);
       const start = offsetOfId(startId), info = log === undefined ? undefined : decodeInfo(log);
       const continues = offset === ZERO_OFFSET ? start === "" || countOf(start) === 0 : offset === start;
       const { isCut = false, evicted = 0, isIntact, appendedAt, order } = answer as ReadAnswer,
@@ -174,6 +168,23 @@ export function readStep(
       };
     },
   };
+}
+
+function entriesOf({ ids = [], sizes = [] }: ReadAnswer, reply: Reply, isBackward: boolean): StoredEntry[] {
+  const values = reply.take(sizes.reduce((sum, size) => sum + size, 0));
+  let era = 0;
+  let count = 0;
+  let at = 0;
+  const entries = sizes.map((size, index): StoredEntry => {
+    const id = ids[index];
+    if (id === undefined) count += isBackward ? -1 : 1;
+    else [era, count] = partsOfId(id);
+    const start = at;
+    at += size;
+    const bytes = values.subarray(start + TIME_BYTES, at);
+    return { offset: offsetOf(era, count), time: getUint48(values, start), bytes };
+  });
+  return isBackward ? entries.reverse() : entries;
 }
 
 /** Lists the names of one bucket. It finds fewer than `limit` only if there are no more. */
@@ -282,10 +293,12 @@ function decodeInfo(
 
 /** The id of an entry in a Redis Stream is `era-count`. An empty id stands for no log. */
 export function offsetOfId(id: string): string {
+  return id === "" ? "" : offsetOf(...partsOfId(id));
+}
+
+function partsOfId(id: string): [era: number, count: number] {
   const dash = id.indexOf("-");
-  return id === ""
-    ? ""
-    : [id.slice(0, dash).padStart(DIGITS, "0"), id.slice(dash + 1).padStart(DIGITS, "0")].join("_");
+  return [Number(id.slice(0, dash)), Number(id.slice(dash + 1))];
 }
 
 export function idOfOffset(offset: string): string {

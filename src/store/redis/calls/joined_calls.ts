@@ -1,0 +1,78 @@
+/** Joins the _parts_ that several buckets have for one master into one call of a script. */
+import { whyFailed } from "../../../lib/net/redis/redis.ts";
+import type { Master } from "./masters.ts";
+import type { Step } from "./step.ts";
+
+/** A part takes no further step, and a call no further part, beyond these. So a call blocks Redis only briefly. */
+export const CALL_STEPS_MAX = 256;
+export const CALL_BYTES_MAX = 1_048_576;
+
+/** The steps of one bucket in a call. No literal, because it waits: see "Garbage" in bench/README.md. */
+export class Part<Terms, Result> {
+  readonly prefix: string;
+  /** What the script needs to know about the bucket. */
+  readonly terms: Terms;
+  readonly steps: readonly Step[];
+  readonly result: PromiseWithResolvers<Result> = Promise.withResolvers();
+
+  constructor(prefix: string, terms: Terms, steps: readonly Step[]) {
+    this.prefix = prefix;
+    this.terms = terms;
+    this.steps = steps;
+  }
+}
+
+export interface Script<Terms, Result> {
+  /** Resolves with the results of the first parts, at least one. The others have not run. Rejects like a command. */
+  call(master: Master, parts: readonly Part<Terms, Result>[]): Promise<Result[]>;
+}
+
+interface Call<Terms, Result> {
+  readonly parts: Part<Terms, Result>[];
+  steps: number;
+  bytes: number;
+}
+
+export class JoinedCalls<Terms, Result> {
+  readonly #script: Script<Terms, Result>;
+  /** The calls that take further parts. */
+  readonly #open = new Map<Master, Call<Terms, Result>>();
+
+  constructor(script: Script<Terms, Result>) {
+    this.#script = script;
+  }
+
+  /** Shares a call with the parts that `Pipeline` has let go together with this one. Rejects like a command. */
+  run(master: Master, part: Part<Terms, Result>): Promise<Result> {
+    const call = this.#open.get(master) ?? this.#begin(master);
+    call.parts.push(part);
+    call.steps += part.steps.length;
+    for (const { bytes } of part.steps) call.bytes += bytes;
+    const isFull = master.isSharded || call.steps >= CALL_STEPS_MAX || call.bytes >= CALL_BYTES_MAX;
+    if (isFull) this.#open.delete(master);
+    return part.result.promise;
+  }
+
+  #begin(master: Master): Call<Terms, Result> {
+    const call: Call<Terms, Result> = { parts: [], steps: 0, bytes: 0 };
+    this.#open.set(master, call);
+    void Promise.resolve().then(() => this.#send(master, call.parts));
+    return call;
+  }
+
+  async #send(master: Master, parts: readonly Part<Terms, Result>[]): Promise<void> {
+    let results: Result[] = [];
+    this.#open.delete(master);
+    try {
+      results = await this.#script.call(master, parts);
+    } catch (thrown) {
+      // A proxy may spread the keys over several servers without being a Redis Cluster.
+      if (parts.length > 1 && whyFailed(thrown).includes("CROSSSLOT")) master.isSharded = true;
+      else return parts.forEach(({ result }) => result.reject(thrown));
+    }
+    for (const [index, part] of parts.entries()) {
+      if (index < results.length) part.result.resolve(results[index] as Result);
+      else void this.run(master, part);
+    }
+  }
+}
