@@ -1,5 +1,5 @@
 /**
- * Lets the SDK connect where WebSockets are blocked. The nodes need the option `httpClients`: see docs/http-clients.md.
+ * Lets the SDK connect where WebSockets are blocked. The nodes need the option `httpClients`: see docs/sdk.md.
  *
  * @example
  * ```ts

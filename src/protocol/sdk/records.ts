@@ -1,5 +1,5 @@
 /**
- * The SDK's HTTP transport: see docs/http-clients.md. Both directions are a sequence of _records_: one byte for the kind,
+ * The SDK's HTTP transport: see README.md. Both directions are a sequence of _records_: one byte for the kind,
  * four for the length of the payload (big-endian), and the payload.
  */
 import { type Bytes, concatBytes, fromUtf8, getUint32, setUint32, utf8 } from "../../lib/bytes.ts";

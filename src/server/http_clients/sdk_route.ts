@@ -1,4 +1,4 @@
-/** Serves the SDK without a WebSocket, by POSTs to the path of its WebSocket: see docs/http-clients.md. */
+/** Serves the SDK without a WebSocket, by POSTs to the path of its WebSocket: see docs/sdk.md. */
 import type { ClusterManager } from "../../node/manager.ts";
 import type { RouteOptions } from "../gateway/options.ts";
 import { sharedUtf8 } from "../../lib/bytes.ts";

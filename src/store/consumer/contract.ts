@@ -1,4 +1,4 @@
-/** What applications see of consumers. docs/backends.md is the guide. */
+/** What applications see of consumers. docs/webhooks.md is the guide. */
 import type { Bytes } from "../../lib/bytes.ts";
 
 interface EventOf<Type extends string> {

@@ -1,4 +1,4 @@
-/** What applications see of `messages()`. docs/subscriptions.md is the guide. */
+/** What applications see of `messages()`. docs/history.md is the guide. */
 import type { Bytes } from "../../../lib/bytes.ts";
 import type { MessageInfo } from "../../../protocol/values.ts";
 
