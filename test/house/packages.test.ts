@@ -49,6 +49,10 @@ describe("packages", () => {
     expect(Object.values(manifest.dependencies).filter((range) => !range.startsWith("^"))).toEqual([]);
   });
 
+  test("package.json names the versions of each peer dependency", () => {
+    expect(Object.values(manifest.peerDependencies).filter((range) => !range.startsWith("^"))).toEqual([]);
+  });
+
   test("package-lock.json names no registry", () => {
     expect(textOf("package-lock.json")).not.toContain('"resolved"');
   });
@@ -89,10 +93,7 @@ describe("packages", () => {
     );
     // package.json may allow several version ranges (`a || b`). Deno rejects that syntax in an import, so
     // each import must use just one of the ranges.
-    // A package that applications may have for other purposes is allowed as `*`, so that npm refuses no installation.
-    const wrong = found.filter(({ name, version }) =>
-      allowed[name] !== "*" && !allowed[name]?.split(" || ").includes(version)
-    );
+    const wrong = found.filter(({ name, version }) => !allowed[name]?.split(" || ").includes(version));
     expect(wrong).toEqual([]);
   });
 
