@@ -8,7 +8,7 @@ import { runsOnOne, testFiles } from "./runner.mjs";
  * files. The files run on all runtimes, or, with `onOneRuntime`, on those that `npm test` would choose. They run
  * their full number of rounds unless the scenario is `reduced`. The tests report measurements with `report()` in
  * test/support/measure.ts. A scenario that `needs` an environment variable only runs if the variable is set or the
- * scenario is named on the command line.
+ * scenario is named on the command line. `npm run verify -- --list` prints each `claim` and `usage`.
  *
  * In `npm run verify -- release`, a file runs with the rounds of `npm test`, but with all its tests, also each
  * `longTest`. If `npm test` runs it on one runtime, it runs on another one. `short` changes this for some files:
@@ -49,6 +49,8 @@ export const scenarios = {
     claim:
       "Chromium drives the example behind nginx through 200 random steps of users, networks and nodes, on disks and with Redis. " +
       "Whenever the tabs have settled, each shows exactly what its user should see.",
+    usage: "FLOTILLA_SEED and TOGETHER_STORE (disk, engine or memory) choose one run, and TOGETHER_STEPS " +
+      "shortens it.",
     files: ["test/addons/react/together/together.verify.ts"],
     short: {
       "test/addons/react/together/together.verify.ts": {
@@ -61,6 +63,7 @@ export const scenarios = {
       "Chromium drives the examples for Next.js, SvelteKit and Nuxt with the packed package: in development through a hot reload " +
       "and a restart, and built, on two replicas with Redis, through a SIGTERM. No message is missed or doubled. " +
       "The guide's programs for Hono, Elysia and Bun.serve run as they are.",
+    usage: "It installs the last commit's package and the frameworks, so it needs the npm registry.",
     files: ["test/frameworks/guide.verify.ts", "test/frameworks/examples.verify.ts"],
   },
   clients: {
@@ -68,6 +71,7 @@ export const scenarios = {
       "With each store, the SDK and centrifuge over all their transports, and EventSource, share a room on three nodes behind nginx. " +
       "Through rolling restarts and kills, all get each acknowledged message once and in one order. " +
       "Chromium falls back to HTTP by itself.",
+    usage: "CLIENTS_STORE (embedded or engine) chooses one store.",
     files: ["test/clients/clients.verify.ts"],
     short: {
       "test/clients/clients.verify.ts": { env: { CLIENTS_STORE: "embedded" } },
@@ -262,6 +266,9 @@ export const scenarios = {
       "With each store, clients chat for five minutes while nodes are killed and deployed, and backends fail. " +
       "PostgreSQL and a webhook then have each kept message exactly once and no other, and know who is online. " +
       "Each committed row of an outbox is published once.",
+    usage:
+      "BACKENDS_SECONDS shortens the five minutes, and BACKENDS_STORE (embedded or engine) chooses one " +
+      "store.",
     files: [
       "test/store/consumer/model.test.ts",
       "test/store/consumer/redis.test.ts",
@@ -325,6 +332,9 @@ export const scenarios = {
     claim:
       "Through deploys, crashes and the life of a real Redis, each kind of reader hears of a gap if something is " +
       "missing, and no graceful step causes one. It runs for ten minutes on each of four stores.",
+    usage: "ALARMS_SECONDS shortens the ten minutes, and ALARMS_STORE (server, sentinel, cluster or " +
+      "embedded) chooses one store. ALARMS_STEPS and ALARMS_DATA choose steps and kinds of data, as " +
+      "lists with commas. ALARMS_TRACE=1 prints the steps.",
     files: ["test/alarms/alarms.verify.ts"],
     onOneRuntime: true,
     short: { "test/alarms/alarms.verify.ts": { env: { ALARMS_SECONDS: "1" } } },
@@ -341,6 +351,8 @@ export const scenarios = {
     claim:
       "A ban or a removal holds on each kind of client although links are cut, Redis is away, or the user's node is " +
       "paused or drained. No late order throws out who was let back in. It runs for ten minutes on each of four stores.",
+    usage: "RIGHTS_SECONDS shortens it, RIGHTS_STORE chooses one store, and RIGHTS_TRACE=1 prints the " +
+      "steps.",
     files: ["test/rights/rights.verify.ts"],
     onOneRuntime: true,
     short: { "test/rights/rights.verify.ts": { env: { RIGHTS_SECONDS: "1" } } },
@@ -350,6 +362,7 @@ export const scenarios = {
       "In 500 simulated sequences of crashes, freezes, cut links, drains and faults of the store, each actor has one history, " +
       "with each acknowledged message once. After 100,000 writes, a journal is below three times its storage plus 128 KiB. " +
       "20,000 actors are created, handed over, and recovered after a kill.",
+    usage: "ACTORS_SEEDS replaces the 500 seeds of the simulation, and ACTORS_COUNT the 20,000 actors.",
     files: [
       "test/addons/actors/simulation.test.ts",
       "test/addons/actors/keeping.test.ts",
@@ -362,6 +375,8 @@ export const scenarios = {
     claim:
       "Through deploys, crashes, freezes and outages of the store and the database, all pages of a document, a new page and " +
       "the database agree, and have each edit that was shown as saved. It runs for ten minutes on each of two stores.",
+    usage: "DOCUMENTS_SECONDS shortens it, DOCUMENTS_STORE (embedded or engine) chooses one store, and " +
+      "DOCUMENTS_TRACE=1 prints the steps.",
     files: ["test/addons/hocuspocus/sequences.verify.ts", "test/addons/hocuspocus/keeping.test.ts"],
     onOneRuntime: true,
     short: { "test/addons/hocuspocus/sequences.verify.ts": { env: { DOCUMENTS_SECONDS: "1" } } },
@@ -371,6 +386,9 @@ export const scenarios = {
       "On each store, 50,000 clients of all kinds come and go in twenty minutes, beside deploys, kills and tunnels. " +
       "No reader has an untold gap or a false alarm. Afterwards, the node that was never stopped and Redis hold about " +
       "as much as after warming up.",
+    usage: "NIGHT_SECONDS shortens the twenty minutes, NIGHT_STORE (embedded or engine) chooses one store, " +
+      "and NIGHT_TRACE=1 prints the steps. NIGHT_RUNTIME chooses the node that is never stopped, and " +
+      "NIGHT_SNAPSHOTS names a folder for its heap snapshots.",
     files: ["test/night/night.verify.ts"],
     onOneRuntime: true,
     short: { "test/night/night.verify.ts": { env: { NIGHT_SECONDS: "50" } } },
@@ -395,6 +413,8 @@ export const scenarios = {
   },
   "socket.io": {
     claim: "The adapter for Socket.IO passes the tests that Socket.IO has for adapters, on three nodes.",
+    usage: "Set SOCKET_IO_TESTS to the folder packages/socket.io-adapter/test of a clone of Socket.IO. Use " +
+      "a quiet machine: two tests allow only 50 ms for acknowledgements.",
     files: ["test/addons/socket_io/upstream.verify.ts"],
     needs: "SOCKET_IO_TESTS",
   },

@@ -3,6 +3,7 @@
  * full number of rounds. Writes bench/results/verify/SCENARIO.json for each scenario. Exits with 1 when a
  * test fails.
  *   --runtime NAME       only use bun, deno or node (may be repeated)
+ *   --list               only print what each scenario checks, and its environment variables
  *
  * `npm run verify -- release`: runs all scenarios at a short length, and goes on where it stopped (release.mjs).
  *   --fresh              also runs what has passed before
@@ -100,13 +101,23 @@ await run(async () => {
   if (process.argv[2] === "release") return await verifyRelease(process.argv.slice(3));
   const { values, positionals } = parseArgs({
     allowPositionals: true,
-    options: { runtime: { type: "string", multiple: true, default: Object.keys(runtimes) } },
+    options: {
+      runtime: { type: "string", multiple: true, default: Object.keys(runtimes) },
+      list: { type: "boolean", default: false },
+    },
   });
   const known = Object.keys(scenarios);
   for (const name of positionals) {
     if (!known.includes(name)) {
       throw new Error(`there is no scenario ${name}; choose from ${known.join(", ")}, or release alone`);
     }
+  }
+  if (values.list) {
+    for (const name of positionals.length > 0 ? positionals : known) {
+      const { claim, usage } = scenarios[name];
+      process.stdout.write(`${name}: ${claim}\n${usage === undefined ? "" : `  ${usage}\n`}\n`);
+    }
+    return 0;
   }
   for (const name of values.runtime) {
     if (!(name in runtimes)) throw new Error(`--runtime ${name}: must be bun, deno or node`);
