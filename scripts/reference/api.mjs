@@ -85,7 +85,7 @@ class Reference {
     return paragraphs(
       "# API",
       "Each name leads to its signature and its doc comment. [Options](options.md) and\n" +
-        "[outcomes and error codes](outcomes.md) have pages of their own. `Bytes` stands for `Uint8Array<ArrayBuffer>`.",
+        "[error codes](troubleshooting.md#error-codes) are on other pages. `Bytes` stands for `Uint8Array<ArrayBuffer>`.",
       "## Objects",
       table(["object", "members"], objects),
       "## Entry points",

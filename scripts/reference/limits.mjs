@@ -110,7 +110,7 @@ export const LIMITS = {
     ["a `nodeId`", bytes(constant("NODE_ID_BYTES_MAX")), "`invalid-option`"],
     ["entries of `nodes`", count(constant("LISTED_NODES_MAX") - 1), "`invalid-option`"],
     ["`peerTimeoutMs`", time(cluster.peerTimeoutMs), "the silent node is declared down"],
-    ["nodes that all ping each other", count(constant("ALL_WATCHED_NODES_MAX")), "each pings four, and [reports a silent one](cluster.md#when-a-node-crashes)"],
+    ["nodes that all ping each other", count(constant("ALL_WATCHED_NODES_MAX")), "each pings four, and [reports a silent one](brokers.md#when-a-node-crashes)"],
     ["a new node's search for the others", time(constant("JOIN_MS_MAX")), "it goes on without them"],
     ["`deadlineMs`", time(constant("DEADLINE_MS_DEFAULT")), "the remaining clients are redirected at once"],
     ["the ticket of a moving client", time(constant("TICKET_MS")), "the client gets a new one"],

@@ -8,7 +8,7 @@ export function metricsPage() {
   ) => [`\`${name}${label ? `{${label}}` : ""}\``, type, help]);
   return `# Metrics
 
-Each node reports these at [\`/metrics\`](monitoring.md#metrics). Counters begin with 0 when the node starts.
+Each node reports these at [\`/metrics\`](command.md#metrics). Counters begin with 0 when the node starts.
 
 ${table(["metric", "type", "meaning"], rows)}
 `;

@@ -36,7 +36,7 @@ const CLUSTER_GROUPS = [
   ],
   [
     "Way of running",
-    "For [Redis](redis.md), [direct links](cluster.md) and [brokers](brokers.md).",
+    "For [Redis](redis.md), and for [direct links and brokers](brokers.md).",
     "allowInMemory redisTls redisReplicas adoptStore logs nodes nodeId nodeAddress nodePort nodeUrl nodeTls bootstrapExpect witness raft " +
     "recoverAfterMs guest rebalance transportType redisConnectionString rabbitMQConnectionString rabbitMQTls",
   ],

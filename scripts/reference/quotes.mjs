@@ -4,6 +4,9 @@ import { filesUnder, textOf } from "../../test/support/source.ts";
 import { beginsWith, bytes, constant, percent, time } from "./code.mjs";
 import { LEDGER_SHARE, LIMITS } from "./limits.mjs";
 
+const codesIn = (file) => [...textOf(file).matchAll(/^ +\| "([\w-]+)"/gm)].map(([, code]) => code);
+const OUTCOMES = codesIn("src/lib/outcome.ts");
+
 /** Texts that a page must contain. A default in the form "`peerTimeoutMs` (5 s)" is checked without a row here. */
 const QUOTES = [
   ["README.md", `It holds ${bytes(constant("STATE_BYTES_MAX"))}`],
@@ -15,16 +18,17 @@ const QUOTES = [
   ["docs/installing.md", `buffers for ${time(constant("LINGER_MS", "bun_lingering.ts"))}`],
   ["docs/installing.md", `Wait ${time(constant("CLOSE_TIMEOUT_MS", "server_socket.ts"))} more`],
   ["docs/installing.md", `at least ${bytes(constant("PACKET_BYTES_MAX", "transport.ts"))}`],
-  ["docs/servers.md", `at least ${time(constant("NEARLY_EXPIRED_MS"))} before`],
-  ["docs/state.md", `Up to ${constant("VOTERS_MAX")} nodes vote`],
-  ["docs/messages.md", `${time(constant("FILL_MS"))} after its first byte`],
+  ["docs/signing-in.md", `at least ${time(constant("NEARLY_EXPIRED_MS"))} before`],
+  ["docs/deploying.md", `Up to ${constant("VOTERS_MAX")} nodes vote`],
+  ["docs/routing.md", `${time(constant("FILL_MS"))} after its first byte`],
   ...Object.values(CLOSE).filter((code) => code !== CLOSE.peerRefused).map((
     code,
-  ) => ["docs/outcomes.md", `| ${code} |`]),
-  ...["src/lib/errors.ts", "src/lib/outcome.ts"].flatMap((
-    file,
-  ) => [...textOf(file).matchAll(/^ +\| "([\w-]+)"/gm)])
-    .map(([, code]) => ["docs/outcomes.md", `| \`${code}\` |`]),
+  ) => ["docs/troubleshooting.md", `| ${code} |`]),
+  ...codesIn("src/lib/errors.ts").map((code) => [
+    OUTCOMES.includes(code) ? "docs/routing.md" : "docs/troubleshooting.md",
+    `| \`${code}\` |`,
+  ]),
+  ...OUTCOMES.map((code) => ["docs/routing.md", `| \`${code}\` |`]),
 ];
 
 const unwrapped = (file) => textOf(file).replace(/\s+/g, " ");
@@ -48,7 +52,7 @@ function* wrongDefaults() {
   }
 }
 
-/** The tables of bench/RESULTS.md quote the reports of the benchmarks, and the README and the advice on Redis quote these tables. */
+/** The tables of bench/RESULTS.md quote the reports of the benchmarks, and the README quotes these tables. */
 function* wrongFigures() {
   const results = textOf("bench/RESULTS.md");
   for (const section of results.split("\n## ").slice(1)) {
@@ -58,12 +62,9 @@ function* wrongFigures() {
   }
   const speed = textOf("README.md").split("\n## ").find((section) => section.startsWith("Speed"));
   yield* unknownFigures("README.md", speed, "bench/RESULTS.md");
-  for (const file of ["README.md", "docs/deploying.md"]) {
-    const price = textOf(file).split("\n\n").find((text) => /The\s+price\s+is/.test(text)) ?? "";
-    if (price === "") yield `${file} must name the price of Redis`;
-    for (const [figure] of price.matchAll(/\d+([,.]\d+)+/g)) {
-      if (!results.includes(` ${figure} `)) yield `${file} has ${figure}, but bench/RESULTS.md does not`;
-    }
+  const prose = speed.replace(/^\|.*$/gm, "");
+  for (const [figure] of prose.matchAll(/\d+\.\d+/g)) {
+    if (!results.includes(` ${figure} `)) yield `README.md has ${figure}, but bench/RESULTS.md does not`;
   }
 }
 

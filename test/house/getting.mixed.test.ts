@@ -9,9 +9,10 @@ import type { AddressInfo } from "node:net";
 import { join } from "node:path";
 import process from "node:process";
 import { pathToFileURL } from "node:url";
+import { stripVTControlCharacters } from "node:util";
 import { build } from "esbuild";
 import { io as connectSocketIo, type Socket } from "socket.io-client";
-import type { ServableCluster } from "../../mod.ts";
+import { listen, type ServableCluster } from "../../mod.ts";
 import { type BrowserPage, openBrowser, type TestBrowser, withoutBrowser } from "../support/browser.ts";
 import { type Child, runChild, startChild } from "../support/child.ts";
 import {
@@ -330,6 +331,31 @@ import("flotilla/client").then((client) => console.log(client.FlotillaError === 
     TEST_TIMEOUT_MS,
   );
 
+  describe.each(RUNTIMES)("the programs of docs/routing.md on %s", (runtime) => {
+    async function outputOf(code: string): Promise<string> {
+      const command = commandFor(runtime, project.write("routing.mjs", code));
+      const ran = await runChild(...command, { cwd: project.path, timeoutMs: TEST_TIMEOUT_MS });
+      expect([ran.code, ran.output.includes("flotilla: ") && ran.output]).toEqual([0, false]);
+      return stripVTControlCharacters(ran.output);
+    }
+
+    test("a node routes a message and a stream to a client of another node", async () => {
+      const output = await outputOf(readmeSnippet("js", 0, "docs/routing.md"));
+      for (const line of ["alice got: hello", "message: true", "alice read: a long story", "stream: true"]) {
+        expect(output).toContain(`${line}\n`);
+      }
+      expect(output).toContain("alice is on b\n");
+      expect(output).toContain("the next client should go to a\n");
+      expect(output).toMatch(/ms to b: [\d.]+ quality: [1-9]/);
+    }, TEST_TIMEOUT_MS);
+
+    test("nodes that are wired by hand reach a registered socket, and elect one leader", async () => {
+      expect(await outputOf(readmeSnippet("js", 1, "docs/routing.md"))).toBe(
+        "alice got: hello\nleaders: 1\n",
+      );
+    }, TEST_TIMEOUT_MS);
+  });
+
   describe("with Socket.IO", () => {
     beforeAll(() => shareSocketIo(project));
 
@@ -510,6 +536,43 @@ serve(cluster, { port: 0, protocols: [all] }).then(async ({ url }) => {
       },
       TEST_TIMEOUT_MS,
     );
+
+    test("the actor of README.md counts a vote, and shows it in each of its pages", async () => {
+      share(project, [...APPLICATION_PACKAGES, "react-dom"]);
+      const port = `${await freePort()}`;
+      const actor = userSnippets().find(({ file, code }) =>
+        file === "README.md" && code.includes("class Poll")
+      );
+      const program = project.write(
+        "poll/poll.ts",
+        `${actor?.code.replace("8080", port)}console.log("started");`,
+      );
+      const render =
+        'import { createRoot } from "react-dom/client";\ncreateRoot(document.body).render(<App />);';
+      const page = project.write("poll/page.tsx", readmeSnippet("tsx", 0).replace("8080", port) + render);
+      const { outputFiles } = await build({
+        entryPoints: [page],
+        bundle: true,
+        jsx: "automatic",
+        write: false,
+      });
+      await using server = startChild(...commandFor("node", program), { cwd: join(project.path, "poll") });
+      await server.waitFor(/started/);
+      const host = await listen({
+        port: 0,
+        fetch: ({ url }) =>
+          url.endsWith(".js")
+            ? new Response(outputFiles[0]?.text)
+            : new Response('<body><script src="page.js"></script>', {
+              headers: { "content-type": "text/html" },
+            }),
+      });
+      await using started = new AsyncDisposableStack();
+      started.defer(() => host.close());
+      const [ann, bob] = [await browser.open(host.url), await browser.open(host.url)];
+      await ann.page.getByText("Tea: 0").click();
+      await bob.page.getByText("Tea: 1").waitFor();
+    }, TEST_TIMEOUT_MS);
 
     describe("a page", () => {
       const ends: (() => unknown)[] = [];

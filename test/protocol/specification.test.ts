@@ -1,4 +1,4 @@
-/** A client that is written from docs/protocol.md alone, and the page's numbers. */
+/** A client that is written from src/protocol/sdk/README.md alone, and the page's numbers. */
 import { expect, test } from "bun:test";
 import { CAPABILITIES, KIND, TOPIC } from "../../src/protocol/sdk/frames.ts";
 import { LOG_KIND, LOG_TOPIC } from "../../src/protocol/sdk/logs.ts";
@@ -79,7 +79,7 @@ test("a client signs in, subscribes, publishes and resumes on another node", asy
 });
 
 test("the page has every kind of frame, topic and capability", () => {
-  const page = textOf("docs/protocol.md").replace(/ +/g, " ");
+  const page = textOf("src/protocol/sdk/README.md").replace(/ +/g, " ");
   const rows = [
     ...Object.entries({ ...KIND, ...LOG_KIND }).map(([name, kind]) => `| ${kind} | \`${name}\` |`),
     ...Object.entries({ ...TOPIC, ...LOG_TOPIC }).map(([name, topic]) =>

@@ -54,7 +54,6 @@ declare global {
   const authenticate: NonNullable<flotilla.RouteOptions["authenticate"]>;
   const onMessage: NonNullable<flotilla.RouteOptions["onMessage"]>;
 
-  const Hono: typeof import("hono").Hono;
   const hostname: typeof import("node:os").hostname;
   const openAsBlob: typeof import("node:fs").openAsBlob;
   const webSocketServer: {
@@ -65,7 +64,7 @@ declare global {
   };
   function express(): { listen(port: number): import("node:http").Server };
 
-  const secret: string, secretOfBackend: string, url: string, tokenOfMonitor: string, tokenOfBackend: string;
+  const secret: string, url: string, tokenOfMonitor: string, tokenOfBackend: string;
   const model: import("ai").LanguageModel;
   const readable: ReadableStream<Uint8Array<ArrayBuffer>>;
   function askModel(question: string, signal: AbortSignal): Promise<AsyncIterable<{ text: string }>>;
@@ -76,7 +75,6 @@ declare global {
   function storeState(name: string, state: Uint8Array): Promise<void>;
   function userOf(token: string | null): Promise<{ name: string } | undefined>;
   function isMember(userId: string | undefined, channel: string): Promise<boolean>;
-  function latestMessages(channel: string): Promise<string[]>;
   function showAll(texts: readonly (string | null)[]): void;
   function answerOf(connectionId: string, question: string | Uint8Array): Promise<string>;
   function freshToken(): Promise<string>;

@@ -1,4 +1,4 @@
-/** Runs the code of docs/subscriptions.md, and reads its server-sent events over HTTP. */
+/** Runs the code of docs/history.md, and reads its server-sent events over HTTP. */
 import { expect, test } from "bun:test";
 import { mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { fetchRequestHandler } from "@trpc/server/adapters/fetch";
@@ -6,18 +6,22 @@ import { listen } from "../../../mod.ts";
 import { ZERO_OFFSET } from "../../../src/lib/offset.ts";
 import { LogNodes, numbers } from "../../support/log_nodes.ts";
 import { ROOT } from "../../support/runtimes.ts";
-import { readmeSnippet } from "../../support/snippets.ts";
+import { userSnippets } from "../../support/snippets.ts";
 import { until } from "../../support/until.ts";
 import { publishAll } from "./messages_suite.ts";
 
 const OPTIONS = { channels: { "room:*": { history: { entries: 5 } } } };
 
-async function recipe(index) {
+/** Imports the guide's program that imports the package `name`. */
+async function recipe(name) {
+  const { code } = userSnippets().find((each) =>
+    each.file === "docs/history.md" && each.code.includes(`"${name}"`)
+  );
   const file = `${ROOT}/.cache/recipe-${crypto.randomUUID()}.ts`;
   mkdirSync(`${ROOT}/.cache`, { recursive: true });
   writeFileSync(
     file,
-    readmeSnippet("ts", index, "docs/subscriptions.md").replace('"flotilla"', '"../mod.ts"'),
+    code.replace('"flotilla"', '"../mod.ts"'),
   );
   return await import(file).finally(() => rmSync(file));
 }
@@ -51,7 +55,7 @@ async function subscribe(handler, path, headers = {}) {
 
 test("a tRPC subscription resumes across the restart of its node, and reports a gap", async () => {
   await using all = await LogNodes.start(3, OPTIONS);
-  const { routerOf } = await recipe(1), room = all.clusters[0].channel("room:1");
+  const { routerOf } = await recipe("@trpc/server"), room = all.clusters[0].channel("room:1");
   const open = (cluster, input, headers) =>
     subscribe(
       (req) => fetchRequestHandler({ endpoint: "/trpc", req, router: routerOf(cluster) }),
@@ -85,7 +89,7 @@ test("a tRPC subscription resumes across the restart of its node, and reports a 
 
 test("a Yoga subscription resumes on another node, and ends with its client or its node", async () => {
   await using all = await LogNodes.start(2, OPTIONS);
-  const { yogaOf } = await recipe(2), [a, b] = all.clusters, room = a.channel("room:1");
+  const { yogaOf } = await recipe("graphql-yoga"), [a, b] = all.clusters, room = a.channel("room:1");
   const open = (cluster, after) =>
     subscribe(
       yogaOf(cluster).fetch,

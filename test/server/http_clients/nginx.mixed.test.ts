@@ -1,4 +1,4 @@
-/** Runs the settings for nginx that docs/http-clients.md shows. */
+/** Runs the settings for nginx that docs/deploying.md shows. */
 import { describe, expect, test } from "bun:test";
 import { readFileSync } from "node:fs";
 import { Centrifuge } from "centrifuge";
@@ -12,7 +12,9 @@ import { commandFor, ROOT, RUNTIMES } from "../../support/runtimes.ts";
 import { until } from "../../support/until.ts";
 import { PageSource } from "./page_source.ts";
 
-const [, BLOCK] = /```nginx\n(.*?)```/s.exec(readFileSync(`${ROOT}/docs/http-clients.md`, "utf8"));
+const [, BLOCK] = /```nginx\n.*?(location .*?)\}\n```/s.exec(
+  readFileSync(`${ROOT}/docs/deploying.md`, "utf8"),
+);
 
 class Blocked {
   constructor() {
