@@ -94,6 +94,7 @@ export function attach(cluster: ClusterManager, server: HttpServer, options: Att
   const settings: ExchangeSettings = {
     ...clientSettings(options, cluster.node),
     fetch: app.fetch,
+    hasOwnRoutes: true,
     refuse: refuseStrangers(cluster),
     get usesTls() {
       return usesTls;

@@ -10,7 +10,7 @@ export function metricsRoute(
   options: RouteOptions,
 ): (c: HttpContext) => Promise<Response> {
   const refusalOf = accessCheck(cluster.node, options, (right) => right !== "send");
-  return async (c) => await refusalOf(c) ?? await Observer.of(cluster).metrics();
+  return async (c) => refusalOf(c) ?? await Observer.of(cluster).metrics();
 }
 
 /** The page has no data. It asks the HTTP API for them, with the token that its user enters. */

@@ -145,7 +145,7 @@ export function apiRoute(
 ): (c: HttpContext, name: string) => Promise<Response> {
   const refusalOf = accessCheck(cluster.node, options, () => true, keyOf);
   return async (c, name) => {
-    const denied = await refusalOf(c);
+    const denied = refusalOf(c);
     if (denied !== undefined) return denied;
     if (methodOf(name) === undefined && name !== "batch" && name !== "") {
       return errorResponse(404, "not-found", unknown(name).message);

@@ -7,14 +7,14 @@ type SharedType = Doc["share"] extends Map<string, infer Type> ? Type : never;
 type Content = NonNullable<SharedType["_start"]>["content"];
 
 /** Characters with the same formats, or one other element of a sequence. */
-type Run = { text: string; readonly formats: string } | { readonly value: unknown; readonly formats: string };
+type Run = { readonly formats: string; text: string } | { readonly formats: string; readonly value: unknown };
 
-/** Returns a SHA-256 in hex. It is stored, so a change of this function makes all closed documents seem changed. */
+/** Returns the SHA-256 in hex of JSON with sorted keys. It is stored, so a change of this function makes all closed documents seem changed. */
 export function digestOf(doc: Doc): Promise<string> {
   // A root does not know its class until somebody asks for it, and exists from then on, also if it is empty.
   const roots = Array.from(doc.share, ([name, root]) => [name, describe(root)] as const)
     .filter(([, { keys, runs }]) => Object.keys(keys).length > 0 || runs.length > 0);
-  return sha256(utf8(canonical(Object.fromEntries(roots))));
+  return sha256(utf8(JSON.stringify(sortedObject(roots))));
 }
 
 async function sha256(bytes: Bytes): Promise<string> {
@@ -22,28 +22,30 @@ async function sha256(bytes: Bytes): Promise<string> {
 }
 
 function describe(type: SharedType): { keys: Record<string, unknown>; runs: Run[] } {
+  if (type._map.size === 0) return { keys: {}, runs: runsOf(type) };
   const entries = [...type._map].filter(([, item]) => !item.deleted);
-  const keys = Object.fromEntries(entries.map(([key, item]) => [key, valuesIn(item.content).at(-1)]));
+  const keys = sortedObject(entries.map(([key, item]) => [key, valuesIn(item.content).at(-1)]));
   return { keys, runs: runsOf(type) };
 }
 
 function runsOf(type: SharedType): Run[] {
   const runs: Run[] = [];
-  const active = new Map<string, unknown>();
-  let formats = canonical({});
+  let active: Map<string, unknown> | undefined;
+  let formats = "{}";
   for (let item = type._start; item !== null; item = item.right) {
     const { content } = item;
     if (item.deleted) continue;
     if (content instanceof Y.ContentFormat) {
+      active ??= new Map();
       if (content.value === null) active.delete(content.key);
       else active.set(content.key, content.value);
-      formats = canonical(Object.fromEntries(active));
+      formats = JSON.stringify(canonical(Object.fromEntries(active)));
     } else if (content instanceof Y.ContentString) {
       const last = runs.at(-1);
       if (last !== undefined && "text" in last && last.formats === formats) last.text += content.str;
-      else runs.push({ text: content.str, formats });
+      else runs.push({ formats, text: content.str });
     } else {
-      for (const value of valuesIn(content)) runs.push({ value, formats });
+      for (const value of valuesIn(content)) runs.push({ formats, value });
     }
   }
   return runs;
@@ -51,17 +53,23 @@ function runsOf(type: SharedType): Run[] {
 
 function valuesIn(content: Content): unknown[] {
   if (content instanceof Y.ContentDoc) return [{ guid: content.doc.guid }];
-  if (!(content instanceof Y.ContentType)) return content.getContent().map((plain: unknown) => ({ plain }));
+  if (!(content instanceof Y.ContentType)) {
+    return content.getContent().map((plain: unknown) => ({ plain: canonical(plain) }));
+  }
   const { type } = content;
-  return [{ tag: type instanceof Y.XmlElement ? type.nodeName : null, ...describe(type) }];
+  const { keys, runs } = describe(type);
+  return [{ keys, runs, tag: type instanceof Y.XmlElement ? type.nodeName : null }];
 }
 
-/** Returns JSON with sorted keys. */
-function canonical(root: unknown): string {
-  return JSON.stringify(root, (_key, value: unknown) => {
-    if (typeof value === "bigint") return { bigint: String(value) };
-    if (isBytes(value)) return { bytes: hex(value) };
-    if (!isPlainObject(value)) return value;
-    return Object.fromEntries(Object.entries(value).sort(([one], [other]) => one < other ? -1 : 1));
-  });
+/** Returns a copy that JSON can hold, with sorted keys. */
+function canonical(value: unknown): unknown {
+  if (typeof value === "bigint") return { bigint: String(value) };
+  if (isBytes(value)) return { bytes: hex(value) };
+  if (Array.isArray(value)) return value.map(canonical);
+  if (!isPlainObject(value)) return value;
+  return sortedObject(Object.entries(value).map(([key, each]) => [key, canonical(each)]));
+}
+
+function sortedObject(entries: (readonly [string, unknown])[]): Record<string, unknown> {
+  return Object.fromEntries(entries.sort(([one], [other]) => one < other ? -1 : 1));
 }

@@ -143,8 +143,7 @@ function handled<Value>(promise: Promise<Value>): Promise<Value> {
   return promise;
 }
 
-/** Each message is parsed once, so that the objects in the list stay the same. */
-/** Null for a message that is no event. */
+/** Each message is parsed once, so that the objects in the list stay the same. Null for a message that is no event. */
 const parsed = new WeakMap<ChannelMessage, object | null>();
 
 function eventIn(message: ChannelMessage): object | null {
@@ -162,14 +161,18 @@ function eventIn(message: ChannelMessage): object | null {
 /** Returns a function that finds the events in a list. It looks only at the messages that its previous list lacked. */
 function eventFinder(): (messages: readonly ChannelMessage[]) => object[] {
   let earlier: readonly ChannelMessage[] = [];
-  let found: (object | null)[] = [];
+  const events: object[] = [];
+  const eventsIn = (messages: readonly ChannelMessage[]): object[] =>
+    messages.map(eventIn).filter((event) => event !== null);
   return (messages) => {
     const dropped = Math.max(earlier.indexOf(messages[0] as ChannelMessage), 0);
-    found = messages.map((message, at) =>
-      message === earlier[at + dropped] ? found[at + dropped] as object | null : eventIn(message)
-    );
+    let kept = 0;
+    while (kept < messages.length && messages[kept] === earlier[dropped + kept]) kept++;
+    events.length -= eventsIn(earlier.slice(dropped + kept)).length;
+    events.splice(0, eventsIn(earlier.slice(0, dropped)).length);
+    for (const event of eventsIn(messages.slice(kept))) events.push(event);
     earlier = messages;
-    return found.filter((event) => event !== null);
+    return events.slice();
   };
 }
 

@@ -32,6 +32,8 @@ export class Wait<Value> {
   onEnd: () => void = () => {};
   /** Creates the error that the call rejects with when it times out. */
   late: () => FlotillaError = () => new FlotillaError("timeout", "no answer in time");
+  /** Whether the call may take effect even if this node stops. It then rejects as if it had timed out. */
+  isUncertain = false;
   #open = true;
 
   constructor() {
@@ -62,15 +64,15 @@ export class Wait<Value> {
 }
 
 type WaitsContext = Pick<CallContext, "clock" | "timeoutMs" | "obstacle">;
-type OpenWait = Pick<Wait<unknown>, "late"> & { reject(error: FlotillaError): void };
+type OpenWait = Pick<Wait<unknown>, "late" | "isUncertain"> & { reject(error: FlotillaError): void };
 
 /** Tracks the pending calls of one kind, such as reads. */
 export class Waits {
   readonly #what: string;
   readonly #sizeMax: number;
   readonly #context: WaitsContext;
+  /** Has all pending calls. The former tables of a busy `Set` would keep them until V8's next full garbage collection. */
   readonly #deadlines: Deadlines<OpenWait>;
-  readonly #open = new Set<OpenWait>();
   #stopped: string | undefined;
 
   /**
@@ -102,7 +104,7 @@ export class Waits {
     }
     if (this.#stopped !== undefined) throw this.error("not-running", this.#stopped);
     if (signal?.aborted === true) throw this.error("aborted", "the caller's signal was already aborted");
-    if (this.#open.size >= this.#sizeMax) {
+    if (this.#deadlines.size >= this.#sizeMax) {
       throw this.error("backpressure", `${this.#sizeMax} calls of this node are already waiting`);
     }
     const obstacle = waitForLeader ? undefined : this.#context.obstacle();
@@ -111,9 +113,7 @@ export class Waits {
     const abort = (): void => wait.reject(this.error("aborted", "the caller aborted its signal"));
     const deadline: Deadline<OpenWait> = this.#deadlines.add(wait, this.#context.clock.now() + timeoutMs);
     const stopListening = onAbort(signal, abort);
-    this.#open.add(wait);
     wait.onEnd = () => {
-      this.#open.delete(wait);
       this.#deadlines.cancel(deadline);
       stopListening();
     };
@@ -123,11 +123,12 @@ export class Waits {
   /** Rejects all pending and future calls with `not-running`. */
   stop(reason: string): void {
     this.#stopped = reason;
-    this.endAll(this.error("not-running", reason));
-    this.#deadlines.stop();
+    for (const wait of this.#deadlines.stop()) {
+      wait.reject(wait.isUncertain ? wait.late() : this.error("not-running", reason));
+    }
   }
 
   endAll(error: FlotillaError): void {
-    for (const wait of [...this.#open]) wait.reject(error);
+    for (const wait of this.#deadlines.stop()) wait.reject(error);
   }
 }

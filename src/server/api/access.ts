@@ -1,4 +1,3 @@
-import { hex, utf8 } from "../../lib/bytes.ts";
 import { isLoopbackHost } from "../gateway/admission.ts";
 import { errorResponse } from "../sockets/errors.ts";
 import type { Node } from "../../node/node.ts";
@@ -6,7 +5,7 @@ import type { ApiRight, RouteOptions } from "../gateway/options.ts";
 import type { HttpContext } from "../upgrade.ts";
 
 /** Returns an error response if the request is denied access to the API, otherwise undefined. */
-export type AccessCheck = (c: HttpContext) => Promise<Response | undefined>;
+export type AccessCheck = (c: HttpContext) => Response | undefined;
 
 const grantedRights = new WeakMap<HttpContext, ApiRight>();
 
@@ -54,14 +53,10 @@ function withTokens(
   covers: typeof coversApi,
   tokenOf: typeof bearerOf,
 ): AccessCheck {
-  // Looks up digests instead of tokens, because the time of a lookup then reveals nothing about the tokens.
-  const byDigest = Promise.all(
-    [...rights].map(async ([token, right]) => [await digest(token), right] as const),
-  )
-    .then((pairs) => new Map(pairs));
-  return async (c) => {
-    const given = tokenOf(c);
-    const right = given === undefined ? undefined : (await byDigest).get(await digest(given));
+  return (c) => {
+    const given = tokenOf(c) ?? "";
+    let right: ApiRight | undefined;
+    for (const [token, rightOfToken] of rights) if (isToken(given, token)) right = rightOfToken;
     if (right !== undefined && covers(right, c.req)) return grant(c, right);
     node.tally.countRejection("unauthorized");
     if (right !== undefined) {
@@ -93,7 +88,7 @@ function coversApi(right: ApiRight, request: HttpContext["req"]): boolean {
 }
 
 function closed(node: Pick<Node, "tally">): AccessCheck {
-  return async () => {
+  return () => {
     node.tally.countRejection("unauthorized");
     const message = "the API is closed because this node has no token for it: set the option apiToken";
     return errorResponse(403, "unauthorized", message);
@@ -106,7 +101,7 @@ function closed(node: Pick<Node, "tally">): AccessCheck {
  * hostile page at 127.0.0.1.
  */
 function notFromPages(node: Pick<Node, "tally" | "logger">): AccessCheck {
-  return async (c) => {
+  return (c) => {
     // Only browsers set this header. The console is such a page of the node itself.
     const isOwn = c.req.header("origin") === undefined || c.req.header("sec-fetch-site") === "same-origin";
     if (isOwn && isLoopbackHost(c.req.header("host") ?? null)) return grant(c, "all");
@@ -117,6 +112,9 @@ function notFromPages(node: Pick<Node, "tally" | "logger">): AccessCheck {
   };
 }
 
-async function digest(text: string): Promise<string> {
-  return hex(new Uint8Array(await crypto.subtle.digest("SHA-256", utf8(text))));
+/** Takes the same time for every `given`, so the time reveals nothing about the token. */
+function isToken(given: string, token: string): boolean {
+  let difference = given.length ^ token.length;
+  for (let at = 0; at < token.length; at++) difference |= token.charCodeAt(at) ^ given.charCodeAt(at);
+  return difference === 0;
 }

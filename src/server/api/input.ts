@@ -4,6 +4,7 @@ import type { Clock } from "../../lib/clock.ts";
 import { FlotillaError, shown } from "../../lib/errors.ts";
 import { CONNECTION_ID_RULE, isConnectionId } from "../../lib/ids.ts";
 import { errorResponse } from "../sockets/errors.ts";
+import { readShortBody, shortLengthOf } from "../sockets/short_body.ts";
 import { decodeBody } from "./charset.ts";
 import { jsonFault } from "./json_fault.ts";
 
@@ -23,6 +24,10 @@ const LINE_FEED = 10;
  */
 export async function readBody(request: Request, bytesMax: number, clock: Clock): Promise<Bytes | Response> {
   if (Number(request.headers.get("content-length") ?? 0) > bytesMax) return tooLarge("body", bytesMax);
+  if (shortLengthOf(request) !== undefined && !request.bodyUsed) {
+    const body = await readShortBody(request, clock, BODY_PAUSE_MS_MAX).catch(endedEarly) ?? paused();
+    return body instanceof Response || body.byteLength <= bytesMax ? body : tooLarge("body", bytesMax);
+  }
   const reader = bodyOf(request).getReader();
   const chunks: Uint8Array[] = [];
   let length = 0;
@@ -90,21 +95,16 @@ type Reader = Pick<ReadableStreamDefaultReader<Uint8Array>, "cancel"> & {
  * Returns the next chunk of the body, or undefined at its end. If reading fails, returns an error response.
  */
 async function nextChunk(reader: Reader, clock: Clock): Promise<Uint8Array | undefined | Response> {
-  let paused = false;
+  let hasPaused = false;
   const pause = clock.timer(BODY_PAUSE_MS_MAX, () => {
-    paused = true;
+    hasPaused = true;
     reader.cancel().catch(() => undefined);
   });
   try {
     const { value } = await reader.read();
-    if (!paused) return value;
-    return errorResponse(
-      408,
-      "timeout",
-      `the client paused for ${BODY_PAUSE_MS_MAX} ms while it sent the body`,
-    );
+    return hasPaused ? paused() : value;
   } catch {
-    return errorResponse(400, "malformed", "the body ended early");
+    return endedEarly();
   } finally {
     pause.cancel();
   }
@@ -123,6 +123,18 @@ function streamOf(first: Uint8Array | undefined, reader: Reader): ReadableStream
     },
     cancel: (reason) => reader.cancel(reason),
   }, { highWaterMark: 0 });
+}
+
+function paused(): Response {
+  return errorResponse(
+    408,
+    "timeout",
+    `the client paused for ${BODY_PAUSE_MS_MAX} ms while it sent the body`,
+  );
+}
+
+function endedEarly(): Response {
+  return errorResponse(400, "malformed", "the body ended early");
 }
 
 function tooLarge(what: string, bytesMax: number): Response {

@@ -50,7 +50,7 @@ export function apiRoutes(
   const app = new Hono<ServerBindings>(), routes = unguardedRoutes(cluster, options);
   const refusalOf = accessCheck(cluster.node, options);
   const guard: Middleware = async (c, next) => {
-    const refusal = await refusalOf(c);
+    const refusal = refusalOf(c);
     if (refusal !== undefined) return refusal;
     checkPath(c);
     await next();
@@ -172,6 +172,7 @@ function unguardedRoutes(cluster: ClusterManager, options: RouteOptions): HonoAp
  * such as `%FF` literally, and the request could reach a connection whose id is "%FF".
  */
 function checkPath(c: HttpContext): void {
+  if (!c.req.url.includes("%")) return;
   const { pathname } = new URL(c.req.url);
   try {
     decodeURIComponent(pathname);

@@ -50,7 +50,7 @@ export class LogAccess {
 
   /** Resolves with the caller, or with the response that refuses it. */
   async callerOf(c: HttpContext, action: LogAction, name: string): Promise<Caller | Response> {
-    const { node } = this.#cluster, refusal = await this.#refusalOfApi(c);
+    const { node } = this.#cluster, refusal = this.#refusalOfApi(c);
     if (refusal === undefined) return BACKEND;
     if (!node.logs.clients || action === "delete") {
       node.tally.countRejection("unauthorized");

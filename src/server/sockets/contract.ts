@@ -207,6 +207,8 @@ export interface ExchangeSettings extends ClientSettings {
   readonly usesTls: boolean;
   /** See `RequestContext`. */
   readonly loopbackOnly: boolean;
+  /** Whether `fetch` has only a node's own routes. They do not need a `Request` that the runtime's `fetch()` accepts. */
+  readonly hasOwnRoutes?: boolean;
 }
 
 /** ListenOptions with all defaults applied. */

@@ -47,14 +47,19 @@ const PROXIES_MAX = 16;
  * @throws FlotillaError `invalid-option` for a wrong option, or if the server cannot listen on the address;
  * `unsupported` where the runtime cannot listen.
  */
-export function listen(options: ListenOptions): Promise<Listener> {
-  return listenForMessagesOf(0, options);
+export async function listen(options: ListenOptions): Promise<Listener> {
+  const resolved = resolve(options);
+  return await listenWith({ ...resolved, longestBytesMax: resolved.messageBytesMax });
 }
 
-/** Like `listen()`, for routes whose messages may have `bytesMax` bytes. Bun has one limit for all sockets of a port. */
+/** For a node's own routes, whose messages may have `bytesMax` bytes. Bun has one limit for all sockets of a port. */
 export async function listenForMessagesOf(bytesMax: number, options: ListenOptions): Promise<Listener> {
   const resolved = resolve(options);
-  const settings = { ...resolved, longestBytesMax: Math.max(resolved.messageBytesMax, bytesMax) };
+  const longestBytesMax = Math.max(resolved.messageBytesMax, bytesMax);
+  return await listenWith({ ...resolved, longestBytesMax, hasOwnRoutes: true });
+}
+
+async function listenWith(settings: ListenSettings): Promise<Listener> {
   const { hostname } = settings;
   if (!isServerRuntime()) {
     throw new FlotillaError(

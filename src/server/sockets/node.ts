@@ -36,6 +36,7 @@ import { LISTENER_CLOSE_MS, OpenSockets } from "./open_sockets.ts";
 import { admitRequest } from "./pace.ts";
 import { hasLongHost, pathOf } from "./plain_path.ts";
 import { CLOSE_TIMEOUT_MS } from "./server_socket.ts";
+import { shortLengthOf } from "./short_body.ts";
 import { Upload } from "./upload.ts";
 import { BunWsSocket } from "./ws_bun_socket.ts";
 import type { WsSocket } from "./ws_socket.ts";
@@ -135,18 +136,24 @@ export async function handlersOn(settings: ExchangeSettings, room: Room = findRo
   const request = getRequestListener(async (request, env) => {
     const { incoming, outgoing } = env as HttpBindings;
     if (!URL.canParse(request.url)) return invalidUrl();
-    const upload = request.body === null
+    const path = pathOf(incoming.url ?? "");
+    const end = endOf(incoming.socket);
+    // A body that has come with the head is parsed meanwhile.
+    await runtime.admitRequest?.();
+    // Asking for the body makes @hono/node-server build a real `Request`, which takes longer than most routes.
+    // Those for POST read a short body at once, and so never cancel it.
+    const hasArrived = settings.hasOwnRoutes === true && request.method === "POST" &&
+      incoming.readableLength === shortLengthOf(request);
+    const body = hasArrived || request.method === "GET" ? null : request.body;
+    const upload = body === null
       ? undefined
-      : new Upload(request, request.body, settings.clock, () => closeAfter(outgoing, incoming.socket));
+      : new Upload(request, body, settings.clock, () => closeAfter(outgoing, incoming.socket));
     // A GET or HEAD has no `Upload`. If it has a chunked body anyway, `node:http` would discard the chunks at
     // full speed to keep the connection open.
     if (upload === undefined && "transfer-encoding" in incoming.headers) {
       outgoing.setHeader("connection", "close");
     }
-    outgoing.once("finish", () => void upload?.discard());
-    const path = pathOf(incoming.url ?? "");
-    const end = endOf(incoming.socket);
-    await runtime.admitRequest?.();
+    if (upload !== undefined) outgoing.once("finish", () => void upload.discard());
     const answer = await exchange(
       settings,
       limiter,

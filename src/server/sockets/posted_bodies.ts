@@ -2,7 +2,9 @@
 import { type Bytes, joinBytes } from "../../lib/bytes.ts";
 import type { Timer } from "../../lib/clock.ts";
 import { FlotillaError } from "../../lib/errors.ts";
+import { onAbort } from "../../lib/on_abort.ts";
 import type { BodyReader, ClientSettings } from "./contract.ts";
+import { readShortBody, shortLengthOf } from "./short_body.ts";
 import { UnfinishedMessages } from "./unfinished.ts";
 
 /** What a request and each chunk of its body count in addition to their length, in bytes. */
@@ -44,15 +46,21 @@ export class PostedBodies implements BodyReader {
   }
 
   async #read(
-    { body, headers }: Request,
+    request: Request,
     bytesMax: number,
     count: (bytes: number) => void,
     end: AbortController,
   ): Promise<Bytes> {
     const { clock, heartbeatTimeoutMs } = this.#settings, { signal } = end;
     const tooLarge = (): FlotillaError => unreadable("too-large", `it is longer than ${bytesMax} bytes`);
-    if (Number(headers.get("content-length")) > bytesMax) throw tooLarge();
+    if (Number(request.headers.get("content-length")) > bytesMax) throw tooLarge();
     signal.throwIfAborted();
+    const shortLength = shortLengthOf(request);
+    if (shortLength !== undefined) {
+      count(shortLength);
+      return await this.#readShort(request, end);
+    }
+    const { body } = request;
     if (body === null) return new Uint8Array();
     const reader = body.getReader(), chunks: Uint8Array[] = [];
     signal.addEventListener("abort", () => void reader.cancel().catch(() => undefined));
@@ -76,6 +84,18 @@ export class PostedBodies implements BodyReader {
     } finally {
       timer.cancel();
     }
+  }
+
+  async #readShort(request: Request, end: AbortController): Promise<Bytes> {
+    const { clock, heartbeatTimeoutMs } = this.#settings;
+    const body = await new Promise<Bytes | undefined>((resolve) => {
+      onAbort(end.signal, () => resolve(undefined));
+      readShortBody(request, clock, heartbeatTimeoutMs)
+        .then(resolve, () => end.abort(unreadable("malformed", "it has broken off")));
+    });
+    if (body === undefined) end.abort(unreadable("malformed", "it arrives too slowly"));
+    end.signal.throwIfAborted();
+    return body as Bytes;
   }
 }
 

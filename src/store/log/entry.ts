@@ -46,9 +46,12 @@ export function decodeEntry(bytes: Uint8Array): Content {
   if ((flags & ADDRESSED) === 0) {
     return { isText, connectionId: "", userId: "", except: "", payload: bytes.subarray(1) };
   }
-  const reader = new ByteReader(bytes.subarray(1), "an entry of a log");
-  const text = (): string => reader.text(Infinity, 0);
-  return { isText, connectionId: text(), userId: text(), except: text(), payload: reader.rest() };
+  const reader = new ByteReader(bytes, "an entry of a log");
+  reader.byte();
+  const connectionId = reader.text(Infinity, 0);
+  const userId = reader.text(Infinity, 0);
+  const except = reader.text(Infinity, 0);
+  return { isText, connectionId, userId, except, payload: reader.rest() };
 }
 
 /** Returns what was appended: a text, or a copy of the bytes. */

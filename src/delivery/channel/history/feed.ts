@@ -54,7 +54,7 @@ export interface FeedContext {
   readonly store: LogStore;
   readonly clock: Clock;
   readonly logger: Logger;
-  /** The busy groups of all feeds, each with the time up to which its followers have got everything. */
+  /** The waiting groups of all feeds, each with the time up to which its followers have got everything. */
   readonly lagging: Map<Group, number>;
   open(positions: Positions, from: From): Promise<Opened>;
 }
@@ -169,7 +169,8 @@ export class Feed {
     if (group.isBusy || group.followers.size === 0) return;
     const { clock, lagging } = this.#context;
     group.isBusy = true;
-    lagging.set(group, clock.now());
+    // Most groups are served without waiting. Entering each would fill V8's old generation with the map's former tables.
+    let upTo = clock.now();
     try {
       const isWanted = (): boolean => group.followers.size > 0;
       const scheduler = Scheduler.of(clock);
@@ -180,7 +181,7 @@ export class Feed {
       ) {
         const { offset, watched } = group;
         // The followers' sockets take one slice a turn.
-        if (ahead.length > 0) await scheduler.nextTurn();
+        if (ahead.length > 0) await this.#lag(group, upTo, scheduler.nextTurn());
         else {
           changes = this.#changes;
           readAt = clock.now();
@@ -193,7 +194,7 @@ export class Feed {
           const peeked = mayServeAtOnce ? this.positions.peekAfter(offset, options) : undefined;
           const read = peeked !== undefined && peeked.isCheckingLoss !== true
             ? peeked
-            : await this.#insist(() => this.#read(group, options), isWanted);
+            : await this.#lag(group, upTo, this.#insist(() => this.#read(group, options), isWanted));
           if (read === undefined) return;
           ahead = slices > 1 ? slicesOf(read) : [read];
           slices = read.end === read.tail ? 1 : Math.min(2 * slices, READ_SLICES_MAX);
@@ -204,20 +205,26 @@ export class Feed {
           isLoss(watched as Watched, step);
         group.watched = watchedOf(step);
         group.isUneven = false;
-        if (step.end === step.tail) lagging.set(group, readAt);
+        if (step.end === step.tail) upTo = readAt;
         if (!isNews) continue;
         this.#groups.delete(group);
         const job = this.#serve(group, step);
         // Most rooms are served in one part, which costs less than a place in the scheduler's queue.
         const first = scheduler.isFree ? job.next() : undefined;
         if (first !== undefined) scheduler.spend(first.value);
-        if (first?.done !== true) await scheduler.finish("delivery", this, job);
+        if (first?.done !== true) await this.#lag(group, upTo, scheduler.finish("delivery", this, job));
         if (!isWanted() || this.#merges(group)) return;
       }
       group.isBusy = false;
     } finally {
       lagging.delete(group);
     }
+  }
+
+  /** Counts `group` as lagging, before it waits for `work`. */
+  #lag<Work>(group: Group, upTo: number, work: Work): Work {
+    this.#context.lagging.set(group, upTo);
+    return work;
   }
 
   /** An alarm waits for the store's verdict, which would otherwise cause a second one. */

@@ -28,6 +28,7 @@ export interface Script<Terms, Result> {
 }
 
 interface Call<Terms, Result> {
+  readonly master: Master;
   readonly parts: Part<Terms, Result>[];
   steps: number;
   bytes: number;
@@ -35,8 +36,8 @@ interface Call<Terms, Result> {
 
 export class JoinedCalls<Terms, Result> {
   readonly #script: Script<Terms, Result>;
-  /** The calls that take further parts. */
-  readonly #open = new Map<Master, Call<Terms, Result>>();
+  /** The call that takes further parts. Only a Redis Cluster has several masters, and there no call does. */
+  #open: Call<Terms, Result> | undefined;
 
   constructor(script: Script<Terms, Result>) {
     this.#script = script;
@@ -44,25 +45,24 @@ export class JoinedCalls<Terms, Result> {
 
   /** Shares a call with the parts that `Pipeline` has let go together with this one. Rejects like a command. */
   run(master: Master, part: Part<Terms, Result>): Promise<Result> {
-    const call = this.#open.get(master) ?? this.#begin(master);
+    const call = this.#open?.master === master ? this.#open : this.#begin(master);
     call.parts.push(part);
     call.steps += part.steps.length;
     for (const { bytes } of part.steps) call.bytes += bytes;
     const isFull = master.isSharded || call.steps >= CALL_STEPS_MAX || call.bytes >= CALL_BYTES_MAX;
-    if (isFull) this.#open.delete(master);
+    this.#open = isFull ? undefined : call;
     return part.result.promise;
   }
 
   #begin(master: Master): Call<Terms, Result> {
-    const call: Call<Terms, Result> = { parts: [], steps: 0, bytes: 0 };
-    this.#open.set(master, call);
+    const call: Call<Terms, Result> = { master, parts: [], steps: 0, bytes: 0 };
     void Promise.resolve().then(() => this.#send(master, call.parts));
     return call;
   }
 
   async #send(master: Master, parts: readonly Part<Terms, Result>[]): Promise<void> {
     let results: Result[] = [];
-    this.#open.delete(master);
+    if (this.#open?.parts === parts) this.#open = undefined;
     try {
       results = await this.#script.call(master, parts);
     } catch (thrown) {

@@ -39,7 +39,10 @@ export function bucketKeys(prefix: string): string[] {
 export function logKeys(prefix: string, name: string): string[] {
   return [
     channelOf(prefix, name),
-    ...["entries", "producers", "recency", "dropped"].map((kind) => `${prefix}${kind}:${name}`),
+    `${prefix}entries:${name}`,
+    `${prefix}producers:${name}`,
+    `${prefix}recency:${name}`,
+    `${prefix}dropped:${name}`,
   ];
 }
 

@@ -1,7 +1,7 @@
 /** What one node knows about a bucket's stamp. From that, the script tells whether Redis has lost writes. */
-import type { ScriptResult } from "./full_script.ts";
 import type { Master } from "./masters.ts";
 import { READ_STAMP } from "./script_start.ts";
+import type { CheckResult } from "./step.ts";
 
 /** What a call tells the script. */
 export interface Expectation {
@@ -15,7 +15,10 @@ export interface Expectation {
   readonly knownMarker?: string | undefined;
 }
 
-export type BucketState = Pick<ScriptResult, "epoch" | "checkResult">;
+export interface BucketState {
+  readonly epoch: number;
+  readonly checkResult: CheckResult;
+}
 
 /** What the short script compares with a stamp and its heads. */
 export interface Settled {
@@ -76,7 +79,11 @@ export class LastSeenWrites {
     return { seen, doubted: Math.max(Number(stored), doubted ?? 0), marker: await markers.own() };
   }
 
-  answered(master: Master, expected: Expectation, { epoch, writes, checkResult }: ScriptResult): void {
+  answered(
+    master: Master,
+    expected: Expectation,
+    { epoch, writes, checkResult }: BucketState & { readonly writes: number },
+  ): void {
     const { seen } = expected, before = this.state;
     this.#master = master;
     this.#knownMarker = expected.knownMarker ?? expected.marker;

@@ -205,7 +205,7 @@ export function scriptWith(lua: string): string {
   return `${START}local open, close${lua}${FINISH}`;
 }
 
-/** Returns the script of a `Space`. */
+/** Returns the script of a `Space`. Its `lua` may define `close()`, too. */
 export function scriptOf(lua: string): string {
   return scriptWith(`
 function open()

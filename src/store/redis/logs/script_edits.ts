@@ -1,7 +1,8 @@
 /**
  * The part of the script that deletes messages. A stream cannot change an entry, and `XDEL` and `XTRIM` only mark most
  * entries as deleted. So `head.erased` first hides the messages, and `wipe` then copies the stream without them, in
- * short steps. The copies are numbered: `head.wipes` are complete, and `head.wipeGoal` are needed.
+ * short steps. The copies are numbered: `head.wipes` are complete, and `head.wipeGoal` are needed. The latest
+ * has no trace of what the history had dropped up to `head.cleanFrom1`.
  */
 import { NOTICE } from "../../log/deletions.ts";
 import { KINDS } from "../../log/events.ts";
@@ -57,6 +58,7 @@ function steps.erase(log, step)
   local head, offsets = log.head, {}
   if not head.settings then return edited(head, 0) end
   trim(log)
+  if #step.ids == 0 and head.cleanFrom1 == head.first then return edited(head, 0) end
   demandWipe(log)
   for index, id in ipairs(step.ids) do
     local entry = not (head.erased and head.erased[id]) and redis.call('XRANGE', log.entries, id, id)[1]
@@ -124,7 +126,7 @@ function steps.wipe(log, step)
   if not head.wipeGoal or (head.wipes or 0) >= step.goal then return 1 end
   if not head.wipedTo or redis.call('EXISTS', spare) == 0 then
     redis.call('UNLINK', spare)
-    head.wipedTo = head.first
+    head.wipedTo, head.wipedFrom1 = head.first, head.first
   end
   local bytes = 0
   walk(log, 'XRANGE', '(' .. head.wipedTo, ${STEP_ENTRIES}, function(id, value)
@@ -145,7 +147,7 @@ function steps.wipe(log, step)
   else
     redis.call('UNLINK', log.entries)
   end
-  head.wipes, head.wipedTo = (head.wipes or 0) + 1, nil
+  head.wipes, head.cleanFrom1, head.wipedTo, head.wipedFrom1 = (head.wipes or 0) + 1, head.wipedFrom1
   for id, goal in pairs(head.erased or {}) do
     if goal <= head.wipes then head.erased[id] = nil end
   end

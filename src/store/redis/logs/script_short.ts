@@ -88,7 +88,11 @@ local function append(log, json, mark, onceKey, once, entry)
     if latest and latest[1] ~= mark.epoch or sequence >= mark.sequence or sequence < mark.previous then return false end
   end
   -- Redis may have evicted any of the log's keys.
-  if head.producerWrites and redis.call('EXISTS', log.producers, log.recency) < 2 then return false end
+  if latest then
+    if redis.call('ZADD', log.recency, 'XX', 'CH', whole(head.producerWrites + 1), mark.id) == 0 then return false end
+  elseif head.producerWrites and redis.call('EXISTS', log.producers, log.recency) < 2 then
+    return false
+  end
   local id = idOf(head.era, head.count + 1)
   if redis.pcall('XADD', log.entries, 'NOMKSTREAM', id, 'e', time .. entry) ~= id then return false end
   if head.kept == 0 then head.oldestTime = now end
@@ -97,7 +101,7 @@ local function append(log, json, mark, onceKey, once, entry)
   local channel = registry and reportedChannel(log)
   if channel then report('${KINDS.kept}', channel, string.format('%016d_%016d', head.era, head.count), entry) end
   if mark then
-    redis.call('ZADD', log.recency, whole(head.producerWrites + 1), mark.id)
+    if not latest then redis.call('ZADD', log.recency, whole(head.producerWrites + 1), mark.id) end
     remember(log, mark, latest, id)
   end
   if once then rememberOnce(onceKey, once, now, id) end

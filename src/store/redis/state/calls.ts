@@ -25,8 +25,6 @@ export class Calls {
   readonly #writes: Waits;
   /** Each function starts a call that waits for the obstacle to go, oldest first. */
   readonly #held = new Set<() => void>();
-  /** Each function ends a write that Redis may have received. */
-  readonly #sent = new Set<() => void>();
 
   constructor(context: CallsContext) {
     this.#context = context;
@@ -69,7 +67,6 @@ export class Calls {
   }
 
   stop(): void {
-    for (const end of this.#sent) end();
     for (const waits of [this.#reads, this.#writes]) waits.stop("this node has stopped");
   }
 
@@ -79,21 +76,23 @@ export class Calls {
     work: (call: { readonly open: boolean }) => Promise<Value>,
   ): Promise<Value> {
     const wait = waits.begin<Value>(options), { onEnd } = wait;
-    const end = (): void => wait.reject(wait.late());
     const start = (): void => {
-      if (waits === this.#writes) this.#sent.add(end);
+      wait.isUncertain = waits === this.#writes;
       work(wait).then((value) => wait.resolve(value), (error: FlotillaError) => wait.reject(error));
     };
     wait.late = () => {
       const why = this.#context.obstacle() ?? "no answer in time";
-      return this.#sent.has(end)
+      return wait.isUncertain
         ? waits.error("timeout", `${why}; the change may still take effect`)
         : waits.error("unavailable", why);
     };
+    if (this.#held.size === 0 && this.#context.obstacle() === undefined) {
+      start();
+      return wait.promise;
+    }
     wait.onEnd = () => {
       onEnd();
       this.#held.delete(start);
-      this.#sent.delete(end);
     };
     this.#held.add(start);
     this.resume();

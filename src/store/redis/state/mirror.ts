@@ -80,7 +80,7 @@ export class Mirror {
   async #load(): Promise<boolean> {
     const values = new Map<string, StoredValue & { key: string }>();
     const note = ({ key, value, revision }: Change): unknown =>
-      value === null ? values.delete(key) : values.set(key, { key, value, revision });
+      value === null ? values.delete(key) : values.set(key, { key, value: new Uint8Array(value), revision });
     let page = await this.#remote.scan("0"), { revision } = page.head;
     page.items.forEach(note);
     while (page.cursor !== "0") {

@@ -70,6 +70,7 @@ export class RedisState implements RaftPart {
   #isWanted: boolean;
   #ticks: Timer | undefined;
   #hasNews = true;
+  #hasNewsOfMap = false;
   /** Since when the leader has been a node to which this one has no link. */
   #apartSince = Infinity;
   readonly #busy = new Set<"leader" | "map">();
@@ -265,8 +266,9 @@ export class RedisState implements RaftPart {
     this.#isWanted = true;
     if (this.#phase !== "running" || this.#ticks !== undefined) return;
     this.#tickLater();
-    this.#remote.subscribe(() => {
-      this.#hasNews = true;
+    this.#remote.subscribe((isOnlyMap) => {
+      if (isOnlyMap) this.#hasNewsOfMap = true;
+      else this.#hasNews = true;
       this.#tick();
     });
     this.#tick();
@@ -294,7 +296,8 @@ export class RedisState implements RaftPart {
     const { leaderId } = this, isApart = leaderId !== null && !this.#hosts.includes(leaderId);
     this.#apartSince = isApart ? Math.min(this.#apartSince, this.#context.clock.now()) : Infinity;
     const isBehind = this.#mirror.revision !== this.#remote.head?.revision;
-    if (!this.#busy.has("map") && (isBehind || this.#hasNews)) {
+    if (!this.#busy.has("map") && (isBehind || this.#hasNews || this.#hasNewsOfMap)) {
+      this.#hasNewsOfMap = false;
       void this.#attend("map", () => this.#mirror.update());
     }
     if (!this.#busy.has("leader") && (this.#hasNews || this.#leadership.isDue)) {

@@ -1,4 +1,5 @@
 /** The steps of script.ts, as methods. They run in the order of the calls, and reject like the calls of `LogStore`. */
+import type { Bytes } from "../../../lib/bytes.ts";
 import { FlotillaError, StoreError } from "../../../lib/errors.ts";
 import type { Unsubscribe } from "../../../lib/events.ts";
 import type { RedisAccess, RunStep, Space } from "../calls/access.ts";
@@ -6,7 +7,7 @@ import type { Command } from "../../../raft/state/commands.ts";
 import type { Change } from "../../../raft/state/key_values.ts";
 import { VALUE_BYTES_MAX } from "../../../raft/state/limits.ts";
 import type { Result } from "../../../raft/state/results.ts";
-import { stateSpace } from "./script.ts";
+import { ONLY_MAP, stateSpace } from "./script.ts";
 
 export const READ = "read the shared state";
 export const CHANGE = "change the shared state";
@@ -76,10 +77,13 @@ export class RemoteState {
   }
 
   /** Calls `changed` whenever another process may have changed the map or the leader. */
-  subscribe(changed: () => void): Unsubscribe {
+  subscribe(changed: (isOnlyMap: boolean) => void): Unsubscribe {
     const { prefix, keys: [key] } = this.#space;
-    const received = (caller: string): void => void (caller === this.#caller || changed());
-    return this.#access.subscribe({ prefix, channel: prefix + key, subscribed: changed, received });
+    const received = (notice: string): void => {
+      if (!notice.startsWith(this.#caller)) changed(notice.endsWith(ONLY_MAP));
+    };
+    const subscribed = (): void => changed(false);
+    return this.#access.subscribe({ prefix, channel: prefix + key, subscribed, received });
   }
 
   async execute(command: Command): Promise<Result> {
@@ -123,7 +127,7 @@ export class RemoteState {
       decode: (answer, { take }) => ({
         ...answer as Answer,
         items: ((answer as Answer).items ?? []).map(([revision, key, length]): Change => (
-          { revision: Number(revision), key, value: length < 0 ? null : new Uint8Array(take(length)) }
+          { revision: Number(revision), key, value: length < 0 ? null : take(length) as Bytes }
         )),
       }),
     });

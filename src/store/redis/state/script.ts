@@ -18,6 +18,8 @@ import {
 } from "../../../raft/state/limits.ts";
 
 const FORMAT = 1;
+/** Follows the caller in a notice that says nothing about the leader. */
+export const ONLY_MAP = " map";
 /** How long Redis keeps a change for nodes that have not read it yet, in ms. */
 const CHANGE_MS = 60_000;
 /** How far the counters jump if the clock of Redis is behind them. */
@@ -37,7 +39,7 @@ local function fetch(field)
   return packed and cmsgpack.unpack(packed) or nil
 end
 local function put(field, value) redis.call('HSET', DATA, field, cmsgpack.pack(value)) end
-local head, isDirty, isNews = fetch('head'), false, false
+local head, isDirty, isNews, isMapNews = fetch('head')
 
 local function endLease(name, lease)
   redis.call('ZREM', ENDS, name)
@@ -94,13 +96,17 @@ local function define(kind, run)
       end
     end
     local answer = run(step)
-    trim(now - ${CHANGE_MS})
-    if isDirty or isNews then put('head', head) end
-    if isNews then redis.call(call.publish, DATA, step.caller) end
-    isDirty, isNews = false, false
     answer.head = { whole(head.id), whole(head.era), whole(head.revision), whole(head.token), head.restore ~= nil }
     return answer
   end
+end
+
+function close()
+  if head.format > ${FORMAT} then return end
+  trim(now - ${CHANGE_MS})
+  if isDirty or isNews or isMapNews then put('head', head) end
+  local caller = call.steps[1].caller
+  if isNews or isMapNews then redis.call(call.publish, DATA, isNews and caller or caller .. '${ONLY_MAP}') end
 end
 `;
 
@@ -127,7 +133,7 @@ local function write(step)
   head.revision, head.keys, head.bytes = head.revision + 1, head.keys + added, head.bytes + growth
   if value then put('v' .. key, { head.revision, value }) else redis.call('HDEL', DATA, 'v' .. key) end
   put('c' .. whole(head.revision), { now, key, value })
-  head.changeBytes, isNews = head.changeBytes + #key + (size or 0), true
+  head.changeBytes, isMapNews = head.changeBytes + #key + (size or 0), true
   return done()
 end
 for _, kind in ipairs({ 'set', 'delete', 'compare-and-set' }) do
