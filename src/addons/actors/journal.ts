@@ -120,9 +120,17 @@ async function read({ cluster }: Context, key: string, query: Query): Promise<Sl
   throw unknownFormat(`load the actor ${shown(key)}`, type);
 }
 
+/** The stores encode the same object only once. */
+const settingsByVersion = new Map<number | undefined, { lasting: LogSettings; expiring: LogSettings }>();
+
 function settingsFor(version: number | undefined, expires: boolean): LogSettings {
-  const contentType = version === undefined ? FORMAT_1 : `${FORMAT_2}${version}`;
-  return expires ? { contentType, ttlMs: EMPTY_MS } : { contentType };
+  let settings = settingsByVersion.get(version);
+  if (settings === undefined) {
+    const contentType = version === undefined ? FORMAT_1 : `${FORMAT_2}${version}`;
+    settings = { lasting: { contentType }, expiring: { contentType, ttlMs: EMPTY_MS } };
+    settingsByVersion.set(version, settings);
+  }
+  return expires ? settings.expiring : settings.lasting;
 }
 
 /** Resolves with undefined if the actor has no journal. */
@@ -284,8 +292,8 @@ export class Journal implements Tenure {
     const entry = encodeEntry(plain);
     // To find room for the piece that sets `retain`, a full store would drop the snapshot's earlier pieces.
     const makesRoom = (settings.retain !== undefined && piece.count > 1) || undefined;
-    const fields = { settings, replacesSettings: true, makesRoom };
-    const append: Append = { kind: "append", entries: [entry], producer, ...fields };
+    const entries = [entry];
+    const append: Append = { kind: "append", entries, producer, settings, replacesSettings: true, makesRoom };
     const name = PREFIX + this.#key;
     const write = (): Promise<Written> => {
       if (runs.own !== this.run) throw lost(this.#key, "its host has lost touch with the store");

@@ -5,7 +5,7 @@ import { sizeOf } from "../../protocol/contract.ts";
 import type { ActorConnection } from "./actor.ts";
 import type { Commits } from "./commits.ts";
 import type { Context } from "./context.ts";
-import { ownData } from "./peers.ts";
+import { type Data, ownData } from "./peers.ts";
 
 /** How many bytes of an instance's messages may wait for a commit. */
 export const HELD_BYTES_MAX = 16_777_216;
@@ -70,8 +70,13 @@ export class Sending {
   }
 
   /** Delivers a message at once. Never rejects. */
-  deliver(given: readonly Recipient[], data: string | Uint8Array, acknowledge: boolean): Promise<unknown> {
-    const recipients = given.filter(({ hasMissed }) => !hasMissed);
+  deliver(given: readonly Recipient[], data: Data, acknowledge: boolean): Promise<unknown> {
+    const { nodeId, node: { router } } = this.#context.cluster;
+    const bytes = sizeOf(data);
+    const isTaken = (each: Recipient): boolean =>
+      !acknowledge && each.nodeId === nodeId && router.offer(each.connection.id, data, bytes);
+    const recipients = given.filter((each) => !each.hasMissed && !isTaken(each));
+    if (recipients.length === 0) return Promise.resolve();
     const check = (outcomes?: ReadonlyMap<string, Outcome>): void => {
       for (const each of recipients) {
         if (each.hasMissed || arrived(outcomes?.get(each.connection.id) ?? "not-found")) continue;

@@ -1,3 +1,4 @@
+import type { Bytes } from "../../lib/bytes.ts";
 import type { Route } from "../directory/contract.ts";
 import type { Directory } from "../directory/directory.ts";
 import { ByteBudget } from "../../lib/byte_budget.ts";
@@ -195,6 +196,16 @@ export class Flows {
     else this.#sendToMany(delivery.calls);
     this.#charged = undefined;
     if (delivery.open > 0) delivery.deadline = this.#deadlines.add(delivery, delivery.expiresAt);
+  }
+
+  /** See `ClusterRouter.offer`. A message must not overtake pending calls, and a trace wants its outcome. */
+  offer(connectionId: string, data: string | Bytes, bytes: number): boolean {
+    this.#handover?.flush();
+    if (this.#flows.has(connectionId) || this.#tally.traces.watches.size > 0) return false;
+    const route = this.#directory.lookup(connectionId);
+    if (route?.local !== true || !this.#local.offer(route.handle, data, bytes)) return false;
+    this.routed.delivered++;
+    return true;
   }
 
   /** Ends a delivery. Each of its pending calls ends with `outcome`. */

@@ -1,8 +1,10 @@
+import type { Bytes } from "../../lib/bytes.ts";
 import { asText } from "../../lib/codec/peer_text.ts";
 import type { Outbox } from "../connection/outbox.ts";
 import type { Directory } from "../directory/directory.ts";
 import { ByteBudget } from "../../lib/byte_budget.ts";
 import { compactBytes } from "../../lib/bytes.ts";
+import { sizeOf } from "../../protocol/contract.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { OUTCOMES } from "../../lib/outcome.ts";
 import type { Answers } from "./answers.ts";
@@ -129,6 +131,14 @@ export class LocalDelivery implements Carrier {
     const { messageId } = message;
     if (messageId === undefined) this.#send(outbox, handle, message, done, peer);
     else this.#sendOnce(outbox, handle, messageId, message, done, peer);
+  }
+
+  /** See `ClusterRouter.offer`. */
+  offer(handle: number, data: string | Bytes, bytes: number): boolean {
+    const outbox = this.#outbox(handle);
+    if (outbox === undefined || outbox.sink.takes === "nothing") return false;
+    const frame = outbox.protocol.message(data);
+    return outbox.offer(frame, frame === data ? bytes : sizeOf(frame));
   }
 
   /** Must be called when the session with a peer has ended. */

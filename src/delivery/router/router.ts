@@ -112,6 +112,14 @@ export class ClusterRouter implements LinkService {
   }
 
   /**
+   * The short way for a checked message of this many `bytes` that needs no outcome. Returns false, and does nothing,
+   * unless the connection is on this node and keeps up: see `Outbox.offer`. Nobody may change `data` afterwards.
+   */
+  offer(connectionId: string, data: string | Bytes, bytes: number): boolean {
+    return !this.#stopped && this.#flows.offer(connectionId, data, bytes);
+  }
+
+  /**
    * Sends a message to one connection. Resolves with true if the message has arrived. Resolves with false if
    * it has not arrived or if that is unknown; `deliver()` distinguishes these cases.
    */

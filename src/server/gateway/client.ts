@@ -334,8 +334,10 @@ export class Client implements ConnectionSink {
       : node.replies.to(request, this.#connectedAt, frames, () => this.answer(request));
     // A shutdown must wait for the handler even if the client disconnects before the reply.
     node.lifecycle.handling(frame);
+    // These replies can share a write with what their request has sent to the client.
+    const isFollowing = kind === "publish" || (kind === "application" && this.#options.onCall !== undefined);
     // The node spreads member lists over several turns, which must not count as slowness of the client.
-    const pace = kind === "publish" ? "offered" : kind === "members" ? "delayed" : "burst";
+    const pace = isFollowing ? "offered" : kind === "members" ? "delayed" : "burst";
     return this.connection.reply(frame, pace);
   }
 

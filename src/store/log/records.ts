@@ -9,6 +9,7 @@
 import { type Bytes, joinBytes } from "../../lib/bytes.ts";
 import { type ByteReader, ByteWriter } from "../../lib/codec/varint.ts";
 import { FlotillaError, shown } from "../../lib/errors.ts";
+import { allocate } from "../../lib/slab.ts";
 
 export interface RecordPiece {
   readonly index: number;
@@ -34,7 +35,7 @@ export function entryOfPiece(writeHead: (entry: ByteWriter) => void, piece: Reco
   writer.varint(piece.index);
   writer.varint(piece.count);
   writer.rest(piece.bytes);
-  return writer.take();
+  return writer.take(allocate);
 }
 
 /** Reads what follows the head of an entry. Throws `malformed`. */
