@@ -36,20 +36,12 @@ function calling(client: FlotillaClient): Exchange {
 
 async function open(kind: Kind, number: number): Promise<Exchange> {
   if (kind === "workerd") return await openDurableObject(number);
-  const isPlain = kind === "request" || kind === "publication";
-  const client = await connect(isPlain ? `${url}/ws` : `${url}/parties/${kind}/${number}`);
+  const client = await connect(`${url}/parties/${kind}/${number}`);
   opened.push(client);
-  if (kind === "request") return (text) => client.request(text);
   if (kind === "call") return calling(client);
   let hear = (_data: unknown): void => {};
-  if (!isPlain) {
-    client.on("message", (data) => hear(data));
-    return (text) => new Promise((resolve) => (hear = resolve, client.send(text)));
-  }
-  const room = client.channel(`room:${number}`);
-  room.on("message", (data) => hear(data));
-  await room.subscribe();
-  return (text) => new Promise((resolve, reject) => (hear = resolve, room.publish(text).catch(reject)));
+  client.on("message", (data) => hear(data));
+  return (text) => new Promise((resolve) => (hear = resolve, client.send(text)));
 }
 
 const exchanges = new Map<Kind, Exchange[]>();

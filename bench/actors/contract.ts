@@ -3,14 +3,11 @@ export const STORES = ["memory", "disk", "engine"] as const;
 export type Store = typeof STORES[number];
 
 /** Each kind of message to an actor, with what it is compared to. */
-export const PAIRS = [["answer", "request"], ["write", "publication"], ["call", "write"], [
-  "call",
-  "workerd",
-]] as const;
+export const PAIRS = [["call", "write"], ["call", "workerd"]] as const;
 export type Kind = typeof PAIRS[number][number];
 export const KINDS: readonly Kind[] = [...new Set(PAIRS.flat())];
 
-/** How many clients send at once. Each has an actor or a channel of its own, and waits for each answer. */
+/** How many clients send at once. Each has an actor of its own, and waits for each answer. */
 export const CROWDS = [1, 50] as const;
 export const MESSAGE_BYTES = 100;
 export const IDLE_ACTORS = 10_000;

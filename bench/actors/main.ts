@@ -1,5 +1,5 @@
 /**
- * `npm run bench -- actors`: what a message to an actor costs beside a plain request, a publication or a Durable Object, and the heap of an idle
+ * `npm run bench -- actors`: what a typed call costs beside a raw write and a Durable Object, and the heap of an idle
  * actor. Needs `redis-server`. The node runs on Node. Options:
  *   --stores LIST      `memory`, `disk`, `engine` (default: all)
  *   --rounds N         rounds of each kind of message (default: 11)
@@ -67,9 +67,8 @@ const head = [
 const idleRows = results.map(({ store, idleBytes }) => [store, (idleBytes / 1_000).toFixed(1)]);
 const paper = `## Actors
 
-SDK clients send ${MESSAGE_BYTES} bytes to one node, and wait until these come back. Each has an actor or a channel of its own.
-For *answer*, the actor calls \`connection.send()\`, and *request* is \`client.request()\` with \`onRequest\`. For *write*, it stores
-the message and broadcasts it, and *publication* is one in a channel with a history of 100 entries. *call* is a typed call that zod
+SDK clients send ${MESSAGE_BYTES} bytes to one node, and wait until these come back. Each has an actor of its own.
+For *write*, the actor stores the message and broadcasts it. *call* is a typed call that zod
 checks: the actor stores its input, and the client gets its own view and the reply. *workerd* does what *write* does in a Durable
 Object, always with SQLite on disk, for a plain WebSocket. *memory* and *disk* are the
 embedded store without and with \`dataDir\`, and *engine* is a Redis that writes to no disk.

@@ -10,12 +10,6 @@ import { IDLE_ACTORS, type NodeOrder } from "./contract.ts";
 
 const STARTING_MAX = 200;
 
-class Answer extends Actor {
-  override onMessage(connection: ActorConnection, data: string | Uint8Array): void {
-    connection.send(data);
-  }
-}
-
 class Write extends Actor {
   override onMessage(_connection: ActorConnection, data: string | Uint8Array): void {
     this.storage.set("latest", data);
@@ -43,20 +37,18 @@ const cluster = createCluster({
   nodeId: "node",
   nodeAddress: "127.0.0.1",
   secret: "the secret of the node in the benchmark of actors",
-  channels: { "room:*": { history: { entries: 100 } } },
   ...{
     memory: { bootstrapExpect: 1, allowInMemory: true },
     disk: { bootstrapExpect: 1, dataDir },
     engine: { engine: redisUrl },
   }[store],
 });
-const all = actors(cluster, { answer: Answer, write: Write, call: Call, idle: Idle }, { idleMs: 3_600_000 });
+const all = actors(cluster, { write: Write, call: Call, idle: Idle }, { idleMs: 3_600_000 });
 const { url } = await serve(cluster, {
   port: 0,
   hostname: "127.0.0.1",
   protocols: [all],
   authorize: () => true,
-  onRequest: (_connectionId, data) => data,
 });
 await cluster.start();
 

@@ -12,7 +12,9 @@ export function ratiosIn(benchmark: string, report: string): Ratios {
   const ratios: Record<string, number> = {};
   for (const [table] of report.matchAll(/(^\|.*\r?\n?)+/gm)) {
     const [head = [], , ...rows] = table.trim().split("\n").map(cellsOf);
-    const firstFigure = head.findIndex((heading) => /\/s$|^seconds$|^ms |^servers µs$/.test(heading));
+    const firstFigure = head.findIndex((heading) =>
+      /\/s$|^seconds$|^ms |^servers µs$|^× (floor|usual)/.test(heading)
+    );
     for (const row of rows) {
       const names = row.slice(0, firstFigure);
       if (names.some((name) => PEER.test(name))) continue;
@@ -20,7 +22,7 @@ export function ratiosIn(benchmark: string, report: string): Ratios {
         const ratio = parseFloat(row[at] ?? "");
         if (!heading.startsWith("×") || !(ratio > 0)) continue;
         // A heading that is repeated compares processor time.
-        const isCost = /p50|p99|time/.test(heading) || head.indexOf(heading) < at;
+        const isCost = /p50|p99|time|floor|usual/.test(heading) || head.indexOf(heading) < at;
         ratios[`${benchmark}: ${names.join(", ")}, ${heading}${isCost ? ", inverted" : ""}`] = isCost
           ? 1 / ratio
           : ratio;

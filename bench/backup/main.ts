@@ -8,15 +8,13 @@
 import process from "node:process";
 import { parseArgs } from "node:util";
 import { runtimesNamed, wholeNumber } from "../support/arguments.ts";
-import { markdownTable, met } from "../support/numbers.ts";
+import { markdownTable } from "../support/numbers.ts";
 import { provenance, ranOn, writeResults, writeSection } from "../support/results.ts";
 import { MESSAGE_BYTES, MESSAGES, WRITERS } from "./commands.ts";
 import { type Phase, trial } from "./trial.ts";
 
 const NAME = "backup";
 const MB = 1e6;
-const GROWTH_BYTES_MAX = 100 * MB;
-const RATIO_MAX = 12;
 
 const { values } = parseArgs({
   options: { rooms: { type: "string", default: "100000" }, runtimes: { type: "string", default: "bun" } },
@@ -46,7 +44,6 @@ const columns = [
   "with a tenth",
   "slowest publication, ms",
 ];
-const isSmall = phases.every((phase) => Math.max(...passingBytes(phase)) <= GROWTH_BYTES_MAX);
 const paper = `## Backup and restore
 
 A cluster with \`dataDir\` and a node on ${
@@ -58,9 +55,6 @@ what it had after its start. *Heap* is what remains of that after a garbage coll
 embedded store, the index of the histories. *Passing* is the growth without that heap.
 
 ${markdownTable(columns, rows, 1)}
-
-- No passing growth is above ${GROWTH_BYTES_MAX / MB} MB: ${met(isSmall)}
-- Ten times the data takes at most ${RATIO_MAX} times as long: ${met(Math.max(...ratios) <= RATIO_MAX)}
 
 Erasing a user with ${erasure.messages} messages in the embedded store then took ${
   seconds(erasure.callMs)

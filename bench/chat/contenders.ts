@@ -69,26 +69,22 @@ function program(name: string): NonNullable<Contender["needs"]> {
   return { name, version: () => versionOf(name) };
 }
 
-/** With `history`, the rooms have a history in that store. */
-export function flotillaOn(runtime: Runtime, history?: "embedded" | "redis", consumes?: boolean): Contender {
-  return { ...nodesOn(runtime, history, { consumes }), protocol: "plain", sdkProtocol: "sdk" };
+function flotillaOn(runtime: Runtime): Contender {
+  return { ...nodesOn(runtime), protocol: "plain", sdkProtocol: "sdk" };
 }
 
 function appOn(runtime: Runtime, history: "embedded" | "redis"): Contender {
-  return { ...nodesOn(runtime, history, { kind: "flotilla-app" }), protocol: "sdk-app" };
+  return { ...nodesOn(runtime, history), protocol: "sdk-app" };
 }
 
-function nodesOn(
-  runtime: Runtime,
-  history: "embedded" | "redis" | undefined,
-  order: Partial<ServerOrder>,
-): Pick<Contender, "needs" | "start"> {
+function nodesOn(runtime: Runtime, history?: "embedded" | "redis"): Pick<Contender, "needs" | "start"> {
+  const kind = history === undefined ? "flotilla" : "flotilla-app";
   return {
     ...history === "redis" ? { needs: program("redis-server") } : {},
     async start(held, _scenario, profiles) {
       const redis = history === "redis" ? held.use(await startRedis()) : undefined;
       const store = redis?.url ?? history;
-      const { ports, cpuClocks } = await startNodes(held, runtime, 2, { ...order, store, profiles });
+      const { ports, cpuClocks } = await startNodes(held, runtime, 2, { kind, store, profiles });
       return { ports, cpuClocks, ...redis === undefined ? {} : { redisClock: () => cpuMsOf(redis.server) } };
     },
   };

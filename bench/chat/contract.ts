@@ -61,8 +61,6 @@ export type Protocol =
   | "plain"
   | "sdk"
   | "sdk-app"
-  | "centrifuge-json"
-  | "centrifuge-protobuf"
   | "centrifuge-2021"
   | "socket.io"
   | "socket.io-app"
@@ -74,12 +72,8 @@ export interface ServerOrder {
   readonly port: number;
   /** The URLs of all Flotilla nodes, or the URL of Redis. */
   readonly urls: readonly string[];
-  /** For Flotilla: if given, the rooms have a history in this `logs.store`. An app takes a Redis as its `engine`. */
+  /** For an app of Flotilla: `embedded`, or the URL of its `engine`. */
   readonly store?: string | undefined;
-  /** For Flotilla: the option `compress`. */
-  readonly compress?: boolean | undefined;
-  /** For Flotilla: whether a consumer takes all messages, and the events of all members. */
-  readonly consumes?: boolean | undefined;
   /** For Flotilla: whether to run what `buildNodes()` has built, instead of the source. */
   readonly isBuilt?: boolean;
   /** For Socket.IO's app, whose rooms share one history: the number of rooms. */
@@ -101,13 +95,10 @@ export interface Received {
   readonly latencyMs: { readonly p50: number; readonly p99: number };
 }
 
-/** How many messages a room with a history keeps, outside an app. */
-export const HISTORY_ENTRIES = 1_000;
 /** What a room of an app keeps: a few screens of messages, for an hour. */
 export const APP_HISTORY = { entries: 50, ageMs: 3_600_000 } as const;
 export const NODE_SECRET = "the secret of the nodes in the chat race";
 export const JWT_SECRET = "the secret with which the chat race signs its tokens";
-export const API_TOKEN = "the-token-of-the-backend-in-the-chat-race";
 
 export interface Servers {
   /** The ports to which clients connect. */

@@ -1,8 +1,6 @@
 /** What the clients of each contender send. */
 import { Buffer } from "node:buffer";
 import { createHmac } from "node:crypto";
-import { BinaryWriter } from "@bufbuild/protobuf/wire";
-import { VERSION } from "../../src/lib/version.ts";
 import {
   CAPABILITIES,
   encodeCapabilities,
@@ -49,7 +47,6 @@ export interface Dialect {
 }
 
 const SOCKET_IO_PATH = "/socket.io/?EIO=4&transport=websocket";
-const writer = new BinaryWriter();
 
 function sdkRequest(speaker: Speaker, topic: number, data: Message): Uint8Array {
   return encodeRequest({ number: ++speaker.requests, ageMs: 0, sender: speaker.sender, topic, data });
@@ -80,21 +77,6 @@ export const DIALECTS: Readonly<Record<Protocol, Dialect>> = {
         LOG_TOPIC.publishOnce,
         encodeLogRequest({ name: speaker.room, number: speaker.requests - 1, data }),
       ),
-  },
-  "centrifuge-json": {
-    path: () => "/connection/websocket",
-    greeting: { messages: () => ['{"id":1,"connect":{}}'], answer: VERSION },
-    publication: (speaker, message) =>
-      `{"id":${++speaker.requests},"publish":{"channel":"${speaker.room}","data":"${message}"}}`,
-  },
-  "centrifuge-protobuf": {
-    path: () => "/connection/websocket",
-    subprotocol: "centrifuge-protobuf",
-    // The fields are `id` and `connect`; then `id` and `publish`, with `channel` and `data`.
-    greeting: { messages: () => [Uint8Array.of(4, 8, 1, 34, 0)], answer: VERSION },
-    publication: (speaker, message) =>
-      writer.fork().tag(1, 0).uint32(++speaker.requests).tag(7, 2).fork().tag(1, 2).string(speaker.room)
-        .tag(2, 2).string(`"${message}"`).join().join().finish(),
   },
   // The methods are 0 to connect, 1 to subscribe and 3 to publish.
   "centrifuge-2021": {

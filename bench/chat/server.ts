@@ -6,10 +6,10 @@ import process from "node:process";
 import { liveMemory } from "../support/live_memory.ts";
 import { cpuMs, serveCommands } from "../support/worker.ts";
 import { startFlotillaApp, startSocketIoApp } from "./app_servers.ts";
-import { API_TOKEN, HISTORY_ENTRIES, HOST, NODE_SECRET, roomOf, type ServerOrder } from "./contract.ts";
+import { HOST, NODE_SECRET, roomOf, type ServerOrder } from "./contract.ts";
 
 const order = JSON.parse(process.argv[2] ?? "{}") as ServerOrder;
-const { kind, port, urls, store, compress, consumes, isBuilt, rooms = 1 } = order;
+const { kind, port, urls, isBuilt, rooms = 1 } = order;
 const [redisUrl = ""] = urls;
 const start = {
   flotilla: startFlotilla,
@@ -27,27 +27,18 @@ async function residentBytes(): Promise<number> {
 
 /** Starts a node as in production, with a secret and sealed links. Resolves with its port. */
 async function startFlotilla(): Promise<number> {
-  const [main, protocol] = isBuilt === true
-    ? ["../../dist/index.js", "../../dist/centrifuge.js"]
-    : ["../../mod.ts", "../../src/addons/centrifuge/mod.ts"];
+  const main = isBuilt === true ? "../../dist/index.js" : "../../mod.ts";
   const { createCluster, serve } = await import(main) as typeof import("../../mod.ts");
-  const { centrifuge } = await import(protocol) as typeof import("../../src/addons/centrifuge/mod.ts");
   const cluster = createCluster({
     nodeId: `node-${port}`,
     nodeAddress: HOST,
     nodes: [...urls],
     secret: NODE_SECRET,
     seal: "always",
-    ...store === undefined
-      ? {}
-      : { logs: { store }, channels: { "r*": { history: { entries: HISTORY_ENTRIES } } } },
   });
   await serve(cluster, {
     port,
     hostname: HOST,
-    compress,
-    protocols: [centrifuge()],
-    apiToken: API_TOKEN,
     concurrency: 100,
     // The clients answer no pings.
     heartbeatTimeoutMs: 900_000,
@@ -68,12 +59,6 @@ async function startFlotilla(): Promise<number> {
     authorize: () => true,
     onMessage: (_connectionId, text) => cluster.channel(roomOf(text as string)).publish(text),
   });
-  if (consumes === true) {
-    cluster.consume("archive", { events: ["message", "join", "leave"] }, (events) => {
-      // The race then fails, because its clients miss messages.
-      if (events.some(({ type }) => type === "gap")) process.exit(1);
-    });
-  }
   await cluster.start();
   return port;
 }

@@ -1,8 +1,7 @@
 /** Profiles two servers at full throughput: the sender of the messages, and the owner of the connections. */
-import { mkdirSync, readdirSync } from "node:fs";
 import process from "node:process";
 import type { Runtime } from "../../test/support/runtimes.ts";
-import { describeProfile } from "../support/cpu_profile.ts";
+import { makeFolder, printProfiles } from "../support/start.ts";
 import { type Plan, Trial } from "./trial.ts";
 
 export interface ProfileOptions {
@@ -18,7 +17,7 @@ const PROFILED_MS = 4_000;
 const WARM_UP_ROUNDS = 2;
 
 export async function profile({ contender, sender, owner, plan, folder }: ProfileOptions): Promise<void> {
-  mkdirSync(folder, { recursive: true });
+  makeFolder(folder);
   const name = `${sender}-${owner}`;
   const busy: Plan = { ...plan, throughputMs: PROFILED_MS, pacedMessages: 1 };
   const flags = (role: string): readonly string[] =>
@@ -39,7 +38,5 @@ export async function profile({ contender, sender, owner, plan, folder }: Profil
     ({ messagesPerSecond: perSecond } = await trial.round());
   }
   process.stdout.write(`\n${sender} > ${owner}: ${Math.round(perSecond)} messages/s under the profiler\n`);
-  for (const file of readdirSync(folder).filter((each) => each.startsWith(name)).sort()) {
-    process.stdout.write(`\n${describeProfile(`${folder}/${file}`)}\n`);
-  }
+  printProfiles(folder, name);
 }

@@ -59,17 +59,15 @@ export class LogNodes implements AsyncDisposable {
     return await this.#start(runtime, await freePort(), this.nodes);
   }
 
-  /** Waits until all nodes vote and agree on a leader. Returns the others. */
-  async followers(): Promise<LogNode[]> {
-    let standings: Standing[] = [];
+  /** Waits until all nodes vote and agree on a leader. */
+  async #settle(): Promise<void> {
     await until("the nodes to agree on a leader", async () => {
-      standings = await this.askAll<Standing>("standing");
+      const standings = await this.askAll<Standing>("standing");
       const leader = standings.find(({ role }) => role === "leader");
       return standings.every((each) =>
         each === leader || (each.role === "follower" && each.leaderId === leader?.nodeId)
       );
     }, SETTLED_MS_MAX);
-    return this.nodes.filter((_, index) => standings[index]?.role === "follower");
   }
 
   askAll<Answer>(command: string, argument?: unknown): Promise<Answer[]> {
@@ -87,7 +85,7 @@ export class LogNodes implements AsyncDisposable {
       this.#held,
       places.map(({ runtime, port }) => this.#start(runtime, port, places)),
     );
-    await this.followers();
+    await this.#settle();
   }
 
   /** Stops the nodes at the same time, so that none of them sees the others leave. */

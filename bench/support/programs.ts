@@ -1,10 +1,12 @@
 /** Asks about the other programs in a benchmark, such as `redis-server`. */
 import { spawnSync } from "node:child_process";
-import { readFileSync } from "node:fs";
+import { readdirSync, readFileSync } from "node:fs";
 import type { ServerProcess } from "../../test/support/server_process.ts";
 
 /** The unit of the times in /proc/PID/stat. */
 const TICK_MS = 10;
+/** The names of the threads in which Node, Deno and Bun compile. */
+const COMPILER = /V8|JIT/;
 
 /** Returns the version of a program, or undefined if it is not installed. */
 export function versionOf(program: string): string | undefined {
@@ -21,4 +23,25 @@ export function cpuMsOf({ pid }: ServerProcess): number {
   } catch {
     return NaN;
   }
+}
+
+/** Returns a clock for the processor time of processes, in µs, without the threads that compile. Needs Linux. */
+export function busyClockOf(pids: readonly number[]): () => number {
+  // A thread that has ended keeps its last time.
+  const nsByThread = new Map<string, number>();
+  return () => {
+    for (
+      const thread of pids.flatMap((pid) =>
+        readdirSync(`/proc/${pid}/task`).map((id) => `/proc/${pid}/task/${id}`)
+      )
+    ) {
+      try {
+        if (COMPILER.test(readFileSync(`${thread}/comm`, "utf8"))) continue;
+        nsByThread.set(thread, parseInt(readFileSync(`${thread}/schedstat`, "utf8")));
+      } catch {
+        // The thread has just ended.
+      }
+    }
+    return nsByThread.values().reduce((sum, ns) => sum + ns, 0) / 1_000;
+  };
 }

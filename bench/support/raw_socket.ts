@@ -22,8 +22,6 @@ export interface RawSocketOptions {
   readonly id?: string | undefined;
   /** The subprotocol to offer. */
   readonly protocol?: string;
-  /** The header `Sec-WebSocket-Extensions`. */
-  readonly extensions?: string;
   /** Receives all bytes that follow the HTTP response of the handshake. */
   readonly received: (bytes: Uint8Array, socket: RawSocket) => void;
   readonly closed: () => void;
@@ -31,7 +29,7 @@ export interface RawSocketOptions {
 
 /** Connects to `clientUrl`, with the parameter `id`. Rejects if the server does not accept the WebSocket. */
 export function openRawSocket(
-  { clientUrl, id, protocol, extensions, received, closed }: RawSocketOptions,
+  { clientUrl, id, protocol, received, closed }: RawSocketOptions,
 ): Promise<RawSocket> {
   const url = new URL(clientUrl);
   if (id !== undefined) url.searchParams.set("id", id);
@@ -44,10 +42,7 @@ export function openRawSocket(
       hostname,
       port: Number(port),
       socket: {
-        open: (socket) =>
-          void socket.write(
-            handshake(url.pathname + url.search, `${hostname}:${port}`, protocol, extensions),
-          ),
+        open: (socket) => void socket.write(handshake(url.pathname + url.search, url.host, protocol)),
         data(socket, bytes) {
           if (head === undefined) return received(bytes, socket);
           head += bytes.toString("latin1");
@@ -141,7 +136,7 @@ export class FrameReader {
   }
 }
 
-function handshake(path: string, host: string, protocol?: string, extensions?: string): string {
+function handshake(path: string, host: string, protocol?: string): string {
   return [
     `GET ${path} HTTP/1.1`,
     `Host: ${host}`,
@@ -151,7 +146,6 @@ function handshake(path: string, host: string, protocol?: string, extensions?: s
     // Any 16 bytes will do, since this client does not check Sec-WebSocket-Accept.
     "Sec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==",
     ...(protocol === undefined ? [] : [`Sec-WebSocket-Protocol: ${protocol}`]),
-    ...(extensions === undefined ? [] : [`Sec-WebSocket-Extensions: ${extensions}`]),
     "\r\n",
   ].join("\r\n");
 }

@@ -53,7 +53,7 @@ export function writeResults(name: string, results: unknown): void {
   writeFileSync(`${ROOT}/bench/results/${name}.json`, `${JSON.stringify(results, null, 2)}\n`);
 }
 
-/** Writes the report of the benchmark `name`. `npm run check` fails until `bench/RESULTS.md` quotes its new figures. */
+/** Writes the report of the benchmark `name`. `npm run check` fails while the README quotes other figures. */
 export function writeSection(name: string, markdown: string): void {
   mkdirSync(`${ROOT}/bench/results`, { recursive: true });
   writeFileSync(`${ROOT}/bench/results/${name}.md`, `${markdown}\n`);

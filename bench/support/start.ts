@@ -5,12 +5,6 @@ import { commandFor, type Runtime } from "../../test/support/runtimes.ts";
 import { describeProfile } from "./cpu_profile.ts";
 import { startWorker, type Worker } from "./worker.ts";
 
-/** Flags that let `liveMemory()` collect garbage. Bun needs none. */
-const GC_FLAGS: Readonly<Record<Runtime, readonly string[]>> = {
-  bun: [],
-  deno: ["--v8-flags=--expose-gc"],
-  node: ["--expose-gc"],
-};
 /**
  * Raises the limit of open files to the highest allowed value. The default is often 1,024, which is too low
  * for thousands of connections.
@@ -23,19 +17,26 @@ export interface StartOptions {
   readonly args: readonly string[];
   /** If set, the process writes a CPU profile to `folder`, as `name.cpuprofile`, when it ends. */
   readonly profile?: { readonly folder: string; readonly name: string } | undefined;
+  /** Whether V8 collects garbage without its helper threads, which `busyClockOf()` does not count. */
+  readonly collectsAlone?: boolean;
 }
 
 /**
  * Starts `file` as a worker process (see worker.ts). Enables manual garbage collection and raises the limit
  * on open files.
  */
-export async function startOn({ runtime, file, args, profile }: StartOptions): Promise<Worker> {
+export async function startOn(
+  { runtime, file, args, profile, collectsAlone }: StartOptions,
+): Promise<Worker> {
   const [command, before] = commandFor(runtime, file, args);
   const profiling = profile === undefined
     ? []
     : ["--cpu-prof", `--cpu-prof-dir=${profile.folder}`, `--cpu-prof-name=${profile.name}.cpuprofile`];
+  // `liveMemory()` collects garbage. Bun needs no flag for that.
+  const v8Flags = ["--expose-gc", ...collectsAlone ? ["--single-threaded-gc"] : []];
+  const flags = { bun: [], deno: [`--v8-flags=${v8Flags.join()}`], node: v8Flags }[runtime];
   // The flags must follow the runtime's subcommand (`run`) and precede the file.
-  before.splice(before.indexOf(file), 0, ...GC_FLAGS[runtime], ...profiling);
+  before.splice(before.indexOf(file), 0, ...flags, ...profiling);
   return await startWorker("sh", ["-c", WITH_FILES, command, ...before]);
 }
 

@@ -95,7 +95,7 @@ export async function startWorker(command: string, args: readonly string[]): Pro
 export async function serveCommands(
   ready: unknown,
   commands: Commands,
-  stop: () => Promise<void>,
+  stop: () => Promise<unknown>,
 ): Promise<void> {
   const say = (answer: Answer): void => void process.stdout.write(`${JSON.stringify(answer)}\n`);
   say({ value: ready });

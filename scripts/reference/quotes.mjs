@@ -52,30 +52,18 @@ function* wrongDefaults() {
   }
 }
 
-/** The tables of bench/RESULTS.md quote the reports of the benchmarks, and the README quotes these tables. */
+/** The README quotes the reports of the benchmarks: in its table, and as decimals in its prose. */
 function* wrongFigures() {
-  const results = textOf("bench/RESULTS.md");
-  for (const section of results.split("\n## ").slice(1)) {
-    const report = /\]\((results\/\w+\.md)\)/.exec(section)?.[1];
-    if (report === undefined) yield `bench/RESULTS.md links to no report in "${section.split("\n")[0]}"`;
-    else yield* unknownFigures("bench/RESULTS.md", section, `bench/${report}`);
-  }
   const speed = textOf("README.md").split("\n## ").find((section) => section.startsWith("Speed"));
-  yield* unknownFigures("README.md", speed, "bench/RESULTS.md");
-  const prose = speed.replace(/^\|.*$/gm, "");
-  for (const [figure] of prose.matchAll(/\d+\.\d+/g)) {
-    if (!results.includes(` ${figure} `)) yield `README.md has ${figure}, but bench/RESULTS.md does not`;
+  const cells = [...speed.matchAll(/^\|[^|]*\|(.*)$/gm)].map(([, row]) => row);
+  const decimals = speed.replace(/^\|.*$/gm, "").match(/\d+\.\d+/g) ?? [];
+  const reports = ["bench/results/chat.md", "bench/results/growth.md"];
+  const known = new Set(reports.flatMap((report) => numbersIn(textOf(report))));
+  for (const number of [...cells, ...decimals].flatMap(numbersIn)) {
+    if (!known.has(number)) yield `README.md has ${number}, but ${reports.join(" and ")} do not`;
   }
 }
 
-/** Reports the numbers in the tables of `section`, after the first column, that the file `source` lacks. */
-function* unknownFigures(file, section, source) {
-  const numbersIn = (text) =>
-    (text.match(/\d+(,\d{3})*(\.\d+)?/g) ?? []).map((number) => number.replaceAll(",", ""));
-  const known = new Set(numbersIn(textOf(source)));
-  for (const [, cells] of section.matchAll(/^\|[^|]*\|(.*)$/gm)) {
-    for (const number of numbersIn(cells)) {
-      if (!known.has(number)) yield `${file} has ${number}, but ${source} does not`;
-    }
-  }
+function numbersIn(text) {
+  return (text.match(/\d+(,\d{3})*(\.\d+)?/g) ?? []).map((number) => number.replaceAll(",", ""));
 }
