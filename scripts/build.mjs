@@ -106,7 +106,11 @@ function writeEntryPoints() {
     writeFileSync(join(dist, `${name}.js`), `import "./prelude.js";\nexport * from "./${module}.js";\n`);
     writeFileSync(join(root, "entry", `${name}.js`), `export * from "../dist/${name}.js";\n`);
   }
-  const command = '#!/usr/bin/env node\nimport "./prelude.js";\nawait import("./cli/main.js");\n';
+  const command = `#!/usr/bin/env node
+import "./prelude.js";
+globalThis.process?.getBuiltinModule?.("node:module").enableCompileCache?.();
+await import("./cli/main.js");
+`;
   writeFileSync(join(dist, "bin.js"), command, { mode: 0o755 });
   for (const [name, module] of Object.entries(WITHOUT_PRELUDE)) {
     writeFileSync(
@@ -168,9 +172,12 @@ async function copyAsCommonJs() {
 function bundleModules() {
   // The modules that the `browser` field names must stay files of their own, which bundlers can leave out.
   const ofNode = Object.keys(browser).flatMap((file) => /^\.\/dist\/(.+)\.js$/.exec(file)?.[1] ?? []);
+  const { client, jwt, backend, ...pages } = WITHOUT_PRELUDE;
   return bundle(dist, {
     main: EXPORTED.index,
-    light: ["cli/main", ...Object.values(WITHOUT_PRELUDE)],
+    client,
+    pages: Object.values(pages),
+    light: ["cli/main", jwt, backend],
     others: [...Object.values(EXPORTED).filter((module) => module !== EXPORTED.index), ...ofNode],
   });
 }

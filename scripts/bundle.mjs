@@ -43,19 +43,25 @@ function loadedBy(files, graph) {
 }
 
 /**
- * Maps the modules that `main` loads to their chunks. Of those that a `light` module loads, too, only the small
- * tools get one here. Modules have no import cycles, so a chunk imports only the chunks before it.
+ * Maps the modules that `main` loads to their chunks. Modules have no import cycles, and a chunk imports only the
+ * chunks before it.
  */
-function chunksOf(main, light, graph) {
-  const ofLight = new Set(loadedBy(light, graph)), chunks = new Map();
+function chunksOf({ main, client, pages, light }, graph) {
+  const ofPages = new Set(loadedBy(pages, graph));
+  const ofClient = new Set(loadedBy([client], graph));
+  const ofLight = new Set(loadedBy(light, graph));
+  const isSmallTool = (file) => loadedBy([file], graph).every((each) => SMALL_TOOLS.test(each));
+  const chunks = new Map();
   let characters = 0;
   for (const file of loadedBy([main], graph)) {
-    if (ofLight.has(file)) {
-      if (loadedBy([file], graph).every((each) => SMALL_TOOLS.test(each))) chunks.set(file, "lib");
-      continue;
+    const isShared = ofClient.has(file) || ofLight.has(file);
+    if (ofPages.has(file) || (isShared && isSmallTool(file))) chunks.set(file, "lib");
+    else if (ofClient.has(file)) chunks.set(file, "connect");
+    else if (isShared) chunks.set(file, "shared");
+    else {
+      chunks.set(file, `node_${Math.floor(characters / CHUNK_CHARACTERS) + 1}`);
+      characters += graph.getModuleInfo(file)?.code?.length ?? 0;
     }
-    chunks.set(file, `node_${Math.floor(characters / CHUNK_CHARACTERS) + 1}`);
-    characters += graph.getModuleInfo(file)?.code?.length ?? 0;
   }
   return chunks;
 }
@@ -63,10 +69,13 @@ function chunksOf(main, light, graph) {
 /**
  * Replaces the compiled modules in the folder `dist` with bundles. Modules are named by their path without `.js`.
  * - `main`: what this module loads goes into a few large files, `chunks/node_N.js`.
- * - `light`: the modules that must not load those files, such as those for pages.
+ * - `client`: the SDK, which is `chunks/connect.js`.
+ * - `pages`: the modules that must load neither of these, because a page has its own copy of the SDK. What they share
+ *   with `main` is in `chunks/lib.js`.
+ * - `light`: further modules that must not load the large files. What they share with `main` is in `chunks/shared.js`.
  * - `others`: further modules that stay where they are, with their exports.
  */
-export async function bundle(dist, { main, light, others }) {
+export async function bundle(dist, { main, client, pages, light, others }) {
   const { rolldown } = await import("rolldown");
   const fileOf = (name) => join(dist, `${name}.js`);
   const compiled = [fileOf(main), ...FOLDERS.flatMap((name) => scriptsIn(join(dist, name)))];
@@ -75,7 +84,7 @@ export async function bundle(dist, { main, light, others }) {
     plugins: [{
       name: "entry points",
       buildStart() {
-        for (const name of [main, ...light, ...others]) {
+        for (const name of [main, client, ...pages, ...light, ...others]) {
           this.emitFile({
             type: "chunk",
             id: fileOf(name),
@@ -96,9 +105,14 @@ export async function bundle(dist, { main, light, others }) {
     onLog: (level, log, print) => log.code === "MODULE_LEVEL_DIRECTIVE" || print(level, log),
     transform: { target: "es2022" },
   });
+  const roots = {
+    main: fileOf(main),
+    client: fileOf(client),
+    pages: pages.map(fileOf),
+    light: light.map(fileOf),
+  };
   let chunks;
-  const chunkOf = (file, graph) =>
-    (chunks ??= chunksOf(fileOf(main), light.map(fileOf), graph)).get(file) ?? null;
+  const chunkOf = (file, graph) => (chunks ??= chunksOf(roots, graph)).get(file) ?? null;
   const { output } = await build.generate({
     format: "esm",
     banner: ({ facadeModuleId: file }) =>

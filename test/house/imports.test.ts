@@ -446,7 +446,7 @@ const DOORS: readonly { readonly file: string; readonly packages: readonly strin
   { file: "src/lib/runtime/packages/hono.ts", packages: ["hono"] },
   { file: "src/lib/net/client_websocket.ts", packages: ["ws"] },
   { file: "src/lib/runtime/packages/node_server.ts", packages: ["@hono/node-server", "ws"] },
-  { file: "src/lib/net/redis/redis.ts", packages: ["redis"] },
+  { file: "src/lib/net/redis/redis.ts", packages: ["@redis/client", "redis"] },
   { file: "src/lib/runtime/packages/socket_io_adapter.ts", packages: ["socket.io-adapter"] },
   { file: "src/lib/runtime/packages/upstash.ts", packages: ["@upstash/redis"] },
   { file: "src/lib/runtime/packages/y_awareness.ts", packages: ["y-protocols"] },

@@ -86,7 +86,7 @@ describe("packages", () => {
     expect(new Set(found.map(({ name }) => name))).toEqual(
       new Set(
         Object.keys(allowed).filter((name) =>
-          !["react", "vue", "@ai-sdk/react", "@hocuspocus/server"].includes(name) &&
+          !["react", "vue", "@ai-sdk/react", "@hocuspocus/server", "@redis/client"].includes(name) &&
           !OF_THE_COMMAND.includes(name)
         ),
       ),

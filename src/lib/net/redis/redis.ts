@@ -5,7 +5,7 @@ import { FlotillaError, reasonOf } from "../../errors.ts";
 import { orFromNpm } from "../../runtime/packages/npm_package.ts";
 import { hostAndPort, type RedisLogin } from "./redis_url.ts";
 
-export type RedisModule = typeof import("redis");
+export type RedisModule = Pick<typeof import("@redis/client"), "createClient" | "createSentinel">;
 export type RedisClient = ReturnType<RedisModule["createClient"]>;
 
 /** One Redis server or sentinel, and how to log in there. */
@@ -27,23 +27,44 @@ export const CONNECT_MS_MAX = 7_000;
 export const REDIS_SILENCE_MS = 3_000;
 export const REFUSED = "Redis refused the connection: it is in protected mode or has too many clients";
 
+let loadingCore: Promise<RedisModule | undefined> | undefined;
+
 /**
  * Loads node-redis. Rejects with `unsupported` if it is not installed, or older than version 5. package.json allows
  * older versions, because npm would otherwise refuse to install Flotilla in an application that uses one itself.
  */
 export async function loadRedis(): Promise<RedisModule> {
+  const core = await (loadingCore ??= loadCore());
+  if (core !== undefined) return core;
   let redis: RedisModule;
   try {
-    redis = await import("redis");
+    redis = await import("redis") as RedisModule;
   } catch (thrown) {
     return await orFromNpm<RedisModule>("redis@^6.0.0")(thrown);
   }
-  // Version 5 added this function.
-  if (redis.createSentinel !== undefined) return redis;
+  if (isRecent(redis)) return redis;
   throw new FlotillaError(
     "unsupported",
     'cannot use the installed package redis, because it is older than version 5: run npm install "redis@^6.0.0"',
   );
+}
+
+/**
+ * Loads the core of node-redis, which spares the start the commands of Redis's modules. Resolves with undefined if
+ * the package manager hides it, or shows an old one that belongs to another package.
+ */
+async function loadCore(): Promise<RedisModule | undefined> {
+  try {
+    const core = await import("@redis/client");
+    return isRecent(core) ? core : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
+/** Version 5 added `createSentinel`. */
+function isRecent(redis: Partial<RedisModule>): boolean {
+  return redis.createSentinel !== undefined;
 }
 
 /**
