@@ -15,6 +15,7 @@ import {
   routerOptionsOf,
 } from "./node/options.ts";
 import {
+  hasOwnRaftTiming,
   raftSlowdown,
   SLOW_HEARTBEATS,
   wantsSlowHeartbeats,
@@ -27,7 +28,7 @@ import { checkBrokerTlsFiles } from "./lib/net/broker_tls.ts";
 import { loadRedis } from "./lib/net/redis/redis.ts";
 import { Observer } from "./node/observe/observer.ts";
 import { outdatedRuntime } from "./lib/runtime/runtime.ts";
-import { QUIET_LINKS } from "./peers/link/capabilities.ts";
+import { LULL, QUIET_LINKS } from "./peers/link/capabilities.ts";
 import { ClusterLinks } from "./peers/link/links.ts";
 import type { Expectation } from "./raft/peers/identity.ts";
 import { RaftNode } from "./raft/raft_node.ts";
@@ -86,6 +87,7 @@ function assemble(
   const paced = isSlow ? withSlowHeartbeats(resolved, options) : resolved;
   const links = new ClusterLinks(transport, linkOptionsOf(paced), context);
   if (isSlow) links.greeting.capabilities.add(SLOW_HEARTBEATS);
+  if (isSlow || hasOwnRaftTiming(options)) links.greeting.capabilities.delete(LULL);
   // Guests come and go, so they stay off the ring.
   if (plan.role === "guest") links.greeting.capabilities.delete(QUIET_LINKS);
   const redisIndex = plan.hasIndex && givenIndex === undefined ? new RedisIndex(resolved) : undefined;

@@ -312,6 +312,7 @@ export interface ClusterOptions {
   /**
    * Milliseconds between two heartbeats of the leader; at most a third of `electionTimeoutMs`. Default 100.
    * With Redis over HTTP, both are 15 times as long while there is a leader, unless you set one of them.
+   * Setting one also keeps an idle cluster from slowing down to one heartbeat a second.
    */
   readonly heartbeatMs?: number | undefined;
   /**

@@ -18,8 +18,11 @@ const PING_INTERVAL_MS = 1_600;
 
 /** Whether a node uses slow heartbeats. It does not if the application has chosen Raft's timing. */
 export function wantsSlowHeartbeats({ features }: ClusterTransport, options: ClusterOptions): boolean {
-  return features.has("metered") && options.heartbeatMs === undefined &&
-    options.electionTimeoutMs === undefined;
+  return features.has("metered") && !hasOwnRaftTiming(options);
+}
+
+export function hasOwnRaftTiming({ heartbeatMs, electionTimeoutMs }: ClusterOptions): boolean {
+  return heartbeatMs !== undefined || electionTimeoutMs !== undefined;
 }
 
 /**

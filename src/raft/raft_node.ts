@@ -10,6 +10,7 @@ import { JOIN_MS_MAX, TIMER_MS_MAX } from "../lib/limits.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { Random } from "../lib/random.ts";
 import { asWarning, type Warning } from "../lib/warning.ts";
+import { LULL } from "../peers/link/capabilities.ts";
 import type { Lane, Links, LinkService, Session } from "../peers/link/contract.ts";
 import { RAFT_PORT } from "../peers/link/ports.ts";
 import type { StateMachine, StateMachineDraft, StateMachineHost } from "./state_machine.ts";
@@ -25,6 +26,7 @@ import type {
 } from "./contract.ts";
 import type { Message, SnapshotMessage } from "./core/types.ts";
 import { LeaderDuties } from "./leader_duties.ts";
+import { Lull } from "./lull.ts";
 import { Proposer } from "./map/proposer.ts";
 import { Reads } from "./map/reads.ts";
 import { NodeReplicatedMap } from "./map/replicated_map.ts";
@@ -106,6 +108,7 @@ export class RaftNode implements LinkService, RaftPart {
   readonly #reads: Reads;
   readonly #watches = new Watches((change) => this.events.emit("statechange", change));
   readonly #pulse: Pulse;
+  readonly #lull: Lull;
   /** Half of the election timeout. */
   readonly #restTicks: number;
   readonly #roster: Roster;
@@ -153,6 +156,14 @@ export class RaftNode implements LinkService, RaftPart {
       isDiscovering: context.isDiscovering,
       host: this.#membershipHost(),
     });
+    this.#lull = new Lull({
+      clock,
+      peers,
+      post: this.#post,
+      holder: membership,
+      isBusy: (member) => this.#isBusy(member),
+      changed: () => this.#pulse.repace(),
+    });
     const roster = this.#roster = new Roster({
       links,
       peers,
@@ -179,7 +190,7 @@ export class RaftNode implements LinkService, RaftPart {
         Math.min(proposalTimeoutMs + (context.isDiscovering?.() === true ? JOIN_MS_MAX : 0), TIMER_MS_MAX),
       holder: membership,
       obstacle: () => this.#obstacle(),
-      schedule: () => this.#schedule(),
+      schedule: () => this.#stir(),
     };
     this.#proposer = new Proposer(calls);
     this.#reads = new Reads(calls);
@@ -398,6 +409,7 @@ export class RaftNode implements LinkService, RaftPart {
   }
 
   beginToStop(): void {
+    this.#lull.stir();
     this.#membership.beginToStop();
   }
 
@@ -417,7 +429,7 @@ export class RaftNode implements LinkService, RaftPart {
   up(session: Session): void {
     this.#peers.up(session);
     this.#membership.introduce(session);
-    this.#schedule();
+    this.#stir();
   }
 
   greeted(session: Session): void {
@@ -428,13 +440,15 @@ export class RaftNode implements LinkService, RaftPart {
     this.#post.down(session, this.#membership.member?.raw);
     this.#witness?.link?.down(session.nodeId);
     this.#membership.down(session.nodeId);
-    this.#schedule();
+    this.#stir();
   }
 
   /** Handles a frame from a peer. Throws `malformed` if it is invalid. */
   frame(session: Session, _lane: Lane, payload: Uint8Array<ArrayBuffer>): void {
     const frame = this.#post.receive(session, payload);
     if (frame === undefined || this.#state !== "running") return;
+    if (frame.kind === "lull") return this.#lull.offered(session, frame.term);
+    this.#lull.stir();
     if (frame.kind === "message") this.#message(session, frame.clusterId, this.#post.open(frame.message));
     else if (frame.kind === "snapshot-taken") {
       this.#post.snapshotTaken(session, frame.raftId, this.#membership.member?.raw);
@@ -464,6 +478,7 @@ export class RaftNode implements LinkService, RaftPart {
       isGenuine && active?.state.clusterId === clusterId &&
       this.#membership.forks.admits(session, clusterId, message)
     ) {
+      this.#lull.received(message);
       if (
         message.type === "snapshot" && this.#stateMachine !== undefined &&
         active.needsStateMachineFor(message.snapshot)
@@ -514,6 +529,12 @@ export class RaftNode implements LinkService, RaftPart {
 
   // --- Work ---
 
+  /** Like `#schedule()`, for work that ends a lull. */
+  #stir(): void {
+    this.#lull.stir();
+    this.#schedule();
+  }
+
   /** Makes the node do all pending work together at the end of this turn of the event loop. */
   #schedule(): void {
     if (this.#turn !== undefined || this.#state !== "running") return;
@@ -552,7 +573,7 @@ export class RaftNode implements LinkService, RaftPart {
     }
     this.#context.logger.info("the leader changed", { leader: this.leaderId, term });
     this.events.emit("leaderchange", { leaderId: this.leaderId, term });
-    this.#schedule();
+    this.#stir();
   }
 
   #newPulse({ tickMs, heartbeatTicks }: Ticks): Pulse {
@@ -563,6 +584,7 @@ export class RaftNode implements LinkService, RaftPart {
       ticksMax: this.#restTicks,
       dozeTicks: () =>
         this.#isLedLearner ? Infinity : this.isLeader && this.#mayVotersDoze ? heartbeatTicks : 1,
+      lullTicks: () => !this.#lull.isOn ? undefined : this.isLeader ? heartbeatTicks : 0,
       tick: (count) => {
         const { active } = this.#membership;
         if (active === undefined) return;
@@ -594,7 +616,15 @@ export class RaftNode implements LinkService, RaftPart {
     this.#risks.beat(active, this.#roster.hasWitness);
     if (active?.leads === true) this.#duties.attend(active);
     this.#stateMachine?.beat(active?.leads === true);
+    this.#lull.beat();
     this.#schedule();
+  }
+
+  /** Leases and witnesses are timed by the usual beats and heartbeats. */
+  #isBusy({ state }: RaftMember): boolean {
+    const [lease] = state.leases();
+    return !this.#context.links.greeting.capabilities.has(LULL) || this.#witness !== undefined ||
+      lease !== undefined || this.#stateMachine?.isBusy === true;
   }
 
   // --- What the member calls ---
@@ -611,6 +641,7 @@ export class RaftNode implements LinkService, RaftPart {
       send: (message) => this.#send(message),
       flush: (to) => this.#peers.byRaftId(to)?.session.flush?.(),
       applied: (applied) => {
+        this.#lull.stir();
         this.#proposer.applied(applied);
         if (applied.change !== undefined) this.#watches.changed(applied.change);
         const kind = applied.envelope?.command.kind;
@@ -650,8 +681,9 @@ export class RaftNode implements LinkService, RaftPart {
 
   #send(message: Message): void {
     const { member } = this.#membership;
+    this.#lull.sent(message);
     if (member === undefined || this.#witness?.takes(member, message) === true) return;
-    if (message.type === "heartbeat" && !member.voters.includes(message.to)) {
+    if (message.type === "heartbeat" && !this.#lull.isOn && !member.voters.includes(message.to)) {
       const { to, commit } = message, isUpToDate = commit === member.storage.lastIndex();
       if (isUpToDate && !this.#learnerBeats.isDue(to, commit, this.#context.clock.now())) return;
     }

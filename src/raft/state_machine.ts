@@ -90,6 +90,8 @@ export interface StateMachine {
   readonly applied: number;
   /** Entries after this index should stay in the log, because a peer that has fetched the content will need them. */
   readonly transferredAt: number;
+  /** Whether `beat()`, `save()` or `tidy()` has work, now or within the next seconds. */
+  readonly isBusy: boolean;
   /**
    * Replaces the content with that of `tableFile`. Without a table file, the content stays in memory. Throws
    * `malformed`.
@@ -110,7 +112,7 @@ export interface StateMachine {
   reform(rest: readonly StateMachineCommand[]): void;
   /** Rejects if the peer does not deliver, or if this node's content changes meanwhile. */
   fetch(from: Session): Promise<StateMachineDraft>;
-  /** Called about every 100 ms. */
+  /** Called about every 100 ms. Unless `isBusy`, an idle node calls it only once a second. */
   beat(leads: boolean): void;
 }
 

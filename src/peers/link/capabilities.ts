@@ -29,6 +29,7 @@ export const DOCUMENT_DIGESTS = "document-digests";
 /** Knows format 2 of actors, and their calls and changes. */
 export const ACTORS_2 = "actors-2";
 export const SAVE_VALUES = "save-values";
+export const LULL = "lull";
 
 /**
  * The capabilities of this release. Never rename or remove one, even if no code here asks for it: 0.5.0 does.
@@ -43,6 +44,7 @@ export const SAVE_VALUES = "save-values";
  * - `reauthorize`: knows the orders of `reauthorize()`, and those that close a document.
  * - `document-digests`: notes in a sealed document's log that it has the document open.
  * - `save-values`: answers the request `saveValues` on `CHANNEL_LISTS_PORT`.
+ * - `lull`: knows Raft's frames `lull` and `stir`, and waits for the rare heartbeats of an idle leader.
  * - `chacha`: opens packets of the type `PACKET.chacha`, and prefers them. Only on Deno.
  */
 export const CAPABILITIES: readonly string[] = [
@@ -56,6 +58,7 @@ export const CAPABILITIES: readonly string[] = [
   DOCUMENT_DIGESTS,
   ACTORS_2,
   SAVE_VALUES,
+  LULL,
   ...PREFERS_CHACHA ? [CHACHA] : [],
 ];
 

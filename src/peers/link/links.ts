@@ -340,8 +340,7 @@ export class ClusterLinks implements Links {
    */
   #tickLater(now: number): void {
     const { clock, options } = this.#node;
-    const periodMs = options.pingIntervalMs / 2;
-    let delayMs = this.#quiet.isLarge ? untilStep(now, periodMs) : periodMs;
+    let delayMs = untilStep(now, options.pingIntervalMs / 2);
     for (const peer of this.#peers.values()) delayMs = Math.min(delayMs, peer.timeLeftMs(now));
     this.#tickedAt = now;
     this.#node.nextTickAt = now + delayMs;

@@ -119,13 +119,13 @@ export class QuietLinks implements LinkService {
     }
     const ring = this.#ring ??= this.#arrange();
     if (this.#reports.length > 0) this.#sendReports(now);
-    if (!this.isLarge || now - this.#rotatedAt < pingIntervalMs * ROTATION_INTERVALS) return;
+    if (!this.#isLarge || now - this.#rotatedAt < pingIntervalMs * ROTATION_INTERVALS) return;
     this.#rotatedAt = now;
     ring[this.#rotations++ % ring.length]?.session.ping();
   }
 
   /** Whether the cluster is large enough for quiet links. */
-  get isLarge(): boolean {
+  get #isLarge(): boolean {
     return this.#members.size >= ALL_WATCHED_NODES_MAX;
   }
 
@@ -133,7 +133,7 @@ export class QuietLinks implements LinkService {
   #arrange(): Member[] {
     const ring = [...this.#members.values()].sort((one, other) => one.distance - other.distance);
     const alive = ring.filter(({ isOverdue }) => !isOverdue);
-    const distant = new Set(this.isLarge ? alive.slice(NEIGHBOURS_EACH_SIDE, -NEIGHBOURS_EACH_SIDE) : []);
+    const distant = new Set(this.#isLarge ? alive.slice(NEIGHBOURS_EACH_SIDE, -NEIGHBOURS_EACH_SIDE) : []);
     for (const member of ring) {
       if (member.isOverdue || distant.has(member) === member.isReleased) continue;
       member.isReleased = !member.isReleased;
@@ -144,7 +144,7 @@ export class QuietLinks implements LinkService {
   }
 
   #report({ nodeId, incarnation }: Session, silentMs: number): void {
-    if (this.isLarge || [...this.#members.values()].some(({ hasReleased }) => hasReleased)) {
+    if (this.#isLarge || [...this.#members.values()].some(({ hasReleased }) => hasReleased)) {
       this.#reports.push(encodeCbor([REPORT, nodeId, incarnation, Math.floor(silentMs)]));
     }
   }

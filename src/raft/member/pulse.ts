@@ -2,10 +2,12 @@
  * The timer of a Raft member. It calls `tick()` to advance the Raft core's clock, and `beat()` every
  * `BEAT_MS` to run periodic tasks. It also measures how late it fires.
  */
-import type { Clock, Timer } from "../../lib/clock.ts";
+import { type Clock, type Timer, untilStep } from "../../lib/clock.ts";
 
 /** Time between two calls of `beat()`, in ms. */
 export const BEAT_MS = 100;
+/** The same during a lull (lull.ts). */
+export const LULL_BEAT_MS = 1_000;
 /** The smoothing factor (0 to 1) for the moving average of how late the timer fires. */
 const LATENESS_WEIGHT = 0.05;
 /** A timer of the runtime may fire this much too early, in ms. */
@@ -21,6 +23,8 @@ export interface PulseHost {
   readonly ticksMax: number;
   /** How many ticks may be passed on together, because the member has no election to time. Default: 1. */
   dozeTicks?(): number;
+  /** During a lull, the ticks that come with each beat, whatever time has passed. Otherwise undefined. */
+  lullTicks?(): number | undefined;
   tick(count: number): void;
   beat(): void;
 }
@@ -51,6 +55,13 @@ export class Pulse {
     this.#timer = undefined;
   }
 
+  /** Must be called when a lull has begun or ended. The time of a lull is not caught up on. */
+  repace(): void {
+    if (this.#timer === undefined) return;
+    this.#timer.cancel();
+    this.start();
+  }
+
   /** Drops the ticks that are due, because the leader has just reset the election timeout. */
   skip(): void {
     this.#tickedAt = this.#host.clock.now();
@@ -61,7 +72,7 @@ export class Pulse {
    * only its leader wakes it.
    */
   rest(ticks: number): void {
-    if (this.#timer === undefined) return;
+    if (this.#timer === undefined || this.#isInLull) return;
     this.#timer.cancel();
     this.#arm(ticks);
     this.#beatAfter(BEAT_MS);
@@ -69,8 +80,18 @@ export class Pulse {
 
   #arm(ticks: number = this.#dozeTicks): void {
     const { clock, tickMs } = this.#host;
-    const dueAt = clock.now() + ticks * tickMs;
-    this.#timer = clock.timer(ticks * tickMs, () => this.#fire(dueAt, ticks));
+    const now = clock.now();
+    const delayMs = this.#isInLull ? untilStep(now, LULL_BEAT_MS) : ticks * tickMs;
+    this.#timer = clock.timer(delayMs, () => {
+      this.#latenessMs += (Math.max(0, clock.now() - now - delayMs) - this.#latenessMs) * LATENESS_WEIGHT;
+      const lullTicks = this.#host.lullTicks?.();
+      if (lullTicks === undefined) this.#fire(ticks);
+      else this.#fireInLull(lullTicks);
+    });
+  }
+
+  get #isInLull(): boolean {
+    return this.#host.lullTicks?.() !== undefined;
   }
 
   get #dozeTicks(): number {
@@ -78,11 +99,16 @@ export class Pulse {
     return Math.min(this.#host.dozeTicks?.() ?? 1, Math.ceil(BEAT_MS / tickMs), ticksMax);
   }
 
-  #fire(dueAt: number, planned: number): void {
+  #fireInLull(ticks: number): void {
+    this.#arm();
+    this.#host.tick(ticks);
+    this.#host.beat();
+  }
+
+  #fire(planned: number): void {
     const { clock, tickMs } = this.#host, ticksMax = Math.max(this.#host.ticksMax, planned);
     const now = clock.now();
     const passed = now - this.#tickedAt;
-    this.#latenessMs += (Math.max(0, now - dueAt) - this.#latenessMs) * LATENESS_WEIGHT;
     const ticks = Math.max(1, Math.floor((passed + EARLY_MS) / tickMs));
     // Carries the leftover fraction of a tick over to the next call, unless the process was suspended.
     this.#tickedAt = ticks > ticksMax ? now : Math.min(now, this.#tickedAt + ticks * tickMs);

@@ -57,6 +57,7 @@ export interface LogEnd {
  * - `part`: the next bytes of a frame that is too long to be sent at once. `total`: the length of that frame.
  * - `taken`: acknowledges parts. `bytes`: how much of the long frame has arrived.
  * - `recover`: lets the receiver re-form its cluster without a majority.
+ * - `lull`: the leader of `term` has begun a lull (lull.ts). `stir`: the sender has ended it, or does not join it.
  */
 export type RaftFrame =
   | { readonly kind: "identity"; readonly identity: Identity }
@@ -92,7 +93,9 @@ export type RaftFrame =
     readonly next: string;
   }
   | { readonly kind: "record"; readonly id: number; readonly content: string | null }
-  | { readonly kind: "recover" };
+  | { readonly kind: "recover" }
+  | { readonly kind: "lull"; readonly term: number }
+  | { readonly kind: "stir" };
 
 /**
  * Maximum bytes of a frame. This is several times the maximum size of the replicated state. It bounds the
@@ -116,6 +119,8 @@ const KINDS: readonly RaftFrame["kind"][] = [
   "part",
   "taken",
   "recover",
+  "lull",
+  "stir",
 ];
 
 export function encodeFrame(frame: RaftFrame): Bytes {
@@ -152,7 +157,10 @@ function fieldsOf(frame: RaftFrame): unknown[] {
       return [frame.id, frame.total, frame.content];
     case "taken":
       return [frame.id, frame.bytes];
+    case "lull":
+      return [frame.term];
     case "recover":
+    case "stir":
       return [];
   }
 }
@@ -166,7 +174,10 @@ export function decodeFrame(bytes: Uint8Array): RaftFrame {
     case "identity":
       return { kind, identity: asIdentity(fields) };
     case "recover":
+    case "stir":
       return { kind };
+    case "lull":
+      return { kind, term: asPosition(asTuple(fields, 1, "a lull")[0], "a term") };
     case "propose":
       return { kind, plan: asPlan(fields) };
     case "agree":

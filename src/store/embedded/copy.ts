@@ -257,6 +257,10 @@ export class LogCopy implements StateMachine {
     }
   }
 
+  get isBusy(): boolean {
+    return this.#scrub.isBusy || this.#sweep.isBusy || this.#table.hasGarbageToDelete;
+  }
+
   beat(leads: boolean): void {
     this.#transfers.beat();
     this.#isTidyDue = true;

@@ -29,12 +29,18 @@ export class Scrub {
   #isWanted = false;
   #hasBegun = false;
   #shrunkAt = 0;
+  #waitsUntil = 0;
 
   /** `transferredAt` is as in `StateMachine`. */
   constructor(table: LogTable, clock: Pick<Clock, "now">, transferredAt: () => number) {
     this.#table = table;
     this.#clock = clock;
     this.#transferredAt = transferredAt;
+  }
+
+  /** Whether a scrub is under way, and not just waiting. */
+  get isBusy(): boolean {
+    return this.#steps !== undefined && this.#clock.now() >= this.#waitsUntil;
   }
 
   request(): void {
@@ -95,6 +101,7 @@ export class Scrub {
   }
 
   *#wait(ms: number): Generator<void, void, unknown> {
-    for (const end = this.#clock.now() + ms; this.#clock.now() < end;) yield;
+    this.#waitsUntil = this.#clock.now() + ms;
+    while (this.#clock.now() < this.#waitsUntil) yield;
   }
 }

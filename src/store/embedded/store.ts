@@ -1,4 +1,4 @@
-import { type Clock, every, sleep, type Timer } from "../../lib/clock.ts";
+import { type Clock, sleep, type Timer, untilStep } from "../../lib/clock.ts";
 import { FlotillaError, hasCode, hasCondition, notRunning, reasonOf } from "../../lib/errors.ts";
 import type { Unsubscribe } from "../../lib/events.ts";
 import { type Random, randomBelow } from "../../lib/random.ts";
@@ -45,6 +45,8 @@ import { WriteQueue } from "./write_queue.ts";
 /** How often a call looks for a copy that is in service, and how often the watches do, in ms. */
 const RETRY_MS = 20;
 const CHECK_MS = 200;
+/** How often the watches do on a node whose own copy is in service, in ms. */
+const HOST_CHECK_MS = 500;
 
 export interface EmbeddedContext {
   readonly links: Pick<Links, "nodeId" | "greeting" | "register">;
@@ -383,8 +385,14 @@ export class EmbeddedLogStore implements LogStore {
 
   #toggled(name: string, isWatched: boolean): void {
     if (this.#host !== undefined) this.#calls.tell(this.#host, isWatched ? WATCH : UNWATCH, name);
-    if (this.#state === "stopped") return;
-    this.#check ??= every(this.#context.clock, CHECK_MS, () => {
+    if (this.#state !== "stopped" && this.#check === undefined) this.#checkLater();
+  }
+
+  #checkLater(): void {
+    const { clock } = this.#context;
+    const delayMs = this.#ownCopy === undefined ? CHECK_MS : untilStep(clock.now(), HOST_CHECK_MS);
+    this.#check = clock.timer(delayMs, () => {
+      this.#checkLater();
       if (!this.#canHost) this.#hosting.dismissAll();
       this.#chooseHost();
     });

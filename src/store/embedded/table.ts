@@ -314,10 +314,16 @@ export class LogTable {
     if (counters.applied > 0) this.stage();
   }
 
+  /** Whether `save()` commits only to delete garbage. */
+  get hasGarbageToDelete(): boolean {
+    return this.tableFile !== undefined && this.#garbage.size > 0 && this.#unsaved.size === 0 &&
+      this.receivers.size === 0;
+  }
+
   /** Commits the changes to the table file: if `isForced`, or if there are many. Also deletes some garbage then. */
   save(isForced: boolean): void {
     const isMuch = this.#unsavedBytes >= UNSAVED_BYTES_MAX || this.#unsaved.size >= UNSAVED_HEADS_MAX ||
-      (this.#garbage.size > 0 && this.#unsaved.size === 0 && this.receivers.size === 0);
+      this.hasGarbageToDelete;
     if (this.tableFile === undefined || !(isMuch || (isForced && this.#savedAt !== this.counters.applied))) {
       return;
     }

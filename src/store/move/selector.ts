@@ -1,5 +1,5 @@
 /** On a node with a Redis, tells `ActiveStore` which store to use: the embedded one, for as long as the cluster does. */
-import { every, type Timer } from "../../lib/clock.ts";
+import { every, everyInStep, type Timer } from "../../lib/clock.ts";
 import { FlotillaError, reasonOf } from "../../lib/errors.ts";
 import { JOIN_MS_MAX } from "../../lib/limits.ts";
 import { asWarning, type Warning } from "../../lib/warning.ts";
@@ -79,7 +79,7 @@ export class Selector {
 
   #lookEvery(ms: number): void {
     this.#looks?.cancel();
-    this.#looks = every(this.#context.clock, ms, () => this.#look());
+    this.#looks = everyInStep(this.#context.clock, ms, () => this.#look());
   }
 
   #look(): void {

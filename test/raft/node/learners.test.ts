@@ -1,11 +1,15 @@
 import { expect, test } from "bun:test";
+import { CAPABILITIES, LULL } from "../../../src/peers/link/capabilities.ts";
 import { SimRaft } from "../../support/sim_raft.ts";
 import { longTest } from "../../support/long_test.ts";
 import { scale } from "../../support/scale.ts";
 import { report } from "../../support/measure.ts";
 
+/** Starts nodes that keep their usual heartbeats while they are idle. */
 async function seven(seed: number) {
-  const sim = new SimRaft(seed), nodes = await sim.listed(["a", "b", "c", "d", "e", "f", "g"]);
+  const capabilities = CAPABILITIES.filter((name) => name !== LULL);
+  const sim = new SimRaft(seed);
+  const nodes = await sim.listed(["a", "b", "c", "d", "e", "f", "g"], { capabilities });
   await sim.led();
   await sim.clock.advance(5_000);
   const leader = await sim.led(), learners = nodes.filter(({ raft }) => raft.view().role === "learner");

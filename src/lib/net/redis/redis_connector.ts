@@ -8,7 +8,7 @@
  */
 import { AnswerWatch } from "../answer_watch.ts";
 import type { BrokerTls } from "../broker_tls.ts";
-import { type Clock, every } from "../../clock.ts";
+import { type Clock, everyInStep } from "../../clock.ts";
 import { FlotillaError, reasonOf } from "../../errors.ts";
 import { firstSuccess } from "../first_success.ts";
 import { onAbort } from "../../on_abort.ts";
@@ -137,7 +137,7 @@ export class RedisConnector {
   #repeat(check: () => Promise<unknown>, signal: AbortSignal): void {
     signal.throwIfAborted();
     let isPending = false;
-    const checks = every(this.#clock, FAILOVER_CHECK_MS, () => {
+    const checks = everyInStep(this.#clock, FAILOVER_CHECK_MS, () => {
       if (isPending) return;
       isPending = true;
       void check().finally(() => isPending = false);
