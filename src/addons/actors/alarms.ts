@@ -130,7 +130,10 @@ export class Alarms {
   get nextDue(): number {
     const { state, isRunning } = this.#owner;
     let next = Infinity;
-    for (const name of isRunning ? state.alarms.keys() : []) next = Math.min(next, this.#dueTime(name));
+    for (const [name, [time]] of isRunning ? state.alarmsByTime : []) {
+      if (time >= next) break;
+      next = Math.min(next, this.#dueTime(name));
+    }
     return next;
   }
 
@@ -161,8 +164,10 @@ export class Alarms {
   ringDue(): void {
     const { state } = this.#owner;
     const now = this.#context.clock.wallTime();
-    const due = [...state.alarms].filter(([name]) => this.#dueTime(name) <= now);
-    for (const [name, alarm] of due.sort(([, [one]], [, [other]]) => one - other)) {
+    const { alarmsByTime } = state;
+    const firstLater = alarmsByTime.findIndex(([, [time]]) => time > now);
+    const reached = firstLater < 0 ? alarmsByTime : alarmsByTime.slice(0, firstLater);
+    for (const [name, alarm] of reached.filter(([name]) => this.#dueTime(name) <= now)) {
       // An earlier handler may have changed this alarm, or ended the instance.
       if (this.#owner.isRunning && state.alarms.get(name) === alarm) this.#ring(name, alarm);
     }

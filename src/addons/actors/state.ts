@@ -6,6 +6,7 @@ import { OrderedKeys } from "../../lib/collections/ordered_keys.ts";
 import { FlotillaError, shown } from "../../lib/errors.ts";
 import { CLOSE } from "../../lib/net/close_codes.ts";
 import type { ActorStorage } from "./actor.ts";
+import { AlarmOrder, type NamedAlarm } from "./alarm_order.ts";
 import type { Budget, Shortage } from "./budget.ts";
 import { Contents, type PendingAlarm, put, type Sender, type Stored, UNNAMED, valueOf } from "./contents.ts";
 import type { Holding } from "./holding.ts";
@@ -60,8 +61,8 @@ export class State implements ActorStorage {
   #deletedKeys: Set<string> | undefined;
   #changedSenders: Set<string> | undefined;
   #changedAlarms: Set<string> | undefined;
-  /** Undefined if it must be looked for again. */
-  #nextAlarm: number | null | undefined;
+  /** Made when an actor with alarms first needs it. */
+  #alarmOrder: AlarmOrder | undefined;
 
   constructor(owner: Owner, budget: Budget) {
     this.#owner = owner;
@@ -72,7 +73,7 @@ export class State implements ActorStorage {
   load(contents: Contents): void {
     this.#contents = contents;
     this.#order = undefined;
-    this.#nextAlarm = undefined;
+    this.#alarmOrder = undefined;
     this.#bytes = 0;
     for (const [key, value] of contents.values) this.#bytes += sizeOf(key, value);
     for (const [name, alarm] of contents.alarms) this.#bytes += sizeOfAlarm(name, alarm);
@@ -94,12 +95,16 @@ export class State implements ActorStorage {
     return this.alarms.size - Number(this.alarms.has(UNNAMED));
   }
 
+  /** Earliest first. Only valid until the next change. */
+  get alarmsByTime(): readonly NamedAlarm[] {
+    if (this.alarms.size === 0) return [];
+    this.#alarmOrder ??= new AlarmOrder(this.alarms);
+    return this.#alarmOrder.sorted;
+  }
+
   /** The time of the earliest alarm. */
   get nextAlarm(): number | null {
-    if (this.#nextAlarm !== undefined) return this.#nextAlarm;
-    const times = Array.from(this.alarms.values(), ([time]) => time);
-    this.#nextAlarm = times.length === 0 ? null : Math.min(...times);
-    return this.#nextAlarm;
+    return this.alarmsByTime[0]?.[1][0] ?? null;
   }
 
   get wakeUp(): string | null {
@@ -260,8 +265,8 @@ export class State implements ActorStorage {
   /** Returns by how many bytes the storage has grown. */
   #putAlarm(name: string, alarm: PendingAlarm | null): number {
     const growth = sizeOfAlarm(name, alarm ?? undefined) - sizeOfAlarm(name, this.alarms.get(name));
+    this.#alarmOrder?.replace(name, this.alarms.get(name), alarm);
     put(this.#contents.alarms, name, alarm);
-    this.#nextAlarm = undefined;
     return this.#grow(growth);
   }
 

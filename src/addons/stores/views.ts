@@ -211,11 +211,14 @@ export function latest(session: Session, given: readonly string[]): View<LatestV
     follow: retrying(followValue(name)),
     isPaced: true,
   }));
-  return view(session, sources, (states) =>
-    new Map(names.flatMap((name, at) => {
+  return view(session, sources, (states) => {
+    const values = new Map<string, ChannelMessage["data"]>();
+    for (const [at, name] of names.entries()) {
       const data = states[at]?.data;
-      return data === undefined ? [] : [[name, data] as const];
-    })));
+      if (data !== undefined) values.set(name, data);
+    }
+    return values;
+  });
 }
 
 export function presence<Info, State>(session: Session, name: Name): View<UsedPresence<Info, State>> {

@@ -30,7 +30,7 @@ const STATE_STEPS = 300;
 
 const KEPT = {}, EPHEMERAL = { ephemeral: true };
 
-/** No literal, because it waits for the store: see "Garbage" in bench/README.md. */
+/** No literal, because it waits for the store: see "Garbage" in src/lib/README.md. */
 class ClientMark implements ProducerMark {
   readonly id: string;
   readonly epoch = 0;

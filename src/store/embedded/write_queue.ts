@@ -15,7 +15,7 @@ const ERASURE_BYTES = 512;
 /** Sends a batch. Resolves with a result or an error for each change. All of them make room, or none does. */
 export type Submit = (changes: readonly NamedChange[]) => Promise<readonly (Written | FlotillaError)[]>;
 
-/** No literal, because it waits: see "Garbage" in bench/README.md. */
+/** No literal, because it waits: see "Garbage" in src/lib/README.md. */
 class Waiting implements NamedChange {
   readonly name: string;
   readonly change: Change;

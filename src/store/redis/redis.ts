@@ -172,7 +172,7 @@ export class Redis implements RedisAccess {
     const shared: BucketOptions = {
       ...this.#surroundings,
       ...forCalls,
-      full: new JoinedCalls(new FullScript(this.#scripts.full, false, forCalls)),
+      full: new JoinedCalls(new FullScript(this.#scripts.full, forCalls)),
       short: new JoinedCalls(this.#scripts.short(forCalls)),
       isShort: this.#scripts.isShort,
       waiting: { bytes: 0 },

@@ -9,7 +9,7 @@ import {
   startRedisCluster,
   withoutBrokers,
 } from "../../support/redis.ts";
-import { append, read, storeSuite, textsOf } from "../log/store_suite.ts";
+import { read, storeSuite, textsOf } from "../log/store_suite.ts";
 import {
   CLUSTER_NAME,
   FAILOVER_MS_MAX,
@@ -18,7 +18,7 @@ import {
   survivesFailover,
   watchFor,
 } from "./failover.ts";
-import { OF_BOTH_SCRIPTS, openRedisStores } from "./stores.ts";
+import { append, OF_BOTH_SCRIPTS, openRedisStores } from "./stores.ts";
 
 describe.skipIf(withoutBrokers)("logs in a Redis Cluster", () => {
   let group: RedisGroup;

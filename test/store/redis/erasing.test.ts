@@ -39,6 +39,21 @@ describe.skipIf(withoutBrokers)("in Redis", () => {
     await redis[Symbol.asyncDispose]();
   });
 
+  test("a later erasure removes the traces of what a history has dropped since the one before", async () => {
+    await using all = await start({ channels: { "*": { history: { entries: 3 } } } });
+    const [cluster] = all.clusters, room = cluster.channel("twice");
+    for (const userId of ["ann", "bob"]) {
+      await room.publish(`dropped by ${userId}`, { userId });
+      for (const text of numbers(0, 3)) await room.publish(text);
+      await room.history();
+      expect(await lastingKeysWith(`dropped by ${userId}`)).toHaveLength(1);
+      await cluster.user(userId).erase();
+      await cluster.user("nobody").erase();
+      expect(await lastingKeysWith(`dropped by ${userId}`)).toEqual([]);
+    }
+    expect((await room.history()).map(({ data }) => data)).toEqual(numbers(0, 3));
+  });
+
   test("erased texts are in no key and no new backup, while a long history goes on", async () => {
     await using all = await start({
       channels: { long: { history: { entries: 3_000, ageMs: 600_000 } }, "*": { history: { entries: 3 } } },

@@ -9,9 +9,9 @@ import { codeOf } from "../../support/code_of.ts";
 import { freePort } from "../../support/free_port.ts";
 import { askRedis, startRedis, withoutBrokers } from "../../support/redis.ts";
 import { until } from "../../support/until.ts";
-import { append, read, TEXT, textsOf } from "../log/store_suite.ts";
+import { read, TEXT, textsOf } from "../log/store_suite.ts";
 import { watchFor } from "./failover.ts";
-import { OF_BOTH_SCRIPTS, openRedisStores } from "./stores.ts";
+import { append, OF_BOTH_SCRIPTS, openRedisStores } from "./stores.ts";
 
 /** Starts a server whose restart loads what `SAVE` has written, and two stores on it. */
 async function start(...more: string[]) {

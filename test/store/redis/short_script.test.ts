@@ -1,4 +1,4 @@
-/** Plain appends to histories, which take the short script. */
+/** Plain appends, which take the short script. */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import net from "node:net";
 import { fromUtf8 } from "../../../src/lib/bytes.ts";
@@ -105,6 +105,25 @@ describe.skipIf(withoutBrokers)("the short script", () => {
       expect(await callsOf("mset")).toBeGreaterThan(100);
     },
   );
+
+  test("an application's log keeps its own settings, and its watchers hear of each append", async () => {
+    await using stores = await openRedisStores(redis.url);
+    const { a, b } = stores, settings = { ...TEXT, ttlMs: 600_000, retain: { entries: 5 } };
+    let last;
+    await a.write("log", { kind: "create", settings, entries: [] });
+    const stop = b.watch("log", async () => last = textsOf(await read(b, "log")).at(-1));
+    await ask("CONFIG", "RESETSTAT");
+    for (const text of numbers(0, 40)) {
+      await append(a, "log", [text]);
+      await until("the watcher to hear of it", () => last === text);
+    }
+    stop();
+    const slice = await read(b, "log");
+    expect([textsOf(slice), slice.info.ttlMs]).toEqual([numbers(35, 40), 600_000]);
+    expect(await callsOf("mset")).toBeGreaterThan(30);
+    await a.write("log", { kind: "append", entries: [], close: { failure: null } });
+    expect((await append(a, "log", ["late"])).outcome).toBe("closed");
+  });
 
   test("appends to many buckets share a call, and a history holds little more than it may", async () => {
     await using stores = await openRedisStores(redis.url, { clusterName: "shared" });

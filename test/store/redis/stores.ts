@@ -4,10 +4,14 @@ import { systemRandom } from "../../../src/lib/random.ts";
 import { LOG_SCRIPTS } from "../../../src/store/redis/logs/scripts.ts";
 import { Redis, type RedisOptions } from "../../../src/store/redis/redis.ts";
 import { RedisLogStore } from "../../../src/store/redis/logs/store.ts";
-import type { StorePair } from "../log/store_suite.ts";
+import { append as plainAppend, type StorePair } from "../log/store_suite.ts";
 
-/** Appends to a log take the full script, and plain ones to a history the short one. */
+/** With `append()` below, the first takes the full script, and the second the short one. */
 export const OF_BOTH_SCRIPTS = ["log", "/channels/room"];
+
+/** Only the full script compares a media type. */
+export const append: typeof plainAppend = (store, name, texts, more) =>
+  plainAppend(store, name, texts, name === "log" ? { mediaType: "text/plain", ...more } : more);
 
 /** Starts two stores of a new cluster on the Redis at `url`. */
 export async function openRedisStores(

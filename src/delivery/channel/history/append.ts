@@ -3,7 +3,7 @@ import type { Append, LogSettings, Written } from "../../../store/log/store.ts";
 import type { Published } from "../../../protocol/values.ts";
 import { offsetOfRepeated } from "./once.ts";
 
-/** The write of one publication. It is no literal, because it waits for the store: see "Garbage" in bench/README.md. */
+/** The write of one publication. It is no literal, because it waits for the store: see "Garbage" in src/lib/README.md. */
 export class HistoryAppend implements Append {
   readonly kind = "append";
   readonly entries: readonly Uint8Array[];

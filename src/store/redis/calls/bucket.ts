@@ -19,7 +19,7 @@ import type { Space } from "./access.ts";
 import { Inflow, isTight, shareBytesOf } from "./crowding.ts";
 import { type FullResult, FullScript, type FullTerms } from "./full_script.ts";
 import { CALL_BYTES_MAX, CALL_STEPS_MAX, JoinedCalls, Part } from "./joined_calls.ts";
-import { bucketKeys } from "./keys.ts";
+import { type BucketKeys, bucketKeys } from "./keys.ts";
 import { type Expectation, LastSeenWrites, type Settled } from "./last_seen_writes.ts";
 import type { Appended, LogScripts, ScriptOptions, ShortTerms } from "./log_scripts.ts";
 import type { Master, Masters } from "./masters.ts";
@@ -59,7 +59,7 @@ export interface BucketOptions extends Surroundings, Omit<ScriptOptions, "clock"
   shed(name: string): void;
 }
 
-/** No literal, because it waits: see "Garbage" in bench/README.md. */
+/** No literal, because it waits: see "Garbage" in src/lib/README.md. */
 class Waiting {
   readonly step: Step;
   readonly deadline: number;
@@ -93,12 +93,12 @@ class Waiting {
 
 export class Bucket {
   readonly prefix: string;
+  readonly keys: BucketKeys;
   readonly lastSeen: LastSeenWrites;
   readonly #options: BucketOptions;
   readonly #isSpace: boolean;
   readonly #full: JoinedCalls<FullTerms, FullResult>;
   readonly #replicatedKinds: readonly unknown[];
-  readonly #keys: readonly string[];
   readonly #queue = new Deque<Waiting>();
   readonly #inflow = new Inflow();
   #isSending = false;
@@ -112,10 +112,10 @@ export class Bucket {
 
   constructor(prefix: string, options: BucketOptions, space?: Space) {
     this.#isSpace = space !== undefined;
-    this.#full = space ? new JoinedCalls(new FullScript(scriptOf(space.lua), true, options)) : options.full;
+    this.#full = space ? new JoinedCalls(new FullScript(scriptOf(space.lua), options, space)) : options.full;
     this.#replicatedKinds = space?.replicatedKinds ?? [];
-    this.#keys = bucketKeys(prefix).concat(space?.keys.map((key) => prefix + key) ?? []);
-    this.lastSeen = new LastSeenWrites(this.#keys[0] as string);
+    this.keys = bucketKeys(prefix);
+    this.lastSeen = new LastSeenWrites(this.keys.stamp);
     this.prefix = prefix;
     this.#options = options;
   }
@@ -174,7 +174,7 @@ export class Bucket {
       const terms = { epoch, writes, eraFloor, number: ++this.#calls };
       let result: Appended;
       try {
-        result = await short.run(master, new Part(this.prefix, terms, steps));
+        result = await short.run(master, new Part(this, terms, steps));
       } catch (thrown) {
         return this.#failed(master, call, whyFailed(thrown), true);
       }
@@ -226,14 +226,8 @@ export class Bucket {
     let result: FullResult;
     try {
       expected ??= await master.link.watch(this.lastSeen.inquire(master));
-      const terms = {
-        keys: this.#keys,
-        number: ++this.#calls,
-        fences: this.#mustFence,
-        expected,
-        shareBytes,
-      };
-      result = await this.#full.run(master, new Part(this.prefix, terms, steps));
+      const terms = { number: ++this.#calls, fences: this.#mustFence, expected, shareBytes };
+      result = await this.#full.run(master, new Part(this, terms, steps));
     } catch (thrown) {
       return this.#failed(master, call, whyFailed(thrown), expected !== undefined);
     }

@@ -1,17 +1,16 @@
 /** Calls a script of `scriptWith()` (script_start.ts), which runs any steps of its kind in any state of their buckets. */
 import { type Bytes, compactBytes, joinBytes, viewOf } from "../../../lib/bytes.ts";
 import { isHistory } from "../../log/store.ts";
+import type { Space } from "./access.ts";
 import { countChange, isTight, SHED_BYTES } from "./crowding.ts";
 import type { Part, Script } from "./joined_calls.ts";
-import { BACKLOGS_KEY, logKeys, spareKey } from "./keys.ts";
+import { logKeys, spareKey } from "./keys.ts";
 import type { Expectation } from "./last_seen_writes.ts";
 import type { ScriptOptions } from "./log_scripts.ts";
 import type { Master } from "./masters.ts";
 import type { CheckResult } from "./step.ts";
 
 export interface FullTerms {
-  /** Those of the bucket itself. */
-  readonly keys: readonly string[];
   /** Counts the calls of the bucket, for its fences. */
   readonly number: number;
   /** Whether Redis must refuse the bucket's earlier calls from now on. */
@@ -42,12 +41,13 @@ type FullPart = Part<FullTerms, FullResult>;
 
 export class FullScript implements Script<FullTerms, FullResult> {
   readonly #lua: string;
-  readonly #isSpace: boolean;
+  /** Undefined for the buckets of logs. */
+  readonly #space: Space | undefined;
   readonly #options: ScriptOptions;
 
-  constructor(lua: string, isSpace: boolean, options: ScriptOptions) {
+  constructor(lua: string, options: ScriptOptions, space?: Space) {
     this.#lua = lua;
-    this.#isSpace = isSpace;
+    this.#space = space;
     this.#options = options;
   }
 
@@ -60,7 +60,7 @@ export class FullScript implements Script<FullTerms, FullResult> {
     // Redis is slow at parsing, so fields that are not set are left out.
     const call = JSON.stringify({
       store: storeId,
-      isSpace: this.#isSpace || undefined,
+      isSpace: this.#space && true,
       serverId: master.serverId,
       run: master.serverId && master.runId,
       isOriginal: master.serverId && master.isOriginal || undefined,
@@ -95,10 +95,13 @@ export class FullScript implements Script<FullTerms, FullResult> {
   }
 
   /** Adds the part's keys to `keys`. Its entries begin at the byte `at`. Places are counted from 1, as in Lua. */
-  #fieldsOf({ prefix, terms, steps }: FullPart, keys: string[], at: number): object {
+  #fieldsOf({ bucket, terms, steps }: FullPart, keys: string[], at: number): object {
+    const { prefix, keys: { stamp, names, expiries, stops, histories, restore, boundaries, backlogs } } =
+      bucket;
     const keysBefore = keys.length;
     const logs = new Map<string, number>();
-    keys.push(...terms.keys);
+    keys.push(stamp, names, expiries, stops, histories, restore, boundaries);
+    for (const key of this.#space?.keys ?? []) keys.push(prefix + key);
     for (const { name } of steps) {
       if (name === undefined || logs.has(name)) continue;
       logs.set(name, logs.size + 1);
@@ -112,7 +115,7 @@ export class FullScript implements Script<FullTerms, FullResult> {
       at += bytes;
       return Object.assign(places, fields);
     });
-    if (!this.#isSpace) keys.push(prefix + BACKLOGS_KEY);
+    if (this.#space === undefined) keys.push(backlogs);
     const { seen, doubted, marker, knownMarker } = terms.expected;
     return {
       keyCount: keys.length - keysBefore,

@@ -1,5 +1,6 @@
 /** Joins the _parts_ that several buckets have for one master into one call of a script. */
 import { whyFailed } from "../../../lib/net/redis/redis.ts";
+import type { BucketKeys } from "./keys.ts";
 import type { Master } from "./masters.ts";
 import type { Step } from "./step.ts";
 
@@ -7,16 +8,21 @@ import type { Step } from "./step.ts";
 export const CALL_STEPS_MAX = 256;
 export const CALL_BYTES_MAX = 1_048_576;
 
-/** The steps of one bucket in a call. No literal, because it waits: see "Garbage" in bench/README.md. */
-export class Part<Terms, Result> {
+export interface Place {
   readonly prefix: string;
+  readonly keys: BucketKeys;
+}
+
+/** The steps of one bucket in a call. No literal, because it waits: see "Garbage" in src/lib/README.md. */
+export class Part<Terms, Result> {
+  readonly bucket: Place;
   /** What the script needs to know about the bucket. */
   readonly terms: Terms;
   readonly steps: readonly Step[];
   readonly result: PromiseWithResolvers<Result> = Promise.withResolvers();
 
-  constructor(prefix: string, terms: Terms, steps: readonly Step[]) {
-    this.prefix = prefix;
+  constructor(bucket: Place, terms: Terms, steps: readonly Step[]) {
+    this.bucket = bucket;
     this.terms = terms;
     this.steps = steps;
   }

@@ -28,11 +28,25 @@ export function bucketPrefix(clusterName: string, bucket: number): string {
   return `${clusterPrefix(clusterName)}logs:{${bucket}}:`;
 }
 
-/** Returns the keys of a bucket, in the order in which the script expects them. */
-export function bucketKeys(prefix: string): string[] {
-  return ["stamp", "names", "expiries", "stops", "histories", "restore", BOUNDARIES_KEY].map((key) =>
-    prefix + key
-  );
+/** The keys of a bucket. */
+export type BucketKeys = Readonly<
+  Record<
+    "stamp" | "names" | "expiries" | "stops" | "histories" | "restore" | "boundaries" | "backlogs",
+    string
+  >
+>;
+
+export function bucketKeys(prefix: string): BucketKeys {
+  return {
+    stamp: `${prefix}stamp`,
+    names: `${prefix}names`,
+    expiries: `${prefix}expiries`,
+    stops: `${prefix}stops`,
+    histories: `${prefix}histories`,
+    restore: `${prefix}restore`,
+    boundaries: prefix + BOUNDARIES_KEY,
+    backlogs: prefix + BACKLOGS_KEY,
+  };
 }
 
 /** Returns the keys of a log, in the order in which the script expects them. */

@@ -9,7 +9,7 @@ import { LINGER_BYTES_MAX, type LogSettings } from "../../log/store.ts";
 import { countChange, shareBytesOf } from "../calls/crowding.ts";
 import { noteAnswer } from "../calls/full_script.ts";
 import type { Part, Script } from "../calls/joined_calls.ts";
-import { BACKLOGS_KEY, logKeys, onceKey } from "../calls/keys.ts";
+import { type BucketKeys, logKeys, onceKey } from "../calls/keys.ts";
 import type { Master } from "../calls/masters.ts";
 import type { Appended, ScriptOptions, ShortTerms } from "../calls/log_scripts.ts";
 import { LENGTH_BYTES, NOTICE_BYTES_MAX } from "./notice.ts";
@@ -81,7 +81,7 @@ export class Appends implements Script<ShortTerms, Appended> {
     };
     /** Places are counted from 1, as in Lua, and 0 stands for none. */
     const logs = new Map<string, number>(), heads: string[] = [], others: string[] = [];
-    for (const { prefix, steps } of parts) {
+    for (const { bucket: { prefix }, steps } of parts) {
       for (const { name } of steps as readonly PlainStep[]) {
         if (logs.has(name)) continue;
         const keys = logKeys(prefix, name);
@@ -89,9 +89,9 @@ export class Appends implements Script<ShortTerms, Appended> {
         others.push(...keys);
       }
     }
-    const ofBuckets = (key: string): string[] => parts.map(({ prefix }) => prefix + key);
+    const ofBuckets = (key: keyof BucketKeys): string[] => parts.map(({ bucket }) => bucket.keys[key]);
     const keys = ofBuckets("stamp")
-      .concat(ofBuckets("restore"), heads, ofBuckets(BACKLOGS_KEY), ofBuckets("expiries"), others);
+      .concat(ofBuckets("restore"), heads, ofBuckets("backlogs"), ofBuckets("expiries"), others);
     const values = [packed, master.isCluster ? "SPUBLISH" : "PUBLISH", storeId];
     put(
       database,
@@ -105,7 +105,7 @@ export class Appends implements Script<ShortTerms, Appended> {
     for (const { terms } of parts) put(terms.epoch, terms.writes, terms.number);
     // Nearly all histories have the settings of the one before.
     let latest: LogSettings | undefined, jsonAt = 0;
-    for (const { prefix, terms, steps } of parts) {
+    for (const { bucket: { prefix }, terms, steps } of parts) {
       put(terms.eraFloor, steps.length);
       for (const { name, plain: { settings, producer, once, entries } } of steps as readonly PlainStep[]) {
         const entry = entries[0] as Uint8Array;
