@@ -8,8 +8,6 @@ export const PUBLISHING_ROOMS_MAX = 200;
 export const PUBLICATIONS_PER_SECOND = 100;
 /** A process may have 20,000 file descriptors, and needs some of them for other things. */
 export const SOCKETS_MAX = 19_000;
-/** At the default, the pings of 100,000 clients would compete with the measurement. A killed node's sockets still close at once. */
-export const HEARTBEAT_TIMEOUT_MS = 900_000;
 /** How long the clients may take for one step. */
 export const STEP_MS_MAX = 300_000;
 

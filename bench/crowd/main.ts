@@ -14,13 +14,7 @@ import { multipleOf, numberBetween, wholeNumber } from "../support/arguments.ts"
 import { markdownTable, median } from "../support/numbers.ts";
 import { provenance, ranOn, writeResults, writeSection } from "../support/results.ts";
 import { makeFolder, printProfiles } from "../support/start.ts";
-import {
-  HEARTBEAT_TIMEOUT_MS,
-  MESSAGE_BYTES,
-  PUBLICATIONS_PER_SECOND,
-  ROOM_SIZE,
-  SOCKETS_MAX,
-} from "./contract.ts";
+import { MESSAGE_BYTES, PUBLICATIONS_PER_SECOND, ROOM_SIZE, SOCKETS_MAX } from "./contract.ts";
 import { runTrial, WAVES } from "./trial.ts";
 
 const NAME = "crowd";
@@ -81,9 +75,7 @@ const paper = `## A crowd
 
 ${clients} SDK clients connect to ${nodes} Bun nodes with \`engine\`, on a Redis Cluster of three masters and three replicas.
 All run on one machine. Each client has a WebSocket and a user of its own. It is in a room of ${ROOM_SIZE} with a history,
-whose members are on as many nodes as possible. \`heartbeatTimeoutMs\` is ${
-  HEARTBEAT_TIMEOUT_MS / 1_000
-} s, so the figures leave out pings.
+whose members are on as many nodes as possible. Heartbeats have their defaults.
 
 ### Connecting
 

@@ -3,7 +3,7 @@ import process from "node:process";
 import { createCluster, serve, silentLogger } from "../../mod.ts";
 import { liveMemory } from "../support/live_memory.ts";
 import { cpuMs, serveCommands } from "../support/worker.ts";
-import { HEARTBEAT_TIMEOUT_MS, type NodeOrder, SOCKETS_MAX } from "./contract.ts";
+import { type NodeOrder, SOCKETS_MAX } from "./contract.ts";
 
 const { nodeId, host, port, nodes, engine, secret, apiToken } = JSON.parse(
   process.argv[2] ?? "{}",
@@ -21,7 +21,6 @@ await serve(cluster, {
   port,
   hostname: host,
   apiToken,
-  heartbeatTimeoutMs: HEARTBEAT_TIMEOUT_MS,
   // All clients have the same address.
   limits: { connections: SOCKETS_MAX, messageBytes: 4_096, newConnectionsPerSecond: false },
   authenticate: ({ url }) => ({ userId: new URL(url).searchParams.get("user") ?? "" }),

@@ -1,7 +1,7 @@
 /** The SDK clients of one room. They publish numbered messages, one at a time, and note what they receive. */
 import { connect, type FlotillaClient } from "../../src/client/mod.ts";
 import { type Clock, systemClock } from "../../src/lib/clock.ts";
-import { HEARTBEAT_TIMEOUT_MS, MESSAGE_BYTES, ROOM_SIZE, STEP_MS_MAX, type Tally } from "./contract.ts";
+import { MESSAGE_BYTES, ROOM_SIZE, STEP_MS_MAX, type Tally } from "./contract.ts";
 import { faultIn } from "./faults.ts";
 
 /** A node may be slow to accept a client or a publication while all clients of another node return. */
@@ -93,7 +93,6 @@ export class Room {
     const client = await connect(urls, {
       clock,
       connectTimeoutMs: PATIENCE_MS,
-      heartbeatTimeoutMs: HEARTBEAT_TIMEOUT_MS,
     });
     const member: Member = { client, received: [], lostNodeId: undefined },
       channel = client.channel(this.#name);

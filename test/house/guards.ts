@@ -54,8 +54,8 @@ export const GUARDS: readonly Guard[] = [
   {
     harm: "two nodes run one actor",
     file: "src/addons/actors/journal.ts",
-    guard: "entries: [entry], producer,",
-    instead: "entries: [entry],",
+    guard: "entries, producer, settings,",
+    instead: "entries, settings,",
     testFile: "test/addons/actors/simulation.test.ts",
     testName:
       "each actor has one history, with each acknowledged message once, and nothing seen is taken back",

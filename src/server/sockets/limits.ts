@@ -68,9 +68,9 @@ export interface ServerLimits {
    */
   readonly unhandledBytes?: number | false | undefined;
   /**
-   * The longest time for which a busy server holds publications back, in ms, to send each client several in one
-   * write. An idle server never waits, and neither do messages to one connection. 0 never waits. At most 1,000;
-   * default 10.
+   * The longest time for which a busy server holds publications and the messages of actors back, in ms, to send each
+   * client several in one write. An idle server never waits, and neither does `routeMessage()`. 0 never waits. At most
+   * 1,000; default 10.
    */
   readonly writeDelayMs?: number | undefined;
 }
