@@ -13,7 +13,7 @@ export interface RunningWorker extends AsyncDisposable {
 }
 
 /** Packages that applications install only when they use a broker. */
-const OPTIONAL_PACKAGES = ["redis", "@upstash/redis", "@cloudamqp/*"];
+const OPTIONAL_PACKAGES = ["redis", "@redis/client", "@upstash/redis", "@cloudamqp/*"];
 
 /**
  * Pins workerd's behaviour. This date is recent enough for workers to import some Node modules without the
