@@ -383,15 +383,16 @@ export const scenarios = {
   },
   night: {
     claim:
-      "On each store, 50,000 clients of all kinds come and go in twenty minutes, beside deploys, kills and tunnels. " +
-      "No reader has an untold gap or a false alarm. Afterwards, the node that was never stopped and Redis hold about " +
+      "On each store, 50,000 clients of all kinds come and go in twenty minutes, beside deploys, kills, tunnels and " +
+      "a failover of Redis. No reader has an untold gap or a false alarm. Actors' calls, views, alarms and versions hold, " +
+      "and so do reauthorize() and erasing. Afterwards, the node that was never stopped and Redis hold about " +
       "as much as after warming up.",
     usage: "NIGHT_SECONDS shortens the twenty minutes, NIGHT_STORE (embedded or engine) chooses one store, " +
       "and NIGHT_TRACE=1 prints the steps. NIGHT_RUNTIME chooses the node that is never stopped, and " +
       "NIGHT_SNAPSHOTS names a folder for its heap snapshots.",
     files: ["test/night/night.verify.ts"],
     onOneRuntime: true,
-    short: { "test/night/night.verify.ts": { env: { NIGHT_SECONDS: "50" } } },
+    short: { "test/night/night.verify.ts": { env: { NIGHT_SECONDS: "60" } } },
   },
   latest: {
     claim:

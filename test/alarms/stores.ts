@@ -32,6 +32,14 @@ const follows = (replica) =>
 const leads = (redis) => until("a new master", () => says(redis, "role:master", "INFO"), STEP_MS);
 const keyOf = (room) => bucketPrefix("flotilla", bucketOf(`/channels/${room}`));
 
+/** Makes `replica` the master without a loss, and `master` its replica. */
+export async function handOver(master, replica) {
+  await follows(replica);
+  const begins = () => says(master, "OK", "FAILOVER", "TO", "127.0.0.1", portOf(replica));
+  await until("the failover to begin", begins, STEP_MS);
+  await leads(replica);
+}
+
 async function restartInOrder(redis, downMs = 0) {
   await ask(redis, "SHUTDOWN", "SAVE").catch(() => {});
   await sleep(downMs);
@@ -159,9 +167,7 @@ async function oneAddress(held, folder, random) {
       },
       async plannedFailover(traffic) {
         const former = master, replica = await startReplica();
-        const begins = () => says(former, "OK", "FAILOVER", "TO", "127.0.0.1", portOf(replica));
-        await until("the failover to begin", begins, STEP_MS);
-        await leads(replica);
+        await handOver(former, replica);
         master = replica;
         await traffic();
         formers.push(former);

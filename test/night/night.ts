@@ -10,11 +10,12 @@ import { until } from "../support/until.ts";
 import { WAIT_MS } from "./judge.ts";
 import { trace, VISITS_PER_SECOND, World } from "./world.ts";
 
-const APPLICATION = {
+/** The node on `steadyRuntime` keeps the older version of an actor. */
+const applicationFor = (steadyRuntime) => ({
   file: "test/night/node.ts",
   env: { NODE_OPTIONS: "--expose-gc", DENO_V8_FLAGS: "--expose-gc" },
-  settingsOf: ({ redis }) => ({ engine: redis?.url }),
-};
+  settingsOf: (_, { runtime }) => ({ version: runtime === steadyRuntime ? 1 : 2 }),
+});
 /** Warming up takes a share of the visits, and enough of them to create each room and actor. */
 const WARM_UP_SHARE = 0.15, WARM_UP_VISITS_MIN = 600;
 /** Longer than all that a node keeps for clients that may come back. The heap of Bun takes 100 s to settle. */
@@ -101,7 +102,7 @@ async function faultsInDatabase({ fleet, steady, rooms, said, edits, counters })
 /** The node on `runtime` is never stopped. Resolves with the figures, and with all that was wrong. */
 export async function runNight(store, runtime, seed, seconds) {
   await using held = new AsyncDisposableStack();
-  const fleet = await Fleet.start(store, held, 0, APPLICATION), source = seededRandom(seed);
+  const fleet = await Fleet.start(store, held, 0, applicationFor(runtime)), source = seededRandom(seed);
   const steady = fleet.nodes.find((node) => node.runtime === runtime);
   const world = await World.open(fleet, steady, () => source.float(), held);
   const visits = seconds * VISITS_PER_SECOND;
@@ -110,11 +111,11 @@ export async function runNight(store, runtime, seed, seconds) {
   await sleep(Math.min(REST_MS, seconds * 200));
   const warm = await measure(world);
   await takeSnapshot(world, `${store}-warm`);
-  await world.run(visits * (1 - WARM_UP_SHARE));
+  await world.run(visits * (1 - WARM_UP_SHARE), { hasFailover: store === "engine" });
 
   // A history forgets a producer after one or two such periods. Failed publications may have left one, too.
   const since = performance.now() - 2 * PASSING_PRODUCER_MS - 10_000;
-  const producersMax = [...world.said.values()].filter((time) => time > since).length +
+  const producersMax = [...world.said.values(), ...world.erasedTimes].filter((time) => time > since).length +
     world.counts.failedCalls;
 
   let faults, after;
@@ -133,10 +134,21 @@ export async function runNight(store, runtime, seed, seconds) {
     ...grown().map((name) => `${name} went from ${warm[name]} to ${after[name]}`),
     ...after.producers > producersMax ? [`Redis has ${after.producers} producers, not ${producersMax}`] : [],
     ...fleet.crashes.map((runtime) => `the node on ${runtime} has crashed`),
+    ...Object.keys(world.successes).filter((name) => world.successes[name] === 0).map((name) =>
+      `had no ${name}`
+    ),
     ...world.faults,
     ...faults,
   ];
   if (faults.length > 0) trace(fleet.output);
   const changes = Object.keys(after).map((name) => [name, `${warm[name]} to ${after[name]}`]);
-  return { figures: { ...world.counts, edits: world.edits.length, ...Object.fromEntries(changes) }, faults };
+  return {
+    figures: {
+      ...world.counts,
+      ...world.successes,
+      edits: world.edits.length,
+      ...Object.fromEntries(changes),
+    },
+    faults,
+  };
 }

@@ -20,6 +20,7 @@ describe.skipIf(withoutBrokers)("the night", () => {
       expect(figures.visits).toBeGreaterThanOrEqual(SECONDS / 1_200 * 50_000);
       expect(Math.min(figures.deploy, figures.kill, figures.tunnel, figures.edits, figures.messages))
         .toBeGreaterThan(0);
+      expect(figures.failover).toBe(store === "engine" ? 1 : 0);
     }, (SECONDS * 1.25 + 500) * 1_000);
   }
 });

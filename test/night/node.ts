@@ -1,6 +1,14 @@
 /** One node of the night: an application with every feature. Its database is a folder. */
 import { CountedSignal, heldNow } from "../processes/held.ts";
-import { appendFileSync, existsSync, readdirSync, readFileSync, renameSync, writeFileSync } from "node:fs";
+import {
+  appendFileSync,
+  existsSync,
+  readdirSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  writeFileSync,
+} from "node:fs";
 import { createServer } from "node:http";
 import { join } from "node:path";
 import process from "node:process";
@@ -9,13 +17,17 @@ import { writeHeapSnapshot } from "node:v8";
 import { Hocuspocus } from "@hocuspocus/server";
 import { Server } from "socket.io";
 import * as Y from "yjs";
+import { z } from "zod";
 import { createCluster, serve } from "../../mod.ts";
 import { Actor, actors } from "../../src/addons/actors/mod.ts";
 import { centrifuge } from "../../src/addons/centrifuge/mod.ts";
+import { defineEvents } from "../../src/addons/events/mod.ts";
 import { documents } from "../../src/addons/hocuspocus/mod.ts";
 import { createAdapter } from "../../src/addons/socket_io/mod.ts";
 
-const { port, controlPort, database, token, engine, nodeId, nodes, dataDir } = JSON.parse(process.argv[2]);
+const { port, controlPort, database, token, engine, nodeId, nodes, dataDir, version } = JSON.parse(
+  process.argv[2],
+);
 /** How long the store keeps what belongs to a few visits only: an answer, or a document. */
 const KEEP_MS = 15_000, HOUR_MS = 3_600_000;
 const WORDS = ["The ", "sky ", "is ", "blue."];
@@ -65,7 +77,49 @@ class Counter extends Actor {
     return String(this.storage.get(question || "count") ?? 0);
   }
 }
-const counters = actors(cluster, { counter: Counter }, { idleMs: 2_000 });
+
+/** Each bidder sees only her own bids, and has an alarm of her own that closes them. */
+class Auction extends Actor {
+  static events = defineEvents({
+    calls: { bid: { input: z.int(), output: z.int() }, leave: {} },
+  });
+  calls = {
+    bid: (amount, { userId }) => {
+      const amounts = [...this.storage.get(userId)?.amounts ?? [], amount];
+      const dueAt = this.now() + 500;
+      this.storage.set(userId, { userId, amounts, state: "open" });
+      this.setAlarm(dueAt, { name: userId, data: dueAt });
+      return amounts.length;
+    },
+    leave: (_, { userId }) => {
+      this.storage.delete(userId);
+      this.setAlarm(null, { name: userId });
+    },
+  };
+  view({ userId }) {
+    return this.storage.get(userId) ?? null;
+  }
+  onAlarm({ name, data: dueAt }) {
+    this.storage.set(name, { ...this.storage.get(name), state: this.now() < dueAt ? "early" : "closed" });
+  }
+}
+
+/** Its class differs between the nodes, as in a rollout. */
+class Account extends Actor {
+  static version = version;
+  static events = defineEvents({ serverCalls: { versions: { output: z.array(z.int()) } } });
+  /** Answers with the versions that have run this actor, one after the other. */
+  serverCalls = { versions: () => this.storage.get("versions") };
+  onStart() {
+    const versions = this.storage.get("versions") ?? [];
+    if (versions.at(-1) !== version) this.storage.set("versions", [...versions, version]);
+  }
+}
+
+const allActors = actors(cluster, { counter: Counter, auction: Auction, account: Account }, {
+  idleMs: 2_000,
+});
+const allDocuments = documents(cluster, hocuspocus, { keepMs: KEEP_MS });
 
 async function* answer() {
   for (const word of WORDS) yield await sleep(20, word);
@@ -78,12 +132,14 @@ await serve(cluster, {
   httpClients: true,
   // All visitors have one address.
   limits: { connections: 5_000, connectionsPerAddress: 5_000, newConnectionsPerSecond: 5_000 },
-  protocols: [centrifuge(), documents(cluster, hocuspocus, { keepMs: KEEP_MS }), counters],
+  protocols: [centrifuge(), allDocuments, allActors],
   authenticate(request) {
     const query = new URL(request.url).searchParams, room = query.get("room");
     return query.has("token") ? { userId: query.get("token"), channels: room ? { [room]: {} } : {} } : null;
   },
-  authorize: () => true,
+  // A suspended user keeps only the rooms.
+  authorize: ({ identity: { userId }, name }) =>
+    name.startsWith("room:") || !existsSync(join(database, `suspended-${userId}`)),
   onMessage: (connectionId, data) => cluster.routeText(connectionId, data),
   async onRequest(connectionId, question) {
     if (question === "stream") return (await cluster.deliverStream(connectionId, answer())).outcome;
@@ -119,12 +175,38 @@ const commands = {
     up: cluster.view().nodes.filter(({ status }) => status === "up").length,
   }),
   async publish({ topic, text }) {
-    await (topic.startsWith("regular") ? cluster.user(topic) : cluster.channel(topic)).publish(text);
+    await (/^(regular|leaver)/.test(topic) ? cluster.user(topic) : cluster.channel(topic)).publish(text);
     return {};
   },
   async counter({ name }) {
-    const ask = async (key) => Number(await counters.get("counter", name).request(key));
+    const ask = async (key) => Number(await allActors.get("counter", name).request(key));
     return { count: await ask("count"), rangAt: await ask("rangAt") };
+  },
+  versions: async ({ name }) => ({ versions: await allActors.get("account", name).call("versions") }),
+  async reauthorize({ userId }) {
+    await cluster.user(userId).reauthorize();
+    return {};
+  },
+  /** Each of these erases something, and answers with what can be read of it afterwards. */
+  async eraseUser({ userId, room }) {
+    await cluster.user(userId).erase();
+    const histories = [cluster.channel(room), cluster.user(userId)].map((each) =>
+      each.history({ last: 200 })
+    );
+    return { left: (await Promise.all(histories)).flat().map(({ data }) => data) };
+  },
+  async eraseActor({ name }) {
+    const auction = allActors.get("auction", name);
+    await auction.erase();
+    return { left: await auction.inspect() ?? null };
+  },
+  async eraseDocument({ name, text }) {
+    const read = async () => (await allDocuments.read(name))?.getText("text").toString() ?? "";
+    await allDocuments.edit(name, (document) => document.getText("text").insert(0, text));
+    const before = await read();
+    await allDocuments.erase(name);
+    rmSync(join(database, name), { force: true });
+    return { before, left: await read() };
   },
   async held() {
     const { heapBytes, timers } = engine ? await heldWithoutCode() : await heldAfterSnapshot();

@@ -2,6 +2,7 @@
  * Each kind of client. A visit gets a `name` that nobody has had before, the `port` of its line, and the `world`. It does
  * what such a client does, stays until `stay()` resolves, and throws if it was wronged. `held` closes it.
  */
+import { rmSync, writeFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { HocuspocusProvider, HocuspocusProviderWebsocket } from "@hocuspocus/provider";
 import { Centrifuge } from "centrifuge";
@@ -9,6 +10,7 @@ import { io } from "socket.io-client";
 import PlainSocket from "ws";
 import * as Y from "yjs";
 import { createClient, silentLogger } from "../../mod.ts";
+import { actorStore } from "../../src/addons/stores/mod.ts";
 import { overHttp } from "../../src/client/http/mod.ts";
 import { ZERO_OFFSET } from "../../src/lib/offset.ts";
 import { TOKEN } from "../addons/hocuspocus/fleet.ts";
@@ -18,6 +20,16 @@ import { Reading, Violation, WAIT_MS, Watching } from "./judge.ts";
 
 const ANSWER = "The sky is blue.", RETRY_MS = 200;
 const patiently = { timeoutMs: WAIT_MS };
+const CLIENT_OPTIONS = {
+  reconnectDelayMs: RETRY_MS,
+  reconnectDelayMsMax: 5 * RETRY_MS,
+  logger: silentLogger,
+};
+const AUCTIONS = ["0", "1", "2", "3", "4", "5", "6", "7"];
+/** The one user, actor and document that are erased again and again. The store keeps their names for a while. */
+const LEAVER = "leaver";
+/** The time until a user is suspended or erased again. */
+const PAUSE_MS = 3_000;
 
 function Blocked() {
   throw new Error("this network blocks WebSockets");
@@ -26,9 +38,7 @@ function Blocked() {
 function sdkClient({ name, port, held }, options, path = "/ws") {
   const client = createClient(`ws://127.0.0.1:${port}${path}`, {
     token: name,
-    reconnectDelayMs: RETRY_MS,
-    reconnectDelayMsMax: 5 * RETRY_MS,
-    logger: silentLogger,
+    ...CLIENT_OPTIONS,
     ...options,
   });
   held.defer(() => client.close());
@@ -45,11 +55,40 @@ function expectAnswer(text) {
   if (text !== ANSWER) throw new Violation(`got the answer "${text}"`);
 }
 
+function expectSame(what, actual, expected) {
+  const [got, wanted] = [actual, expected].map((value) => JSON.stringify(value));
+  if (got !== wanted) throw new Violation(`${what} is ${got}, not ${wanted}`);
+}
+
+/** Returns the channel of `client` that feeds `reading`. */
+function channelFor(client, reading) {
+  const channel = client.channel(reading.topic.name);
+  channel.on("message", reading.got);
+  channel.on(
+    "subscribed",
+    ({ recovered }) => reading.hasBegun ? recovered || reading.told() : reading.begin(),
+  );
+  return channel;
+}
+
+/** Opens an auction as a page does, and resolves with its first view. `page.views` collects all views. */
+async function auctionPage({ name, port, held }, auctionName) {
+  const connection = { url: `ws://127.0.0.1:${port}/ws`, token: name, options: CLIENT_OPTIONS };
+  const page = { state: undefined, views: new Set() };
+  held.defer(
+    actorStore(connection, "auction", auctionName).subscribe((state) => {
+      page.state = state;
+      if (state.view) page.views.add(state.view);
+    }),
+  );
+  await until("the first view", () => page.state.view !== undefined, WAIT_MS);
+  return page;
+}
+
 const sdk = (options) => async (visit) => {
   const { name, world, stay } = visit, client = sdkClient(visit, options);
-  const [room, gauge] = readingsOf(world, false), channel = client.channel(room.topic.name);
-  channel.on("message", room.got);
-  channel.on("subscribed", ({ recovered }) => room.hasBegun ? recovered || room.told() : room.begin());
+  const [room, gauge] = readingsOf(world, false);
+  const channel = channelFor(client, room);
   await Promise.all([
     channel.subscribe(),
     client.subscribe(gauge.topic.name, { onMessage: gauge.got }).ready,
@@ -229,6 +268,110 @@ async function player(visit) {
   if (counts.some((count, at) => count <= counts[at - 1])) throw new Violation(`saw the counts ${counts}`);
 }
 
+/** Her calls count once, her view is hers and never behind a reply, and her alarm rings, but not early. */
+async function bidder(visit) {
+  const { name, world, stay } = visit;
+  const page = await auctionPage(visit, world.pick(AUCTIONS));
+  await world.excusing(visit, async () => {
+    const refusal = await page.state.call("bid", "much", patiently).catch((error) => error);
+    if (!(refusal instanceof Error)) throw new Violation("could bid a text");
+    for (const amounts of [[7], [7, 9]]) {
+      expectSame(
+        "the number of her bids",
+        await page.state.call("bid", amounts.at(-1), patiently),
+        amounts.length,
+      );
+      expectSame("her view after a reply", page.state.view?.amounts, amounts);
+    }
+    await until("her alarm", () => page.state.view?.state === "closed", WAIT_MS)
+      .catch(({ message }) => Promise.reject(new Violation(message)));
+    world.successes.auctions++;
+  });
+  await stay();
+  await world.excusing(visit, () => page.state.call("leave", undefined, patiently));
+  const wrong = [...page.views].find(({ userId, state }) => userId !== name || state === "early");
+  if (wrong !== undefined) throw new Violation(`saw ${JSON.stringify(wrong)}`);
+}
+
+/** A backend that calls an actor whose class has two versions. The older never runs after the newer. */
+async function accountant(visit) {
+  const { world } = visit;
+  const account = world.accounts.shift();
+  world.accounts.push(account);
+  const known = account.versions;
+  await world.excusing(visit, async () => {
+    // Each account begins on the node with the older version.
+    const node = known.length === 0 ? world.steady : world.anyNode();
+    const { versions } = await world.ask("versions", { name: account.name }, node);
+    expectSame(`the order of the versions of ${account.name}`, versions, versions.toSorted());
+    expectSame(`the past of ${account.name}`, versions.slice(0, known.length), known);
+    if (versions.length <= account.versions.length) return;
+    account.versions = versions;
+    if (versions.length > 1) world.successes.upgrades++;
+  });
+}
+
+/** A user who loses her gauge and her auction through `reauthorize()`, and no message of her room. */
+async function suspended(visit) {
+  const { world, stay, held } = visit;
+  const name = world.suspects.shift();
+  if (name === undefined) return await KINDS.sdk(visit);
+  held.defer(() => setTimeout(() => world.suspects.push(name), PAUSE_MS));
+  const client = sdkClient({ ...visit, name });
+  const room = new Reading(world.pick(world.rooms), world.counts);
+  const gauge = client.channel(world.pick(world.gauges).name);
+  let isRemoved = false;
+  gauge.on("removed", () => isRemoved = true);
+  const [page] = await Promise.all([
+    auctionPage({ ...visit, name }, world.pick(AUCTIONS)),
+    channelFor(client, room).subscribe(),
+    gauge.subscribe(),
+  ]);
+  const row = world.fleet.pathOf(`suspended-${name}`);
+  writeFileSync(row, "");
+  held.defer(() => rmSync(row));
+  await world.excusing(visit, async () => {
+    await world.ask("reauthorize", { userId: name });
+    await until("the end of her rights", () => isRemoved && page.state.status === "closed", WAIT_MS)
+      .catch(({ message }) => Promise.reject(new Violation(message)));
+    expectSame("the error of her auction", page.state.error.code, "unauthorized");
+    world.successes.suspensions++;
+  });
+  await stay();
+  await room.settle();
+}
+
+/** Leaves her name in a room, her inbox, an actor and a document, and has all of them erased. */
+async function leaver(visit) {
+  const { name, world, held } = visit;
+  if (performance.now() < world.erasableAt) return await KINDS.sdk(visit);
+  world.erasableAt = Infinity;
+  held.defer(() => world.erasableAt = performance.now() + PAUSE_MS);
+  const text = `[${name}]`;
+  const expectGone = (what, { left }) => {
+    if (JSON.stringify(left).includes(name)) throw new Violation(`is still in the erased ${what}`);
+    world.successes[`erased${what}`]++;
+  };
+  await world.excusing(visit, async () => {
+    const client = sdkClient({ ...visit, name: LEAVER });
+    const room = world.pick(world.rooms).name;
+    await client.channel(room).publish(text);
+    world.erasedTimes.push(performance.now());
+    await world.ask("publish", { topic: LEAVER, text });
+    client.close();
+    expectGone("Users", await world.ask("eraseUser", { userId: LEAVER, room }));
+
+    const page = await auctionPage(visit, LEAVER);
+    await page.state.call("bid", 1, patiently);
+    expectGone("Actors", await world.ask("eraseActor", { name: LEAVER }));
+    await until("the end of her view", () => !page.state.view, WAIT_MS);
+
+    const erased = await world.ask("eraseDocument", { name: LEAVER, text });
+    if (!erased.before.includes(text)) throw new Violation("was not in the document that she had edited");
+    expectGone("Documents", erased);
+  });
+}
+
 export const KINDS = {
   sdk: sdk(),
   fallback: sdk({ fallback: overHttp, WebSocket: Blocked }),
@@ -240,4 +383,8 @@ export const KINDS = {
   socketIo,
   editor,
   player,
+  bidder,
+  accountant,
+  suspended,
+  leaver,
 };

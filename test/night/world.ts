@@ -2,13 +2,16 @@
 import process from "node:process";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Line } from "../alarms/line.ts";
-import { Reading, Topic, Violation } from "./judge.ts";
+import { handOver } from "../alarms/stores.ts";
+import { askRedis, startRedis } from "../support/redis.ts";
+import { until } from "../support/until.ts";
+import { Reading, Topic, Violation, WAIT_MS } from "./judge.ts";
 import { KINDS } from "./visitors.ts";
 
 export const VISITS_PER_SECOND = 43;
 /** A machine that is too slow gets fewer visits a second, and a longer night. */
 const VISITS_AT_ONCE_MAX = 400;
-/** The kinds of twenty visits. */
+/** Each visit is of one of these kinds. */
 const MIX = [...Object.keys(KINDS), ...Array(6).fill("sdk"), "plain", "plain", "centrifugo", "player"];
 /** For how long after a disturbance calls may still fail. */
 const AFTERMATH_MS = 2_000;
@@ -17,7 +20,25 @@ const several = (count, make) => Array.from({ length: count }, (_, at) => make(a
 export const trace = (...words) => process.env.NIGHT_TRACE && console.log(new Date().toISOString(), ...words);
 
 export class World {
-  counts = { visits: 0, messages: 0, toldGaps: 0, failedCalls: 0, deploy: 0, kill: 0, tunnel: 0 };
+  counts = {
+    visits: 0,
+    messages: 0,
+    toldGaps: 0,
+    failedCalls: 0,
+    deploy: 0,
+    kill: 0,
+    tunnel: 0,
+    failover: 0,
+  };
+  /** How often each of these was seen to work. */
+  successes = {
+    auctions: 0,
+    upgrades: 0,
+    suspensions: 0,
+    erasedUsers: 0,
+    erasedActors: 0,
+    erasedDocuments: 0,
+  };
   faults = [];
   rooms = several(12, (at) => new Topic(`room:${at}`));
   /** A reader in a tunnel misses messages of the last one. */
@@ -34,9 +55,18 @@ export class World {
     return { inbox: new Reading(topic, this.counts), storage };
   });
   counters = several(30, (at) => ({ name: `${at}`, sent: 0, acknowledged: 0 }));
+  /** The versions that are known to have run each account. */
+  accounts = several(12, (at) => ({ name: `${at}`, versions: [] }));
+  /** The users that lose their rights again and again, and are not here now. The store keeps each one's ban for 30 days. */
+  suspects = several(3, (at) => `suspect-${at}`);
+  /** When the next visitor may have her data erased, which reads the whole store. */
+  erasableAt = 0;
+  /** When the publications were made that are erased afterwards. */
+  erasedTimes = [];
   /** The publications of visitors that were acknowledged, with their times, and the edits that were shown as saved. */
   said = new Map();
   edits = [];
+  #held;
   #lines = [];
   #calmSince = 0;
   #steps = 0;
@@ -44,6 +74,7 @@ export class World {
   /** `steady` is the node that is never stopped. */
   static async open(fleet, steady, random, held) {
     const world = Object.assign(new World(), { fleet, steady, random });
+    world.#held = held;
     for (const _ of [1, 2, 3]) world.#lines.push(held.use(await Line.open(() => world.anyNode().port)));
     return world;
   }
@@ -54,6 +85,13 @@ export class World {
 
   anyNode() {
     return this.pick(this.fleet.nodes.filter(({ isRunning }) => isRunning));
+  }
+
+  /** Calls one of the `commands` in node.ts, and rejects if that fails. */
+  async ask(command, parameters, node = this.anyNode()) {
+    const { error, ...answer } = await this.fleet.ask(node, command, parameters);
+    if (error !== undefined) throw new Error(`${command}: ${error}`);
+    return answer;
   }
 
   /** Makes calls that may fail, but only if something has disturbed the visit. */
@@ -67,11 +105,11 @@ export class World {
   }
 
   /** Resolves when so many visitors have come and gone. One of each kind stays for the whole time. */
-  async run(visits) {
+  async run(visits, { hasFailover = false } = {}) {
     const gone = new AbortController(), last = new AbortController(), here = new Set();
     const topics = [...this.histories, ...this.gauges, ...this.inboxes];
     const speakers = topics.map((topic) => this.#speak(topic, gone.signal));
-    const disturbing = this.#disturb(last.signal).catch((error) => this.faults.push(`${error}`));
+    const disturbing = this.#disturb(last.signal, hasFailover).catch((error) => this.faults.push(`${error}`));
     const end = new Promise((resolve) => last.signal.addEventListener("abort", resolve)).then(() =>
       disturbing
     );
@@ -107,10 +145,7 @@ export class World {
 
   async #speak(topic, signal) {
     const pauseMs = this.inboxes.includes(topic) ? 1_000 : 500;
-    const publish = async (text) => {
-      const { error } = await this.fleet.ask(this.anyNode(), "publish", { topic: topic.name, text });
-      if (error !== undefined) throw new Error(error);
-    };
+    const publish = (text) => this.ask("publish", { topic: topic.name, text });
     while (!signal.aborted) {
       await this.excusing({ startedAt: performance.now() }, () => topic.speak(publish))
         .catch(({ message }) => this.faults.push(`the speaker of ${topic.name}: ${message}`));
@@ -118,7 +153,7 @@ export class World {
     }
   }
 
-  async #disturb(signal) {
+  async #disturb(signal, hasFailover) {
     const { fleet } = this, others = fleet.nodes.filter((node) => node !== this.steady);
     const replace = async (signalName, pauseMs) => {
       const node = this.pick(others);
@@ -138,14 +173,38 @@ export class World {
         line.isAway = false;
       },
     });
+    if (hasFailover) await sleep(3_000).then(() => this.#take("failover", () => this.#failOver()));
     while (await sleep(3_000 + this.random() * 10_000, true, { signal }).catch(() => false)) {
-      const [name, step] = steps[this.#steps++ % steps.length];
-      trace(name, JSON.stringify(this.counts));
-      this.#calmSince = Infinity;
-      await step();
-      // Visitors that wait for a killed node go on when its peers have declared it down.
-      this.#calmSince = performance.now() + AFTERMATH_MS + (name === "kill" ? 5_000 : 0);
-      this.counts[name]++;
+      await this.#take(...steps[this.#steps++ % steps.length]);
     }
+  }
+
+  async #take(name, step) {
+    trace(name, JSON.stringify(this.counts));
+    this.#calmSince = Infinity;
+    await step();
+    // Visitors that wait for a killed node go on when its peers have declared it down.
+    this.#calmSince = performance.now() + AFTERMATH_MS + (name === "kill" ? 5_000 : 0);
+    this.counts[name]++;
+  }
+
+  /** A planned failover behind the nodes' address. It loses nothing, so it excuses no gap and no alarm. */
+  async #failOver() {
+    const { fleet } = this;
+    const former = fleet.redis;
+    await askRedis(former.url, "CONFIG", "SET", "repl-diskless-sync-delay", "0");
+    const options = ["--dir", fleet.pathOf(""), "--replicaof", "127.0.0.1", new URL(former.url).port];
+    const replica = this.#held.use(await startRedis(undefined, options));
+    await handOver(former, replica);
+    fleet.redis = replica;
+    await until("the nodes to find the new master", () => this.#areAllWriting(), WAIT_MS);
+  }
+
+  async #areAllWriting() {
+    const message = { topic: "room:probe", text: "probe" };
+    const answers = await Promise.all(
+      this.fleet.nodes.map((node) => this.fleet.ask(node, "publish", message)),
+    );
+    return answers.every(({ error }) => error === undefined);
   }
 }

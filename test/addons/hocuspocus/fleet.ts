@@ -16,7 +16,7 @@ export const TOKEN = "let-me-in", TEMPLATE = "[template:]";
 /** The reason with which the application refuses a document while its database fails. */
 export const REFUSAL = "the database is down";
 
-/** What the nodes run: the `file`, its `env`, and what `settingsOf(fleet)` changes in its settings. */
+/** What the nodes run: the `file`, its `env`, and what `settingsOf(fleet, node)` changes in its settings. */
 const EDITING = { file: "test/addons/hocuspocus/fleet_node.ts", env: {}, settingsOf: () => ({}) };
 
 export class Fleet {
@@ -67,7 +67,7 @@ export class Fleet {
       token: TOKEN,
       template: TEMPLATE,
       refusal: REFUSAL,
-      ...settingsOf(this),
+      ...settingsOf(this, node),
     });
     const child = node.child = startChild(
       ...commandFor(node.runtime, `${ROOT}/${file}`, [settings]),
