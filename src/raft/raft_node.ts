@@ -448,7 +448,8 @@ export class RaftNode implements LinkService, RaftPart {
     const frame = this.#post.receive(session, payload);
     if (frame === undefined || this.#state !== "running") return;
     if (frame.kind === "lull") return this.#lull.offered(session, frame.term);
-    this.#lull.stir();
+    // Scores change all the time. For each change that matters, the peer stirs by itself.
+    if (frame.kind !== "identity") this.#lull.stir();
     if (frame.kind === "message") this.#message(session, frame.clusterId, this.#post.open(frame.message));
     else if (frame.kind === "snapshot-taken") {
       this.#post.snapshotTaken(session, frame.raftId, this.#membership.member?.raw);

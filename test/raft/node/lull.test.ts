@@ -1,5 +1,6 @@
 import { expect, test } from "bun:test";
 import { CAPABILITIES, LULL } from "../../../src/peers/link/capabilities.ts";
+import { NO_KNOWLEDGE } from "../../../src/raft/contract.ts";
 import { SimRaft, type SimRaftNode } from "../../support/sim_raft.ts";
 
 const QUIET_MS = 10_000;
@@ -128,3 +129,10 @@ test.each(["leads", "follows"])(
     await sim.stop();
   },
 );
+
+test("two idle nodes stay quiet while their scores change", async () => {
+  const { sim, leader, others: [follower] } = await idle(9, 2);
+  follower.raft.knowledge = { ...NO_KNOWLEDGE, load: () => Math.floor(sim.clock.now() / 4_000) % 2 };
+  expect(await packetRate(sim, leader)).toBeLessThan(3);
+  await sim.stop();
+});
