@@ -125,6 +125,19 @@ describe.skipIf(withoutBrokers)("the short script", () => {
     expect((await append(a, "log", ["late"])).outcome).toBe("closed");
   });
 
+  test("a producer's new epoch begins at its first sequence, and fences the earlier one", async () => {
+    await using stores = await openRedisStores(redis.url);
+    const outcomes = [];
+    for (
+      const [epoch, sequence] of [[0, 0], [0, 1], [0, 2], [1, 0], [1, 1], [0, 3], [1, 2], [1, 3], [2, 1]]
+    ) {
+      const producer = { id: "host", epoch, sequence, checksum: 0 };
+      outcomes.push((await append(stores.a, "./journal", [`${epoch}.${sequence}`], { producer })).outcome);
+    }
+    expect(outcomes.filter((outcome) => outcome !== "done")).toEqual(["fenced", "gap"]);
+    expect(textsOf(await read(stores.b, "./journal")).join(" ")).toBe("0.0 0.1 0.2 1.0 1.1 1.2 1.3");
+  });
+
   test("appends to many buckets share a call, and a history holds little more than it may", async () => {
     await using stores = await openRedisStores(redis.url, { clusterName: "shared" });
     const names = numbers(0, 100).map((each) => `/channels/${each}`), settings = RULES[0];

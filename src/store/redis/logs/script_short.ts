@@ -84,8 +84,8 @@ local function append(log, json, mark, onceKey, once, entry)
     if not head.producerWrites then return false end
     latest = redis.call('HGET', log.producers, mark.id)
     latest = latest and cjson.decode(latest)
-    local sequence = latest and latest[2] or -1
-    if latest and latest[1] ~= mark.epoch or sequence >= mark.sequence or sequence < mark.previous then return false end
+    local sequence = latest and latest[1] == mark.epoch and latest[2] or -1
+    if latest and latest[1] > mark.epoch or sequence >= mark.sequence or sequence < mark.previous then return false end
   end
   -- Redis may have evicted any of the log's keys.
   if latest then

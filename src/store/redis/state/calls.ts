@@ -39,8 +39,9 @@ export class Calls {
   /** Resolves when this node's copy has the change. */
   async run(command: Command, options: WaitOptions = {}): Promise<Result> {
     const { remote, mirror } = this.#context;
-    // Refuses the same arguments as Raft does.
-    encodeEnvelope({ session: 0, sequence: 0, doneBelow: 0, command });
+    // Refuses the same arguments as Raft does. Any bytes are valid, and need not be copied for that.
+    const checked = command.kind === "set" ? { ...command, value: new Uint8Array() } : command;
+    encodeEnvelope({ session: 0, sequence: 0, doneBelow: 0, command: checked });
     return await this.write(options, async (): Promise<Result> => {
       const result = await remote.execute(command);
       if (result.kind !== "done" || !("key" in command)) return result;

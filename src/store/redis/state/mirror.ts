@@ -33,7 +33,8 @@ export class Mirror {
   /** Undefined until the map has been read. */
   member: { readonly state: Copy } | undefined;
   readonly #remote: RemoteState;
-  #running: Promise<void> | undefined;
+  /** Never rejects. */
+  #running: Promise<void> = Promise.resolve();
   #next: Promise<void> | undefined;
 
   constructor(remote: RemoteState, listener: (change: StateChange) => void) {
@@ -47,13 +48,13 @@ export class Mirror {
 
   /** Resolves when the copy has all that was written before this call. Concurrent calls share their reads. */
   update(): Promise<void> {
-    if (this.#running === undefined) {
-      return this.#running = this.#catchUp().finally(() => this.#running = undefined);
-    }
-    return this.#next ??= this.#running.catch(() => {}).then(() => {
+    this.#next ??= this.#running.then(() => {
+      const caughtUp = this.#catchUp();
       this.#next = undefined;
-      return this.update();
+      this.#running = caughtUp.catch(() => {});
+      return caughtUp;
     });
+    return this.#next;
   }
 
   /** Applies `change` if it is the next one. */
