@@ -348,7 +348,9 @@ describe.skipIf(withoutBrokers)("actors in Redis", () => {
     const before = await join();
     await askRedis(redis.url, "FLUSHALL");
     expect(await Promise.all(before.map(async ({ closed }) => (await closed)[0]))).toEqual([1013, 1013]);
-    await join();
-    expect(site.nodes.map(({ cluster }) => cluster.node.tally.actors.running).sort()).toEqual([0, 1]);
+    const running = () => site.nodes.map(({ cluster }) => cluster.node.tally.actors.running).sort();
+    // A node that only now notices the loss of its heartbeat discards its instance.
+    await until("a host", async () => (await join(), running().includes(1)), 20_000);
+    expect(running()).toEqual([0, 1]);
   }, 60_000);
 });
