@@ -293,6 +293,16 @@ export class Members {
     return member.hasMissed ? { ...receipt, close: MISSED } : receipt;
   }
 
+  /** Resolves when a receipt's close or replies can no longer overtake the messages to its attachment. */
+  messagesBefore({ close, replies }: Receipt, id: string): Promise<void> | undefined {
+    const connectionId = this.#owner.state.senders.get(id)?.[0];
+    if (connectionId === undefined || (close === undefined && replies === undefined)) return undefined;
+    return this.#context.cluster.node.router.afterMessages(
+      connectionId,
+      close === undefined ? "sent" : "ended",
+    );
+  }
+
   /** Passes a message to `onMessage`. With `replies`, it is a call, whose reply is added to them if it comes at once. */
   #handle(
     member: Member,
@@ -347,9 +357,10 @@ export class Members {
 
   #replyLate(member: Member, nodeId: string, id: string, reply: NumberedReply): void {
     this.#owner.commits.hold((failure) => {
-      if (failure === undefined) {
-        member.delivery = Promise.all([member.delivery, this.#lateReplies?.send(nodeId, id, reply)]);
-      } else this.#owner.poke(nodeId, id);
+      if (failure !== undefined) return this.#owner.poke(nodeId, id);
+      const send = (): unknown => this.#lateReplies?.send(nodeId, id, reply);
+      const earlier = this.#context.cluster.node.router.afterMessages(member.connection.id, "sent");
+      member.delivery = Promise.all([member.delivery, earlier?.then(send) ?? send()]);
     });
   }
 

@@ -73,9 +73,13 @@ export class Sending {
   deliver(given: readonly Recipient[], data: Data, acknowledge: boolean): Promise<unknown> {
     const { nodeId, node: { router } } = this.#context.cluster;
     const bytes = sizeOf(data);
-    const isTaken = (each: Recipient): boolean =>
-      !acknowledge && each.nodeId === nodeId && router.offer(each.connection.id, data, bytes);
-    const recipients = given.filter((each) => !each.hasMissed && !isTaken(each));
+    const recipients: Recipient[] = [];
+    for (const each of given) {
+      if (each.hasMissed) continue;
+      const hasTaken = !acknowledge && each.nodeId === nodeId &&
+        router.offer(each.connection.id, data, bytes);
+      if (!hasTaken) recipients.push(each);
+    }
     if (recipients.length === 0) return Promise.resolve();
     const check = (outcomes?: ReadonlyMap<string, Outcome>): void => {
       for (const each of recipients) {

@@ -158,6 +158,8 @@ export class Call {
   /** The bytes charged to `budget` while the call is queued. */
   charged = 0;
   budget: ByteBudget | undefined = undefined;
+  /** Resolves with the outcome's arrival. Only made if somebody waits for this call alone. */
+  ended: PromiseWithResolvers<void> | undefined = undefined;
 
   constructor(delivery: Delivery, connectionId: string) {
     this.delivery = delivery;

@@ -60,6 +60,8 @@ class Flow {
   refusedHandle = 0;
   /** Whether `Flows.#advance` is running for this flow. Prevents recursion. */
   advancing = false;
+  /** The newest call, until it has its outcome. */
+  latest: Call | undefined = undefined;
   /** The queue: calls that were not sent yet, or that `restart()` has put back. */
   #waiting: Set<Call> | undefined = undefined;
   /** Calls that were sent but not delivered. `restart()` puts them back into the queue. */
@@ -117,6 +119,12 @@ class Flow {
     return [...this.#returned ?? [], ...this.#waiting ?? []];
   }
 }
+
+/**
+ * How far a message has come. One that is `sent` is in its connection's outbox, or on the link to its node, where no later
+ * frame overtakes it. One that has `ended` has its outcome, so a close no longer drops it.
+ */
+export type Stage = "sent" | "ended";
 
 export type UndeliveredListener = (connectionId: string, outcome: Outcome, nodeId: string | null) => void;
 
@@ -208,6 +216,18 @@ export class Flows {
     return true;
   }
 
+  /** See `ClusterRouter.afterMessages`. */
+  after(connectionId: string, stage: Stage): Promise<void> | undefined {
+    const flow = this.#flows.get(connectionId);
+    const call = flow?.latest;
+    if (flow === undefined || call === undefined) return undefined;
+    const isSent = !flow.waits && call.state === "carried" &&
+      (call.carrier === this.#local || call.number >= 0);
+    if (stage === "sent" && isSent) return undefined;
+    call.ended ??= Promise.withResolvers();
+    return call.ended.promise;
+  }
+
   /** Ends a delivery. Each of its pending calls ends with `outcome`. */
   end(delivery: Delivery, outcome: Outcome): void {
     for (const call of delivery.calls) this.#giveUp(call, outcome);
@@ -247,6 +267,7 @@ export class Flows {
     const target = flow.waits ? undefined : this.#target(flow, route);
     if (target !== undefined) {
       flow.open++;
+      flow.latest = call;
       return this.#carry(call, flow, target);
     }
     const budget = flow.carrier === undefined ? this.#unplaced : flow.carrier.budget;
@@ -258,6 +279,7 @@ export class Flows {
     }
     if (budget === this.#unplaced && this.#directory.circles !== undefined) this.#charged = call.delivery;
     flow.open++;
+    flow.latest = call;
     call.state = "waiting";
     flow.queue(call);
     this.resume(call.connectionId);
@@ -330,6 +352,7 @@ export class Flows {
     }
     const flow = this.#open(call.connectionId);
     flow.open++;
+    flow.latest = call;
     flow.inFlight++;
     flow.carrier = this.#local;
     flow.handle = route.handle;
@@ -403,6 +426,7 @@ export class Flows {
   #settle(call: Call, outcome: Outcome): void {
     const { delivery } = call;
     call.outcome = outcome;
+    call.ended?.resolve();
     call.discharge();
     this.routed[outcome]++;
     const ms = this.#clock.now() - delivery.startedAt, { traces, messageMs } = this.#tally;
@@ -419,6 +443,7 @@ export class Flows {
     }
     const flow = call.state === "new" ? undefined : this.#flows.get(call.connectionId);
     if (flow === undefined) return;
+    if (flow.latest === call) flow.latest = undefined;
     flow.open--;
     if (call.state === "carried") flow.inFlight--;
     else flow.remove(call);

@@ -29,7 +29,7 @@ import {
   type Wants,
 } from "./contract.ts";
 import type { Delivery } from "./delivery.ts";
-import { Flows, type UndeliveredListener } from "./flows.ts";
+import { Flows, type Stage, type UndeliveredListener } from "./flows.ts";
 import { decodeClientReply, decodeControl, decodeMessage, encodeClose, RUN, type Run } from "./frames.ts";
 import { LocalDelivery } from "./local_delivery.ts";
 import { PeerCalls } from "./peer_calls.ts";
@@ -117,6 +117,14 @@ export class ClusterRouter implements LinkService {
    */
   offer(connectionId: string, data: string | Bytes, bytes: number): boolean {
     return !this.#stopped && this.#flows.offer(connectionId, data, bytes);
+  }
+
+  /**
+   * Resolves when this node's messages so far to a connection have reached `stage`, whatever becomes of their other
+   * recipients. Never rejects. Returns undefined if there is nothing to wait for.
+   */
+  afterMessages(connectionId: string, stage: Stage): Promise<void> | undefined {
+    return this.#flows.after(connectionId, stage);
   }
 
   /**

@@ -138,7 +138,7 @@ export async function handlersOn(settings: ExchangeSettings, room: Room = findRo
     if (!URL.canParse(request.url)) return invalidUrl();
     const path = pathOf(incoming.url ?? "");
     const end = endOf(incoming.socket);
-    // A body that has come with the head is parsed meanwhile.
+    // `hasArrived` needs this `await` on all runtimes: meanwhile, the parser reads a body that has come with the head.
     await runtime.admitRequest?.();
     // Asking for the body makes @hono/node-server build a real `Request`, which takes longer than most routes.
     // Those for POST read a short body at once, and so never cancel it.

@@ -93,7 +93,8 @@ export async function* slicesOf(
       }
       if (info.state === "failed") throw refusal("producer-failed", `it has failed, because ${info.failure}`);
       if (info.state === "closed" || !isLive) return;
-      isFresh = !await changes.next(signal, SILENCE_MS);
+      // A reader that waits uses its log, too.
+      isFresh = !await changes.next(signal, Math.min(SILENCE_MS, Math.ceil((info.ttlMs ?? Infinity) / 3)));
     }
   } finally {
     changes.end();

@@ -20,3 +20,18 @@ test.each([
   expect(changes).toBeGreaterThan(before);
   expect((await sim.settle(read(store, "answer"))).info.state).toBe("failed");
 });
+
+test("a log outlasts its ttlMs while a live reader waits, and expires when that has gone", async () => {
+  await using sim = await SimStores.start("abc");
+  const log = sim.nodes.a.log("quiet"), leaving = new AbortController();
+  await sim.settle(log.create({ ttlMs: 5_000 }));
+  const reading = Array.fromAsync(sim.nodes.b.log("quiet").read({ signal: leaving.signal })).catch((
+    { code },
+  ) => code);
+  await sim.clock.advance(WAIT_MS);
+  expect((await sim.settle(log.info()))?.state).toBe("open");
+  leaving.abort();
+  expect(await sim.settle(reading)).toBe("aborted");
+  await sim.clock.advance(6_000);
+  expect(await sim.settle(log.info())).toBeUndefined();
+});

@@ -139,7 +139,7 @@ export function noteAnswer(master: Master, time: number, sentAt: number, answere
   master.roundTripMs.add(answeredAt - sentAt);
 }
 
-/** node-redis gives each text as a `Buffer`, whose `toString()` decodes it. */
+/** `numbers` are those that `FINISH` packs. node-redis gives each text as a `Buffer`, whose `toString()` decodes it. */
 function resultOf(numbers: Uint8Array, json: Uint8Array, read: Uint8Array): FullResult {
   if (numbers.length === 0) return json.toString();
   const view = viewOf(numbers);

@@ -58,7 +58,8 @@ end
 -- Returns why the part must not run.
 local function enter()
   STAMP, NAMES, EXPIRIES, STOPS, HISTORIES, RESTORE, BOUNDARIES = unpack(KEYS, 1, 7)
-  readParts, hasFoundEviction, shedName, generation, epoch, writes, serverId, marker, fences = {}
+  readParts, hasFoundEviction, shedName = {}, false, nil
+  generation, epoch, writes, serverId, marker, fences = nil, nil, nil, nil, nil, nil
   local packed, format
   packed, hold, boundaries = unpack(redis.call('MGET', STAMP, RESTORE, BOUNDARIES))
   if packed then format, generation, epoch, writes, serverId, marker, fences = cmsgpack.unpack(packed) end

@@ -388,7 +388,7 @@ local function run(step)
 end
 
 function open()
-  logs, BACKLOGS, registry, isRegistryChanged, hasFirstEvent = {}, KEYS[#KEYS]
+  logs, BACKLOGS, registry, isRegistryChanged, hasFirstEvent = {}, KEYS[#KEYS], nil, false, false
   return run
 end
 

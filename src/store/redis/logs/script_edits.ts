@@ -147,7 +147,8 @@ function steps.wipe(log, step)
   else
     redis.call('UNLINK', log.entries)
   end
-  head.wipes, head.cleanFrom1, head.wipedTo, head.wipedFrom1 = (head.wipes or 0) + 1, head.wipedFrom1
+  head.wipes, head.cleanFrom1 = (head.wipes or 0) + 1, head.wipedFrom1
+  head.wipedTo, head.wipedFrom1 = nil, nil
   for id, goal in pairs(head.erased or {}) do
     if goal <= head.wipes then head.erased[id] = nil end
   end

@@ -39,7 +39,7 @@ local function fetch(field)
   return packed and cmsgpack.unpack(packed) or nil
 end
 local function put(field, value) redis.call('HSET', DATA, field, cmsgpack.pack(value)) end
-local head, isDirty, isNews, isMapNews = fetch('head')
+local head, isDirty, isNews, isMapNews = fetch('head'), false, false, false
 
 local function endLease(name, lease)
   redis.call('ZREM', ENDS, name)
