@@ -159,7 +159,7 @@ export class Call {
   charged = 0;
   budget: ByteBudget | undefined = undefined;
   /** Resolves with the outcome's arrival. Only made if somebody waits for this call alone. */
-  ended: PromiseWithResolvers<void> | undefined = undefined;
+  ended: { readonly promise: Promise<void>; resolve(): void } | undefined = undefined;
 
   constructor(delivery: Delivery, connectionId: string) {
     this.delivery = delivery;

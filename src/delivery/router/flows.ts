@@ -224,7 +224,7 @@ export class Flows {
     const isSent = !flow.waits && call.state === "carried" &&
       (call.carrier === this.#local || call.number >= 0);
     if (stage === "sent" && isSent) return undefined;
-    call.ended ??= Promise.withResolvers();
+    call.ended ??= Promise.withResolvers<void>();
     return call.ended.promise;
   }
 
