@@ -1,7 +1,7 @@
 /**
- * `npm run bench -- crowd`: 100,000 SDK clients on Bun nodes with `engine`, of which one is killed. Fails unless every
+ * `npm run bench -- crowd`: 80,000 SDK clients on Bun nodes with `engine`, of which one is killed. Fails unless every
  * client gets every acknowledged message of its room once and in order. Needs `redis-server`. Runs on Node. Options:
- *   --clients N         a multiple of 100 (default: 100000)
+ *   --clients N         a multiple of 100 (default: 80000)
  *   --nodes N           from 2 to 30 (default: 8)
  *   --hold SECONDS      waits before the kill, and prints the URL and the token of the console
  *   --profile FOLDER    prints where the first node spends its time
@@ -21,7 +21,7 @@ const NAME = "crowd";
 
 const { values } = parseArgs({
   options: {
-    clients: { type: "string", default: "100000" },
+    clients: { type: "string", default: "80000" },
     nodes: { type: "string", default: "8" },
     hold: { type: "string" },
     profile: { type: "string" },

@@ -79,7 +79,11 @@ describe("the simulation finds a planted bug", () => {
       await simulate(plan);
       undo.push(() => prototype[method] = original);
       prototype[method] = plant(original);
-      await expect(simulate(plan)).rejects.toThrow(symptom);
+      // Not every schedule meets the bug, and any change of a timer changes the schedules.
+      const inSeveralSchedules = async () => {
+        for (let seed = 1; seed <= 8; seed++) await simulate({ ...plan, seed });
+      };
+      await expect(inSeveralSchedules()).rejects.toThrow(symptom);
     }, LIMIT_MS);
   }
 });
