@@ -54,9 +54,11 @@ function withTokens(
   tokenOf: typeof bearerOf,
 ): AccessCheck {
   return (c) => {
-    const given = tokenOf(c) ?? "";
+    const given = tokenOf(c);
     let right: ApiRight | undefined;
-    for (const [token, rightOfToken] of rights) if (isToken(given, token)) right = rightOfToken;
+    for (const [token, rightOfToken] of rights) {
+      if (given !== undefined && isToken(given, token)) right = rightOfToken;
+    }
     if (right !== undefined && covers(right, c.req)) return grant(c, right);
     node.tally.countRejection("unauthorized");
     if (right !== undefined) {
