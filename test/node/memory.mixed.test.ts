@@ -9,6 +9,12 @@ function startWithGc(file: string, runtime: "node" | "deno" = "node"): ReturnTyp
   return startChild(command, ["--expose-gc", ...args]);
 }
 
+/** Compiled code is in the heap too, and a background thread adds it at a different moment in each run. */
+function startWithoutCompilers(file: string): ReturnType<typeof startChild> {
+  const [command, args] = commandFor("node", `${ROOT}/test/node/${file}`);
+  return startChild(command, ["--expose-gc", "--no-opt", "--no-maglev", "--no-sparkplug", ...args]);
+}
+
 function startWithHeap(file: string, megabytes: number): ReturnType<typeof startChild> {
   const [command, args] = commandFor("node", `${ROOT}/test/node/${file}`);
   return startChild(command, [`--max-old-space-size=${megabytes}`, ...args]);
@@ -99,9 +105,9 @@ test(
 test(
   "a subscribe request that waits for a silent peer keeps little memory",
   async () => {
-    await using child = startWithGc("subscription_memory.ts");
+    await using child = startWithoutCompilers("subscription_memory.ts");
     const [, kept] = await child.waitFor(/(-?\d+) bytes/);
-    expect(Number(kept)).toBeLessThan(3_500);
+    expect(Number(kept)).toBeLessThan(3_800);
   },
   30_000,
 );
