@@ -257,7 +257,7 @@ export const scenarios = {
     files: ["test/store/redis/engine/processes.verify.ts"],
     short: {
       "test/store/redis/engine/processes.verify.ts": {
-        only: ["is killed, on one server", "clients chat over ws", "beside one of release 0.3"],
+        only: ["is killed, on one server", "clients chat over ws"],
       },
     },
   },
