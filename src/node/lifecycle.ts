@@ -248,6 +248,8 @@ export class Lifecycle {
     if (!settings.force && !consumers.leave()) await consumers.hurry();
     consumers.stop();
     if (!store.leave()) await this.#drain.awaitCondition(() => store.leave());
+    const isFree = (): boolean => settings.force || raft?.endWrites?.() !== false;
+    if (!isFree()) await this.#drain.awaitCondition(isFree);
 
     this.#state = "stopped";
     this.#healthChecks?.cancel();

@@ -57,6 +57,8 @@ export interface RaftPart {
   start(): Promise<void>;
   /** Tells the cluster not to count on this node any more. `leave()` follows later. */
   beginToStop?(): void;
+  /** Tells the cluster that this node has made its last write. Returns false while a stopping peer still needs its vote. */
+  endWrites?(): boolean;
   /** Hands over this node's duties before it stops. Never rejects. */
   leave(): Promise<void>;
   stop(): void;

@@ -413,6 +413,11 @@ export class RaftNode implements LinkService, RaftPart {
     this.#membership.beginToStop();
   }
 
+  endWrites(): boolean {
+    this.#membership.endWrites();
+    return !this.#requests.isNeededForLastWrites();
+  }
+
   /**
    * Prepares the cluster for this node's shutdown by handing over leadership. A node without disk storage is
    * also removed from the cluster, because it will return as a new member. The last voter is never removed.
@@ -421,6 +426,7 @@ export class RaftNode implements LinkService, RaftPart {
    */
   async leave(): Promise<void> {
     this.beginToStop();
+    this.#membership.endWrites();
     await this.#requests.leave();
   }
 

@@ -30,6 +30,7 @@ export const DOCUMENT_DIGESTS = "document-digests";
 export const ACTORS_2 = "actors-2";
 export const SAVE_VALUES = "save-values";
 export const LULL = "lull";
+export const LAST_WRITES = "last-writes";
 
 /**
  * The capabilities of this release. Never rename or remove one, even if no code here asks for it: 0.5.0 does.
@@ -45,6 +46,7 @@ export const LULL = "lull";
  * - `document-digests`: notes in a sealed document's log that it has the document open.
  * - `save-values`: answers the request `saveValues` on `CHANNEL_LISTS_PORT`.
  * - `lull`: knows Raft's frames `lull` and `stir`, and waits for the rare heartbeats of an idle leader.
+ * - `last-writes`: reads `hasLastWrites` in Raft's identities.
  * - `chacha`: opens packets of the type `PACKET.chacha`, and prefers them. Only on Deno.
  */
 export const CAPABILITIES: readonly string[] = [
@@ -59,6 +61,7 @@ export const CAPABILITIES: readonly string[] = [
   ACTORS_2,
   SAVE_VALUES,
   LULL,
+  LAST_WRITES,
   ...PREFERS_CHACHA ? [CHACHA] : [],
 ];
 

@@ -95,10 +95,21 @@ export class MemberRequests {
     const { raftId: own, storage: { durable } } = active;
     await this.#until("leave the cluster", { timeoutMs: LEAVE_MS }, (member) => {
       if (member === undefined || !member.members.includes(own) || this.#isLast(member)) return true;
+      if (this.isNeededForLastWrites()) return false;
       if (durable && this.#isDispensable(member)) return true;
       if (member.leads) this.#handOver(member);
       return false;
     }, LEAVE_RETRY_MS).catch(() => undefined);
+  }
+
+  /** If all members with disks stop together, each keeps its vote until the slowest has made its last writes. */
+  isNeededForLastWrites(): boolean {
+    const { holder: { active }, peers, roster } = this.#context;
+    if (active?.storage.durable !== true || roster.lacksMajority()) return false;
+    const members = [...peers.identities().values()].filter((peer) =>
+      peer.clusterId === active.state.clusterId
+    );
+    return !members.some(stays) && members.some(({ hasLastWrites }) => hasLastWrites);
   }
 
   /** Whether a node with a disk can stop now, because no node that stays needs its vote (`handoverOfVotes()`). */

@@ -99,6 +99,7 @@ export class Membership implements MemberHolder {
   /** Whether this node has asked the leader to remove it, because it is about to stop. */
   #leaving = false;
   #isStopping = false;
+  #hasEndedWrites = false;
   /** Whether this node has seen a leader since it started. */
   #hadLeader = false;
   #announcedScore = 0;
@@ -211,6 +212,7 @@ export class Membership implements MemberHolder {
         commit: member?.storedCommit ?? 0,
         marks: member?.marks ?? [],
       },
+      ...this.#isStopping && !this.#hasEndedWrites && { hasLastWrites: true },
     };
   }
 
@@ -320,6 +322,13 @@ export class Membership implements MemberHolder {
   /** Tells the peers that this node has begun to shut down. */
   beginToStop(): void {
     this.#isStopping = true;
+    this.announce();
+  }
+
+  /** Tells the peers that this node's shutdown needs their votes no longer. */
+  endWrites(): void {
+    if (this.#hasEndedWrites) return;
+    this.#hasEndedWrites = true;
     this.announce();
   }
 

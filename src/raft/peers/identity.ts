@@ -69,6 +69,8 @@ export interface Identity {
   readonly score: number;
   /** Only nodes that both have `MARKS_CAPABILITY` tell each other this. */
   readonly standing?: Standing | undefined;
+  /** Set while the node shuts down and may still write. Only a peer with `LAST_WRITES` is told. */
+  readonly hasLastWrites?: true | undefined;
 }
 
 export interface Standing {
@@ -118,7 +120,7 @@ export function identityFields(identity: Identity): unknown[] {
     leaving,
     nodesToReform,
   } = identity;
-  const { expects, score, standing } = identity;
+  const { expects, score, standing, hasLastWrites } = identity;
   const expected = expects.kind === "list" ? [expects.nodeIds, expects.unresolved] : expects.count;
   return [
     raftId,
@@ -135,6 +137,7 @@ export function identityFields(identity: Identity): unknown[] {
     expected,
     score,
     ...standing === undefined ? [] : [encode(STANDING, standing)],
+    ...standing !== undefined && hasLastWrites ? [true] : [],
   ];
 }
 
@@ -155,7 +158,8 @@ export function asIdentity(value: unknown): Identity {
     expected,
     score,
     standing,
-  ] = asList(value, "an identity", 14);
+    hasLastWrites,
+  ] = asList(value, "an identity", 15);
   return {
     raftId: asRaftId(raftId),
     clusterId: clusterId === null ? null : asClusterId(clusterId),
@@ -172,6 +176,7 @@ export function asIdentity(value: unknown): Identity {
     score: asWhole(score, 0, 100, "a score"),
     ...standing !== undefined &&
       { standing: decode(STANDING, asBytes(standing, "a standing"), "a standing") },
+    ...hasLastWrites !== undefined && asBoolean(hasLastWrites, "a flag") && { hasLastWrites: true },
   };
 }
 

@@ -4,11 +4,13 @@
  */
 import { type Bytes, concatBytes, hex, unhex } from "../../lib/bytes.ts";
 import { FlotillaError, shown } from "../../lib/errors.ts";
+import { LAST_WRITES } from "../../peers/link/capabilities.ts";
 import { CONTROL, type Session, STREAMS } from "../../peers/link/contract.ts";
 import type { RawNode } from "../core/raw_node.ts";
 import type { AppendMessage, Message, RaftId } from "../core/types.ts";
 import { MARKS_CAPABILITY } from "../state/marks.ts";
 import { decodeFrame, encodeFrame, type RaftFrame } from "./frames.ts";
+import type { Identity } from "./identity.ts";
 import { decodeMessage, encodeMessage } from "./message_codec.ts";
 import type { PeerTable } from "./peer_table.ts";
 import { PART_BYTES, Transfers } from "./transfers.ts";
@@ -65,9 +67,8 @@ export class Post {
    * still in flight to that peer. All other frames arrive unless the session ends.
    */
   frame(session: Session, frame: RaftFrame): void {
-    const isTooNew = frame.kind === "identity" && !session.capabilities.has(MARKS_CAPABILITY);
     const bytes = encodeFrame(
-      isTooNew ? { ...frame, identity: { ...frame.identity, standing: undefined } } : frame,
+      frame.kind === "identity" ? { ...frame, identity: readableBy(session, frame.identity) } : frame,
     );
     if (bytes.byteLength > PART_BYTES) this.#transfers.send(session, frame.kind, bytes);
     else session.send(CONTROL, this.#port, bytes);
@@ -178,4 +179,12 @@ function mayBeLong({ type }: Message): boolean {
 function matchOf(raw: Sender, raftId: RaftId): number {
   for (const [id, { match }] of raw.progress()) if (id === raftId) return match;
   return 0;
+}
+
+function readableBy({ capabilities }: Session, identity: Identity): Identity {
+  return {
+    ...identity,
+    standing: capabilities.has(MARKS_CAPABILITY) ? identity.standing : undefined,
+    hasLastWrites: capabilities.has(LAST_WRITES) ? identity.hasLastWrites : undefined,
+  };
 }

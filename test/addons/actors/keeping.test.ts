@@ -189,6 +189,21 @@ describe.each(withoutBrokers ? ["embedded"] : ["embedded", "engine"])("actors in
   );
 });
 
+test("keeps the writes of a slow onStop when all nodes with folders stop together", async () => {
+  const { kinds, run, hooks } = boxes();
+  await using site = await Site.start(3, kinds, { cluster: { dataDir: emptyFolder() } });
+  await run(site.nodes[0], "1", ({ storage }) => storage.set("stopped", false));
+  hooks.onStop = async ({ storage }) => {
+    await new Promise((resolve) => setTimeout(resolve, 1_000));
+    storage.set("stopped", true);
+  };
+  await Promise.all(site.running.map((node) => site.stop(node)));
+  hooks.onStop = undefined;
+  await site.restart(3);
+  expect(await run(site.running[0], "1", ({ storage }) => storage.get("stopped"))).toBe(true);
+  expect(site.complaints).toEqual([]);
+}, 30_000);
+
 describe("a handler", () => {
   test("that stores too much, or no JSON, gets an error and changes nothing", async () => {
     const { kinds, run } = boxes();
