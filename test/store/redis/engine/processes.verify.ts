@@ -99,13 +99,17 @@ test.each(Object.keys(SERVERS))("nodes come and go, and a master is killed, on %
   const chat = await chatIn(fleet);
   let term = 0;
   const whole = () =>
-    until("one leader, no other nodes, and no warnings", async () => {
+    until("one leader, no other nodes, and no warnings but those of crashes", async () => {
       const views = await Promise.all(fleet.running.map((node) => fleet.http(node, "/api/cluster")));
       const leaders = views.filter(({ role }) => role === "leader");
       if (leaders.length !== 1 || views.some(({ leaderId }) => leaderId !== leaders[0].nodeId)) return false;
       expect(leaders[0].term).toBeGreaterThanOrEqual(term);
       ({ term } = leaders[0]);
-      return (await fleet.command(fleet.running[0], "status")).code === 0;
+      const { nodes, warnings } = JSON.parse(
+        (await fleet.command(fleet.running[0], "status", "--json")).output,
+      );
+      const areUp = nodes.length === fleet.running.length && nodes.every(({ status }) => status === "up");
+      return areUp && warnings.every((warning) => warning.includes("It crashed"));
     }, WAIT_MS);
   const during = async (name, step, options) => {
     const figures = await withLeases(redis.url, tokens, () => chat.during(() => step().then(whole), options))
