@@ -49,6 +49,7 @@ const FUNCTIONS = [
 export const SNIPPET_NAMES: string = `import type * as flotilla from "flotilla";
 declare global {
   ${FUNCTIONS.map((name) => `const ${name}: typeof flotilla.${name};`).join("\n  ")}
+  const connectionId: string;
   const cluster: flotilla.ServableCluster;
   const client: flotilla.FlotillaClient;
   const authenticate: NonNullable<flotilla.RouteOptions["authenticate"]>;
