@@ -127,7 +127,13 @@ test.each(["dev", "preview"])("vite %s admits its own page", async (command) => 
     programWith("// vite.config.js").replace(/^.*@sveltejs.*\n|sveltekit\(.*?\}\), /gm, ""),
   );
   const args = ["node_modules/vite/bin/vite.js", command, "--host", "127.0.0.1", "--port", `${port}`];
-  const env = command === "dev" ? ENV : { ...ENV, PUBLIC_URL: `ws://127.0.0.1:${port}` };
+  await using redis = await startRedis();
+  const production = {
+    REDIS_URL: redis.url,
+    CLUSTER_SECRET: crypto.randomUUID(),
+    PUBLIC_URL: `ws://127.0.0.1:${port}`,
+  };
+  const env = command === "dev" ? ENV : { ...ENV, ...production };
   await using server = startChild(programOf("node"), args, { cwd: project.path, env });
   await server.waitFor(/Local:/);
   const socket = new WebSocket(`ws://127.0.0.1:${port}/ws?token=ann`, { headers: { origin } } as never);
