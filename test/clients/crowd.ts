@@ -37,7 +37,9 @@ export function writePage(folder) {
 }
 
 const tokenOf = (sub) =>
-  new SignJWT({ sub, channels: { [ROOM]: ["subscribe", "publish"] } }).setProtectedHeader({ alg: "HS256" })
+  new SignJWT({ sub, channels: { [ROOM]: ["subscribe", "publish", "history"] } }).setProtectedHeader({
+    alg: "HS256",
+  })
     .sign(new TextEncoder().encode(SECRET));
 
 export class Crowd {

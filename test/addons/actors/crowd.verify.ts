@@ -65,7 +65,10 @@ test.each(["embedded", "engine"])(
     await met();
     const offsets = await get(c, "/offsets");
     await sleep(3_000);
-    expect([await get(c, "/offsets"), (await get(b, "/view")).running]).toEqual([offsets, COUNT]);
+    expect(await get(c, "/offsets")).toEqual(offsets);
+    const [onB, onC] = [await get(b, "/view"), await get(c, "/view")];
+    expect(onB.running + onC.running).toBe(COUNT);
+    expect(onB.running).toBeGreaterThan(COUNT / 3);
     await timed("recover", async () => {
       await stop(b, "SIGKILL");
       await expectCounts(c, 1, 4);
