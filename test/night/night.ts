@@ -17,7 +17,7 @@ const applicationFor = (steadyRuntime) => ({
   settingsOf: (_, { runtime }) => ({ version: runtime === steadyRuntime ? 1 : 2 }),
 });
 /** Warming up takes a share of the visits, and enough of them to create each room and actor. */
-const WARM_UP_SHARE = 0.15, WARM_UP_VISITS_MIN = 600;
+const WARM_UP_SHARE = 0.15, WARM_UP_VISITS_MIN = 2_000;
 /** Longer than all that a node keeps for clients that may come back. The heap of Bun takes 100 s to settle. */
 const REST_MS = 120_000;
 /** How much more of each the cluster may hold after the night than after warming up. */

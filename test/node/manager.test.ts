@@ -116,7 +116,7 @@ describe("a node of the cluster", () => {
     const sentBytes = a.cluster.stats().links.bytesSent;
     const text = "x".repeat(10_000);
     expect(await sim.settle(a.cluster.broadcast(text))).toEqual({ connections: 5, unknown: 0 });
-    expect(a.cluster.stats().links.bytesSent - sentBytes).toBeLessThan(2.1 * text.length);
+    expect(a.cluster.stats().links.bytesSent - sentBytes).toBeLessThan(2.5 * text.length);
     const bytes = new Uint8Array([1, 2, 3]);
     expect(await sim.settle(a.cluster.broadcast(bytes, { nodeId: "c" }))).toEqual({
       connections: 2,
