@@ -222,6 +222,7 @@ export const LIMITS = {
     ["`onStart`", time(constant("START_MS", "actors/start.ts")), "it counts as failed"],
     ["`onConnect`", time(constant("GREETING_MS", "actors/members.ts")), "closed with 1011"],
     ["a client's wait for a host", time(constant("HOST_MS", "actors/context.ts")), "closed with 1013"],
+    ["a call's wait for a view that was lost", time(constant("LOST_VIEW_MS")), "it resolves with the older view"],
   ],
   "Consumers": [
     ["consumers of a node; patterns of each", `${count(constant("CONSUMERS_MAX"))}; ${count(constant("PATTERNS_MAX"))}`, "`invalid-option`"],

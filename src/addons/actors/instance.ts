@@ -272,9 +272,10 @@ export class Instance implements Backing {
       const receipt = await Scheduler.of(this.#context.clock).call("request", this, take);
       if (receipt === undefined) return await this.batch(batch, nodeId);
       await this.commits.sync();
+      const named = this.members.withViews(receipt, batch.id);
       const earlier = this.members.messagesBefore(receipt, batch.id);
       if (earlier !== undefined) await earlier;
-      return receipt;
+      return named;
     });
   }
 

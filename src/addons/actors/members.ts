@@ -293,6 +293,15 @@ export class Members {
     return member.hasMissed ? { ...receipt, close: MISSED } : receipt;
   }
 
+  /** Returns the receipt with replies that name their view. Its writes must be kept. */
+  withViews(receipt: Receipt, id: string): Receipt {
+    const { views } = this;
+    if (views === undefined || receipt.replies === undefined) return receipt;
+    const member = this.#members.get(this.#owner.state.senders.get(id)?.[0] ?? "");
+    if (member === undefined) return receipt;
+    return { ...receipt, replies: receipt.replies.map((reply) => views.nameIn(member, reply)) };
+  }
+
   /** Resolves when a receipt's close or replies can no longer overtake the messages to its attachment. */
   messagesBefore({ close, replies }: Receipt, id: string): Promise<void> | undefined {
     const connectionId = this.#owner.state.senders.get(id)?.[0];
@@ -358,7 +367,8 @@ export class Members {
   #replyLate(member: Member, nodeId: string, id: string, reply: NumberedReply): void {
     this.#owner.commits.hold((failure) => {
       if (failure !== undefined) return this.#owner.poke(nodeId, id);
-      const send = (): unknown => this.#lateReplies?.send(nodeId, id, reply);
+      const named = this.views?.nameIn(member, reply) ?? reply;
+      const send = (): unknown => this.#lateReplies?.send(nodeId, id, named);
       const earlier = this.#context.cluster.node.router.afterMessages(member.connection.id, "sent");
       member.delivery = Promise.all([member.delivery, earlier?.then(send) ?? send()]);
     });

@@ -2,9 +2,11 @@
 import { FlotillaError } from "../../lib/errors.ts";
 import { isPromise } from "../../lib/is_promise.ts";
 import { sizeOf } from "../../protocol/contract.ts";
+import { replyAfterView } from "../events/views.ts";
 import type { ActorConnection } from "./actor.ts";
 import type { Context } from "./context.ts";
 import { patchBetween } from "./patches.ts";
+import type { NumberedReply } from "./peers.ts";
 
 /** A shorter view is always sent whole, because a patch would save little. */
 const PATCHED_LENGTH_MIN = 256;
@@ -104,6 +106,13 @@ export class Views<Member extends { readonly connection: ActorConnection }> {
   awaitsReply(member: Member): void {
     const viewer = this.#viewers.get(member);
     if (viewer !== undefined) viewer.isWaiting = true;
+  }
+
+  /** Lets a reply that is due name the member's latest view, because that may have been lost on its way. */
+  nameIn(member: Member, [number, reply]: NumberedReply): NumberedReply {
+    const view = this.#viewers.get(member)?.sent;
+    if (view === undefined || typeof reply !== "string") return [number, reply];
+    return [number, replyAfterView(reply, view.at, this.#epoch)];
   }
 
   /** Computes all views. Returns the function that sends them, to be called once all writes so far are kept. */

@@ -20,12 +20,16 @@ export function typedClient<Of extends Events>(client: EventClient, defined?: Of
     on: (event, listener) =>
       client.listen({ name: `event ${event}`, onMessage: listenerFor(known(event), listener) }),
     async call(call, ...[data, options]) {
-      const reply = await client.request(encode({ call, data }), options);
-      const error = decodeError(reply);
-      if (error !== undefined) throw error;
-      return decode(reply).data as never;
+      return resultOf(await client.request(encode({ call, data }), options)) as never;
     },
   };
+}
+
+/** Returns the data in the reply to a call. Throws an `InvalidDataError` for a refusal. */
+export function resultOf(reply: unknown): unknown {
+  const error = decodeError(reply);
+  if (error !== undefined) throw error;
+  return decode(reply).data;
 }
 
 export async function emit(

@@ -5,6 +5,7 @@
  *   a whole view   {"view":…,"at":7,"epoch":2}
  *   its changes    {"patch":[…],"from":7,"at":9}, with `add`, `remove` and `replace` of JSON Patch (RFC 6902).
  *                  A `move` of a key to its own path makes it the last of its object.
+ *   a reply        {"at":9,"epoch":2,"data":…}: these numbers name the view that shows what the call has done.
  */
 import { decode } from "./wire.ts";
 
@@ -29,6 +30,12 @@ export function isViewMessage(message: unknown): boolean {
   return typeof message === "string" && (message.startsWith('{"view":') || message.startsWith('{"patch":'));
 }
 
+/** Adds the numbers of a view to a reply in the format of wire.ts. */
+export function replyAfterView(reply: string, at: number, epoch: number): string {
+  const numbers = `{"at":${at},"epoch":${epoch}`;
+  return reply === "{}" ? `${numbers}}` : `${numbers},${reply.slice(1)}`;
+}
+
 /** Keeps the newest view of one client. It never changes an earlier one, and reuses the parts that are equal. */
 export class ViewReader {
   /** Undefined until the first view. */
@@ -46,6 +53,12 @@ export class ViewReader {
     this.view = patch === undefined ? sharing(this.view, view) : patched(this.view, patch);
     this.#at = at;
     this.#epoch = epoch;
+  }
+
+  /** Whether the view that a reply names has yet to arrive. */
+  isBehind(reply: unknown): boolean {
+    const { at = 0, epoch = 0 } = decode(reply) as Partial<Fields>;
+    return epoch === this.#epoch ? at > this.#at : epoch > this.#epoch;
   }
 }
 

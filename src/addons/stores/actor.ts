@@ -1,9 +1,11 @@
 /** Follows one actor, on a connection of its own. */
-import { type ClientClose, FlotillaError } from "../../client/mod.ts";
+import { type ClientClose, type FlotillaClient, FlotillaError } from "../../client/mod.ts";
+import { systemClock } from "../../lib/clock.ts";
 import { ACTOR_ERASED, CLOSE } from "../../lib/net/close_codes.ts";
-import { typedClient } from "../events/on_client.ts";
+import { within } from "../../lib/within.ts";
+import { resultOf } from "../events/on_client.ts";
 import { isViewMessage, ViewReader } from "../events/views.ts";
-import { decode } from "../events/wire.ts";
+import { decode, encode } from "../events/wire.ts";
 import type { ActorOptions, ActorState, Name, UsedActor } from "./contract.ts";
 import { followConnection } from "./follow.ts";
 import type { Follow, Session, Source } from "./session.ts";
@@ -13,6 +15,10 @@ const CONNECTING: ActorState = { status: "connecting", view: undefined, error: n
 const CLOSED: ActorState = { ...CONNECTING, status: "closed" };
 /** Stands for the page's own host while a path is resolved. */
 const OWN_HOST = "ws://own.invalid";
+/** How long a call that has its reply waits for a view that was lost, in ms. The next connection brings it. */
+export const LOST_VIEW_MS = 10_000;
+
+const readers = new WeakMap<FlotillaClient, ViewReader>();
 
 export function actor<Instance>(
   session: Session,
@@ -33,7 +39,9 @@ export function actor<Instance>(
     try {
       const state = session.stateOf(source);
       if (state?.status === "closed") throw state.error;
-      return await typedClient(client).call(call as never, ...[input, options] as never as []);
+      const reply = await client.request(encode({ call, data: input }), options);
+      await viewOf(reply, client);
+      return resultOf(reply);
     } finally {
       // The caller expects the view that its call has changed.
       session.flush();
@@ -61,6 +69,21 @@ export function actor<Instance>(
   );
 }
 
+/** Resolves when the client has the view that the reply names, or will not get it soon. */
+async function viewOf(reply: unknown, client: FlotillaClient): Promise<void> {
+  const reader = readers.get(client) as ViewReader;
+  if (!reader.isBehind(reply)) return;
+  const stops: (() => void)[] = [];
+  const arrival = new Promise<void>((resolve) => {
+    stops.push(client.on("close", () => resolve()));
+    stops.push(client.on("message", () => {
+      if (!reader.isBehind(reply)) resolve();
+    }));
+  });
+  await within(systemClock, LOST_VIEW_MS, arrival, () => {});
+  for (const stop of stops) stop();
+}
+
 /** Resolves `path` against the URL of the provider, and keeps its query, which may sign the user in. */
 function beside(url: string | URL, path: string): string {
   const base = new URL(url, OWN_HOST);
@@ -70,6 +93,7 @@ function beside(url: string | URL, path: string): string {
 
 const followActor: Follow<ActorState> = (client, changed) => {
   const reader = new ViewReader();
+  readers.set(client, reader);
   const connection = followConnection(client, changed);
   let error: FlotillaError | null = null;
   const closed = (close: ClientClose): void => {

@@ -178,3 +178,20 @@ test("the hook of Vue follows a name that changes", async () => {
   );
   app.unmount();
 });
+
+test("a call resolves only with its view, also if the node has failed to deliver that", async () => {
+  await using site = await startSite(2);
+  const [host, other] = site.nodes;
+  await site.sdk(host, "counter/1?token=bob");
+  await until("the actor", () => host.cluster.node.tally.actors.running === 1);
+  const store = actorStore(propsFor({ nodes: [other] }), "counter", "1");
+  const stop = store.subscribe(() => {});
+  await until("the view", () => store.get().view?.count === 0);
+  const { deliver } = host.cluster;
+  host.cluster.deliver = (ids) => {
+    host.cluster.deliver = deliver;
+    return Promise.resolve(new Map(ids.map((id) => [id, "timeout"])));
+  };
+  expect([await store.get().call("add", 2), store.get().view.count]).toEqual([2, 2]);
+  stop();
+});
