@@ -31,6 +31,9 @@ const GROWTH_MAX = {
   fields: 700,
 };
 
+/** For so many users who seem to be online, a fault quotes their events and their connections. */
+const EVIDENCE_MAX = 3;
+
 const sum = (numbers) => numbers.reduce((sum, each) => sum + each, 0);
 
 /** Lists each key with the number of its fields or members. The entries of logs have limits of their own. */
@@ -73,7 +76,8 @@ async function takeSnapshot({ fleet, steady }, name) {
 /** Says what the consumer, the documents and the actors lack. */
 async function faultsInDatabase({ fleet, steady, rooms, said, edits, counters }) {
   const faults = [], messages = new Set(), online = new Set(), rows = new Map();
-  for (const line of readFileSync(fleet.pathOf("events"), "utf8").split("\n")) {
+  const lines = readFileSync(fleet.pathOf("events"), "utf8").split("\n");
+  for (const line of lines) {
     const [type, subject] = line.split(" ");
     if (type === "message") messages.add(subject);
     if (type === "online") online.add(subject);
@@ -84,7 +88,15 @@ async function faultsInDatabase({ fleet, steady, rooms, said, edits, counters })
     Array.from({ length: room.kept }, (_, at) => room.doubtful.has(at + 1) ? [] : room.textOf(at + 1)).flat();
   const kept = [...said.keys(), ...rooms.flatMap(spoken)];
   faults.push(...kept.filter((text) => !messages.has(text)).map((text) => `the consumer lacks ${text}`));
-  faults.push(...[...online].map((userId) => `the consumer takes ${userId} to be online`));
+  for (const [at, userId] of [...online].entries()) {
+    const evidence = at < EVIDENCE_MAX && {
+      events: lines.filter((line) => line.includes(` ${userId} `)).slice(-6),
+      ...await fleet.ask(steady, "connectionsOf", { userId }),
+    };
+    faults.push(
+      `the consumer takes ${userId} to be online${evidence ? `: ${JSON.stringify(evidence)}` : ""}`,
+    );
+  }
   for (const { documentName, text } of edits) {
     if (!rows.has(documentName)) rows.set(documentName, fleet.readRow(documentName));
     if (!rows.get(documentName).includes(text)) faults.push(`the database lacks ${text} in ${documentName}`);

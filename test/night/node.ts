@@ -46,7 +46,9 @@ const cluster = createCluster({
 });
 
 cluster.consume("archive", { events: ["message", "online", "offline"], channels: ["room:*"] }, (events) => {
-  const lines = events.map(({ type, userId, data }) => `${type} ${type === "message" ? data : userId}\n`);
+  const lines = events.map(({ id, type, userId, data }) =>
+    `${type} ${type === "message" ? data : userId} ${id} on ${port} at ${new Date().toISOString()}\n`
+  );
   appendFileSync(join(database, "events"), lines.join(""));
 });
 
@@ -183,6 +185,7 @@ const commands = {
     return { count: await ask("count"), rangAt: await ask("rangAt") };
   },
   versions: async ({ name }) => ({ versions: await allActors.get("account", name).call("versions") }),
+  connectionsOf: async ({ userId }) => ({ connections: await cluster.user(userId).connections() }),
   async reauthorize({ userId }) {
     await cluster.user(userId).reauthorize();
     return {};

@@ -1,6 +1,7 @@
 /**
  * Each kind of client. A visit gets a `name` that nobody has had before, the `port` of its line, and the `world`. It does
- * what such a client does, stays until `stay()` resolves, and throws if it was wronged. `held` closes it.
+ * what such a client does, stays until `stay()` resolves, and throws if it was wronged. `held` closes it. Its
+ * `story` is quoted with its fault.
  */
 import { rmSync, writeFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -35,12 +36,18 @@ function Blocked() {
   throw new Error("this network blocks WebSockets");
 }
 
-function sdkClient({ name, port, held }, options, path = "/ws") {
+function sdkClient({ name, port, held, story }, options, path = "/ws") {
   const client = createClient(`ws://127.0.0.1:${port}${path}`, {
     token: name,
     ...CLIENT_OPTIONS,
     ...options,
   });
+  for (const event of ["connect", "disconnect", "reconnecting", "reconnect", "close"]) {
+    client.on(
+      event,
+      (details) => story.push(`${new Date().toISOString()} ${event} ${JSON.stringify(details)}`),
+    );
+  }
   held.defer(() => client.close());
   return client;
 }
@@ -89,6 +96,7 @@ const sdk = (options) => async (visit) => {
   const { name, world, stay } = visit, client = sdkClient(visit, options);
   const [room, gauge] = readingsOf(world, false);
   const channel = channelFor(client, room);
+  channel.on("removed", ({ message }) => visit.story.push(`removed: ${message}`));
   await Promise.all([
     channel.subscribe(),
     client.subscribe(gauge.topic.name, { onMessage: gauge.got }).ready,

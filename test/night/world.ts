@@ -15,6 +15,8 @@ const VISITS_AT_ONCE_MAX = 400;
 const MIX = [...Object.keys(KINDS), ...Array(6).fill("sdk"), "plain", "plain", "centrifugo", "player"];
 /** For how long after a disturbance calls may still fail. */
 const AFTERMATH_MS = 2_000;
+/** A fault quotes so many of the last things that have happened to its client. */
+const STORY_LINES = 12;
 
 const several = (count, make) => Array.from({ length: count }, (_, at) => make(at));
 export const trace = (...words) => process.env.NIGHT_TRACE && console.log(new Date().toISOString(), ...words);
@@ -134,11 +136,13 @@ export class World {
 
   async #visit(kind, stay) {
     const name = `${kind}-${this.counts.visits++}`, { port } = this.pick(this.#lines);
+    const story = [];
     using held = new DisposableStack();
     try {
-      await KINDS[kind]({ name, port, world: this, stay, held, startedAt: performance.now() });
+      await KINDS[kind]({ name, port, world: this, stay, held, story, startedAt: performance.now() });
     } catch (thrown) {
-      this.faults.push(`${name}: ${thrown.message ?? JSON.stringify(thrown)}`);
+      const fault = `${name}: ${thrown.message ?? JSON.stringify(thrown)}`;
+      this.faults.push([fault, ...story.slice(-STORY_LINES)].join("; "));
       trace(this.faults.at(-1));
     }
   }
