@@ -262,6 +262,7 @@ export const LIMITS = {
     ["after a restart or failover, waiting for all nodes to say what they have seen", "`peerTimeoutMs`", "readers are told of a gap"],
     ["waiting for an answer of Redis", time(constant("REDIS_SILENCE_MS")), "a write gets `timeout`; a read is repeated"],
     ["holding calls in a [planned failover](redis.md#failovers), after a sentinel's latest announcement", time(constant("FAILOVER_HOLD_MS_MAX")), "calls go to the former master again"],
+    ["confirming only the writes that all replicas have, after the same announcement", time(constant("FAILOVER_OPEN_MS_MAX")), "`redisReplicas` decides again"],
     ["one `WAIT` for [a replica](redis.md#waiting-for-replicas); a write may first wait for the previous one", time(constant("REPLICAS_WAIT_MS_MAX")), "writes go on without; with a number in `redisReplicas`, `timeout`"],
     ["calls that wait for Redis", bytes(constant("REDIS_WAITING_BYTES_MAX")), "`backpressure`"],
     ["new entries that reach the other nodes without a read", bytes(constant("NOTICE_BYTES_MAX", "logs/notice.ts")), "each node reads them from Redis"],

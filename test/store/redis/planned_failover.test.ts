@@ -116,6 +116,29 @@ describe.skipIf(withoutBrokers)("a planned failover with Sentinel", () => {
     expect(textsOf(await read(b, "log"))).toEqual(["first", ...codes.map((_, at) => `${at}`)]);
   }, 3 * FAILOVER_MS_MAX);
 
+  test(
+    "the former master confirms no write while a sentinel is late with the news of a promotion",
+    async () => {
+      await using held = new AsyncDisposableStack();
+      const group = await startSentinels(held);
+      const [acting] = group.sentinels;
+      const { a } = held.use(await openRedisStores(group.url));
+      await append(a, "log", ["first"]);
+      await untilHeard(acting, 2);
+      // The test promotes the replica itself, once the sentinel can no longer tell.
+      await askRedis(group.replica.url, "ACL", "SETUSER", "default", "-slaveof");
+      await failOver(acting);
+      await group.kill(acting);
+      await askRedis(group.replica.url, "REPLICAOF", "NO", "ONE");
+      expect(await codeOf(append(a, "log", ["lost"]))).toBe("timeout");
+
+      await askRedis(group.replica.url, "REPLICAOF", "127.0.0.1", portOf(await group.masterOf("")));
+      const isConfirmed = async () => await codeOf(append(a, "log", ["kept"])) === "resolved";
+      await until("writes with the replica", isConfirmed, FAILOVER_MS_MAX);
+    },
+    3 * FAILOVER_MS_MAX,
+  );
+
   test("a store that may not listen to the sentinels warns, and still follows them", async () => {
     await using held = new AsyncDisposableStack();
     const { url, sentinels, replica } = await startSentinels(held), warnings: string[] = [];

@@ -20,6 +20,11 @@ import { redisAddress } from "./redis_url.ts";
  * promotion within about a second. After a much longer hold, the leader could not renew its lease in time.
  */
 const FAILOVER_HOLD_MS_MAX = 2_000;
+/**
+ * How long a failover whose end nobody has announced may still replace the master, in milliseconds. A sentinel that has
+ * stalled takes no action for 30 seconds.
+ */
+const FAILOVER_OPEN_MS_MAX = 60_000;
 /** How long an announced master is trusted without asking, in milliseconds. Other sentinels may not know it yet. */
 const ANNOUNCED_MS = 2_000;
 const SENTINELS_MAX = 32;
@@ -54,8 +59,10 @@ interface Listening {
 
 export class RedisFailovers {
   readonly #options: FailoversOptions;
-  /** By the address of the sentinel: until when its failover counts as under way, by `Clock.now()`. */
-  readonly #underWay = new Map<string, number>();
+  /** By the address of the sentinel: when it has last announced a failover that has not ended, by `Clock.now()`. */
+  readonly #begun = new Map<string, number>();
+  /** The address of the master whose failovers these are. */
+  #master = "";
   /** The addresses of the sentinels that do not let this node listen. */
   readonly #refusing = new Set<string>();
   #announced: { readonly master: string; readonly until: number } | undefined;
@@ -66,10 +73,17 @@ export class RedisFailovers {
 
   /** Whether a replica is about to be promoted, so that a write to the master could be lost. */
   get isUnderWay(): boolean {
-    if (this.#underWay.size === 0) return false;
-    const now = this.#options.clock.now();
-    for (const [sentinel, until] of this.#underWay) if (until <= now) this.#underWay.delete(sentinel);
-    return this.#underWay.size > 0;
+    return this.#hasBegunWithin(FAILOVER_HOLD_MS_MAX);
+  }
+
+  /** Whether a replica may have been promoted although no sentinel has said so. That outlasts `isUnderWay`. */
+  get isOpen(): boolean {
+    return this.#hasBegunWithin(FAILOVER_OPEN_MS_MAX);
+  }
+
+  #hasBegunWithin(ms: number): boolean {
+    if (this.#begun.size === 0) return false;
+    return this.#options.clock.now() < Math.max(...this.#begun.values()) + ms;
   }
 
   get isRefused(): boolean {
@@ -88,6 +102,8 @@ export class RedisFailovers {
   listen(master: string, replaced: () => void, signal: AbortSignal): void {
     const listening = { master, replaced, signal, sentinels: new Set<string>() };
     this.#refusing.clear();
+    if (master !== this.#master) this.#begun.clear();
+    this.#master = master;
     for (const address of this.#options.addresses) this.#add(address, listening);
   }
 
@@ -136,16 +152,16 @@ export class RedisFailovers {
     // A sentinel may still be finishing the failover that led to the current master.
     if (master !== listening.master) return;
     if (BEGINS.includes(event)) this.#hold(sentinel);
-    else if (ABORTS.includes(event)) this.#underWay.delete(sentinel);
+    else if (ABORTS.includes(event)) this.#begun.delete(sentinel);
     else if (subject !== master) {
       this.#announced = { master: subject, until: this.#options.clock.now() + ANNOUNCED_MS };
-      this.#underWay.clear();
+      this.#begun.clear();
       listening.replaced();
     }
   }
 
   #hold(sentinel: string): void {
-    this.#underWay.set(sentinel, this.#options.clock.now() + FAILOVER_HOLD_MS_MAX);
+    this.#begun.set(sentinel, this.#options.clock.now());
   }
 }
 

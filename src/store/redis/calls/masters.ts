@@ -168,7 +168,7 @@ export class Masters {
     });
     const replicas = wanted === 0
       ? undefined
-      : new Replicas({ wanted, server, link, clock, random: this.#random });
+      : new Replicas({ wanted, server, link, clock, random: this.#random, topology: this.#topology });
     onAbort(link.signal, () => {
       if (known.master?.serverClock.at(clock.now()) !== undefined) this.#lastClock = known.master.serverClock;
     });

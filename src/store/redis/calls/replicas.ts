@@ -13,7 +13,7 @@ import { asWarning, type Warning } from "../../../lib/warning.ts";
 import { type RedisClient, redisRemedy, type RedisServer, whyFailed } from "../../../lib/net/redis/redis.ts";
 import { ReplicaCount, replicasIn, sendWait } from "./replica_count.ts";
 import { ServerLink } from "./server_link.ts";
-import type { Surroundings } from "./topology.ts";
+import type { Surroundings, Topology } from "./topology.ts";
 
 /** How long one WAIT lasts at most, in milliseconds. */
 const REPLICAS_WAIT_MS_MAX = 1_000;
@@ -40,6 +40,7 @@ export interface ReplicasOptions {
   readonly link: ServerLink;
   readonly random: Random;
   readonly clock: Surroundings["clock"];
+  readonly topology: Pick<Topology, "isFailingOver">;
 }
 
 /** The writes that one WAIT confirms. */
@@ -61,6 +62,8 @@ export class Replicas {
   #rounds = 0;
   /** Undefined if the server does not tell. */
   #online: number | undefined;
+  /** The same before a failover, and at least one. */
+  #onlineBefore = 1;
   #count: ReplicaCount | undefined;
   #warnsUntil = -Infinity;
   /** Since when writes go on without a replica, because none has answered. */
@@ -87,7 +90,14 @@ export class Replicas {
   }
 
   get #mustWait(): boolean {
-    return this.#options.wanted !== undefined || ((this.#online ?? 0) > 0 && this.#stalledAt === undefined);
+    return this.#required !== undefined || ((this.#online ?? 0) > 0 && this.#stalledAt === undefined);
+  }
+
+  /** How many replicas a write cannot do without. In a failover, any replica that lacks it may be the next master. */
+  get #required(): number | undefined {
+    const { wanted, topology } = this.#options;
+    if (!topology.isFailingOver || this.#isWaitRefused) return wanted;
+    return Math.max(wanted ?? 1, this.#onlineBefore);
   }
 
   /** Must be called regularly, with the answer to INFO. Writes must not begin before it has resolved once. */
@@ -96,6 +106,7 @@ export class Replicas {
     if (this.#options.wanted !== undefined || listed !== undefined) this.#online = listed;
     else await this.#countWithoutInfo();
     if (this.#online === 0) this.#stalledAt = undefined;
+    if (!this.#options.topology.isFailingOver) this.#onlineBefore = this.#online || 1;
     if (this.#stalledAt !== undefined && !this.#isProbing && !this.#isWaitRefused) void this.#probe();
   }
 
@@ -161,15 +172,18 @@ export class Replicas {
   /** Returns why the writes of a round fail, if they do. `count` is the result of `#wait()`. */
   #judge(count: number | undefined): string | undefined {
     const { wanted, clock } = this.#options;
-    if (wanted === undefined) {
-      this.#isWaitRefused = count === undefined;
+    this.#isWaitRefused = count === undefined;
+    const required = this.#required;
+    if (required === undefined) {
       if ((count ?? 0) === 0) this.#stalledAt = clock.now();
       return undefined;
     }
     if (count === undefined) {
       return "cannot wait for the replicas: Redis refuses WAIT; allow this user the command";
     }
-    return count >= wanted ? undefined : `only ${count} of ${wanted} replicas (redisReplicas) have it`;
+    if (count >= required) return undefined;
+    const rule = required === wanted ? "redisReplicas" : "a failover has begun";
+    return `only ${count} of ${required} replicas (${rule}) have it`;
   }
 
   /** Finds out whether a replica has caught up, while no write waits for it. */
@@ -187,7 +201,7 @@ export class Replicas {
     const client = await own.client;
     const [, count] = await own.watch(Promise.all([
       evaluate(client, BARRIER, key),
-      sendWait(client, this.#options.wanted ?? 1, REPLICAS_WAIT_MS_MAX),
+      sendWait(client, this.#required ?? 1, REPLICAS_WAIT_MS_MAX),
     ]));
     return count;
   }

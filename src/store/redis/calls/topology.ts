@@ -46,6 +46,11 @@ export class Topology {
     return this.#connector.failovers?.isUnderWay === true;
   }
 
+  /** Whether the sentinels have begun to replace the master, and have not said how that has ended. */
+  get isFailingOver(): boolean {
+    return this.#connector.failovers?.isOpen === true;
+  }
+
   get warnings(): Warning[] {
     return this.#connector.failovers?.isRefused === true ? [asWarning(SENTINEL_REFUSES)] : [];
   }
