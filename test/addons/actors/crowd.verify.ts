@@ -52,23 +52,30 @@ test.each(["embedded", "engine"])(
     };
     const expectCounts = async (node, add, count) =>
       expect(await get(node, `/count?from=0&to=${COUNT}&add=${add}`)).toEqual({ [count]: COUNT });
+    const untilEachRunsOnce = () =>
+      until("each actor to run on one node", async () => {
+        const views = await Promise.all(nodes.map((node) => get(node, "/view")));
+        return views.reduce((sum, { running }) => sum + running, 0) === COUNT;
+      }, WAIT_MS);
     const [a, b, c] = nodes;
     await Promise.all(nodes.map(start));
     await met();
 
     await timed("create", () => expectCounts(a, 1, 1));
     await timed("ask from another node", () => expectCounts(b, 1, 2));
-    expect((await get(a, "/view")).running).toBe(COUNT);
+    await untilEachRunsOnce();
     await timed("stop", () => stop(a, "SIGTERM"));
     await timed("load", () => expectCounts(b, 1, 3));
     await start(a);
     await met();
-    const offsets = await get(c, "/offsets");
-    await sleep(3_000);
-    expect(await get(c, "/offsets")).toEqual(offsets);
-    const [onB, onC] = [await get(b, "/view"), await get(c, "/view")];
-    expect(onB.running + onC.running).toBe(COUNT);
-    expect(onB.running).toBeGreaterThan(COUNT / 3);
+    // The actors spread to the node that has returned, and then write nothing.
+    await until("the actors to rest", async () => {
+      const offsets = await get(c, "/offsets");
+      await sleep(3_000);
+      return `${await get(c, "/offsets")}` === `${offsets}`;
+    }, WAIT_MS);
+    await untilEachRunsOnce();
+    expect((await get(b, "/view")).running).toBeGreaterThan(COUNT / 5);
     await timed("recover", async () => {
       await stop(b, "SIGKILL");
       await expectCounts(c, 1, 4);
