@@ -83,7 +83,9 @@ export class RedisFailovers {
 
   #hasBegunWithin(ms: number): boolean {
     if (this.#begun.size === 0) return false;
-    return this.#options.clock.now() < Math.max(...this.#begun.values()) + ms;
+    const ageMs = this.#options.clock.now() - Math.max(...this.#begun.values());
+    if (ageMs >= FAILOVER_OPEN_MS_MAX) this.#begun.clear();
+    return ageMs < ms;
   }
 
   get isRefused(): boolean {
