@@ -6,12 +6,15 @@ import { askRedis, type Redis, withoutBrokers } from "../../support/redis.ts";
 import { until } from "../../support/until.ts";
 import { append, read, textsOf } from "../log/store_suite.ts";
 import { FAILOVER_MS_MAX, keepAppending } from "./failover.ts";
-import { collect, portOf, startSentinels } from "./replicated.ts";
+import { portOf, startSentinels } from "./replicated.ts";
 import { openRedisStores } from "./stores.ts";
 
 /** What the guide asks for a user of the sentinels. */
 const GUIDE_RULES = ["on", ">p", "allchannels", "+subscribe", "+ping"]
   .concat(["get-master-addr-by-name", "master", "sentinels"].map((name) => `+sentinel|${name}`));
+
+/** For so many ms after a sentinel's announcement, nodes hold their calls. */
+const HOLD_MS = 2_000;
 
 const failOver = ({ url }: Redis): Promise<void> =>
   until(
@@ -27,6 +30,22 @@ const untilHeard = ({ url }: Redis, listeners: number): Promise<void> =>
     FAILOVER_MS_MAX,
   );
 
+/** Collects the messages of `channel` until its node stops, and goes on after each gap. */
+function follow(channel) {
+  const heard: unknown[] = [], gaps: string[] = [];
+  const readAfter = async (after?: string) => {
+    try {
+      for await (const { data } of channel.messages({ after })) heard.push(data);
+    } catch (error) {
+      if (error.code !== "compacted") throw error;
+      gaps.push(error.firstOffset);
+      await readAfter(error.firstOffset);
+    }
+  };
+  void readAfter();
+  return { heard, gaps };
+}
+
 describe.skipIf(withoutBrokers)("a planned failover with Sentinel", () => {
   test(
     "loses no message, key, lease or peer, even if the URL does not list the acting sentinel",
@@ -41,7 +60,7 @@ describe.skipIf(withoutBrokers)("a planned failover with Sentinel", () => {
       }/main?sentinel_username=u&sentinel_password=p`;
       const site = held.use(new Site(engine, { channels: { room: { history: { entries: 10_000 } } } }));
       const nodes = await site.ready(2), events: unknown[] = [], sent: string[] = [];
-      const heard = collect(nodes[1].channel("room"));
+      const { heard, gaps } = follow(nodes[1].channel("room"));
       await until("the subscription", async () => {
         await nodes[0].channel("room").publish("first");
         return heard.length > 0;
@@ -51,14 +70,22 @@ describe.skipIf(withoutBrokers)("a planned failover with Sentinel", () => {
       }
       // Each node has a store and a transport.
       await untilHeard(acting, 4);
-      let isOver = false;
+      let isOver = false, askedAt = Infinity, announcedAt = Infinity;
+      // The replica is promoted a tenth of a second after the announcement. A write that is under way then may miss
+      // it, and so may one that outlasts the hold. These must not be confirmed, and may be kept or not.
+      const doubtful = new Set<unknown>();
+      const mayTimeOut = (startedAt: number) =>
+        performance.now() >= askedAt + (startedAt < announcedAt ? 0 : HOLD_MS);
       const writers = nodes.flatMap((node, at) =>
         [(text) => node.channel("room").publish(text), (text) => node.state.set(text, text)].map(
           async (write, kind) => {
             for (let count = 0; !isOver; count++) {
               const text = `${["message", "key"][kind]} ${at} ${count}`;
-              await write(text);
-              sent.push(text);
+              const startedAt = performance.now();
+              await write(text).then(() => sent.push(text), (error) => {
+                if (error.code !== "timeout" || !mayTimeOut(startedAt)) throw error;
+                doubtful.add(text);
+              });
               await new Promise((resolve) => setTimeout(resolve, 10));
             }
           },
@@ -67,7 +94,11 @@ describe.skipIf(withoutBrokers)("a planned failover with Sentinel", () => {
       const all = Promise.all(writers);
       all.catch(() => {});
       held.defer(() => void (isOver = true));
+      askedAt = performance.now();
       await failOver(acting);
+      // The sentinel has sent its announcement before this answer.
+      await askRedis(acting.url, "PING");
+      announcedAt = performance.now();
       await until("the new master", async () => await masterOf("") === replica, FAILOVER_MS_MAX);
       const isWrittenThere = async () =>
         textOf(await nodes[0].state.get("moved")) === "yes" &&
@@ -86,12 +117,15 @@ describe.skipIf(withoutBrokers)("a planned failover with Sentinel", () => {
 
       const messages = sent.filter((text) => text.startsWith("message")).sort();
       const kept = await nodes[0].channel("room").history({ last: 10_000 });
-      const sorted = (texts: unknown[]) => texts.filter((text) => text !== "first").sort();
+      const sorted = (texts: unknown[]) =>
+        texts.filter((text) => text !== "first" && !doubtful.has(text)).sort();
       expect(sorted(kept.map(({ data }) => data))).toEqual(messages);
       const keys = sent.filter((text) => text.startsWith("key"));
       expect(await Promise.all(keys.map(async (key) => textOf(await nodes[1].state.get(key))))).toEqual(keys);
       await until("all messages", () => sorted(heard).length >= messages.length, FAILOVER_MS_MAX);
       expect([sorted(heard), events]).toEqual([messages, []]);
+      // A reader may have seen a write that was never confirmed.
+      if (doubtful.size === 0) expect(gaps).toEqual([]);
     },
     4 * FAILOVER_MS_MAX,
   );
