@@ -47,7 +47,7 @@ export const GUARDS: readonly Guard[] = [
     guard: "fence.raise(joined().then(() => this.#wait(ANSWER_WAIT_MS, lowered.promise)));",
     instead: "",
     testFile: "test/rights/reauthorize.test.ts",
-    testName: "nothing that is published after an unawaited remove() reaches her",
+    testName: "nothing that is published after an unawaited close() reaches her",
     titlePart: "nothing that is published after an unawaited",
   },
   // --- Actors ---
