@@ -220,3 +220,32 @@ test("idle nodes seldom renew their leases, and still hear of a new count within
     await sim.clock.advance(6_000 + 430 * count);
   }
 });
+
+test("a history's message arrives once although its node returns while the index is asked", async () => {
+  const sim = new SimCluster(1), index = sim.index = new MemoryIndex(sim.clock);
+  await using _sim = { [Symbol.asyncDispose]: () => (sim.hub.heal(), sim.stop()) };
+  const start = (id, entries, raft = false) =>
+    sim.node(id, { raft, channels: { room: { history: { entries } } } });
+  // While the nodes' options differ, a publication is also sent to those that do not follow its history.
+  const a = await start("a", 10), c = await start("c", 10, true);
+  await start("b", 20);
+  await sim.whole();
+  const ann = a.connect("ann");
+  await sim.settle(a.cluster.channel("room").add("ann"));
+  sim.hub.setFaults({ latencyMs: 5 });
+  sim.hub.partition([["a"]]);
+  await sim.clock.runUntil(() => c.events.includes("down a timeout"), 30_000);
+
+  index.delayMs = () => 200;
+  const published = c.cluster.channel("room").publish("hi");
+  await sim.clock.advance(50);
+  // The link is up again, but the greeting is late.
+  const stopBlocking = c.cluster.on("nodeup", () => sim.hub.block("a", "c"));
+  sim.hub.heal();
+  await sim.clock.advance(600);
+  stopBlocking();
+  sim.hub.heal();
+  await sim.settle(published);
+  await sim.clock.advance(2_000);
+  expect(ann.received.length).toBe(1);
+});

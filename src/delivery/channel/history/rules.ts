@@ -139,9 +139,12 @@ export class HistoryRules implements LinkService {
     return this.#greetings ??= isPending() ? wait() : undefined;
   }
 
-  /** Whether the subscribers on a node get what this node appends to an audience's history. */
+  /**
+   * Whether the subscribers on a node get what this node appends to an audience's history. That is assumed of a peer
+   * that has not greeted: it has connected after `greetings()`, and so after the append, and must not get it twice.
+   */
   follows(nodeId: string, audience: string): boolean {
-    for (const session of this.#lacking.keys()) if (session.nodeId === nodeId) return false;
+    for (const session of this.#lacking.keys()) if (session.nodeId === nodeId) return !isKnown(session);
     const rule = nodeId === this.#links.nodeId ? this.own : this.#differing.get(nodeId) ?? this.own;
     return rule(audience) !== undefined;
   }
