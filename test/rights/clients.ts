@@ -10,7 +10,13 @@ import { until } from "../support/until.ts";
 import { WAIT_MS } from "./site.ts";
 import { ACTOR, DOCUMENT, LOG, OPEN, ROOMS } from "./topics.ts";
 
-const QUICK = { reconnectDelayMs: 20, reconnectDelayMsMax: 200, logger: silentLogger };
+/** A client may connect to a node that stays paused while two others are replaced. */
+const QUICK = {
+  reconnectDelayMs: 20,
+  reconnectDelayMsMax: 200,
+  connectTimeoutMs: WAIT_MS,
+  logger: silentLogger,
+};
 
 function Blocked() {
   throw new Error("this network blocks WebSockets");
