@@ -357,7 +357,9 @@ async function leaver(visit) {
   held.defer(() => world.erasableAt = performance.now() + PAUSE_MS);
   const text = `[${name}]`;
   const expectGone = (what, { left }) => {
-    if (JSON.stringify(left).includes(name)) throw new Violation(`is still in the erased ${what}`);
+    // The room may have the names of later visitors, which begin with hers.
+    const [found] = JSON.stringify(left).match(new RegExp(`.{0,20}${name}(?!\\d).{0,20}`)) ?? [];
+    if (found !== undefined) throw new Violation(`is still in the erased ${what}: ${found}`);
     world.successes[`erased${what}`]++;
   };
   await world.excusing(visit, async () => {
