@@ -23,6 +23,10 @@ import { LIVE, ROOMS } from "./readers.ts";
 
 const STEP_MS = 60_000;
 const QUICK = ["--repl-diskless-sync-delay", "0", "--repl-backlog-ttl", "1", "--maxmemory", "1gb"];
+const DIGEST_STAMPS = `
+  local keys = redis.call("KEYS", "*:logs:*:stamp")
+  table.sort(keys)
+  return redis.sha1hex(table.concat(redis.call("MGET", unpack(keys))))`;
 const portOf = ({ url }) => new URL(url).port;
 const ask = ({ url }, ...words) => askRedis(url, ...words);
 const says = async (redis, text, ...words) =>
@@ -31,6 +35,9 @@ const follows = (replica) =>
   until("a replica to follow", () => says(replica, "master_link_status:up", "INFO"), STEP_MS);
 const leads = (redis) => until("a new master", () => says(redis, "role:master", "INFO"), STEP_MS);
 const keyOf = (room) => bucketPrefix("flotilla", bucketOf(`/channels/${room}`));
+
+/** Resolves with a digest of the stamps of all buckets, which count their writes. */
+const stampsOf = (redis) => ask(redis, "EVAL", DIGEST_STAMPS, "0");
 
 /** Makes `replica` the master without a loss, and `master` its replica. */
 export async function handOver(master, replica) {
@@ -220,7 +227,12 @@ async function sentinel(held, folder) {
           () => says(first, "OK", "SENTINEL", "FAILOVER", "main"),
           STEP_MS,
         );
+        await leads(replica);
+        // The promotion follows a tenth of a second after its announcement. If a node is busy for that long, its write
+        // misses the replica. It is not confirmed, but readers may have seen it.
+        const hasMissedWrite = await stampsOf(master) !== await stampsOf(replica);
         await settled(replica, master);
+        return hasMissedWrite ? { mayAlarm: true } : {};
       },
     },
     ...failures(roles, async (master, replica) => {
