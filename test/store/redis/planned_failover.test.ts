@@ -173,6 +173,34 @@ describe.skipIf(withoutBrokers)("a planned failover with Sentinel", () => {
     3 * FAILOVER_MS_MAX,
   );
 
+  test(
+    "the writes that wait at the former master are not confirmed when the news of the promotion comes",
+    async () => {
+      await using held = new AsyncDisposableStack();
+      const group = await startSentinels(held);
+      const [acting] = group.sentinels;
+      const { a } = held.use(await openRedisStores(group.url));
+      await append(a, "log", ["first"]);
+      await untilHeard(acting, 2);
+      // The test promotes the replica itself, and lets the sentinel see that only later.
+      await askRedis(group.replica.url, "ACL", "SETUSER", "default", "-slaveof", "-info");
+      await failOver(acting);
+      await askRedis(group.replica.url, "REPLICAOF", "NO", "ONE");
+      expect(await codeOf(append(a, "log", ["lost"]))).toBe("timeout");
+
+      const appending = keepAppending(a, "log");
+      await askRedis(group.replica.url, "ACL", "SETUSER", "default", "+info");
+      const isConfirmed = async () => await codeOf(append(a, "other", ["text"])) === "resolved";
+      await until("writes at the new master", isConfirmed, FAILOVER_MS_MAX);
+      const codes = await appending.end();
+      const kept = textsOf(await read(a, "log"));
+      expect(codes.flatMap((code, at) => code === "resolved" && !kept.includes(`${at}`) ? [at] : [])).toEqual(
+        [],
+      );
+    },
+    3 * FAILOVER_MS_MAX,
+  );
+
   test("a store that may not listen to the sentinels warns, and still follows them", async () => {
     await using held = new AsyncDisposableStack();
     const { url, sentinels, replica } = await startSentinels(held), warnings: string[] = [];

@@ -142,7 +142,8 @@ export class Replicas {
   async #run(prefixes: ReadonlySet<string>): Promise<string | undefined> {
     let failure: string | undefined;
     this.#next = undefined;
-    if (!this.#mustWait) return undefined;
+    // A master that has been replaced has no replica to wait for, and its successor may lack these writes.
+    if (!this.#mustWait && !this.#options.link.signal.aborted) return undefined;
     for (const prefix of prefixes) {
       failure = await this.#failureOf(this.#wait(prefix));
       // This slot has just moved, but the master may still have that of another bucket.
