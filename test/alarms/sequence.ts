@@ -78,7 +78,7 @@ export async function runSequence(storeName, seed, only, data = Object.keys(DATA
       clearInterval(timer);
     }
     await Promise.all(pending);
-    const faults = (await all((kind) => kind.judge(step))).flat();
+    const faults = (await all((kind) => kind.judge(step)).catch(({ stack }) => [stack])).flat();
     if (faults.length > 0) {
       throw new Error(`${storeName}, seed ${seed}, after ${taken}:\n${faults.join("\n")}`);
     }

@@ -94,12 +94,14 @@ export function sharedDocuments({ site, random, signal, counts }) {
     return await page.rest();
   }
 
-  function closed({ name }) {
-    return settled(`${name} to be closed`, async () => {
-      const tail = await tailOf(site.anyNode().cluster.node.logs.store, `./documents/${name}`).catch(
-        () => {},
-      );
-      return tail?.saved?.isClosed && site.nodes.every(({ hocuspocus }) => !hocuspocus.documents.has(name));
+  async function closed({ name }) {
+    let tail;
+    const copies = () => site.nodes.filter(({ hocuspocus }) => hocuspocus.documents.has(name)).length;
+    await settled(`${name} to be closed`, async () => {
+      tail = await tailOf(site.anyNode().cluster.node.logs.store, `./documents/${name}`).catch(() => {});
+      return tail?.saved?.isClosed && copies() === 0;
+    }).catch(({ message }) => {
+      throw new Error(`${message}; it has ${copies()} copies, and the tail ${JSON.stringify(tail)}`);
     });
   }
 
