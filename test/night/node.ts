@@ -13,7 +13,7 @@ import { createServer } from "node:http";
 import { join } from "node:path";
 import process from "node:process";
 import { setTimeout as sleep } from "node:timers/promises";
-import { writeHeapSnapshot } from "node:v8";
+import { getHeapSpaceStatistics, writeHeapSnapshot } from "node:v8";
 import { Hocuspocus } from "@hocuspocus/server";
 import { Server } from "socket.io";
 import * as Y from "yjs";
@@ -152,10 +152,17 @@ await serve(cluster, {
 
 const signal = new CountedSignal();
 
-/** Bun's heap includes compiled code, which grows by more than 5 MB as functions become hot. `shrink` drops it. */
-function heldWithoutCode() {
+/**
+ * A heap includes compiled code, which grows by megabytes as functions become hot. On Bun, `shrink` drops it. V8 keeps
+ * it in spaces of its own, which hold no objects of the program.
+ */
+async function heldWithoutCode() {
   globalThis.Bun?.shrink();
-  return heldNow(signal);
+  const held = await heldNow(signal);
+  const codeBytes = getHeapSpaceStatistics()
+    .filter(({ space_name }) => /^(code|trusted)_/.test(space_name))
+    .reduce((sum, { space_used_size }) => sum + space_used_size, 0);
+  return { ...held, heapBytes: held.heapBytes - codeBytes };
 }
 
 /**
