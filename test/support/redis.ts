@@ -114,6 +114,8 @@ export interface RedisGroup extends AsyncDisposable {
 
 /** How long a master may be silent before it is replaced. */
 const FAILOVER_MS = 700;
+/** On a busy machine, the handshakes with a new master take so long that sentinels would start another failover. */
+const TLS_FAILOVER_MS = 3_000;
 /** Without this option, a master waits five seconds before it sends its data to a replica. */
 const QUICK_SYNC = ["--repl-diskless-sync-delay", "0"];
 const portOf = ({ url }: Redis): string => new URL(url).port;
@@ -257,7 +259,7 @@ export function startRedisSentinels(
             tls.length > 0 ? "port 0\ntls-" : ""
           }port ${port}\ndir ${folder}\nrequirepass a+b`,
           `sentinel monitor main 127.0.0.1 ${portOf(master)} 2`,
-          `sentinel down-after-milliseconds main ${FAILOVER_MS}`,
+          `sentinel down-after-milliseconds main ${tls.length > 0 ? TLS_FAILOVER_MS : FAILOVER_MS}`,
           // Sentinels that split their votes try again after twice this time.
           "sentinel failover-timeout main 2000\n",
         ].join("\n"),
