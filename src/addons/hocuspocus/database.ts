@@ -108,11 +108,15 @@ export class Database {
     { saved, mayBeCut }: Tail,
     probe: Probe,
   ): Promise<string | undefined> {
-    if (saved?.isClosed === true) {
-      return saved.digest !== undefined && await probe(digestOf) !== saved.digest ? saved.digest : undefined;
-    }
+    const unlessCurrent = async (digest: string | undefined): Promise<string | undefined> =>
+      digest !== undefined && await probe(digestOf) !== digest ? digest : undefined;
+    if (saved?.isClosed === true) return await unlessCurrent(saved.digest);
+    if (!mayBeCut && saved?.digest === undefined) return undefined;
+    const isOpen = this.#context.hocuspocus.documents.has(name) || await isOpenElsewhere(this.#context, name);
+    if (isOpen) return undefined;
+    // Its last node could not note that it has closed the document.
+    if (!mayBeCut) return await unlessCurrent(saved?.digest);
     // A backup has caught the document open. Its later edits have reached only the database.
-    if (!mayBeCut || await isOpenElsewhere(this.#context, name)) return undefined;
     return await inspectLog(
       this.#store,
       PREFIX + name,

@@ -119,6 +119,25 @@ describe("a change in the database", () => {
     60_000,
   );
 
+  test("wins although the store took no note when the document was closed", async () => {
+    await using site = await siteWith(FROM_ROW);
+    const [{ cluster, all }] = site.nodes, ann = site.page(site.nodes[0], "plan");
+    const read = async () => (await all.read("plan")).getText("text").toString();
+    await until("the consumer", async () => (await cluster.consumers())[0].nodeId !== null, 10_000);
+    ann.type("old");
+    await until("the comparison", async () => (await savedOf(site))?.digest !== undefined);
+    site.change("plan", "new");
+    expect(await read()).toBe("old");
+    const { acquireLease } = cluster.state;
+    let refusals = 0;
+    cluster.state.acquireLease = () => Promise.reject(new Error(`refusal ${++refusals}`));
+    ann.leave();
+    await until("the consumer to try, too", () => refusals >= 2, 20_000);
+    await site.unloaded();
+    cluster.state.acquireLease = acquireLease;
+    expect([await read(), await visit(site)]).toEqual(["new", "new"]);
+  }, 30_000);
+
   test("loses against a node of the last release, which does not say what it has open", async () => {
     await using site = await siteWith(FROM_ROW);
     await visit(site, "old");
