@@ -1,6 +1,7 @@
 /** What a backend does with documents: list, read and edit. */
 import { describe, expect, test } from "bun:test";
 import * as Y from "yjs";
+import { codeOf } from "../../support/code_of.ts";
 import { someRedis, withoutBrokers } from "../../support/redis.ts";
 import { until } from "../../support/until.ts";
 import { built } from "./hooks.ts";
@@ -123,6 +124,6 @@ test("an edit that the store does not take rejects with timeout, and one of an e
   await using site = await Site.start(1, { hookTimeoutMs: 300 });
   const [a] = site.nodes;
   site.holdAppends(a, ({ replacesSettings, mediaType }) => replacesSettings && mediaType !== undefined);
-  await expect(a.all.edit("plan", append("x"))).rejects.toMatchObject({ code: "timeout" });
-  await expect(a.all.edit("other", () => a.all.erase("other"))).rejects.toMatchObject({ code: "closed" });
+  expect(await codeOf(a.all.edit("plan", append("x")))).toBe("timeout");
+  expect(await codeOf(a.all.edit("other", () => a.all.erase("other")))).toBe("closed");
 });
