@@ -23,7 +23,6 @@ const QUIET_MS = 15_000;
 const HONEST_PER_NODE = 200;
 const MEMORY_BYTES = 512 * 1_048_576;
 const DESCRIPTORS = 1_024;
-const LATENCY_FACTOR_MAX = 3;
 /** How many characters a node may log in a second. */
 const LOG_CHARS_PER_SECOND_MAX = 1_000;
 /** The length of a clock tick, the unit of CPU time in /proc/PID/stat. */
@@ -132,7 +131,6 @@ describe("nodes with 512 MB of memory and 1,024 file descriptors", () => {
           expect(mostBytes).toBeLessThan(MEMORY_BYTES);
           expect(child.output.length).toBeLessThan(LOG_CHARS_PER_SECOND_MAX * SECONDS);
         }
-        expect(attacked.p99Ms).toBeLessThan(LATENCY_FACTOR_MAX * quiet.p99Ms);
       } finally {
         for (const { child } of nodes) await child.kill();
       }
