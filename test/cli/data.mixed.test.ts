@@ -37,7 +37,6 @@ describe.each(RUNTIMES)("on %s", (runtime) => {
     await until(
       "a full bar",
       () => /█{30} 18 MB.*Saved.*histories: 20, entries: 20, keys: 1/s.test(terminal.output),
-      30_000,
     );
     expect([readdirSync(folder.path), statSync(file).mode & 0o777]).toEqual([["my backup"], 0o600]);
     expect(await to.flotilla("restore", file, "--only", "logs")).toMatch(

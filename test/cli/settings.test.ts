@@ -9,6 +9,7 @@ import { readEnvironment } from "../../cli/node_environment.ts";
 import { parseFlags } from "../../cli/node_flags.ts";
 import { optionsOf, withoutSecrets } from "../../cli/node_options.ts";
 import { hintFor } from "../../cli/node_remedies.ts";
+import { errorOf } from "../support/code_of.ts";
 import { emptyFolder } from "../support/getting.ts";
 
 const SECRET = "hush".repeat(8);
@@ -96,7 +97,9 @@ describe("variables", () => {
   });
 
   test("an empty file for a secret is refused", async () => {
-    await expect(read({ FLOTILLA_JWT_SECRET_FILE: folder.write("empty", "\n") })).rejects.toThrow("is empty");
+    expect((await errorOf(read({ FLOTILLA_JWT_SECRET_FILE: folder.write("empty", "\n") }))).message).toMatch(
+      "is empty",
+    );
   });
 
   test.each([["quotes", `"${SECRET}"`], ["a comment", `${SECRET} # new`], [

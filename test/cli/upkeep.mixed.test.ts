@@ -81,14 +81,12 @@ test.skipIf(withoutBrokers)(
       until(
         `${count} nodes`,
         async () => JSON.parse(await ask("api/cluster")).nodes.length === count,
-        30_000,
       );
     const { child } = await start("b");
     await hasNodes(2);
     await until(
       "the two to know each other",
       async () => (await flotilla("status")).startsWith("0 "),
-      30_000,
     );
     await child.kill();
     await hasNodes(1);

@@ -9,6 +9,7 @@ import { gzipSync } from "node:zlib";
 import { transformSync } from "esbuild";
 import { silentLogger } from "../../src/lib/logger.ts";
 import { runChild } from "../support/child.ts";
+import { errorOf } from "../support/code_of.ts";
 import { report } from "../support/measure.ts";
 import { programOf, ROOT } from "../support/runtimes.ts";
 import { serveNode } from "../support/served_node.ts";
@@ -115,7 +116,9 @@ describe("the client's bundle in older browsers and React Native", () => {
     ["fast-text-encoding", { TextEncoder: undefined }],
     ["react-native-url-polyfill", { URL: class {} }],
   ])("connect() names the polyfill %s if the client needs it", async (name, changes) => {
-    await expect(connectWith(changes)("ws://127.0.0.1:1/ws"))
-      .rejects.toMatchObject({ code: "unsupported", message: expect.stringContaining(name) });
+    expect(await errorOf(connectWith(changes)("ws://127.0.0.1:1/ws"))).toMatchObject({
+      code: "unsupported",
+      message: expect.stringContaining(name),
+    });
   });
 });

@@ -18,6 +18,7 @@ import type { NewConnection } from "../../src/client/contract.ts";
 import { type Bytes, concatBytes, utf8 } from "../../src/lib/bytes.ts";
 import { type Logger, silentLogger } from "../../src/lib/logger.ts";
 import { randomBelow, seededRandom } from "../../src/lib/random.ts";
+import { codeOf } from "../support/code_of.ts";
 import { firstSeed } from "../support/measure.ts";
 import { mutated } from "../support/mutated.ts";
 import { SimClock } from "../support/sim_clock.ts";
@@ -203,7 +204,7 @@ test("a client refuses to send a request or reply above the node's size limit, a
   });
   await until("both are answered", () => socket.frames.length === 2);
   expect(socket.frames).toMatchObject([{ data: "four" }, { data: { code: "too-large" } }]);
-  await expect(client.request("fünf")).rejects.toMatchObject({ code: "too-large" });
+  expect(await codeOf(client.request("fünf"))).toBe("too-large");
   expect(await client.send(new Uint8Array(5), { acknowledge: true })).toBe("too-large");
   expect([socket.frames.length, client.connected]).toEqual([2, true]);
   client.close();
@@ -365,7 +366,7 @@ test.each<[string, string, () => Promise<void>]>([
   ["takes too long", "timeout", () => new Promise(() => {})],
 ])("a client does not use a new connection if onConnect %s", async (_, code, onConnect) => {
   const node = new FakeNode();
-  await expect(node.connect({ onConnect, connectTimeoutMs: 20 })).rejects.toMatchObject({ code });
+  expect(await codeOf(node.connect({ onConnect, connectTimeoutMs: 20 }))).toBe(code);
   expect(node.sockets[0]?.closedWith).toEqual({ code: 1000, reason: "onConnect failed" });
 });
 
@@ -405,7 +406,7 @@ test.each<[number, string]>([[4001, "unauthorized"], [1011, "node-lost"]])(
       node.sockets[0]?.lose(closeCode, "go away");
       return reply;
     };
-    await expect(node.connect({ onConnect })).rejects.toMatchObject({ code });
+    expect(await codeOf(node.connect({ onConnect }))).toBe(code);
   },
 );
 
@@ -523,10 +524,10 @@ test("a request that times out or is aborted while the client is offline frees i
   await until("the client tries to reconnect", () => node.sockets.length === 2);
   client.send("first");
   const { bufferedBytes } = client, long = "x".repeat(600), controller = new AbortController();
-  await expect(client.request(long, { timeoutMs: 1 })).rejects.toMatchObject({ code: "timeout" });
+  expect(await codeOf(client.request(long, { timeoutMs: 1 }))).toBe("timeout");
   const published = client.channel("room").publish(long, { signal: controller.signal });
   controller.abort();
-  await expect(published).rejects.toMatchObject({ code: "aborted" });
+  expect(await codeOf(published)).toBe("aborted");
   expect(client.bufferedBytes).toBe(bufferedBytes);
   expect(client.send(long)).toBe(true);
   node.sockets.slice(1).forEach(welcome);

@@ -10,6 +10,7 @@ import {
 import { connect } from "../../src/client/connect.ts";
 import type { ConnectOptions, WebSocketConstructor } from "../../src/client/contract.ts";
 import type { Bytes } from "../../src/lib/bytes.ts";
+import { codeOf, errorOf } from "../support/code_of.ts";
 import { until } from "../support/until.ts";
 import { SimClock } from "../support/sim_clock.ts";
 import { FakeNode, type FakeSocket, welcome } from "./fake_node.ts";
@@ -113,7 +114,7 @@ describe("connect", () => {
         socket.open();
         socket.lose(code, reason);
       });
-      await expect(node.connect()).rejects.toThrow(explanation);
+      expect((await errorOf(node.connect())).message).toMatch(explanation);
     },
   );
 
@@ -129,7 +130,7 @@ describe("connect", () => {
 
   test("connect() opens no socket if the signal was aborted before the call", async () => {
     const node = new FakeNode();
-    await expect(node.connect({ signal: AbortSignal.abort() })).rejects.toMatchObject({ code: "aborted" });
+    expect(await codeOf(node.connect({ signal: AbortSignal.abort() }))).toBe("aborted");
     expect(node.sockets).toEqual([]);
   });
 
@@ -145,7 +146,7 @@ describe("connect", () => {
 
   test("connect() closes the socket if the hello arrives after connectTimeoutMs", async () => {
     const node = new FakeNode((socket) => socket.open());
-    await expect(node.connect({ connectTimeoutMs: 5 })).rejects.toMatchObject({ code: "timeout" });
+    expect(await codeOf(node.connect({ connectTimeoutMs: 5 }))).toBe("timeout");
     onlySocket(node).say(encodeHello("alice", "n1"));
     await until("the socket is closed", () => onlySocket(node).readyState === 3);
     expect(onlySocket(node).closedWith?.code).toBe(1000);
@@ -187,7 +188,7 @@ describe("query", () => {
 
   test("connecting fails at once if the WebSocket reports an error but no close, as on Node 22", async () => {
     const node = new FakeNode((socket) => socket.fail("refused", false));
-    await expect(node.connect({ connectTimeoutMs: 3_000 })).rejects.toMatchObject({ code: "node-lost" });
+    expect(await codeOf(node.connect({ connectTimeoutMs: 3_000 }))).toBe("node-lost");
   });
 
   test("connecting fails with `timeout` if the option `query` takes longer than connectTimeoutMs", async () => {
@@ -332,6 +333,6 @@ describe("the options of connect", () => {
     ["a URL that the WebSocket constructor refuses", "ws://node.test", { WebSocket: refusing }],
     ["an option that does not exist", "ws://node.test", { heartbeatTimeout: 500 } as ConnectOptions],
   ])("connect() rejects %s with invalid-option", async (_, url, options) => {
-    await expect(connect(url, { WebSocket, ...options })).rejects.toMatchObject({ code: "invalid-option" });
+    expect(await codeOf(connect(url, { WebSocket, ...options }))).toBe("invalid-option");
   });
 });

@@ -128,7 +128,7 @@ test(
     route.push("a", "b");
     await expectNoLoss(world, a.cluster, clients, async () => {
       await world.start("b", { publicUrl });
-      await until("a client has moved", () => clients.some(({ client }) => client.nodeId === "b"), 10_000);
+      await until("a client has moved", () => clients.some(({ client }) => client.nodeId === "b"));
     });
   },
   PATIENCE_MS,

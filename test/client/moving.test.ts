@@ -145,7 +145,6 @@ function clientsThatMove(): void {
       await until(
         "it has been moved",
         () => events.some((event) => event.startsWith("reconnect alice")),
-        10_000,
       );
       expect(port).toBeGreaterThan(0);
       expect(client.nodeId).not.toBe("a");
@@ -162,7 +161,7 @@ function clientsThatMove(): void {
     clients.push(client);
     expect(client.nodeId).toBe("b");
     await b.listener.close();
-    await until("it is at another home", () => client.connected && client.nodeId === "a", 10_000);
+    await until("it is at another home", () => client.connected && client.nodeId === "a");
   }, PATIENCE_MS);
 
   test(

@@ -6,6 +6,7 @@ import { encodeData, encodeOpen } from "../../src/protocol/sdk/frames.ts";
 import { connect } from "../../src/client/connect.ts";
 import type { IncomingStream } from "../../src/client/contract.ts";
 import type { Bytes } from "../../src/lib/bytes.ts";
+import { codeOf } from "../support/code_of.ts";
 import { until } from "../support/until.ts";
 import { HEAD, joined, pattern } from "./fake_node.ts";
 import { RealNode } from "./real_node.ts";
@@ -165,6 +166,6 @@ describe("connect with a real socket", () => {
     const gone = await RealNode.start();
     const url = gone.urlOf();
     await gone.close();
-    await expect(connect(url)).rejects.toMatchObject({ code: "node-lost" });
+    expect(await codeOf(connect(url))).toBe("node-lost");
   });
 });

@@ -64,7 +64,6 @@ test.each(SERVERS)(
     await until(
       "the node is ready",
       async () => (await textAt("/flotilla/readyz")).includes('"ready"'),
-      30_000,
     )
       .catch(() => expect(server.output).toBe("no problem"));
     expect(await textAt("/api/hello")).toBe("hello");
@@ -100,7 +99,7 @@ test.each(SERVERS)("with %s on %s and no NODE_ENV, the API is closed", async (na
   const file = project.write("server.js", program().replace("3000", `${port}`));
   const env = { ...ENV, REDIS_URL: redis.url, CLUSTER_SECRET: "a secret that is long enough for a test" };
   await using server = startChild(...commandFor(runtime, file), { cwd: project.path, env });
-  await until("the node is ready", async () => await statusOf(`${url}/readyz`) === 200, 30_000)
+  await until("the node is ready", async () => await statusOf(`${url}/readyz`) === 200)
     .catch(() => expect(server.output).toBe("no problem"));
   expect(await statusOf(`${url}/api/channels/room:1`, { method: "POST", body: "forged" })).toBe(403);
   const hasRunOn = name === "Hono" && runtime === "node";

@@ -66,6 +66,7 @@ const FIRST_DAY = [
   "test/house/first_day.ts",
   "test/server/own_server.ts",
   "test/support/tcp_proxy.ts",
+  "test/support/patience.mjs",
   "test/support/until.ts",
   "test/support/words.ts",
 ] as const;

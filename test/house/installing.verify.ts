@@ -47,7 +47,7 @@ async function expectChat(project, runtimes) {
   await until("each client hears each client", () => {
     sockets.forEach((socket, index) => socket.send(`from ${index}`));
     return new Set(heard).size === runtimes.length ** 2;
-  }, 30_000);
+  });
 }
 
 describe("installed from a git URL", () => {

@@ -4,6 +4,7 @@ import { join } from "node:path";
 import { planOf } from "../../scripts/release.mjs";
 import { resume } from "../../scripts/release_progress.mjs";
 import { scenarios } from "../../scripts/scenarios.mjs";
+import { errorOf } from "../support/code_of.ts";
 import { emptyFolder, type Folder } from "../support/getting.ts";
 
 type Outcome = "passed" | "failed" | "skipped";
@@ -61,7 +62,9 @@ test("a file that fails runs once, and fails each scenario that lists it", async
 
 test("the next call runs what has failed or was not reached, and names the commits", async () => {
   await using folder = emptyFolder();
-  await expect(call(folder, { outcomes: { shared: "failed" }, stopsAt: "b" })).rejects.toThrow("interrupted");
+  expect((await errorOf(call(folder, { outcomes: { shared: "failed" }, stopsAt: "b" }))).message).toMatch(
+    "interrupted",
+  );
   expect(await call(folder, { commit: "two" })).toEqual({
     ran: ["shared", "b"],
     isFinished: true,
@@ -90,7 +93,7 @@ test("a scenario has not passed if all tests of one of its files were skipped", 
 test("a damaged state is refused with the option that replaces it", async () => {
   await using folder = emptyFolder();
   folder.write("state.json", "{");
-  await expect(call(folder)).rejects.toThrow("--fresh");
+  expect((await errorOf(call(folder))).message).toMatch("--fresh");
   expect((await call(folder, { fresh: true })).ran).toEqual(ALL);
 });
 

@@ -70,6 +70,10 @@ describe("every test file", () => {
       .toEqual([]);
   });
 
+  test("no test file uses expect().rejects, which can hang on Bun", () => {
+    expect(matchingLines(TESTS, /(?<!assert)\.rejects\b/, codeOf)).toEqual([]);
+  });
+
   test("no test file uses skip, only, todo or failing", () => {
     expect(matchingLines(TESTS, /\b(test|describe)\.(skip|only|todo|failing)\b/, codeOf)).toEqual([]);
   });

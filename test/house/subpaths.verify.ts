@@ -106,7 +106,6 @@ window.own = (token) => typed(createClient("ws://127.0.0.1:${port}/ws?token=" + 
     await until(
       "the page",
       () => fetch(`http://127.0.0.1:${pagePort}`).then((answer) => answer.text(), () => false).then(Boolean),
-      30_000,
     );
     await using browser = await openBrowser();
     const open = async (name) => (await browser.open(`http://127.0.0.1:${pagePort}/?name=${name}`)).page;

@@ -155,7 +155,7 @@ describe("dial", () => {
     for (let count = 0; count < 16; count++) socket.send(chunk);
     const buffered = socket.bufferedBytes;
     expect(buffered).toBeGreaterThan(0);
-    await until("the drain", () => drains.length > 0 && socket.bufferedBytes === 0, 15_000);
+    await until("the drain", () => drains.length > 0 && socket.bufferedBytes === 0);
     socket.close(1000, "");
     await until("the close", () => lines.at(-1)?.startsWith("close") === true);
   });

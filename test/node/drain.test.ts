@@ -14,7 +14,7 @@ import { TimeShare } from "../../src/lib/load/time_share.ts";
 import type { ClusterTransport } from "../../src/peers/transport.ts";
 import { BrokerTransport } from "../../transports/brokers/transport.ts";
 import { WsTransport } from "../../transports/ws.ts";
-import { codeOf } from "../support/code_of.ts";
+import { codeOf, errorOf } from "../support/code_of.ts";
 import { FakeSink } from "../support/fake_sink.ts";
 import { longTest } from "../support/long_test.ts";
 import { SimCluster, type SimClusterNode } from "../support/sim_cluster.ts";
@@ -364,12 +364,12 @@ describe("a leaving node", () => {
   test("shutdown rejects options of wrong types, and the error shows a correct call", async () => {
     const { sim, nodes: [a] } = await three(77);
     for (const options of [true, 5_000, null] as unknown as DrainOptions[]) {
-      await expect(a.cluster.shutdown(options)).rejects.toThrow("{ force: true }");
+      expect((await errorOf(a.cluster.shutdown(options))).message).toMatch("{ force: true }");
     }
     for (const signal of [new AbortController(), true] as unknown as AbortSignal[]) {
-      await expect(a.cluster.shutdown({ signal })).rejects.toThrow("signal");
+      expect((await errorOf(a.cluster.shutdown({ signal }))).message).toMatch("signal");
     }
-    await expect(a.cluster.shutdown({ force: 1 as unknown as boolean })).rejects.toThrow("force");
+    expect((await errorOf(a.cluster.shutdown({ force: 1 as unknown as boolean }))).message).toMatch("force");
     expect(a.cluster.running).toBe(true);
     await sim.stop();
   });
@@ -377,7 +377,7 @@ describe("a leaving node", () => {
   test("shutdown with an invalid deadlineMs rejects, and the node keeps running", async () => {
     const { sim, nodes: [a] } = await three(72);
     for (const deadlineMs of [-1, Number.NaN, 1e12]) {
-      await expect(a.cluster.shutdown({ deadlineMs })).rejects.toThrow(`not ${deadlineMs}`);
+      expect((await errorOf(a.cluster.shutdown({ deadlineMs }))).message).toMatch(`not ${deadlineMs}`);
     }
     expect(a.cluster.running).toBe(true);
     await sim.stop();
@@ -577,7 +577,7 @@ describe("a node that is drained", () => {
     await sim.clock.runUntil(() => b.cluster.getOptimalNode() === "a", 5_000);
     await sim.stop();
     expect(() => a.cluster.undrain()).toThrow("cannot end a drain: this node has stopped");
-    await expect(a.cluster.drain()).rejects.toThrow("cannot drain this node");
+    expect((await errorOf(a.cluster.drain())).message).toMatch("cannot drain this node");
   });
 
   test("shutdown() does not wait again for clients that timed out in an earlier drain", async () => {

@@ -7,7 +7,7 @@ import { createCluster } from "../../src/create.ts";
 import { FlotillaError } from "../../src/lib/errors.ts";
 import { silentLogger } from "../../src/lib/logger.ts";
 import { FakeSink } from "../support/fake_sink.ts";
-import { codeOf } from "../support/code_of.ts";
+import { codeOf, errorOf } from "../support/code_of.ts";
 import { SimCluster, type SimClusterNode } from "../support/sim_cluster.ts";
 import { until } from "../support/until.ts";
 
@@ -124,13 +124,17 @@ describe("a node of the cluster", () => {
     });
     expect(sinks.map(({ received }) => received)).toEqual([[text], [text], [text], [text, bytes]]);
     expect(sdk.messages).toEqual([text, bytes]);
-    await expect(a.cluster.broadcast("", { nodeId: "d" })).rejects.toThrow('no node "d" is connected');
-    await expect(a.cluster.broadcast(new Uint8Array(17_000_000))).rejects.toThrow("messageBytesMax");
+    expect((await errorOf(a.cluster.broadcast("", { nodeId: "d" }))).message).toMatch(
+      'no node "d" is connected',
+    );
+    expect((await errorOf(a.cluster.broadcast(new Uint8Array(17_000_000)))).message).toMatch(
+      "messageBytesMax",
+    );
     sim.hub.partition([["a", "b"], ["c"]]);
     const halfHeard = a.cluster.broadcast("half", { timeoutMs: 100 });
     expect(await sim.settle(halfHeard)).toEqual({ connections: 3, unknown: 1 });
     await sim.stop();
-    await expect(a.cluster.broadcast("late")).rejects.toMatchObject({ code: "not-running" });
+    expect(await codeOf(a.cluster.broadcast("late"))).toBe("not-running");
   });
 
   test("broadcasts arrive in order, even if they have to wait because too much data is already on its way to a node", async () => {
@@ -341,9 +345,9 @@ describe("a node of the cluster", () => {
     expect(events).toEqual(["open alice /ws", "close alice"]);
     expect(a.cluster.running).toBe(false);
     expect(() => a.connect("bob")).toThrow("this node has stopped");
-    await expect(a.cluster.routeText("alice", "late")).rejects.toMatchObject({ code: "not-running" });
-    await expect(a.cluster.getConnection("alice")).rejects.toMatchObject({ code: "not-running" });
-    await expect(a.cluster.start()).rejects.toMatchObject({ code: "not-running" });
+    expect(await codeOf(a.cluster.routeText("alice", "late"))).toBe("not-running");
+    expect(await codeOf(a.cluster.getConnection("alice"))).toBe("not-running");
+    expect(await codeOf(a.cluster.start())).toBe("not-running");
     expect(sim.clock.timers).toBe(0);
   });
 
@@ -358,7 +362,7 @@ describe("a node of the cluster", () => {
       () => cluster.getConnection("alice"),
     ];
     for (const call of calls) {
-      await expect(call()).rejects.toThrow("this node was not started; first call start()");
+      expect((await errorOf(call())).message).toMatch("this node was not started; first call start()");
     }
     expect(cluster.node.lifecycle.turnAway("/ws", null)).toBe("{}");
     expect(warnings).toEqual([
@@ -431,7 +435,7 @@ describe("a node of the cluster", () => {
       clock: sim.clock,
       secret: "only the nodes know",
     });
-    await expect(sim.settle(cluster.start())).rejects.toThrow("no such broker");
+    expect((await errorOf(sim.settle(cluster.start()))).message).toMatch("no such broker");
     expect(cluster.running).toBe(false);
     expect(sim.clock.timers).toBe(0);
   });

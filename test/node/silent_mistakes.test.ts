@@ -58,7 +58,7 @@ describe.skipIf(withoutBrokers)("while Redis is away", () => {
     });
     const [cluster] = all.clusters;
     await redis[Symbol.asyncDispose]();
-    await until("the warning", () => cluster.warnings.length > 0, 20_000);
+    await until("the warning", () => cluster.warnings.length > 0);
     const errors = await Promise.all([
       cluster.requestNode("other", "topic", ""),
       cluster.channel("kept").publish("hi", { timeoutMs: 100 }),

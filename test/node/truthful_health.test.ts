@@ -108,7 +108,7 @@ test("a node does not warn that it cannot reach a node that has left", async () 
       logger: logTo(others),
       nodes: [unused],
     });
-    await until("another node warns", () => others.join().includes("cannot reach"), 14_000);
+    await until("another node warns", () => others.join().includes("cannot reach"));
   }
   expect(lines.join()).not.toContain("cannot reach");
 }, 30_000);
@@ -122,7 +122,6 @@ test("/healthz tells of a lost majority, and POST /api/recover mends it", async 
   await until(
     "it warns",
     async () => /^200.*majority.*\/api\/recover/.test(await get(a, "/healthz")),
-    15_000,
   );
   const recover = (token) =>
     get(a, "/api/recover", { method: "POST", headers: { authorization: `Bearer ${token}` } });

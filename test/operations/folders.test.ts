@@ -2,6 +2,7 @@ import { describe, expect, test } from "bun:test";
 import { cpSync, readdirSync, rmSync, utimesSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { createCluster } from "../../mod.ts";
+import { errorOf } from "../support/code_of.ts";
 import { Site } from "./site.ts";
 
 describe("a node without a nodeId", () => {
@@ -68,7 +69,7 @@ describe("a node without a nodeId", () => {
     await site.stop(node);
     rmSync(join(node.folder, "flotilla.index"));
     writeFileSync(join(node.folder, `raft-${nodeId}.db`), "no database".repeat(1_000));
-    await expect(site.settle(node.start())).rejects.toThrow(new RegExp(`${nodeId}.*damaged`));
+    expect((await errorOf(site.settle(node.start()))).message).toMatch(new RegExp(`${nodeId}.*damaged`));
   });
 
   test("keeps to its cluster after a second one has run in the folder for a moment", async () => {
@@ -92,7 +93,9 @@ describe("a node without a nodeId", () => {
     site.hub.partition([[b.cluster.nodeId]], { cut: true });
     await site.start(a);
     await site.stop(b);
-    await expect(site.settle(a.cluster.recover())).rejects.toThrow(/newer data.*restart this node/);
+    expect((await errorOf(site.settle(a.cluster.recover()))).message).toMatch(
+      /newer data.*restart this node/,
+    );
     await site.stop(a);
     expect(await site.history(...await site.start(a))).toEqual(["one"]);
   });

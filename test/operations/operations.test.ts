@@ -1,6 +1,7 @@
 import { afterEach, describe, expect, test } from "bun:test";
 import { Feed } from "../../src/delivery/channel/history/feed.ts";
 import { LogTable } from "../../src/store/embedded/table.ts";
+import { errorOf } from "../support/code_of.ts";
 import { longTest } from "../support/long_test.ts";
 import { firstSeed, report } from "../support/measure.ts";
 import { scale } from "../support/scale.ts";
@@ -54,7 +55,7 @@ describe("the test of operations finds a planted bug", () => {
       await operate(plan);
       undo.push(() => prototype[method] = original);
       prototype[method] = plant(original);
-      await expect(operate(plan)).rejects.toThrow(symptom);
+      expect((await errorOf(operate(plan))).message).toMatch(symptom);
     }, LIMIT_MS);
   }
 });

@@ -103,7 +103,7 @@ describe.each(RUNTIMES)("a real node on %s", (runtime) => {
       const honest = await open(node, "/ws?id=honest");
       const sender = await open(node, "/ws?id=sender");
       sender.socket.send(new Uint8Array(17 * 1_048_576));
-      await until("the sender of 17 MiB is closed", () => sender.closed !== undefined, 10_000);
+      await until("the sender of 17 MiB is closed", () => sender.closed !== undefined);
       expect([1009, 1006]).toContain(sender.closed?.code as number);
 
       const first = await open(node, "/ws?id=twice");
@@ -132,7 +132,6 @@ describe.each(RUNTIMES)("a real node on %s", (runtime) => {
       await until(
         "the client that does not read is disconnected",
         async () => (await post(node, "silent", "x")) === "not-found",
-        10_000,
       );
       silent.destroy();
 
@@ -148,7 +147,6 @@ describe.each(RUNTIMES)("a real node on %s", (runtime) => {
       await until(
         "the client that disappeared is counted",
         async () => (await stats(node)).rejected.vanished > vanished,
-        10_000,
       );
 
       // The node may see the socket close later than the client does, and only then updates its statistics.

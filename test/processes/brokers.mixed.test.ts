@@ -40,7 +40,7 @@ describe.skipIf(withoutBrokers)("nodes on Deno, Bun and Node", () => {
         const leaders = new Set(views.map(({ leaderId }) => leaderId));
         return leaders.size === 1 && !leaders.has(null) &&
           views.every(({ nodes: seen }) => seen.filter(({ status }) => status === "up").length === 3);
-      }, 30_000);
+      });
 
       const clients = await Promise.all(nodes.map((node) => node.client(clientOn(node.runtime))));
       /** How many messages had an unknown outcome. The test resends them, so they may arrive twice. */

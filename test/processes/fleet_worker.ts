@@ -135,7 +135,7 @@ export class Worker {
   async held(): Promise<HeldInAll> {
     const before = this.log.lines("held ").length;
     this.#client?.send("what do you hold?");
-    await until(`${this.nodeId} says what it holds`, () => this.log.lines("held ").length > before, 10_000);
+    await until(`${this.nodeId} says what it holds`, () => this.log.lines("held ").length > before);
     const status = readFileSync(`/proc/${this.child.pid}/status`, "utf8");
     return {
       ...this.log.held("held") as Held,

@@ -46,14 +46,14 @@ describe.skipIf(withoutBrokers)("a node that cannot use its broker", () => {
         RUNTIMES.map(async (runtime) => held.use(await BrokerNode.start(runtime, args))),
       );
       const logged = (text: string): boolean => nodes.every((node) => node.times(text) === late.length);
-      await until("all nodes to log the failure", () => logged(FAILURE), 20_000);
+      await until("all nodes to log the failure", () => logged(FAILURE));
       for (const { name, port } of late) {
         held.use(await StandIn.start(forwardTo(brokers.urls[name]), port));
       }
       await until("every node to see three nodes as up", async () => {
         const views = await Promise.all(nodes.map((node) => node.view()));
         return views.every(({ nodes: seen }) => seen.filter(({ status }) => status === "up").length === 3);
-      }, 20_000);
+      });
       await until("all nodes to log the recovery", () => logged(RECOVERY));
       expect(logged(FAILURE)).toBe(true);
     },
@@ -125,11 +125,11 @@ describe.skipIf(withoutBrokers)("a node that cannot use its broker", () => {
     await using node = await BrokerNode.start(runtime, [...flags, "--cluster-name", crypto.randomUUID()]);
     for (const [name, answer] of Object.entries(others)) {
       standIn.become(answer());
-      await until(`${scheme} on ${runtime} to try ${name} twice`, () => standIn.attempts >= 2, 20_000);
+      await until(`${scheme} on ${runtime} to try ${name} twice`, () => standIn.attempts >= 2);
     }
     expect((await node.view()).nodes.length).toBe(1);
     standIn.become(right());
-    await until(`${scheme} on ${runtime} to log the recovery`, () => node.times(RECOVERY) > 0, 20_000);
+    await until(`${scheme} on ${runtime} to log the recovery`, () => node.times(RECOVERY) > 0);
     expect([scheme, runtime, node.times(FAILURE), node.times(RECOVERY)]).toEqual([scheme, runtime, 1, 1]);
     expect(node.child.output).not.toContain(PASSWORD);
   }

@@ -41,7 +41,7 @@ beforeAll(async () => {
       const answer = await request(node, "GET", "/api/cluster");
       const { nodes: seen } = answer.body as { nodes: { status: string }[] };
       return seen.filter(({ status }) => status === "up").length === RUNTIMES.length;
-    }, 20_000);
+    });
   }
 }, PATIENCE_MS);
 afterAll(async () => {
@@ -102,7 +102,7 @@ async function raw(node: Node, target: string): Promise<string> {
     `GET ${target} HTTP/1.1\r\nhost: x\r\nconnection: upgrade\r\nupgrade: websocket\r\n` +
       "sec-websocket-version: 13\r\nsec-websocket-key: AAAAAAAAAAAAAAAAAAAAAA==\r\n\r\n",
   );
-  await until(`an answer to ${target.slice(0, 40)}`, () => answer !== "" || over, 20_000);
+  await until(`an answer to ${target.slice(0, 40)}`, () => answer !== "" || over);
   connection.destroy();
   return answer.split("\r\n")[0] ?? "";
 }

@@ -98,11 +98,10 @@ describe.each(RUNTIMES)("a node on %s", (runtime) => {
     await until("all connections of these clients are removed", async () => {
       const { connections } = await get<{ connections: { total: number } }>("/api/cluster");
       return connections.total === 1;
-    }, 20_000);
+    });
     await until(
       "the file descriptors of these clients are closed",
       () => descriptors() <= before + DESCRIPTORS_SLACK,
-      20_000,
     );
     const { rejected } = await get<ClusterStats>("/api/stats");
     expect(rejected.vanished).toBeGreaterThan(VANISHING / 6);

@@ -45,7 +45,7 @@ describe.skipIf(withoutBrokers)("two nodes with different protocol versions", ()
       const sides = [[old, PROTOCOL_VERSION, NEXT_VERSION], [young, NEXT_VERSION, PROTOCOL_VERSION]] as const;
       for (const [node, ours, its] of sides) {
         const versions = `"reason":"wrong-version","itsVersion":${its},"ourVersion":${ours}`;
-        await until(`the node on ${node.runtime} says so`, () => node.times(versions) > 0, 10_000);
+        await until(`the node on ${node.runtime} says so`, () => node.times(versions) > 0);
         await until("it counts it", async () => (await node.stats()).links.refused["wrong-version"] !== 0);
         const { nodes } = await node.view();
         expect(nodes.filter(({ status }) => status === "up").length).toBe(1);

@@ -592,5 +592,5 @@ describe("closing the listener", () => {
 });
 
 test("a connection that never completes its request times out", async () => {
-  await until("both are closed", () => unfinished.every(({ closed }) => closed), 15_000);
+  await until("both are closed", () => unfinished.every(({ closed }) => closed));
 }, 20_000);

@@ -13,6 +13,7 @@ import {
   UNSENDABLE,
 } from "./adapter_fixture.ts";
 import { OPCODE, RawClient } from "./raw_client.ts";
+import { codeOf, errorOf } from "../support/code_of.ts";
 import { until } from "../support/until.ts";
 
 let fixture: AdapterFixture;
@@ -187,17 +188,19 @@ describe("requests", () => {
   );
 
   test("listen() rejects a port that is in use, and the error names the address", async () => {
-    await expect(listen({ port: fixture.listener.port, fetch: () => new Response() })).rejects.toMatchObject({
-      code: "invalid-option",
-      message: `cannot listen on 127.0.0.1:${fixture.listener.port}: the port is in use`,
-    });
+    expect(await errorOf(listen({ port: fixture.listener.port, fetch: () => new Response() }))).toMatchObject(
+      {
+        code: "invalid-option",
+        message: `cannot listen on 127.0.0.1:${fixture.listener.port}: the port is in use`,
+      },
+    );
   });
 
   test.each(["192.0.2.1", "fe80::1"])(
     "listen() rejects the address %s, which this machine does not have, and the error names the address",
     async (hostname) => {
       const problem = listen({ port: 0, hostname, fetch: () => new Response() });
-      await expect(problem).rejects.toMatchObject({
+      expect(await errorOf(problem)).toMatchObject({
         code: "invalid-option",
         message: expect.stringContaining(hostname),
       });
@@ -218,9 +221,7 @@ describe("requests", () => {
   });
 
   test("listen() rejects the port 70000", async () => {
-    await expect(listen({ port: 70_000, fetch: () => new Response() })).rejects.toMatchObject({
-      code: "invalid-option",
-    });
+    expect(await codeOf(listen({ port: 70_000, fetch: () => new Response() }))).toBe("invalid-option");
   });
 });
 

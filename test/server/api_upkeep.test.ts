@@ -49,7 +49,7 @@ test.each(["member", "guest"])("a %s lists, reads, repairs and erases a sleeping
   const path = `actors/${encodeURIComponent(name)}`;
   const game = games.get("game", role + ODD);
   await game.request("");
-  await until("it to sleep", async () => (await games.list()).actors[0].nodeId === null, 10_000);
+  await until("it to sleep", async () => (await games.list()).actors[0].nodeId === null);
   expect((await ask(node, "GET actors")).actors).toEqual([]);
   expect(await ask(node, "GET actors?sleeping=true&prefix=game/"))
     .toMatchObject({ actors: [{ name, nodeId: null, version: 1 }], next: null, unknown: 0 });

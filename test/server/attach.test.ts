@@ -17,6 +17,7 @@ import { flotillaRoutes } from "../../src/server/routes.ts";
 import { bunSockets, type BunWebSocket } from "../../src/server/sockets/bun_sockets.ts";
 import type { ServerBindings } from "../../src/server/sockets/contract.ts";
 import { listen } from "../../src/server/sockets/listen.ts";
+import { errorOf } from "../support/code_of.ts";
 import { ACCEPTS_ALL, FakeCluster } from "../support/fake_cluster.ts";
 import { until } from "../support/until.ts";
 import { fasterClock } from "./adapter_fixture.ts";
@@ -107,7 +108,7 @@ describe("a server of node:http", () => {
     await new Promise<void>((resolve) => second.listen(0, "127.0.0.1", resolve));
     ends.push(() => second.close(), () => attachment.close());
     const url = `ws://127.0.0.1:${(second.address() as AddressInfo).port}/ws`;
-    await expect(connect(url, { reconnect: false })).rejects.toThrow();
+    expect(await errorOf(connect(url, { reconnect: false }))).toBeInstanceOf(Error);
     expect(warnings).toEqual([expect.stringContaining("call attach() before listen()")]);
   });
 

@@ -54,12 +54,12 @@ describe.each(RUNTIMES)("on %s", (runtime) => {
           if (uploader.takenBytes !== taken) since = systemClock.now();
           taken = uploader.takenBytes;
           return taken > 0 && systemClock.now() - since > STANDSTILL_MS;
-        }, 20_000);
+        });
         expect(taken - bytesInKernel(port)).toBeLessThan(UNREAD_BYTES_MAX);
         expect(uploader.closed).toBe(false);
         await (await fetch(`http://127.0.0.1:${port}/go`, { method: "POST" })).text();
         await sent;
-        await until("it is answered", () => uploader.answer.endsWith(`read ${BODY_BYTES}`), 20_000);
+        await until("it is answered", () => uploader.answer.endsWith(`read ${BODY_BYTES}`));
         uploader.destroy();
       },
       60_000,

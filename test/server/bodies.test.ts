@@ -33,7 +33,7 @@ describe.each(FRAMINGS)("a body with %s", (framing) => {
   test("a long request body arrives complete", async () => {
     const uploader = await upload("/read", framing, LONG_BYTES);
     await uploader.sendAll();
-    await until("it is answered", () => uploader.answer.endsWith(`read ${LONG_BYTES}`), 15_000);
+    await until("it is answered", () => uploader.answer.endsWith(`read ${LONG_BYTES}`));
     expect(server.reading?.outcome).toBe("whole");
   });
 

@@ -2,6 +2,7 @@ import { constants, deflateRawSync, inflateRawSync } from "node:zlib";
 import { expect, test } from "bun:test";
 import { createCluster, serve, type ServeOptions, silentLogger } from "../../mod.ts";
 import { connect } from "../../src/client/mod.ts";
+import { errorOf } from "../support/code_of.ts";
 import { serveNode } from "../support/served_node.ts";
 import { until } from "../support/until.ts";
 import { type Frame, OPCODE, RawClient } from "./raw_client.ts";
@@ -101,7 +102,7 @@ test("a burst of compressed messages arrives whole, also in fragments", async ()
       payload.subarray(130),
     ]),
   );
-  await until("all has arrived", () => node.received.length === 26, 20_000);
+  await until("all has arrived", () => node.received.length === 26);
   expect([new Set(node.received), alice.ended]).toEqual([new Set([long, JSON_TEXT]), false]);
 }, 30_000);
 
@@ -158,7 +159,7 @@ test("nodes that compress form a cluster, and the SDK talks to them", async () =
 
 test("compress must be true or false", async () => {
   const options = { port: 0, compress: "yes" } as unknown as ServeOptions;
-  await expect(serve(createCluster({ nodeId: "a", dev: true }), options)).rejects.toThrow(
+  expect((await errorOf(serve(createCluster({ nodeId: "a", dev: true }), options))).message).toMatch(
     /compress must be true or false/,
   );
 });

@@ -40,6 +40,6 @@ console.log("running ${version}");
     earlier.send("from earlier");
     later.send("from later");
     return heard.includes("from earlier") && heard.includes("from later");
-  }, 15_000);
+  });
   expect(app.output).not.toContain("flotilla:");
 }, 60_000);

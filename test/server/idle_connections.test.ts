@@ -39,7 +39,7 @@ describe.skipIf(!("Bun" in globalThis))("HTTP connections on Bun", () => {
         const responses = [fetch(`${listener.url}/handler`), await fetch(`${listener.url}/body`)];
         const stranger = net.connect(listener.port, "127.0.0.1").on("error", () => {});
         stranger.once("data", () => stranger.write("GET /")).write("GET / HTTP/1.1\r\nhost: x\r\n\r\n");
-        await until("the server has closed the connection", () => stranger.closed, 15_000);
+        await until("the server has closed the connection", () => stranger.closed);
         released.resolve();
         const texts = await Promise.all(responses.map(async (response) => (await response).text()));
         expect(texts).toEqual(["late", "early, late"]);
@@ -62,7 +62,7 @@ describe.skipIf(!("Bun" in globalThis))("HTTP connections on Bun", () => {
         balancer.write(request);
         await until("the file has arrived", () => balancer.bytesRead > Bun.file(import.meta.path).size);
         const stranger = open();
-        await until("the server has closed the unused connection", () => stranger.closed, 15_000);
+        await until("the server has closed the unused connection", () => stranger.closed);
         const { bytesRead } = balancer;
         balancer.write(request);
         await until("the second response has arrived", () => balancer.bytesRead > bytesRead);

@@ -21,6 +21,7 @@ import { serve, type ServeOptions } from "../../src/server/serve.ts";
 import { CLOSE_TIMEOUT_MS, type ServerSocket } from "../../src/server/sockets/server_socket.ts";
 import { FrameMeter, UnfinishedMessages } from "../../src/server/sockets/unfinished.ts";
 import { Upload } from "../../src/server/sockets/upload.ts";
+import { errorOf } from "../support/code_of.ts";
 import { FakeCluster } from "../support/fake_cluster.ts";
 import { serveNode } from "../support/served_node.ts";
 import { SimClock } from "../support/sim_clock.ts";
@@ -113,7 +114,7 @@ describe("limits", () => {
     ["messageBytes", false],
     ["conections", 5],
   ])("a wrong value of the limit %s is rejected, and the error names the limit", async (name, value) => {
-    await expect(served({ limits: { [name]: value } })).rejects.toMatchObject({
+    expect(await errorOf(served({ limits: { [name]: value } }))).toMatchObject({
       code: "invalid-option",
       message: expect.stringContaining(name),
     });

@@ -6,6 +6,7 @@ import { afterEach, describe, expect, test } from "bun:test";
 import { connect } from "../../mod.ts";
 import { attach, type HttpServer } from "../../src/server/attach.ts";
 import { type Child, runChild, startChild } from "../support/child.ts";
+import { codeOf } from "../support/code_of.ts";
 import { FakeCluster } from "../support/fake_cluster.ts";
 import { CLEAN_ENV, portOf } from "../support/node_process.ts";
 import { commandFor, nodeCommand, programOf, ROOT, type Runtime, RUNTIMES } from "../support/runtimes.ts";
@@ -278,7 +279,7 @@ describe("the history of a node", () => {
     for (const channel of ["room:1", "news"]) await publish(port, channel, ["a", "b", "c"]);
     expect(await historyOf(port, "room:1")).toEqual(["b", "c"]);
     expect(await historyOf(port, "news")).toEqual(["c"]);
-    await expect(historyOf(port, "other")).rejects.toMatchObject({ code: "unsupported" });
+    expect(await codeOf(historyOf(port, "other"))).toBe("unsupported");
   }, PATIENCE_MS);
 
   test.each(["redis://:hunter2@127.0.0.1:port", "redsi://:hunter2@127.0.0.1"])(

@@ -242,7 +242,7 @@ test(
     client.send(new Uint8Array([1]));
     expect(await client.request("ping")).toBe("pong");
     const expected = [...Object.keys(DOCUMENT.webhooks), ...events.map((type) => `event ${type}`)];
-    await until("each call and event", () => expected.every((each) => seen.has(each)), 20_000);
+    await until("each call and event", () => expected.every((each) => seen.has(each)));
     expect(problems).toEqual([]);
   },
   30_000,

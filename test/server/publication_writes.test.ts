@@ -1,6 +1,7 @@
 /** Publications on real sockets, which hold them for a moment and write them together. */
 import { expect, test } from "bun:test";
 import { createCluster, serve, type ServeOptions, silentLogger } from "../../mod.ts";
+import { errorOf } from "../support/code_of.ts";
 import { serveNode } from "../support/served_node.ts";
 import { until } from "../support/until.ts";
 import { OPCODE, RawClient } from "./raw_client.ts";
@@ -68,7 +69,7 @@ test("publications that the kernel does not take count as queued until the clien
   }
   expect(chat.cluster.stats().queuedBytes).toBeGreaterThan(0);
   client.resume();
-  await until("all has arrived", () => client.frames.length === published, 20_000);
+  await until("all has arrived", () => client.frames.length === published);
   expect(textsOf(client).map(Number)).toEqual(Array.from({ length: published }, (_, number) => number));
   await until("the memory is free", () => chat.cluster.stats().queuedBytes === 0);
 }, 30_000);
@@ -98,7 +99,7 @@ test(
 test("limits.writeDelayMs must be a whole number from 0 to 1000", async () => {
   for (const writeDelayMs of [-1, 1_001, 0.5, "5", false]) {
     const options = { port: 0, limits: { writeDelayMs } } as ServeOptions;
-    await expect(serve(createCluster({ nodeId: "a", dev: true }), options)).rejects.toThrow(
+    expect((await errorOf(serve(createCluster({ nodeId: "a", dev: true }), options))).message).toMatch(
       /writeDelayMs.*0 to 1000/,
     );
   }

@@ -7,6 +7,7 @@ import { connect, createCluster, serve, silentLogger } from "../../mod.ts";
 import { shown } from "../../src/lib/errors.ts";
 import { jsonFault } from "../../src/server/api/json_fault.ts";
 import { Proxies } from "../../src/server/sockets/client_address.ts";
+import { errorOf } from "../support/code_of.ts";
 import { FakeCluster } from "../support/fake_cluster.ts";
 import { serveNode } from "../support/served_node.ts";
 import { ask, connected } from "./api_fixture.ts";
@@ -42,7 +43,7 @@ describe("options", () => {
     [{ path: ["/a", "/b"] }, 'not ["/a", "/b"]'],
     [{ tls: { cert: "a.pem", passphrase: "hunter2" } }, 'not {"cert": ..., "passphrase": ...}'],
   ].map(titled))("the error for %s shows what is wrong", async (_, options, text) => {
-    await expect(serve(cluster(), { port: 0, ...options })).rejects.toThrow(text);
+    expect((await errorOf(serve(cluster(), { port: 0, ...options }))).message).toMatch(text);
   });
 
   test("an error shows no password", () => {
@@ -60,7 +61,7 @@ describe("options", () => {
   });
 
   test("the SDK does not show the token of a URL with the wrong scheme", async () => {
-    await expect(connect("ftp://host/ws?token=hunter2")).rejects.toThrow(
+    expect((await errorOf(connect("ftp://host/ws?token=hunter2"))).message).toMatch(
       '"ftp://host/ws?***" is not a ws:',
     );
   });

@@ -12,6 +12,7 @@ import {
 } from "vite";
 import { connect, createCluster, type NodeModule, type ServableCluster, silentLogger } from "../../mod.ts";
 import { flotilla } from "../../src/addons/vite/mod.ts";
+import { errorOf } from "../support/code_of.ts";
 import { freePort } from "../support/free_port.ts";
 import { emptyFolder, type Folder } from "../support/getting.ts";
 import { until } from "../support/until.ts";
@@ -156,5 +157,5 @@ test("vite preview runs the node, too", async () => {
 
 test("the plugin refuses what is no function, and a module without a node", async () => {
   expect(() => flotilla(Promise.resolve() as never)).toThrow("pass a function");
-  await expect(viteWith(() => ({ node: 1 }) as never)).rejects.toThrow("under the name cluster");
+  expect((await errorOf(viteWith(() => ({ node: 1 }) as never))).message).toMatch("under the name cluster");
 });

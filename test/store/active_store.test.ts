@@ -3,6 +3,7 @@ import { systemClock } from "../../src/lib/clock.ts";
 import { silentLogger } from "../../src/lib/logger.ts";
 import { movedAway } from "../../src/store/embedded/move.ts";
 import { ActiveStore } from "../../src/store/active_store.ts";
+import { errorOf } from "../support/code_of.ts";
 
 const DONE = { outcome: "done", offset: "", isClosed: false };
 const QUERY = { direction: "forward", limit: 1, bytesMax: 1, isFresh: false };
@@ -74,5 +75,5 @@ test("a node without a Redis passes on the error that the logs have moved", asyn
   const store = fakeStore(), activeStore = new ActiveStore(store, undefined, systemClock, silentLogger);
   const written = activeStore.inner.write("a", STOP);
   store.calls[0].reject(movedAway("write to a log"));
-  await expect(written).rejects.toThrow(/have moved to Redis/);
+  expect((await errorOf(written)).message).toMatch(/have moved to Redis/);
 });

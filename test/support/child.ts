@@ -5,11 +5,10 @@
 import { type ChildProcess, spawn } from "node:child_process";
 import { rmSync, writeFileSync } from "node:fs";
 import process from "node:process";
+import { WAIT_MS } from "./patience.mjs";
 
 /** The maximum number of output characters kept per child. The oldest are dropped first. */
 const OUTPUT_CHARS_MAX = 256_000;
-/** The default timeout of `waitFor()` and `ended()`. */
-const WAIT_MS = 30_000;
 
 /**
  * Each running child has a file in this folder, named after its pid. If the test runner kills this process, it

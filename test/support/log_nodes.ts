@@ -22,7 +22,7 @@ export class LogNodes {
     };
     all.#serveOptions = serveOptions;
     for (const nodeId of "abcde".slice(0, count)) await all.add(nodeId, {}, release);
-    await until("the nodes to be ready", () => all.nodes.every(({ cluster }) => cluster.ready), 20_000);
+    await until("the nodes to be ready", () => all.nodes.every(({ cluster }) => cluster.ready));
     await Promise.all(all.nodes.map(({ cluster }) => cluster.logs()));
     return all;
   }

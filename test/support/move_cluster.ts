@@ -64,7 +64,6 @@ export class MoveCluster implements AsyncDisposable {
     await until(
       "the nodes know each other",
       () => node.cluster.ready && this.#running.every(knowsAll),
-      10_000,
     );
     return node;
   }

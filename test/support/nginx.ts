@@ -17,7 +17,7 @@ export async function startNginx(port, { http, server }) {
   const args = ["-p", folder.path, "-e", "stderr", "-c", folder.write("nginx.conf", config)];
   const child = startChild("/usr/sbin/nginx", args);
   const answers = () => fetch(`http://127.0.0.1:${port}`, { method: "HEAD" }).then(() => true, () => false);
-  await until("nginx to start", answers, 30_000).catch(async (error) => {
+  await until("nginx to start", answers).catch(async (error) => {
     await child.kill();
     throw new Error(`${error.message}\n${child.output}`);
   });

@@ -1,5 +1,6 @@
 import { describe, expect, test } from "bun:test";
 import { sleep } from "../../src/lib/clock.ts";
+import { errorOf } from "./code_of.ts";
 import { SimClock } from "./sim_clock.ts";
 
 describe("SimClock", () => {
@@ -69,7 +70,7 @@ describe("SimClock", () => {
     void sleep(clock, 300).then(() => done = true);
     await clock.runUntil(() => done, 1_000);
     expect(clock.now()).toBe(300);
-    await expect(clock.runUntil(() => !done, 50)).rejects.toThrow("after 50 ms");
+    expect((await errorOf(clock.runUntil(() => !done, 50))).message).toMatch("after 50 ms");
     expect(clock.now()).toBe(350);
   });
 
@@ -78,7 +79,7 @@ describe("SimClock", () => {
     clock.timer(1, () => {
       throw new RangeError("broken timer");
     });
-    await expect(clock.advance(1)).rejects.toThrow("broken timer");
+    expect((await errorOf(clock.advance(1))).message).toMatch("broken timer");
   });
 
   test("SimClock.withSkew() shifts the wall clock but not the monotonic clock", async () => {

@@ -1,4 +1,5 @@
 import { setTimeout as sleep } from "node:timers/promises";
+import { WAIT_MS } from "./patience.mjs";
 
 /** The minimum and maximum polling interval. */
 const PAUSE_MS_MIN = 2;
@@ -11,7 +12,7 @@ const PAUSE_MS_MAX = 50;
 export async function until(
   what: string,
   condition: () => boolean | Promise<boolean>,
-  limitMs = 4_000,
+  limitMs = WAIT_MS,
 ): Promise<void> {
   const start = performance.now();
   while (!await condition()) {
@@ -24,7 +25,11 @@ export async function until(
 /**
  * Returns the result of `work`. If that takes longer than `limitMs`, rejects with an error that names `what`.
  */
-export async function within<Result>(what: string, work: Promise<Result>, limitMs: number): Promise<Result> {
+export async function within<Result>(
+  what: string,
+  work: Promise<Result>,
+  limitMs = WAIT_MS,
+): Promise<Result> {
   let ended = false;
   const settled = work.finally(() => ended = true);
   await Promise.race([settled, until(what, () => ended, limitMs)]);

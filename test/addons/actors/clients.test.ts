@@ -81,7 +81,7 @@ describe("the clients of an actor", () => {
     await ann.opened;
     for (let count = 0; count < 1_000; count++) ann.socket.send("move");
     ann.socket.close(1000);
-    await until("the close", () => events.length === 2, 20_000);
+    await until("the close", () => events.length === 2);
     expect([events, await stateOf(a, "1"), site.complaints]).toEqual([["connect ann", "close ann 1000"], [
       1_000,
       [],
@@ -100,7 +100,7 @@ describe("the clients of an actor", () => {
       for (; isLeaving; await new Promise((done) => setTimeout(done, 2))) ann.client.send(String(sent++));
       await leaving;
       const moves = () => ann.heard.filter((text) => text.startsWith("ann:")).slice(1);
-      await until("all broadcasts", () => moves().length >= sent - 1, 20_000);
+      await until("all broadcasts", () => moves().length >= sent - 1);
       expect(moves()).toEqual(Array.from({ length: sent - 1 }, (_, at) => `ann: ${at + 1}`));
       expect([await stateOf(c, "1"), ann.ends, [...new Set(events)]]).toEqual([[sent, ["ann"]], [], [
         "connect ann",
@@ -283,7 +283,7 @@ describe("a client that may not connect", () => {
     const ann = await site.sdk(a, "room/own-1", { token: () => token, reconnect: false });
     await ann.client.send("one", { acknowledge: true });
     token = await tokenWith({});
-    await until("the close", () => events.includes("close ann 4001"), 20_000);
+    await until("the close", () => events.includes("close ann 4001"));
   });
 
   test("creates no more than newActorsPerHour, but still reaches those that exist", async () => {

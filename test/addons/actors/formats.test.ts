@@ -22,7 +22,7 @@ test("an actor of the first format opens whole, and its wake-up rings its alarm"
   }
   await using site = await Site.start(1, { box: Box });
   await site.nodes[0].cluster.restore(new Blob([readFileSync(BACKUP)]).stream());
-  await until("the alarm", () => rung.length > 0, 30_000);
+  await until("the alarm", () => rung.length > 0);
   expect(rung).toEqual([["a/b", [], ["bytes", Uint8Array.of(1, 2)], ["later", { a: [1, null] }], [
     "text",
     "ü".repeat(300),
@@ -47,7 +47,7 @@ test("an actor of the second format has its version, its named alarms and its re
   await using site = await Site.start(1, { box: Box });
   const [{ cluster, all }] = site.nodes;
   await cluster.restore(new Blob([readFileSync(BACKUP_2)]).stream());
-  await until("the alarm", () => log.length === 3, 30_000);
+  await until("the alarm", () => log.length === 3);
   expect(log).toEqual([3, [[[2, '{"data":"kept second"}']]], ["due", { a: [1, "ü"] }]]);
   await until("its end", async () => (await all.get("box", "2").inspect()).alarms.length === 2);
   expect(await all.get("box", "2").inspect()).toEqual({

@@ -178,7 +178,7 @@ describe.each(withoutBrokers ? ["embedded"] : ["embedded", "engine"])("actors in
       await until("the alarms to be due", () => Date.now() > soon);
       expect(rung).toEqual([]);
       await site.restart(1);
-      await until("three alarms", () => rung.length === 3, 20_000);
+      await until("three alarms", () => rung.length === 3);
       expect(rung.map(({ name, at }) => [name, at >= times[name].at(-1)]).sort()).toEqual([["due", true], [
         "earlier",
         true,
@@ -325,13 +325,13 @@ describe.skipIf(withoutBrokers)("actors in Redis", () => {
       const backup = node.cluster.backup().values(), chunks = [(await backup.next()).value];
       // The backup has the first actor, and has not yet come to the wake-ups.
       await before.run(node, "cancelled", (box) => box.setAlarm(null));
-      await until("one wake-up to go", async () => (await wakeUpsAt(node)).length === 1, 30_000);
+      await until("one wake-up to go", async () => (await wakeUpsAt(node)).length === 1);
       for await (const chunk of backup) chunks.push(chunk);
       await source.stop(node, { force: true });
 
       await using target = await Site.start(1, kinds, { cluster: to });
       await target.nodes[0].cluster.restore(new Blob(chunks).stream());
-      await until("the alarms", () => rung.length >= 2, 30_000);
+      await until("the alarms", () => rung.length >= 2);
       expect(rung.map(({ name }) => name).sort()).toEqual(["cancelled", "set"]);
       expect((await wakeUpsAt(target.nodes[0])).filter((name) => !name.includes("/box/"))).toEqual([]);
       expect(await run(target.nodes[0], "set", ({ storage }) => storage.get("x"))).toBe(
@@ -356,7 +356,6 @@ describe.skipIf(withoutBrokers)("actors in Redis", () => {
       await until(
         "both to hear a move",
         () => (clients[0].socket.send("move"), clients.every(({ heard }) => heard.length > 0)),
-        20_000,
       );
       return clients;
     };
@@ -365,7 +364,7 @@ describe.skipIf(withoutBrokers)("actors in Redis", () => {
     expect(await Promise.all(before.map(async ({ closed }) => (await closed)[0]))).toEqual([1013, 1013]);
     const running = () => site.nodes.map(({ cluster }) => cluster.node.tally.actors.running).sort();
     // A node that only now notices the loss of its heartbeat discards its instance.
-    await until("a host", async () => (await join(), running().includes(1)), 20_000);
+    await until("a host", async () => (await join(), running().includes(1)));
     expect(running()).toEqual([0, 1]);
   }, 60_000);
 });

@@ -41,7 +41,7 @@ describe.skipIf(withoutBrokers)("after a loss in Redis", () => {
     await until("one actor to sleep", () => a.cluster.node.tally.actors.running === 1);
     await redis.server.restart();
 
-    await until("the close", () => ann.ends.length > 0, 20_000);
+    await until("the close", () => ann.ends.length > 0);
     expect(ann.ends[0].code).toBe(1013);
     for (const _ of [1, 2]) {
       expect([await ask(a, "played"), await ask(a, "asleep")]).toEqual(["1", "1"]);
@@ -60,7 +60,7 @@ describe.skipIf(withoutBrokers)("after a loss in Redis", () => {
     await ask(a, "1", "add");
     await site.asleep();
     await askRedis(redis.url, "FLUSHALL");
-    await until("an answer", async () => await ask(a, "1").catch(() => {}) === "0", 20_000);
+    await until("an answer", async () => await ask(a, "1").catch(() => {}) === "0");
     expect(starts[1].slice(0, 2)).toEqual([true, false]);
   }, 60_000);
 });

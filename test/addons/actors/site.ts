@@ -28,7 +28,7 @@ export class Site {
     // Release 0.5 has its leases elsewhere.
     const leasesOf = (cluster) => cluster.node?.leases ?? cluster.serving.consumers.runs;
     const hasHeartbeat = ({ cluster }) => cluster.ready && leasesOf(cluster).own !== undefined;
-    await until("the nodes to be ready", () => this.running.every(hasHeartbeat), 20_000);
+    await until("the nodes to be ready", () => this.running.every(hasHeartbeat));
   }
 
   get running() {
@@ -68,7 +68,7 @@ export class Site {
       heard,
       opened,
       closed,
-      hears: (count) => until(`${count} messages`, () => heard.length >= count, 20_000),
+      hears: (count) => until(`${count} messages`, () => heard.length >= count),
     };
   }
 
@@ -98,7 +98,6 @@ export class Site {
     return until(
       "the actors to sleep",
       () => this.running.every(({ cluster }) => (cluster.node ?? cluster.serving).tally.actors.running === 0),
-      20_000,
     );
   }
 

@@ -262,7 +262,7 @@ describe("alarms with names", () => {
     await set(site.nodes[0], "job", 0, "long");
     await until("the job runs", () => log.length === 1);
     await site.stop(site.nodes[0]);
-    await until("it runs again", () => log.length === 3, 15_000);
+    await until("it runs again", () => log.length === 3);
     expect([log, site.complaints]).toEqual([["job long", "job ended", "job long"], []]);
   }, 30_000);
 });

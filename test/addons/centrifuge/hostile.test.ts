@@ -54,7 +54,7 @@ test("a thousand subscriptions may share the frame of connect", async () => {
     await connectCommand(),
     ...Array.from({ length: 1_000 }, (_, at) => ({ id: at + 2, subscribe: { channel: `room:${at}` } })),
   );
-  await until("all replies", () => client.replies.length === 1_001, 20_000);
+  await until("all replies", () => client.replies.length === 1_001);
   expect(client.replies.filter(({ error }) => error)).toEqual([]);
 }, 30_000);
 

@@ -145,7 +145,7 @@ class Visitor {
       });
     }
     seen.has = (count, what = "publication") =>
-      until(`${count} of ${what}`, () => seen[what].length >= count, 8_000)
+      until(`${count} of ${what}`, () => seen[what].length >= count)
         .catch((cause) =>
           Promise.reject(
             new Error(`saw only ${seen.order.slice(-20)} ${JSON.stringify(seen.error.at(-1))}`, { cause }),

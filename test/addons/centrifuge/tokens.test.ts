@@ -96,7 +96,7 @@ test("a client that does not refresh loses its subscription, and then its connec
     id: 2,
     subscribe: { channel: "live", token },
   });
-  await until("the end of the subscription", () => client.replies.length === 3, 8_000);
+  await until("the end of the subscription", () => client.replies.length === 3);
   client.send(
     { id: 3, sub_refresh: { channel: "live", token: await sign({ sub: "ann", channel: "live" }) } },
     { id: 4, subscribe: { channel: "live" } },
@@ -165,7 +165,7 @@ test(
     const all = Array.from({ length: 350 }, (_, at) => ann.follow(`news:${at}`, { token: `news:${at}` }));
     await until("the first checks", () => running >= 32);
     backend.resolve();
-    await until("all answers", () => all.every(({ sub }) => sub.state !== "subscribing"), 20_000);
+    await until("all answers", () => all.every(({ sub }) => sub.state !== "subscribing"));
     expect([runningMax, all.filter(({ sub }) => sub.state === "subscribed").length]).toEqual([32, 349]);
   },
   30_000,

@@ -59,7 +59,7 @@ describe("the pages of a document", () => {
     await Promise.all([ann.saved(), bob.saved()]);
     ann.type(paste);
     await ann.saved();
-    await until("the paste", () => bob.text.length === paste.length, 20_000);
+    await until("the paste", () => bob.text.length === paste.length);
     const late = site.plainPage(a, "book");
     await late.synced();
     expect([late.text.toString() === paste, ann.ends, bob.ends]).toEqual([true, [], []]);
@@ -74,7 +74,7 @@ describe("the pages of a document", () => {
     draft.getText("text").insert(0, "x".repeat(MIB));
     const paste = "x".repeat(documentBytesMax - (Y.encodeStateAsUpdate(draft).length - MIB) - 8);
     ann.type(paste);
-    await until("the answer", () => ann.isSaved() || ann.ends.length > 0, 20_000);
+    await until("the answer", () => ann.isSaved() || ann.ends.length > 0);
     expect([ann.ends, ann.socket.closes]).toEqual([[], []]);
     await site.stored(name, paste);
   }, 30_000);
@@ -109,7 +109,7 @@ describe("a client", () => {
     await using site = await Site.start(1, { hooks: { onAuthenticate, onLoadDocument: undefined } });
     const [a] = site.nodes, socket = site.socket(a), token = "t".repeat(900);
     const pages = Array.from({ length: 300 }, (_, at) => site.page(a, `page ${at}`, { socket, token }));
-    await until("all pages", () => pages.every(({ isSaved, ends }) => isSaved() || ends.length > 0), 20_000);
+    await until("all pages", () => pages.every(({ isSaved, ends }) => isSaved() || ends.length > 0));
     expect([socket.closes, pages.flatMap(({ ends }) => ends)]).toEqual([[], []]);
   }, 30_000);
 
@@ -154,7 +154,7 @@ describe("a client that is refused", () => {
         socket.send(updateFrame(`${at}/${each}`, Y.encodeStateAsUpdate(doc)));
       }
     }));
-    await until("the refusals", () => refusals.length === 1_000, 20_000);
+    await until("the refusals", () => refusals.length === 1_000);
     const plain = site.plainPage(a, "plan", "wrong"), page = site.page(a, "plan", { token: "wrong" });
     await until("two more", () => plain.ends.length > 0 && page.ends.length > 0);
     expect([await site.logs(), plain.ends, page.ends, site.saves]).toEqual([
@@ -213,7 +213,7 @@ describe("a client that is refused", () => {
     const plain = site.plainPage(site.nodes[0], "plan");
     await plain.synced();
     plain.type("x".repeat(3 * MIB));
-    await until("the end", () => !plain.provider.shouldConnect, 10_000);
+    await until("the end", () => !plain.provider.shouldConnect);
     // Bun itself closes the first socket.
     expect(plain.ends).toEqual(globalThis.Bun === undefined ? [4413] : [1009, 4413]);
   });

@@ -62,8 +62,8 @@ describe("a change in the database", () => {
       const reader = site.page(b, "plan"), visitor = site.page(a, "plan");
       await Promise.all([reader.shows("old"), visitor.shows("old")]);
       visitor.leave();
-      await until("the first node to close it", () => a.hocuspocus.documents.size === 0, 10_000);
-      await until("the second to say that it is open", async () => !(await savedOf(site)).isClosed, 10_000);
+      await until("the first node to close it", () => a.hocuspocus.documents.size === 0);
+      await until("the second to say that it is open", async () => !(await savedOf(site)).isClosed);
       site.change("plan", "new");
       const late = site.page(a, "plan");
       await late.saved();
@@ -103,8 +103,8 @@ describe("a change in the database", () => {
       await using site = await siteWith(FROM_ROW, 3);
       const [a, b] = site.nodes, direct = await a.hocuspocus.openDirectConnection("plan");
       await direct.transact((doc) => doc.getText("text").insert(0, "old"));
-      await until("the save", async () => await savedOf(site) !== undefined, 10_000);
-      await until("the claim", async () => (await b.cluster.consumers())[0].nodeId !== null, 10_000);
+      await until("the save", async () => await savedOf(site) !== undefined);
+      await until("the claim", async () => (await b.cluster.consumers())[0].nodeId !== null);
       await a.cluster.shutdown(how);
       await until("the close", async () => (await savedOf(site).catch(() => {}))?.isClosed === true, 40_000);
       await until(
@@ -123,7 +123,7 @@ describe("a change in the database", () => {
     await using site = await siteWith(FROM_ROW);
     const [{ cluster, all }] = site.nodes, ann = site.page(site.nodes[0], "plan");
     const read = async () => (await all.read("plan")).getText("text").toString();
-    await until("the consumer", async () => (await cluster.consumers())[0].nodeId !== null, 10_000);
+    await until("the consumer", async () => (await cluster.consumers())[0].nodeId !== null);
     ann.type("old");
     await until("the comparison", async () => (await savedOf(site))?.digest !== undefined);
     site.change("plan", "new");
@@ -132,7 +132,7 @@ describe("a change in the database", () => {
     let refusals = 0;
     cluster.state.acquireLease = () => Promise.reject(new Error(`refusal ${++refusals}`));
     ann.leave();
-    await until("the consumer to try, too", () => refusals >= 2, 20_000);
+    await until("the consumer to try, too", () => refusals >= 2);
     await site.unloaded();
     cluster.state.acquireLease = acquireLease;
     expect([await read(), await visit(site)]).toEqual(["new", "new"]);
@@ -149,7 +149,7 @@ describe("a change in the database", () => {
   test("that deletes a row is not undone by a visit", async () => {
     await using site = await siteWith(FROM_ROW);
     const [{ cluster }] = site.nodes;
-    await until("the consumer", async () => (await cluster.consumers())[0].nodeId !== null, 10_000);
+    await until("the consumer", async () => (await cluster.consumers())[0].nodeId !== null);
     await visit(site, "old");
     site.rows.clear();
     const page = site.page(site.nodes[0], "plan");
@@ -288,7 +288,6 @@ describe.each(withoutBrokers ? ["embedded"] : ["embedded", "engine"])(
           await until(
             "the close",
             async () => (await savedOf(target, name))?.isClosed,
-            20_000,
           );
         }
         expect([...rows.values()]).toEqual(["tuesday", "tuesday", "monday!"]);

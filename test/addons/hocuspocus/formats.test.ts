@@ -22,7 +22,6 @@ test(
       await until(
         "the claim",
         async () => (await a.cluster.consumers())[0]?.nodeId === a.cluster.nodeId,
-        10_000,
       );
       page.leave();
     }

@@ -96,7 +96,7 @@ describe.each(withoutBrokers ? ["embedded"] : ["embedded", "engine"])(
         return !(await site.log("plan")).entries.some(({ bytes }) =>
           bytes.at(-1) === paste.charCodeAt(0) && bytes.length > 4_000
         );
-      }, 20_000);
+      });
       expect(ann.isSaved()).toBe(false);
       release();
       await ann.saved();
@@ -135,7 +135,6 @@ describe.each(withoutBrokers ? ["embedded"] : ["embedded", "engine"])(
       await until(
         "the pages to agree",
         () => new Set(pages.map(({ doc }) => Y.encodeSnapshot(Y.snapshot(doc)).join())).size === 1,
-        20_000,
       );
       const words = pages[0].text.toString(), size = Y.encodeStateAsUpdate(pages[0].doc).length;
       pages.forEach(({ leave }) => leave());
@@ -184,7 +183,7 @@ describe.each(withoutBrokers ? ["embedded"] : ["embedded", "engine"])(
       for (const page of [open, closed]) page.type("one"), await page.saved();
       const { createdAt } = (await site.log("open")).info;
       closed.leave();
-      await until("the log to expire", async () => (await site.log("closed")).info === undefined, 20_000);
+      await until("the log to expire", async () => (await site.log("closed")).info === undefined);
       expect((await site.log("open")).info.createdAt).toBe(createdAt);
       await site.page(a, "closed").shows("one");
     }, 30_000);
@@ -267,7 +266,7 @@ describe("a hook of the application", () => {
       await site.unloaded();
       const calls = site.saves.length;
       late.resolve();
-      await until("the late call and the next", () => site.saves.length >= calls + 2, 20_000);
+      await until("the late call and the next", () => site.saves.length >= calls + 2);
       expect(textOf(site.database.get("plan"))).toBe("one two three");
       expect(new Set(site.saves.map(({ token }) => token))).toEqual(new Set(["write"]));
     },
@@ -341,7 +340,7 @@ describe("a hook of the application", () => {
     direct.document.removeDirectConnection();
     await a.hocuspocus.unloadDocument(direct.document);
     const since = Date.now();
-    await until("failed loads", () => site.warnings.length > 2 && Date.now() > since + 4_000, 20_000);
+    await until("failed loads", () => site.warnings.length > 2 && Date.now() > since + 4_000);
     await site.page(a, "plan").shows("one", 4_000);
   }, 30_000);
 
@@ -410,7 +409,7 @@ describe.skipIf(withoutBrokers)("documents in Redis", () => {
     await askRedis(redis.url, "FLUSHALL");
     pairs[0][1].type(" three");
     await pairs[0][0].shows("one two three");
-    await until("the logs to be back", async () => (await site.logs()).length === 3, 20_000);
+    await until("the logs to be back", async () => (await site.logs()).length === 3);
     await Promise.all(
       ["one two three", "one two", "two"].map((words, at) => site.page(c, names[at]).shows(words)),
     );

@@ -15,7 +15,7 @@ function fill({ doc }, cells, from = 0) {
 
 /** Resolves with "saved", or with the reason for which the document has ended. */
 async function outcome(page) {
-  await until("an answer", () => page.isSaved() || page.ends.length > 0, 20_000);
+  await until("an answer", () => page.isSaved() || page.ends.length > 0);
   return page.ends[0] ?? "saved";
 }
 

@@ -7,7 +7,7 @@ const WITHOUT_HOOK = { onAuthenticate: undefined };
 const NOT_DEV = { dev: false, secret: "s".repeat(32), allowInMemory: true };
 
 async function lastEnd({ ends }) {
-  await until("the document to end", () => ends.length > 0, 10_000);
+  await until("the document to end", () => ends.length > 0);
   return ends.at(-1);
 }
 
@@ -84,7 +84,7 @@ describe("without onAuthenticate", () => {
     await eve.synced();
     site.rights.delete("eve plan write");
     await node.cluster.user("eve").reauthorize();
-    await until("the new scope", () => eve.provider.authorizedScope === "readonly", 10_000);
+    await until("the new scope", () => eve.provider.authorizedScope === "readonly");
     expect((await afterBothTyped(ann, eve)).member).toBe("member;");
   });
 

@@ -40,8 +40,8 @@ export class Site {
       cluster: { clusterName, ...cluster.engine === undefined && { bootstrapExpect: count }, ...cluster },
     };
     for (let at = 0; at < count; at++) await site.add();
-    await until("the nodes to be ready", () => site.nodes.every(({ cluster }) => cluster.ready), 10_000);
-    await until("the consumer", async () => (await site.nodes[0].cluster.consumers()).length > 0, 10_000);
+    await until("the nodes to be ready", () => site.nodes.every(({ cluster }) => cluster.ready));
+    await until("the consumer", async () => (await site.nodes[0].cluster.consumers()).length > 0);
     return site;
   }
 
@@ -120,7 +120,7 @@ export class Site {
       ends,
       stateless,
       isSaved,
-      saved: () => until("saved", isSaved, 20_000),
+      saved: () => until("saved", isSaved),
     };
   }
 
@@ -144,7 +144,7 @@ export class Site {
       text,
       leave,
       type: (words) => text.insert(text.length, words),
-      synced: () => until("the page to sync", () => provider.synced, 20_000),
+      synced: () => until("the page to sync", () => provider.synced),
       shows: (words, limitMs = 20_000) =>
         until(`the page to show ${words.slice(0, 40)}`, () => text.toString() === words, limitMs),
       cursors: () => [...provider.awareness.getStates().values()].flatMap(({ name }) => name ?? []).sort(),
@@ -155,14 +155,13 @@ export class Site {
     return until(
       `the database to have ${words.slice(0, 40)}`,
       () => textOf(this.database.get(name)) === words,
-      20_000,
     );
   }
 
   unloaded() {
     const isEmpty = ({ hocuspocus, cluster }) =>
       hocuspocus.documents.size + cluster.node.tally.documents === 0;
-    return until("the documents to be unloaded", () => this.nodes.every(isEmpty), 20_000);
+    return until("the documents to be unloaded", () => this.nodes.every(isEmpty));
   }
 
   get store() {

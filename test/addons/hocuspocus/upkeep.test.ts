@@ -1,7 +1,7 @@
 /** What a backend does with documents: list, read and edit. */
 import { describe, expect, test } from "bun:test";
 import * as Y from "yjs";
-import { codeOf } from "../../support/code_of.ts";
+import { codeOf, errorOf } from "../../support/code_of.ts";
 import { someRedis, withoutBrokers } from "../../support/redis.ts";
 import { until } from "../../support/until.ts";
 import { built } from "./hooks.ts";
@@ -40,7 +40,7 @@ describe.each(withoutBrokers ? ["embedded"] : ["embedded", "engine"])("with the 
     expect(await b.all.list({ prefix: "acme:", limit: 1, after: first.next }))
       .toMatchObject({ documents: [{ name: "acme:4" }], next: null });
     expect((await b.all.list()).documents.length).toBe(4);
-    await expect(a.all.list({ limit: 0 })).rejects.toMatchObject({ code: "invalid-option" });
+    expect(await codeOf(a.all.list({ limit: 0 }))).toBe("invalid-option");
   });
 
   test("read() has what a page on another node has saved, and opens, creates and saves nothing", async () => {
@@ -74,7 +74,7 @@ describe.each(withoutBrokers ? ["embedded"] : ["embedded", "engine"])("with the 
     site.database.delete("plan");
     expect(await textIn(a, "plan")).toBeUndefined();
     site.before.load = () => Promise.reject(new Error("the database is away"));
-    await expect(a.all.read("plan")).rejects.toThrow("the database is away");
+    expect((await errorOf(a.all.read("plan"))).message).toMatch("the database is away");
     expect((await site.log("plan")).info.lastOffset).toBe(before.info.lastOffset);
   });
 
@@ -103,9 +103,9 @@ describe.each(withoutBrokers ? ["embedded"] : ["embedded", "engine"])("with the 
     await using held = new AsyncDisposableStack();
     const site = await start(held);
     const [a] = site.nodes;
-    await expect(a.all.edit("plan", () => JSON.parse("{"))).rejects.toThrow(SyntaxError);
-    await expect(a.all.edit("plan", "text")).rejects.toMatchObject({ code: "invalid-option" });
-    await expect(a.all.edit(" ", append("x"))).rejects.toMatchObject({ code: "invalid-option" });
+    expect(await errorOf(a.all.edit("plan", () => JSON.parse("{")))).toBeInstanceOf(SyntaxError);
+    expect(await codeOf(a.all.edit("plan", "text"))).toBe("invalid-option");
+    expect(await codeOf(a.all.edit(" ", append("x")))).toBe("invalid-option");
     expect(await a.all.edit("plan", (doc) => doc.getText("text").length)).toBe(0);
     await site.unloaded();
     expect(site.saves).toEqual([]);

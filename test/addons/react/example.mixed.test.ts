@@ -6,6 +6,7 @@ import { MOCK_ANSWER } from "../../../examples/react_chat/model.ts";
 import { connect } from "../../../src/client/mod.ts";
 import { typed } from "../../../src/addons/events/mod.ts";
 import { openBrowser, withoutBrowser } from "../../support/browser.ts";
+import { codeOf } from "../../support/code_of.ts";
 import { freePort } from "../../support/free_port.ts";
 import { programOf, ROOT } from "../../support/runtimes.ts";
 import { until } from "../../support/until.ts";
@@ -79,11 +80,10 @@ describe.skipIf(withoutBrowser)("examples/react_chat", () => {
       await until(
         "the last message",
         async () => (await each.messages()).at(-1) === `${written - 1}`,
-        30_000,
       );
       expect(await each.messages()).toEqual(Array.from({ length: written }, (_, at) => `${at}`));
       expect(await each.room.getByRole("alert").allTextContents()).toEqual([]);
-      await until("both users", async () => await each.room.getByRole("listitem").count() === 2, 30_000);
+      await until("both users", async () => await each.room.getByRole("listitem").count() === 2);
     }
   }
 
@@ -173,13 +173,9 @@ describe.skipIf(withoutBrowser)("examples/react_chat", () => {
     await using client = await connect(`${url.replace("http", "ws")}/ws`, { token });
     const channel = "room:harbour", [{ offset }] = await client.channel(channel).history({ last: 1 });
     const message = { id: crypto.randomUUID(), text: "@Ann" }, room = typed(client).channel(channel);
-    await expect(typed(client).call("delete", { channel, offset })).rejects.toMatchObject({
-      code: "handler-failed",
-    });
-    await expect(room.emit("message", message, { ephemeral: true })).rejects.toMatchObject({
-      code: "unauthorized",
-    });
-    await expect(room.emit("typing", null)).rejects.toMatchObject({ code: "unauthorized" });
+    expect(await codeOf(typed(client).call("delete", { channel, offset }))).toBe("handler-failed");
+    expect(await codeOf(room.emit("message", message, { ephemeral: true }))).toBe("unauthorized");
+    expect(await codeOf(room.emit("typing", null))).toBe("unauthorized");
     expect(await client.channel(channel).history({ last: 1 })).toMatchObject([{ offset }]);
   }, PATIENCE_MS);
 

@@ -9,6 +9,7 @@ import type { ClusterAdapter } from "../../../src/addons/socket_io/adapter.ts";
 import { createAdapter } from "../../../src/addons/socket_io/mod.ts";
 import { encodeValue } from "../../../src/addons/socket_io/values.ts";
 import { fasterClock } from "../../server/adapter_fixture.ts";
+import { errorOf } from "../../support/code_of.ts";
 import { until } from "../../support/until.ts";
 import { connectTo, heardBy, startServer, type TestServer, TestServers } from "./servers.ts";
 import { longTest } from "../../support/long_test.ts";
@@ -543,7 +544,7 @@ describe("sockets of other servers", () => {
     };
     for (const socket of io.sockets.sockets.values()) Object.defineProperty(socket, "data", { get: call });
     call();
-    await until("all calls have arrived", () => answers.length === 300, 20_000);
+    await until("all calls have arrived", () => answers.length === 300);
     const answered = (await Promise.all(answers)).slice(100).filter((answer) => answer !== null);
     expect(answered.length).toBeGreaterThan(30);
   });
@@ -951,10 +952,10 @@ describe("nodes", () => {
         a.io.emit("news", number, "x".repeat(100_000));
         await new Promise((resolve) => setImmediate(resolve));
       }
-      await until("the other node has everything", () => heard[0]?.length === count, 15_000);
+      await until("the other node has everything", () => heard[0]?.length === count);
       expect(warnings).toContain("other Socket.IO servers may have missed events");
       servers.hub.heal();
-      await until("the slow node gets what has waited", () => (heard[1]?.length ?? 0) > 0, 15_000);
+      await until("the slow node gets what has waited", () => (heard[1]?.length ?? 0) > 0);
     },
   );
 
@@ -988,7 +989,7 @@ describe("nodes", () => {
     // This call times out after the event above.
     await a.io.timeout(1).fetchSockets();
     servers.hub.heal();
-    await until("the last event is there", () => heard?.includes(2) === true, 15_000);
+    await until("the last event is there", () => heard?.includes(2) === true);
     expect(heard).toEqual([1, 2]);
   });
 
@@ -1215,6 +1216,6 @@ test("a server warns, and does not keep the caller waiting, if Socket.IO lacks _
   const b = await servers.start("b", { logger: { debug() {}, info() {}, warn, error: warn } });
   b.io.of("/")._onServerSideEmit = undefined;
   a.io.serverSideEmit("news");
-  await expect(a.io.serverSideEmitWithAck("question")).rejects.toThrow("missing 1 responses");
+  expect((await errorOf(a.io.serverSideEmitWithAck("question"))).message).toMatch("missing 1 responses");
   expect(parts).toEqual([expect.stringContaining("_onServerSideEmit")]);
 });

@@ -47,7 +47,7 @@ test(
       ann.io.uri = `http://127.0.0.1:${ports[(at + 1) % 3]}`;
       servers[at].signal(signal);
       await speak(200);
-      await until("the last event", () => heard.at(-1) === said - 1, 30_000);
+      await until("the last event", () => heard.at(-1) === said - 1);
       expect(await ann.emitWithAck("who")).toEqual({ name: "Ann", port: `${ports[(at + 1) % 3]}` });
       speaker.disconnect();
       await servers[at].ended();

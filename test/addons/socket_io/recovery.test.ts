@@ -178,7 +178,7 @@ test.skipIf(withoutBrokers)(
     io.to("room").emit("news", "lost");
     await logs("lost");
     await redis.server.restart();
-    await until("the verdict", () => cluster.node.logs.boundaries.lossy > 0, 20_000);
+    await until("the verdict", () => cluster.node.logs.boundaries.lossy > 0);
     expect((await connectTo(await all.add(cluster))).recovered).toBe(false);
   },
   30_000,

@@ -218,7 +218,7 @@ export function historySuite(storeOf) {
     const seen = await subscribed(client, name), filler = "x".repeat(100_000);
     proxy.apply("stall", 0, 1_500);
     for (const text of numbers(0, 250)) await a.channel(name).publish(`${text} ${filler}`);
-    await until("all messages", () => seen.data.length === 250, 10_000);
+    await until("all messages", () => seen.data.length === 250);
     expect([client.connectionId, seen.data.map((text) => text.split(" ")[0])]).toEqual([
       connectionId,
       numbers(0, 250),

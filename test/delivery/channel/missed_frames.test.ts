@@ -8,17 +8,17 @@ test("when a lost node returns, an EventSource hears of a gap only if it is in a
   await using site = await LogNodes.start(1, { channels }, { httpClients: true });
   const [a] = site.nodes, proxy = await site.proxy(a);
   const b = await site.add("b", { raft: false, nodes: [`ws://127.0.0.1:${proxy.port}`] });
-  await until("b to be connected", () => a.cluster.view().nodes.length === 2, 15_000);
+  await until("b to be connected", () => a.cluster.view().nodes.length === 2);
   using safe = new PageSource(`${a.listener.url}/events?user=ann&channel=room:1&channel=gauge`);
   using exposed = new PageSource(`${a.listener.url}/events?user=bob&channel=room:1&channel=news`);
   const subscriptions = () => safe.dataOf("subscribed").length + exposed.dataOf("subscribed").length;
-  await until("all subscriptions", () => subscriptions() === 4, 15_000);
+  await until("all subscriptions", () => subscriptions() === 4);
   // Without the proxy, b cannot say that it leaves.
   await Promise.all([proxy[Symbol.asyncDispose](), b.listener.close()]);
   await b.cluster.shutdown({ force: true });
   await site.add("b", { raft: false });
-  await until("the gap", () => exposed.dataOf("gap").length > 0, 15_000);
+  await until("the gap", () => exposed.dataOf("gap").length > 0);
   await a.cluster.broadcast("later");
-  await until("the later message", () => safe.dataOf("message").length > 0, 15_000);
+  await until("the later message", () => safe.dataOf("message").length > 0);
   expect(safe.dataOf("gap")).toEqual([]);
 });

@@ -73,7 +73,7 @@ test("a tRPC subscription resumes across the restart of its node, and reports a 
   const { cluster } = await all.add("c"), resume = { "last-event-id": before.of("message").at(-1).id };
   await using after = await open(cluster, { lastEventId: ZERO_OFFSET }, resume);
   await room.publish("4");
-  await until("the later messages", () => after.of("message").length === 3, 20_000);
+  await until("the later messages", () => after.of("message").length === 3);
   expect([...before.of("message"), ...after.of("message")].map(({ data }) => JSON.parse(data).text))
     .toEqual(numbers(0, 5));
   await publishAll(room, numbers(5, 20));

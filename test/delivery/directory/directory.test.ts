@@ -8,6 +8,7 @@ import type {
 import { DIRECTORY_PORT } from "../../../src/peers/link/ports.ts";
 import { encodeFrame } from "../../../src/peers/replica/wire.ts";
 import { FlotillaError } from "../../../src/lib/errors.ts";
+import { errorOf } from "../../support/code_of.ts";
 import { agree, DETAILS, type Node, world } from "./nodes.ts";
 
 describe("directory", () => {
@@ -145,17 +146,19 @@ describe("directory", () => {
   test("list() rejects a limit that is not a whole number from 1 to 10,000, and a malformed cursor", async () => {
     const [a] = world([0]).nodes as [Node];
     for (const limit of [undefined, "10", NaN, 1.5, 0, 10_001, Infinity]) {
-      await expect(a.directory.list({ limit: limit as number })).rejects.toThrow("{ limit: 100 }");
+      expect((await errorOf(a.directory.list({ limit: limit as number }))).message).toMatch("{ limit: 100 }");
     }
     expect(await a.directory.list({ limit: 10_000 })).toMatchObject({ connections: [] });
-    await expect(a.directory.list(undefined as unknown as { limit: number })).rejects.toThrow(FlotillaError);
-    await expect(a.directory.list({ limit: 1, after: "x" })).rejects.toThrow("the value next");
+    expect(await errorOf(a.directory.list(undefined as unknown as { limit: number }))).toBeInstanceOf(
+      FlotillaError,
+    );
+    expect((await errorOf(a.directory.list({ limit: 1, after: "x" }))).message).toMatch("the value next");
   });
 
   test("list() rejects tags that are not an object", async () => {
     const [a] = world([0]).nodes as [Node];
     for (const tags of [null, "admin", 1]) {
-      await expect(a.directory.list({ limit: 1, tags: tags as never })).rejects.toThrow(
+      expect((await errorOf(a.directory.list({ limit: 1, tags: tags as never }))).message).toMatch(
         "tags must be an object",
       );
     }

@@ -105,7 +105,7 @@ describe("a channel with latest", () => {
     await has("waiting");
     c.node.channels.latest.saver.flush = () => Promise.resolve();
     await c.shutdown({ force: true });
-    await until("the store", async () => (await stored(a.channel("cpu")))[0] === "waiting", 20_000);
+    await until("the store", async () => (await stored(a.channel("cpu")))[0] === "waiting");
   }, 30_000);
 
   test("gives the value once to a subscription that begins while the last one ends", async () => {
@@ -147,7 +147,7 @@ describe("a channel with latest", () => {
       await redis[Symbol.asyncDispose]();
       const again = await startRedis(Number(new URL(redis.url).port), ["--dir", folder]);
       held.defer(() => all[Symbol.asyncDispose]().finally(() => again[Symbol.asyncDispose]()));
-      await until("the value", () => isStored("newer"), 30_000);
+      await until("the value", () => isStored("newer"));
       await hold(await all.client(all.nodes[0]), "cpu").has("newer");
       expect(got).toEqual(["older", "newer"]);
     }, 60_000);
@@ -173,7 +173,7 @@ describe("a channel with latest", () => {
     const room = all.clusters[0].channel("cpu");
     const heard = new Promise((resolve) => room.on("message", (_, { time }) => resolve(time)));
     await redis[Symbol.asyncDispose]();
-    await until("the outage", () => all.clusters[0].warnings.length > 0, 20_000);
+    await until("the outage", () => all.clusters[0].warnings.length > 0);
     await room.publish("first");
     expect(await heard).toBeLessThan(Date.now() + 10_000);
   }, 30_000);
@@ -218,7 +218,7 @@ describe("a channel with latest", () => {
     await all.clusters[0].user("ann").erase();
     await has("deleted");
     await redis.server.restart();
-    await until("the deletion", () => stored(room).then(({ length }) => length === 0, () => false), 30_000);
+    await until("the deletion", () => stored(room).then(({ length }) => length === 0, () => false));
     expect(got).toEqual(["hers", "deleted"]);
   }, 60_000);
 
@@ -252,7 +252,7 @@ describe.skipIf(withoutBrokers)("latest values on nodes whose clocks differ", ()
       await all.add("behind", skewed(-20_000));
       await all.add("ahead", skewed(20_000));
       const haveMet = (cluster) => cluster.ready && cluster.view().nodes.length === 3;
-      await until("the nodes", () => all.clusters.every(haveMet), 20_000);
+      await until("the nodes", () => all.clusters.every(haveMet));
       return all;
     };
 
@@ -283,7 +283,7 @@ describe.skipIf(withoutBrokers)("latest values on nodes whose clocks differ", ()
         await has("waiting");
         await a.node.channels.latest.deletions.beforeClear("ccpu");
         const values = () => stored(a.channel("cpu"));
-        await until("the older value to go", async () => !(await values()).includes("stored"), 15_000);
+        await until("the older value to go", async () => !(await values()).includes("stored"));
         // On a slow machine, the newer value is stored before the deletion begins.
         await has((await values())[0] ?? "deleted");
       },
@@ -374,11 +374,11 @@ describe.skipIf(withoutBrokers)("latest values on nodes whose clocks differ", ()
     await using all = await start(1);
     const others = [await all.add("b", skewed(-20_000)), await all.add("c", skewed(-20_000))];
     const [a, b, c] = all.clusters;
-    await until("the members", () => others.every(({ cluster }) => cluster.ready), 20_000);
+    await until("the members", () => others.every(({ cluster }) => cluster.ready));
     await b.channel("cpu").publish("first");
     await b.node.channels.latest.saver.flush();
     await a.shutdown();
-    await until("a new leader", () => b.isLeader || c.isLeader, 20_000);
+    await until("a new leader", () => b.isLeader || c.isLeader);
     // The nodes look for a new keeper of the time five times a second.
     for (const text of numbers(0, 200)) await b.channel("other").publish(text);
     await c.channel("cpu").publish("second");

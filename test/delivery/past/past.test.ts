@@ -14,6 +14,7 @@ import { systemClock } from "../../../src/lib/clock.ts";
 import { keyOf, positionOf } from "../../../src/protocol/events/cursor.ts";
 import { channelStore } from "../../../src/addons/stores/mod.ts";
 import { sign, startSite as startCentrifugo } from "../../addons/centrifuge/site.ts";
+import { codeOf } from "../../support/code_of.ts";
 import { record } from "../../support/log_nodes.ts";
 import { startRedis, withoutBrokers } from "../../support/redis.ts";
 import { until } from "../../support/until.ts";
@@ -107,7 +108,7 @@ describe("on two nodes", () => {
     }
     const late = await channel.since(offsetOf(eraOf(first) + 1, 0)).catch((error) => error);
     expect(late.code).toBe("compacted");
-    await expect(channel.history({ after: first })).rejects.toMatchObject({ code: "unauthorized" });
+    expect(await codeOf(channel.history({ after: first }))).toBe("unauthorized");
   });
 
   test("an offset from before the admission gives a gap, and nothing earlier", async () => {

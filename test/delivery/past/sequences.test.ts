@@ -92,7 +92,7 @@ async function run(seed, options) {
   const replaceNode = async (force) => {
     const old = running().find(({ cluster }) => cluster.nodeId === ann.client.nodeId);
     const next = await site.add(`node-${site.nodes.length}`);
-    await until("the new node is ready", () => next.cluster.ready, 20_000);
+    await until("the new node is ready", () => next.cluster.ready);
     await next.cluster.logs();
     ann.comeBack(next);
     await Promise.all([old.cluster.shutdown({ force }), force || publish()]);

@@ -1,6 +1,7 @@
 import { describe, expect, test } from "bun:test";
 import fc from "fast-check";
 import { Deadlines } from "../../../src/lib/load/deadlines.ts";
+import { errorOf } from "../../support/code_of.ts";
 import { SimClock } from "../../support/sim_clock.ts";
 
 describe("Deadlines", () => {
@@ -75,7 +76,7 @@ describe("Deadlines", () => {
       if (name === "throws") throw new Error("a bug of its owner");
     });
     for (const [at, name] of ["throws", "soon", "later"].entries()) deadlines.add(name, at * 10);
-    await expect(clock.advance(50)).rejects.toThrow("a bug of its owner");
+    expect((await errorOf(clock.advance(50))).message).toMatch("a bug of its owner");
     deadlines.add("added after it", 60);
     await clock.advance(100);
     expect(fired).toEqual(["throws", "soon", "later", "added after it"]);

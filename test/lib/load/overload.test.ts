@@ -271,7 +271,7 @@ test("a client's message is handled while the flood of another client still wait
   try {
     await until("both are connected", () => eve.status === 101 && bystander.status === 101);
     eve.sendRaw(Uint8Array.from(numbers(1_000).flatMap(() => [0x81, 0x81, 0, 0, 0, 0, 0x78])));
-    await until("all messages are handled", () => handled.length === 1_001, 20_000);
+    await until("all messages are handled", () => handled.length === 1_001);
     expect(handled.indexOf("bystander")).toBeLessThan(500);
   } finally {
     for (const client of [eve, bystander]) client.destroy();

@@ -69,7 +69,7 @@ test(
           Object.keys(expected).map(async (name) => [name, (await prometheus.query(`sum(${name})`))[0]]),
         ),
       );
-    await until("the scrapes", async () => JSON.stringify(await sums()) === JSON.stringify(expected), 30_000)
+    await until("the scrapes", async () => JSON.stringify(await sums()) === JSON.stringify(expected))
       .catch(() => {});
     expect(await sums()).toEqual(expected);
     for (const at of [0, 1, 2]) {
@@ -83,7 +83,6 @@ test(
     await until(
       "the alert",
       async () => (await prometheus.query('ALERTS{alertname="FlotillaPeerDown"}')).length === 2,
-      30_000,
     );
   },
   180_000,

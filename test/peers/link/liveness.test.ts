@@ -1,4 +1,5 @@
 import { describe, expect, test } from "bun:test";
+import { errorOf } from "../../support/code_of.ts";
 import { numbered, numberOf, SimLinks, TEST_PORT } from "../../support/sim_links.ts";
 import { MESSAGES } from "../../../src/peers/link/contract.ts";
 import { report } from "../../support/measure.ts";
@@ -133,7 +134,7 @@ describe("the detection of lost peers", () => {
     await sim.clock.advance(100);
     expect(await measured).toBeGreaterThanOrEqual(14);
     expect(await measured).toBeLessThan(16);
-    await expect(a.links.measureLatency("nobody")).rejects.toThrow("nobody");
+    expect((await errorOf(a.links.measureLatency("nobody"))).message).toMatch("nobody");
     sim.hub.cut("a", "b");
     const lost = a.links.measureLatency("b").catch((error) => error.code);
     await sim.clock.advance(10_000);

@@ -1,4 +1,5 @@
 import { describe, expect, test } from "bun:test";
+import { errorOf } from "../../support/code_of.ts";
 import { pendingCrypto } from "../../support/pending_crypto.ts";
 import { met, numbered, numberOf, SimLinks, TEST_PORT } from "../../support/sim_links.ts";
 import type { Bytes } from "../../../src/lib/bytes.ts";
@@ -31,7 +32,7 @@ describe("links", () => {
       void Object.defineProperty(crypto.subtle, "generateKey", { value, configurable: true, writable: true });
     replace(() => Promise.reject(new Error("not supported")));
     try {
-      await expect(new SimLinks(1).node("a").links.start()).rejects.toThrow("X25519");
+      expect((await errorOf(new SimLinks(1).node("a").links.start())).message).toMatch("X25519");
     } finally {
       replace(generateKey);
     }
@@ -56,9 +57,9 @@ describe("links", () => {
     const [a, b] = [sim.node("a"), sim.node("b")];
     await a.links.stop();
     await a.links.stop();
-    await expect(a.links.start()).rejects.toThrow("already been started or stopped");
+    expect((await errorOf(a.links.start())).message).toMatch("already been started or stopped");
     await sim.start(b);
-    await expect(b.links.start()).rejects.toThrow("already been started or stopped");
+    expect((await errorOf(b.links.start())).message).toMatch("already been started or stopped");
     await sim.stop();
     await sim.stop();
     expect(sim.clock.timers).toBe(0);

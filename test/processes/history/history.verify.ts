@@ -146,7 +146,7 @@ async function run(store, redis) {
     await Promise.all(publishing);
     for (const room of ROOMS) await clients[0].rooms[room].channel.publish("last");
     const hasAll = ({ rooms }) => ROOMS.every((room) => rooms[room].got.at(-1)?.id === "last");
-    await until("all clients to have the last message", () => clients.every(hasAll), 30_000);
+    await until("all clients to have the last message", () => clients.every(hasAll));
   } finally {
     isOver = true;
     for (const { client } of clients) client.close();

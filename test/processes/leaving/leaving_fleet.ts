@@ -252,14 +252,13 @@ export class LeavingFleet implements AsyncDisposable {
   /** Stops sending, waits for the last outcomes and messages, and returns a summary. */
   async account(): Promise<Account> {
     clearInterval(this.#sending);
-    await until("every message has its outcomes", () => this.#underWay === 0, 10_000);
+    await until("every message has its outcomes", () => this.#underWay === 0);
     const [follower] = this.#followers;
     const last = await this.#router.deliver(this.#followers.map(({ id }) => id), "-1");
     await until(
       "the last message is there",
       () =>
         this.#followers.every(({ id, received }) => last.get(id) !== "delivered" || received.at(-1) === -1),
-      10_000,
     );
     if (follower === undefined) throw new Error("the fleet has no clients");
     const outcomes: Record<string, number> = {};

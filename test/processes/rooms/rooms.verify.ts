@@ -170,7 +170,7 @@ async function hold(transport: WaySettings, seed: number, engine?: Engine): Prom
       const answers = nodes.map(async ({ port }) => (await fetch(`http://127.0.0.1:${port}/readyz`)).ok);
       return (await Promise.all(answers)).every(Boolean);
     };
-    await until("three ready nodes", areReady, 30_000);
+    await until("three ready nodes", areReady);
     const starts: Promise<void>[] = [];
     for (const { runtime, url } of nodes) {
       await publishers.start(runtime, url);

@@ -45,7 +45,7 @@ async function startClient(release, id, url, traffic) {
 async function expectWhole(clients) {
   const published = clients.map(({ id, published }) => [id, published]);
   const hasAll = ({ latest }) => published.every(([id, number]) => latest.get(id) > number);
-  await until("every client gets the publications of all", () => clients.every(hasAll), 20_000);
+  await until("every client gets the publications of all", () => clients.every(hasAll));
   for (const to of clients) {
     const { texts, streamBytes } = to;
     for (const { client } of clients) {

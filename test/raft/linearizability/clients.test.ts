@@ -2,6 +2,7 @@ import { describe, expect, test } from "bun:test";
 import { type Clock, systemClock } from "../../../src/lib/clock.ts";
 import { FlotillaError } from "../../../src/lib/errors.ts";
 import { seededRandom } from "../../../src/lib/random.ts";
+import { errorOf } from "../../support/code_of.ts";
 import { SimClock } from "../../support/sim_clock.ts";
 import { until } from "../../support/until.ts";
 import { checkLinearizable, type Operation } from "./checker.ts";
@@ -105,7 +106,7 @@ describe("clients in simulated time", () => {
     await clock.runUntil(() => history.operations().length === 1);
     await clock.runUntil(() => clients.failure !== undefined);
     expect(clients.failure?.message).toBe("a bug");
-    await expect(clients.stop()).rejects.toThrow("a bug");
+    expect((await errorOf(clients.stop())).message).toMatch("a bug");
     expect(history.operations()).toMatchObject([{ returnedAt: undefined, answer: undefined }]);
   });
 });
@@ -113,7 +114,7 @@ describe("clients in simulated time", () => {
 describe("clients in real time", () => {
   test("clients that run on the system clock record a linearizable history", async () => {
     const { clients, history } = start(systemClock, 7, { ...LOSSY, delayMs: 2 });
-    await until("300 writes", () => history.writes >= 300, 15_000);
+    await until("300 writes", () => history.writes >= 300);
     await clients.stop();
     expect(checkLinearizable(history.operations())).toMatchObject({ ok: true });
   }, 20_000);
@@ -160,6 +161,6 @@ describe("History", () => {
     const recorded = history.record(0, "k", { kind: "get" }, () => {
       throw new FlotillaError("too-large", "failed");
     });
-    await expect(recorded).rejects.toThrow("failed");
+    expect((await errorOf(recorded)).message).toMatch("failed");
   });
 });

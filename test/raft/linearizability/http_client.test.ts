@@ -1,5 +1,6 @@
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import type { ServerResponse } from "node:http";
+import { errorOf } from "../../support/code_of.ts";
 import { freePort } from "../../support/free_port.ts";
 import { FakeStateApi } from "./fake_state_api.ts";
 import { fateOfRequest, HttpKeyValue } from "./http_client.ts";
@@ -122,7 +123,7 @@ describe("HttpKeyValue, when the answer of a node is not valid", () => {
     "the HTTP client throws an error for a value whose ETag is missing or is not a revision (%#)",
     async (headers) => {
       api.instead = answer(200, "v", headers as Record<string, string>);
-      await expect(store.get("k")).rejects.toThrow("GET k of ");
+      expect((await errorOf(store.get("k"))).message).toMatch("GET k of ");
     },
   );
 });

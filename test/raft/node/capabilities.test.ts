@@ -1,4 +1,5 @@
 import { describe, expect, test } from "bun:test";
+import { codeOf, errorOf } from "../../support/code_of.ts";
 import { SimRaft } from "../../support/sim_raft.ts";
 import { ReplicatedState } from "../../../src/raft/state/replicated_state.ts";
 import { FORMATION, Replica } from "../state/replica.ts";
@@ -85,10 +86,10 @@ test("a node that meets an unknown command stops applying, says so, and does not
     for (const entry of ready.entries) if (entry.data?.at(-1) === 0x21) entry.data.fill(0).fill(99, 3);
     write(ready);
   };
-  await expect(sim.settle(a.map.set("k", "!"))).rejects.toThrow("upgrade this node");
+  expect((await errorOf(sim.settle(a.map.set("k", "!")))).message).toMatch("upgrade this node");
   expect(a.map.revision).toBe(1);
   expect(a.raft.warning).toContain("takes no part");
   await a.stop();
-  await expect(a.start()).rejects.toMatchObject({ code: "malformed" });
+  expect(await codeOf(a.start())).toBe("malformed");
   await sim.stop();
 });

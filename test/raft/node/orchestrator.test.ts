@@ -1,5 +1,6 @@
 import { describe, expect, test } from "bun:test";
 import { fromUtf8 } from "../../../src/lib/bytes.ts";
+import { codeOf, errorOf } from "../../support/code_of.ts";
 import { SimRaft } from "../../support/sim_raft.ts";
 import { longTest } from "../../support/long_test.ts";
 
@@ -52,7 +53,7 @@ describe("a lost majority", () => {
       expect(node.raft.warning).toMatch(/majority.*recover/);
       expect(node.complaints.join()).toMatch(/majority.*recover/);
     }
-    await expect(sim.settle(a.map.set("k", "w"))).rejects.toThrow("majority");
+    expect((await errorOf(sim.settle(a.map.set("k", "w")))).message).toMatch("majority");
     expect(await sim.settle(e.raft.recover())).toMatchObject({ recovered: true });
     await sim.clock.advance(2_000);
     expect(await read(sim, d)).toBe("v");
@@ -110,7 +111,7 @@ describe("a lost majority", () => {
     await sim.settle(a.map.set("k", "new", { timeoutMs: 20_000 }));
     await sim.clock.advance(30_000);
     expect(c.raft.warning).toBeUndefined();
-    await expect(sim.settle(c.raft.recover())).rejects.toThrow("set the option secret");
+    expect((await errorOf(sim.settle(c.raft.recover()))).message).toMatch("set the option secret");
     sim.hub.heal();
     await sim.clock.advance(15_000);
     expect(await read(sim, c)).toBe("new");
@@ -131,7 +132,7 @@ describe("a lost majority", () => {
 
   test("recover() rejects if no connected node has a copy", async () => {
     const sim = new SimRaft(83), node = await sim.node("a", { bootstrapExpect: 3 });
-    await expect(sim.settle(node.raft.recover())).rejects.toMatchObject({ code: "not-found" });
+    expect(await codeOf(sim.settle(node.raft.recover()))).toBe("not-found");
     await sim.stop();
   });
 

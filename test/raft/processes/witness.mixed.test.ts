@@ -101,14 +101,14 @@ describe.each([...share(RUNTIMES, 0, 3)])("two nodes with a witness process on %
           leaderId = views[0]?.leaderId ?? null;
           return leaderId !== null && views.every((view) => view?.leaderId === leaderId) &&
             nodes.some((node) => node === found.get(leaderId as string));
-        }, 20_000);
+        });
         return found.get(leaderId as unknown as string) as Process;
       };
       const voting = async (): Promise<void> =>
         await until("the witness has a vote", async () => {
           const { raft } = await leader.view();
           return raft.members.some(({ nodeId, votes, status }) => nodeId === "w" && votes && status === "up");
-        }, 20_000);
+        });
       let leader = await led(a, b);
       await voting();
       expect((await w.view()).role).toBe("witness");
@@ -131,7 +131,6 @@ describe.each([...share(RUNTIMES, 0, 3)])("two nodes with a witness process on %
       await until(
         "the restarted node has the latest write",
         async () => await leader.get("k") === "4",
-        20_000,
       );
     },
     PATIENCE_MS,

@@ -7,6 +7,7 @@ import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { systemClock as clock } from "../../../src/lib/clock.ts";
 import { silentLogger } from "../../../src/lib/logger.ts";
 import { RedisRecords } from "../../../src/raft/witness/redis_records.ts";
+import { errorOf } from "../../support/code_of.ts";
 import { askRedis, type Redis, startRedis, withoutBrokers } from "../../support/redis.ts";
 import { until } from "../../support/until.ts";
 
@@ -58,7 +59,7 @@ describe.skipIf(withoutBrokers)("the formats of witness records in Redis", () =>
     await store(FORMATS["42fd0b9"]);
     const records = await open();
     await ask("CONFIG", "SET", "maxmemory", "1");
-    await expect(records.read(CLUSTER, WITNESS)).rejects.toThrow("OOM");
+    expect((await errorOf(records.read(CLUSTER, WITNESS))).message).toMatch("OOM");
     await ask("CONFIG", "SET", "maxmemory", "0");
     expect(await records.read(CLUSTER, WITNESS)).toBe("7 11 6 42 0");
   });

@@ -29,7 +29,7 @@ async function insist<Value>(ask: () => Promise<Value>): Promise<Value> {
     const answer = await ask().then((value) => ({ value }), () => undefined);
     if (answer !== undefined) found.push(answer.value);
     return answer !== undefined;
-  }, 10_000);
+  });
   return found[0] as Value;
 }
 

@@ -88,7 +88,7 @@ class Pair implements AsyncDisposable {
 
   async together(): Promise<void> {
     this.hub.heal();
-    await until("both nodes accept writes", async () => (await this.writable()).length === 2, 20_000);
+    await until("both nodes accept writes", async () => (await this.writable()).length === 2);
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
@@ -129,7 +129,7 @@ describe.skipIf(withoutBrokers)("two nodes with a witness in Redis", () => {
       await pair.writable();
       if (before !== "" && await values() !== before) rounds++;
       return rounds >= 10;
-    }, 20_000);
+    });
   };
 
   /**
@@ -143,7 +143,7 @@ describe.skipIf(withoutBrokers)("two nodes with a witness in Redis", () => {
       expect(found.length).toBeLessThan(2);
       await pair.together();
       return found.length === 1;
-    }, 30_000);
+    });
   };
 
   test(

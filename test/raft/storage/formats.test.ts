@@ -4,6 +4,7 @@ import { join } from "node:path";
 import { DatabaseSync } from "node:sqlite";
 import { fileURLToPath } from "node:url";
 import { createCluster, silentLogger } from "../../../mod.ts";
+import { errorOf } from "../../support/code_of.ts";
 import { serveNode } from "../../support/served_node.ts";
 import { until } from "../../support/until.ts";
 import { emptyFolder, filesIn, openIn, removeFolders } from "./folders.ts";
@@ -64,7 +65,6 @@ describe.each(FORMATS)("a dataDir of %s", (fixture) => {
     await until(
       "a is refused",
       () => /entries that this node lacks/.test(a.cluster.view().raft.reason),
-      15_000,
     );
     await using _b = await serveNode({ ...options, nodeId: "b", nodes: [witness.url] });
     await expectWhole(a.cluster);
@@ -79,7 +79,7 @@ test("a migration that fails halfway leaves the old content, so that the next on
     BEGIN SELECT RAISE(FAIL, 'the disk fails'); END`,
   );
   const before = filesIn(dataDir);
-  await expect(openIn(dataDir, "b")).rejects.toThrow("the disk fails");
+  expect((await errorOf(openIn(dataDir, "b"))).message).toMatch("the disk fails");
   expect(filesIn(dataDir)).toEqual(before);
   change(dataDir, "DROP TRIGGER fail");
   await using witness = await serveNode({ ...OPTIONS, dataDir, nodeId: "w" });
@@ -95,7 +95,7 @@ describe.each(FORMATS)("a changed dataDir of %s", (fixture) => {
     const dataDir = copyOf(fixture);
     change(dataDir, sql);
     const before = filesIn(dataDir);
-    await expect(createCluster({ ...OPTIONS, dataDir, nodeId: "b" }).start()).rejects.toThrow(
+    expect((await errorOf(createCluster({ ...OPTIONS, dataDir, nodeId: "b" }).start())).message).toMatch(
       "Raft's storage",
     );
     expect(filesIn(dataDir)).toEqual(before);

@@ -11,6 +11,7 @@ import { silentLogger } from "../../../src/lib/logger.ts";
 import { seededRandom, systemRandom } from "../../../src/lib/random.ts";
 import type { Entry } from "../../../src/raft/core/types.ts";
 import { openSqliteStorage } from "../../../src/raft/storage/sqlite.ts";
+import { errorOf } from "../../support/code_of.ts";
 import { emptyFolder, filesIn, openIn, removeFolders } from "./folders.ts";
 import { change, CLUSTER, contentOf, digestOf, normal, snapshotOf } from "./histories.ts";
 
@@ -271,7 +272,7 @@ describe("a storage file", () => {
     const { folder } = await filledFolder();
     const path = join(folder, "raft-a.db");
     const opening = openSqliteStorage({ path, nodeId: "b", random: systemRandom, logger: silentLogger });
-    await expect(opening).rejects.toThrow(`raft-a.db": it belongs to node "a", not to "b"`);
+    expect((await errorOf(opening)).message).toMatch(`raft-a.db": it belongs to node "a", not to "b"`);
     (await openIn(folder)).close();
   });
 

@@ -1,12 +1,11 @@
 import { describe, expect, test } from "bun:test";
 import { get, type IncomingMessage } from "node:http";
 import { type ServedNode, serveNode } from "../../support/served_node.ts";
-import { until as untilWithin } from "../../support/until.ts";
+import { until } from "../../support/until.ts";
 import { QUICK_CLUSTER, ROUTES } from "./app.ts";
 import { PageSource } from "./page_source.ts";
 
 const node = (): Promise<ServedNode> => serveNode({ ...QUICK_CLUSTER, nodeId: "a" }, ROUTES);
-const until = (what: string, condition: () => boolean): Promise<void> => untilWithin(what, condition, 20_000);
 
 async function pageOf({ listener }: ServedNode, query: string): Promise<PageSource> {
   const page = new PageSource(`${listener.url}/events?token=ann&${query}`),

@@ -51,7 +51,7 @@ describe.skipIf(withoutBrowser)("nginx with the settings of the guide", () => {
         expect((await client.rpc("echo", { transport })).data).toEqual({ transport });
       }
       using page = new PageSource(`http://${host}/events?token=ann&channel=news`);
-      await until("the subscriptions", () => page.dataOf("subscribed").length === 2, 20_000);
+      await until("the subscriptions", () => page.dataOf("subscribed").length === 2);
       for (const path of ["/api/cluster", "/healthz", "/centrifuge/api", "/ws/more"]) {
         const response = await fetch(`http://${host}${path}`);
         expect([path, response.status, await response.text()]).toEqual([

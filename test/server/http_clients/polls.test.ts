@@ -6,6 +6,7 @@ import { connect, type ConnectOptions, type FlotillaClient } from "../../../src/
 import type { Bytes } from "../../../src/lib/bytes.ts";
 import { silentLogger } from "../../../src/lib/logger.ts";
 import { randomBelow, seededRandom } from "../../../src/lib/random.ts";
+import { codeOf } from "../../support/code_of.ts";
 import { firstSeed } from "../../support/measure.ts";
 import { type ServedNode, serveNode } from "../../support/served_node.ts";
 import { until } from "../../support/until.ts";
@@ -93,7 +94,7 @@ describe("the SDK behind a proxy that buffers", () => {
     expect((await got).every((byte, at) => byte === bytes[at]) && (await got).length).toBe(bytes.length);
     await client[Symbol.asyncDispose]();
     await until("the end of the connection", () => connectionsOf(site.a) === 0, WAIT_MS);
-    await expect(site.sdk({ token: "wrong" })).rejects.toMatchObject({ code: "unauthorized" });
+    expect(await codeOf(site.sdk({ token: "wrong" }))).toBe("unauthorized");
   }, 60_000);
 
   test("stays connected while idle, and says so when its polls stay unanswered", async () => {

@@ -17,6 +17,7 @@ import type { Signal } from "../../../src/protocol/http.ts";
 import { RECORD, recordHead, RecordReader } from "../../../src/protocol/sdk/records.ts";
 import type { ServerBindings } from "../../../src/server/sockets/contract.ts";
 import { serveApp } from "../own_server.ts";
+import { codeOf, errorOf } from "../../support/code_of.ts";
 import { type ServedNode, serveNode } from "../../support/served_node.ts";
 import { until } from "../../support/until.ts";
 import { PAGE, QUICK_CLUSTER, ROUTES } from "./app.ts";
@@ -110,7 +111,7 @@ describe("the SDK over HTTP", () => {
     expect((await client.channel("room:1").history()).map(({ data }) => data)).toEqual(["kept"]);
     await a.cluster.closeConnection(client.connectionId, 1000, "schluß");
     expect(await client.closed).toEqual({ code: 1000, reason: "schluß" });
-    await expect(sdk(a.url, { token: "wrong" })).rejects.toMatchObject({ code: "unauthorized" });
+    expect(await codeOf(sdk(a.url, { token: "wrong" }))).toBe("unauthorized");
   });
 
   test("delivers what it has sent before close()", async () => {
@@ -145,7 +146,7 @@ describe("the SDK over HTTP", () => {
     await using without = await node({ httpClients: false });
     await using second = await sdk(without.url, { WebSocket: Counted });
     expect(await second.request("hi")).toBe("hi");
-    await expect(sdk(without.url)).rejects.toThrow("httpClients");
+    expect((await errorOf(sdk(without.url))).message).toMatch("httpClients");
   });
 
   test("stays connected while idle, unlike a client that answers no ping", async () => {
@@ -302,7 +303,7 @@ describe("an HTTP session", () => {
     await using a = await node({ limits: { connections: 1 } });
     expect(await statusOf(`${a.listener.url}/events?token=ann`, { method: "HEAD" })).toBe(200);
     const first = await rawSession(a);
-    await expect(sdk(a.url)).rejects.toThrow("503");
+    expect((await errorOf(sdk(a.url))).message).toMatch("503");
     const full = await fetch(`${a.listener.url}/events?token=ann`);
     expect([full.status, /^retry: \d+\n$/.test(await full.text())]).toEqual([200, true]);
     first[Symbol.dispose]();

@@ -116,7 +116,7 @@ describe("access to logs over HTTP", () => {
     const statuses = ["sse", "long-poll"].map((mode) =>
       node.statusOf(`GET ann/1?offset=now&live=${mode}`, { token: "bob200" })
     );
-    expect(await within("the reads to end", Promise.all(statuses), 4_000)).toEqual([200, 204]);
+    expect(await within("the reads to end", Promise.all(statuses))).toEqual([200, 204]);
   });
 
   test("a log cannot run as a page of the node", async () => {
@@ -220,9 +220,9 @@ describe("logs over HTTP", () => {
     await node.statusOf("PUT log");
     const poll = node.statusOf("GET log?offset=now&live=long-poll");
     const events = await node.ask("GET log?offset=now&live=sse");
-    await within("the shutdown", node.cluster.shutdown(), 4_000);
-    await within("the events to end", events.text(), 4_000);
-    expect([204, 503]).toContain(await within("the long-poll to end", poll, 4_000));
+    await within("the shutdown", node.cluster.shutdown());
+    await within("the events to end", events.text());
+    expect([204, 503]).toContain(await within("the long-poll to end", poll));
     expect(await node.statusOf("GET log?offset=now&live=sse")).toBe(503);
   });
 

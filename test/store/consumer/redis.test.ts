@@ -76,7 +76,7 @@ describe.skipIf(withoutBrokers)("consumers and the faults of Redis", () => {
     await until("the replica to have the presence records", async () => {
       const info = String(await askRedis(master.url, "INFO", "replication"));
       return /,offset=(\d+)/.exec(info)?.[1] >= (goal ??= Number(/master_repl_offset:(\d+)/.exec(info)[1]));
-    }, 20_000);
+    });
     // The replica misses the next writes, so that the failover loses something.
     await askRedis(master.url, "ACL", "SETUSER", "default", "-psync", "-sync");
     await askRedis(master.url, "CLIENT", "KILL", "TYPE", "replica");
@@ -113,7 +113,7 @@ describe.skipIf(withoutBrokers)("consumers and the faults of Redis", () => {
     const publish = (text) => site.any.channel(`room:${text % 7}`).publish(text, { messageId: text });
     const early = await Promise.all(texts.slice(0, 30).map(publish));
     await Promise.all(site.nodes.map(({ cluster }) => consume(cluster).ready));
-    await until("a first delivery", () => seen.size === 30, 20_000);
+    await until("a first delivery", () => seen.size === 30);
     for (const nodeId of ["a", "b"]) {
       await site.restart([nodeId]);
       await consume(site.any).ready;

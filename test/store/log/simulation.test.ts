@@ -1,6 +1,7 @@
 import { afterEach, describe, expect, test } from "bun:test";
 import { LogCopy } from "../../../src/store/embedded/copy.ts";
 import { LogTable } from "../../../src/store/embedded/table.ts";
+import { errorOf } from "../../support/code_of.ts";
 import { longTest } from "../../support/long_test.ts";
 import { firstSeed, report } from "../../support/measure.ts";
 import { scale } from "../../support/scale.ts";
@@ -83,7 +84,7 @@ describe("the simulation finds a planted bug", () => {
       const inSeveralSchedules = async () => {
         for (let seed = 1; seed <= 8; seed++) await simulate({ ...plan, seed });
       };
-      await expect(inSeveralSchedules()).rejects.toThrow(symptom);
+      expect((await errorOf(inSeveralSchedules())).message).toMatch(symptom);
     }, LIMIT_MS);
   }
 });

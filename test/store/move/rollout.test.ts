@@ -7,6 +7,7 @@ import { fileURLToPath } from "node:url";
 import { expectSample, SAMPLE_OPTIONS } from "../backup/sample.ts";
 import { append, read } from "../log/store_suite.ts";
 import { emptyFolder, removeFolders } from "../../raft/storage/folders.ts";
+import { errorOf } from "../../support/code_of.ts";
 import { failureOf, numbers, record } from "../../support/log_nodes.ts";
 import { longTest } from "../../support/long_test.ts";
 import { askRedis, startRedis, startRedisCluster, withoutBrokers } from "../../support/redis.ts";
@@ -399,7 +400,9 @@ describe.skipIf(withoutBrokers)("a cluster that is on Redis already", () => {
       await site.restart("a");
       await site.any.channel("room").publish("in Redis");
       const note = `${site.dataDir}/logs-in-redis`;
-      await expect(site.restart("a", {})).rejects.toThrow(/has kept its logs in Redis.*delete the file/);
+      expect((await errorOf(site.restart("a", {}))).message).toMatch(
+        /has kept its logs in Redis.*delete the file/,
+      );
       renameSync(note, `${note}.away`);
       await site.restart("a", {});
       await site.any.channel("room").publish("embedded");

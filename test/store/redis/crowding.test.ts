@@ -1,6 +1,7 @@
 /** One room cannot fill Redis. */
 import { describe, expect, test } from "bun:test";
 import { setTimeout as sleep } from "node:timers/promises";
+import { errorOf } from "../../support/code_of.ts";
 import { LogNodes, record } from "../../support/log_nodes.ts";
 import { longTest } from "../../support/long_test.ts";
 import { report } from "../../support/measure.ts";
@@ -172,7 +173,9 @@ describe.skipIf(withoutBrokers)("a Redis that is nearly full", () => {
   test("without INFO, shortens a history above 16 MiB once it refuses writes", async () => {
     await using held = new AsyncDisposableStack();
     const { cluster, bytesOf, fill } = await start(held, "noeviction", 48 * MIB, false);
-    await expect(fill((text) => cluster.channel("large").publish(text), 200)).rejects.toThrow("Redis");
+    expect((await errorOf(fill((text) => cluster.channel("large").publish(text), 200))).message).toMatch(
+      "Redis",
+    );
     await until("room", () => cluster.channel("other").publish("hi").then(() => true, () => false), WAIT_MS);
     expect(await bytesOf("large")).toBeGreaterThan(15 * MIB);
   }, 60_000);

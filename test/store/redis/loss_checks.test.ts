@@ -310,7 +310,7 @@ describe.skipIf(withoutBrokers)("loss checks of Redis", () => {
       await world.startRedis();
       await until("the gap", () => got.includes("gap"), WAIT_MS);
       await room.publish("second");
-      await until("the next event", () => got.includes("second"), 10_000);
+      await until("the next event", () => got.includes("second"));
     },
     60_000,
   );

@@ -212,7 +212,7 @@ describe.skipIf(withoutBrokers)("notices in Redis", () => {
     await until("the entries", () => seen.texts.length === 2);
     const { generation } = seen.slice as Slice;
     await (loss === "FLUSHALL" ? askRedis(url, loss) : server.restart());
-    await until("the loss", () => seen.slice?.generation !== generation, 15_000);
+    await until("the loss", () => seen.slice?.generation !== generation);
     const { info, isCompacted, eraFloor = 0 } = seen.slice as Slice;
     expect([info?.entries, isCompacted, eraFloor > eraOf(offset)])
       .toEqual(loss === "FLUSHALL" ? [undefined, true, false] : [1, true, true]);

@@ -5,7 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { eraOf } from "../../../src/lib/offset.ts";
 import { PRODUCER_LOST } from "../../../src/store/log/store.ts";
-import { codeOf } from "../../support/code_of.ts";
+import { codeOf, errorOf } from "../../support/code_of.ts";
 import { freePort } from "../../support/free_port.ts";
 import { askRedis, startRedis, withoutBrokers } from "../../support/redis.ts";
 import { until } from "../../support/until.ts";
@@ -129,7 +129,7 @@ describe.skipIf(withoutBrokers)("logs on one Redis server", () => {
   test("refuses a server that may evict any key, until its policy is changed", async () => {
     await using world = await start("--maxmemory", "100mb", "--maxmemory-policy", "allkeys-lru");
     const { a, ask } = world;
-    await expect(append(a, "log", ["a"])).rejects.toThrow(/allkeys-lru; set it to noeviction/);
+    expect((await errorOf(append(a, "log", ["a"]))).message).toMatch(/allkeys-lru; set it to noeviction/);
     expect(await codeOf(read(a, "log"))).toBe("unsupported");
     await ask("CONFIG", "SET", "maxmemory-policy", "noeviction");
     await until(
@@ -147,7 +147,7 @@ describe.skipIf(withoutBrokers)("logs on one Redis server", () => {
       await using world = await start();
       await world.ask("ACL", "SETUSER", "u", "on", ">p", "~*", "&*", "+@all", rule);
       await using stores = await openRedisStores(world.redis.url.replace("//", "//u:p@"));
-      await expect(append(stores.a, "log", ["a"])).rejects.toThrow(message);
+      expect((await errorOf(append(stores.a, "log", ["a"]))).message).toMatch(message);
       expect(await world.ask("KEYS", "*:log")).toEqual([]);
     },
   );

@@ -105,7 +105,7 @@ function attacks(place: Place): void {
       await cluster.more(20);
       const [{ cluster: a }, { cluster: b }] = cluster.nodes as [BrokerNode, BrokerNode];
       expect(await a.routeMessage(clientOf(b.nodeId), `${a.nodeId}|0 ${PAYLOAD}`)).toBe(true);
-      await until("a leader", () => a.leaderId !== null && b.leaderId !== null, 10_000);
+      await until("a leader", () => a.leaderId !== null && b.leaderId !== null);
       await b.state.set("tell-tale-key", utf8("tell-tale-value"));
       const texts = await Promise.all(spies.map((spy) => spy.text()));
       await cluster.verdict();
@@ -187,7 +187,6 @@ function attacks(place: Place): void {
           cluster.nodes.map(({ cluster }) => cluster.stats().links.dropped).every((
             { replayed, malformed, unsealed },
           ) => replayed >= DROPPED && malformed >= DROPPED && unsealed >= DROPPED),
-        10_000,
       );
       await cluster.more(50);
       expect(cluster.isWhole()).toBe(true);

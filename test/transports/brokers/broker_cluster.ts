@@ -108,7 +108,6 @@ export class BrokerCluster implements AsyncDisposable {
         this.nodes.filter(({ cluster }) => (cluster.stats().links.transport["brokers-away"] ?? 0) > 0)
           .length >=
           count,
-      20_000,
     );
   }
 
@@ -180,7 +179,7 @@ export class BrokerCluster implements AsyncDisposable {
     const streaming = this.#streaming;
     if (streaming !== undefined) streaming.ended = true;
     const settled = (): boolean => streaming === undefined || streaming.result !== undefined;
-    await until("the outcomes of all calls", () => this.#waiting === 0 && settled(), 20_000);
+    await until("the outcomes of all calls", () => this.#waiting === 0 && settled());
     const wrong: string[] = [];
     if (streaming !== undefined) {
       const { received, result } = streaming;

@@ -86,7 +86,7 @@ async function elect(settings: BrokerSettings, harm: Fault["harm"]): Promise<voi
   }
   await cluster.whole();
   const leader = () => cluster.nodes.find(({ cluster: node }) => node.view().role === "leader")?.cluster;
-  await until("a leader", () => leader() !== undefined, 20_000);
+  await until("a leader", () => leader() !== undefined);
   await leader()?.state.set("key", Uint8Array.of(1));
   await leader()?.shutdown({ force: true });
   await harm(cluster);
@@ -94,7 +94,6 @@ async function elect(settings: BrokerSettings, harm: Fault["harm"]): Promise<voi
   await until(
     "a new leader",
     () => living.some(({ cluster: node }) => node.view().role === "leader"),
-    20_000,
   );
   expect((await living[0]?.cluster.state.get("key"))?.value).toEqual(Uint8Array.of(1));
 }

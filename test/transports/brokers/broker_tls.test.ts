@@ -8,6 +8,7 @@ import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { createCluster } from "../../../src/create.ts";
 import { silentLogger } from "../../../src/lib/logger.ts";
 import { AUTHORITY, CERTIFICATE, PRIVATE_KEY } from "../../support/certificates.ts";
+import { errorOf } from "../../support/code_of.ts";
 import { freePort } from "../../support/free_port.ts";
 import { someRabbitMq } from "../../support/rabbitmq.ts";
 import { askRedis, type Redis, startRedis, withoutBrokers } from "../../support/redis.ts";
@@ -74,7 +75,7 @@ describe.skipIf(withoutBrokers)("TLS to a broker with a private CA", () => {
 
     test("start() rejects with the path of a CA file that is missing or is no certificate", async () => {
       for (const file of [`${caFile}.missing`, keyFile]) {
-        await expect(refusalWith({ caFile: file })).rejects.toThrow(file);
+        expect((await errorOf(refusalWith({ caFile: file }))).message).toMatch(file);
       }
     });
   });

@@ -29,7 +29,7 @@ export function brokerWorld(brokers: Brokers): World {
   return {
     clock: systemClock,
     transport: (nodeId) => Promise.resolve(new BrokerTransport(brokers, options, { ...context, nodeId })),
-    until: (what, condition) => until(what, condition, 10_000),
+    until: (what, condition) => until(what, condition),
     async harass(nodeId) {
       const keys = await BrokerKeys.derive(clusterName, SECRET);
       const channels = [channelOf(await keys.addressOf(nodeId)), await keys.discoveryChannel()];

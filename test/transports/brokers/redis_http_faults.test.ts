@@ -103,7 +103,7 @@ describe.skipIf(withoutBrokers)("a cluster over Redis by HTTP", () => {
   /** Returns a fault that puts the proxy into `mode` until the given number of requests has arrived. */
   const answers = (mode: Mode, requests: number) => async () => {
     front.mode = mode;
-    await until(`${requests} requests`, () => front.requests >= requests, 20_000);
+    await until(`${requests} requests`, () => front.requests >= requests);
     front.mode = "passes";
   };
   // One round of connection attempts makes six requests: each of the three nodes subscribes to its own

@@ -39,7 +39,6 @@ describe.skipIf(withoutBrokers)("three nodes over Redis", () => {
           () => false,
           ({ message }) => message.includes("broker"),
         ),
-      20_000,
     );
     expect(a.warnings.filter((each) => /broker|recover/.test(each))).toEqual([
       expect.stringMatching(/^cannot reach the broker/),
@@ -63,7 +62,7 @@ describe.skipIf(withoutBrokers)("three nodes over Redis", () => {
         const members = cluster.nodes.map(({ cluster: node }) => node.view().raft.members.length);
         return leaders.size === 1 && !leaders.has(null) && members.every((count) => count === 3);
       };
-      await until("one leader with three members", one, 30_000);
+      await until("one leader with three members", one);
       const [a, , c] = cluster.nodes;
       await a?.cluster.state.set("key", utf8("value"));
       expect((await c?.cluster.state.get("key"))?.value).toEqual(utf8("value"));

@@ -3,6 +3,7 @@ import { type AddressInfo, createServer } from "node:net";
 import { describe, expect, test } from "bun:test";
 import { loadRedis } from "../../../src/lib/net/redis/redis.ts";
 import { redisBroker } from "../../../transports/brokers/redis.ts";
+import { errorOf } from "../../support/code_of.ts";
 import { startRedis, withoutBrokers } from "../../support/redis.ts";
 import { until, within } from "../../support/until.ts";
 
@@ -32,7 +33,7 @@ describe.skipIf(withoutBrokers)("a connection to Redis", () => {
     await using redis = await startRedis();
     await command(redis.url, words);
     const { reasons, opening } = connectTo(redis.url);
-    await expect(opening).rejects.toThrow(reason);
+    expect((await errorOf(opening)).message).toMatch(reason);
     expect(reasons[0]).toContain(reason);
   }, PATIENCE_MS);
 
@@ -44,10 +45,10 @@ describe.skipIf(withoutBrokers)("a connection to Redis", () => {
       const { reasons, opening } = connectTo(replica.url);
       const connection = await opening;
       await command(replica.url, ["REPLICAOF", "127.0.0.1", new URL(master.url).port]);
-      await until("the connection to fail", () => reasons.length > 0, 10_000);
+      await until("the connection to fail", () => reasons.length > 0);
       expect(reasons[0]).toContain("is a replica");
       await connection.close();
-      await expect(connectTo(replica.url).opening).rejects.toThrow("is a replica");
+      expect((await errorOf(connectTo(replica.url).opening)).message).toMatch("is a replica");
       await (await connectTo(master.url).opening).close();
     },
     PATIENCE_MS,

@@ -23,7 +23,6 @@ export async function refusalOf(settings: Partial<TransportSettings>): Promise<s
   await until(
     "an answer",
     () => transport.refusal !== undefined || transport.counters()["brokers-away"] === 0,
-    10_000,
   )
     .catch((cause) =>
       Promise.reject(new Error(`the broker neither works nor refuses: ${JSON.stringify(logged)}`, { cause }))

@@ -6,6 +6,7 @@ import { loadAmqp } from "../../../src/lib/runtime/packages/amqp.ts";
 import { parseRedisUrl } from "../../../src/lib/net/redis/redis_url.ts";
 import { checkAmqpParts } from "../../../transports/brokers/amqp_parts.ts";
 import { rabbitMqBroker } from "../../../transports/brokers/rabbitmq.ts";
+import { errorOf } from "../../support/code_of.ts";
 import { someRabbitMq } from "../../support/rabbitmq.ts";
 import { askRedis, type Redis, type SomeBroker, startRedis, withoutBrokers } from "../../support/redis.ts";
 import { refusalOf } from "./refusal_of.ts";
@@ -137,6 +138,6 @@ describe("the private parts of the AMQP package", () => {
     ["setClosed", (client) => client.channels[0].setClosed = undefined],
     ["connectPromise", (client) => client.parseFrames = () => {}],
   ])("a node refuses a release without %s, and names one that works", async (part, change) => {
-    await expect(check(change)).rejects.toThrow(new RegExp(`${part}.*npm install`));
+    expect((await errorOf(check(change))).message).toMatch(new RegExp(`${part}.*npm install`));
   });
 });

@@ -3,6 +3,7 @@ import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { startUpstashServer } from "../../../examples/upstash_server.ts";
 import type { Listener } from "../../../mod.ts";
 import { loadUpstash } from "../../../src/lib/runtime/packages/upstash.ts";
+import { errorOf } from "../../support/code_of.ts";
 import { type Redis, startRedis, withoutBrokers } from "../../support/redis.ts";
 import { until } from "../../support/until.ts";
 
@@ -10,7 +11,7 @@ const START_MS = 60_000;
 
 test("startUpstashServer rejects when Redis is not running", async () => {
   const redis = "redis://127.0.0.1:1";
-  await expect(startUpstashServer({ port: 0, redis, token: "T" })).rejects.toThrow("ECONNREFUSED");
+  expect((await errorOf(startUpstashServer({ port: 0, redis, token: "T" }))).message).toMatch("ECONNREFUSED");
 });
 
 describe.skipIf(withoutBrokers)("the Upstash emulator", () => {

@@ -44,7 +44,7 @@ test.each([...DELIVERIES])(
             }
           }
         }
-        await until("the links are back", () => fleet.isWhole(), 20_000);
+        await until("the links are back", () => fleet.isWhole());
       }
       const sent = await sending;
       const received = await client.received(key);

@@ -99,7 +99,7 @@ describe.skipIf(!hasCurl)("an upload with curl -T", () => {
         await until("curl has stopped reading", () => {
           if (curl.taken !== taken) [taken, since] = [curl.taken, performance.now()];
           return performance.now() - since > STANDSTILL_MS;
-        }, 30_000);
+        });
         expect(curl.taken).toBeLessThan(BYTES);
         expect(curl.taken - gotBefore).toBeLessThan(HELD_BYTES_MAX);
         client.resume();
@@ -110,7 +110,7 @@ describe.skipIf(!hasCurl)("an upload with curl -T", () => {
           outcome: "delivered",
           bytes: BYTES,
         });
-        await until("the client has everything", () => got === BYTES, 10_000);
+        await until("the client has everything", () => got === BYTES);
         expect(hash.digest("hex")).toBe(curl.sha256());
         client.close();
         report(`to ${runtime} ${how}`, { bytes: BYTES, heldBytes: taken - gotBefore });
