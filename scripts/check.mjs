@@ -8,7 +8,7 @@ import { existsSync } from "node:fs";
 import { join } from "node:path";
 import process from "node:process";
 import { install, root, run, tool } from "./install.mjs";
-import { TEST_TIMEOUT_MS } from "./runner.mjs";
+import { TEST_TIMEOUT_MS } from "../test/support/patience.mjs";
 
 /** The files and folders to format and lint. Missing ones are skipped. */
 const PLACES = [

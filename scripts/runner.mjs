@@ -8,25 +8,21 @@
  */
 import { spawn } from "node:child_process";
 import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
-import { availableParallelism, tmpdir } from "node:os";
+import { availableParallelism, setPriority, tmpdir } from "node:os";
 import { dirname, join, resolve } from "node:path";
 import process from "node:process";
+import { TEST_TIMEOUT_MS } from "../test/support/patience.mjs";
 import { root, runtimes } from "./install.mjs";
 import { readJunit } from "./junit.mjs";
 import { LONG_MARK } from "./long_tests.mjs";
+import { kindOf } from "./test_kinds.mjs";
 
-/**
- * How many test processes a pool runs at once. A full test run uses one pool. A reduced run (the default)
- * uses two: one starts with the `isMixed` files, the other with the ordinary files.
- */
-const JOBS = Math.max(Math.min(2, availableParallelism()), Math.floor(availableParallelism() * 2 / 3));
+/** How many files of each kind (see test_kinds.mjs) run at once: one for each two cores. */
+const JOBS_PER_KIND = Math.max(1, Math.floor(availableParallelism() / 2));
+/** The niceness of files in virtual time. They would otherwise take the processor from files that have deadlines. */
+const VIRTUAL_TIME_NICE = 5;
 /** Maximum number of files that one process runs. */
 const FILES_PER_PROCESS_MAX = 8;
-/**
- * How long a test may take if it does not set its own timeout. This is more than the usual 5 s, because
- * several files run at the same time.
- */
-export const TEST_TIMEOUT_MS = 20_000;
 /**
  * A test file that starts no test for this long counts as hung: its processes are killed, and it fails. Bun only
  * reports the end of a test, so there the limit counts from that report.
@@ -64,6 +60,17 @@ function killGroup(pid) {
 function killTest(pid, groupsFolder) {
   killGroup(pid);
   for (const name of readdirSync(groupsFolder)) killGroup(Number(name));
+}
+
+/** Lets a test process, which leads a session of its own, give way to the others. */
+function lowerPriority(pid) {
+  try {
+    setPriority(pid, VIRTUAL_TIME_NICE);
+    // Linux divides the processor among sessions first, by a niceness of their own.
+    writeFileSync(`/proc/${pid}/autogroup`, String(VIRTUAL_TIME_NICE));
+  } catch {
+    // The process has ended already, or the system has no such file.
+  }
 }
 
 /**
@@ -208,7 +215,7 @@ function complaints(output) {
  * `{ file, runtime, ms, tests: [{ name, outcome, ms, error? }], problem: string | undefined, output }`.
  * `problem` describes a failure outside the tests, such as a hang, a crash, or a file without tests.
  */
-async function runProcess({ files, runtime }, { full, long, envFor, examples }) {
+async function runProcess({ files, runtime, kind }, { full, long, envFor, examples }) {
   const env = await envFor(files);
   const pattern = patternFor(examples[files[0]], long);
   const folder = mkdtempSync(join(tmpdir(), "flotilla-test-"));
@@ -234,6 +241,7 @@ async function runProcess({ files, runtime }, { full, long, envFor, examples }) 
       ...env,
     },
   });
+  if (kind === "virtual-time" && child.pid !== undefined) lowerPriority(child.pid);
   let output = "";
   for (const stream of [child.stdout, child.stderr]) {
     stream.setEncoding("utf8");
@@ -320,7 +328,7 @@ const guessedMs = (file) => statSync(resolve(root, file)).size / 3;
  * - `onFile`: called with the result of each file.
  * - `everywhere`: files that normally run on only one runtime run on all of `names`.
  * - `full`: tests run their full number of rounds. Also, files that start runtimes themselves run last and
- *   one at a time, so that other tests do not distort their measurements.
+ *   alone, so that other tests do not distort their measurements.
  * - `examples`: for some files, parts of the names of the only tests to run. Each such file has its own process.
  * - `long`: runs the tests that a run without this option leaves out: each `longTest`, and the tests of a file in
  *   `examples` that are not its examples.
@@ -331,15 +339,6 @@ export async function runFiles(files, names, options = {}) {
   const { full = false, long = false, everywhere = false, examples = {} } = options;
   const { envFor = () => ({}), onFile = () => {} } = options;
   const results = [];
-  const units = names.flatMap((runtime) => {
-    const own = files.filter((file) =>
-      !isMixed(file) && runtimesFor(file, names, { everywhere, examples }).includes(runtime)
-    );
-    const max = full || long || runtime === "bun" ? 1 : FILES_PER_PROCESS_MAX;
-    const alone = split(own.filter((file) => file in examples), 1);
-    const together = split(own.filter((file) => !(file in examples)), max);
-    return [...alone, ...together].map((files) => ({ files, runtime }));
-  });
   // Starts the longest processes first. Otherwise one of them could be left running at the end while the other
   // CPUs are idle.
   const durations = readDurations();
@@ -347,25 +346,44 @@ export async function runFiles(files, names, options = {}) {
   const msOf = ({ files }) =>
     files.reduce((sum, file) => sum + (durations[keyOf(file)] ?? guessedMs(file)), 0);
   const longestFirst = (a, b) => msOf(b) - msOf(a);
-  units.sort(longestFirst);
+  /** Returns the processes that run the files of one kind, apart from those that start runtimes themselves. */
+  const queueOf = (kind) => {
+    const ofKind = files.filter((file) => !isMixed(file) && kindOf(file) === kind);
+    return names.flatMap((runtime) => {
+      const own = ofKind.filter((file) =>
+        runtimesFor(file, names, { everywhere, examples }).includes(runtime)
+      );
+      const max = full || long || runtime === "bun" ? 1 : FILES_PER_PROCESS_MAX;
+      const alone = split(own.filter((file) => file in examples), 1);
+      const together = split(own.filter((file) => !(file in examples)), max);
+      return [...alone, ...together].map((files) => ({ files, runtime, kind }));
+    }).sort(longestFirst);
+  };
   /** Runs files until all `queues` are empty. Prefers the first queue. */
   const drain = async (...queues) => {
-    const take = () => queues.find((queue) => queue.length > 0)?.shift();
-    for (let next = take(); next !== undefined; next = take()) {
+    const nextQueue = () => queues.find((queue) => queue.length > 0);
+    for (let queue = nextQueue(); queue !== undefined; queue = nextQueue()) {
+      const next = queue.shift();
       const ran = await runProcess(next, { full, long, envFor, examples });
       results.push(...ran);
       for (const result of ran) onFile(result);
       const remaining = next.files.slice(ran.length);
-      if (remaining.length > 0) units.unshift({ ...next, files: remaining });
+      if (remaining.length > 0) queue.unshift({ ...next, files: remaining });
     }
   };
-  const mixed = files.filter(isMixed).map((file) => ({ files: [file], runtime: "node" })).sort(longestFirst);
-  const jobs = Array.from({ length: JOBS });
+  const mixed = files.filter(isMixed).map((file) => ({ files: [file], runtime: "node", kind: "demanding" }))
+    .sort(longestFirst);
+  const [demanding, realTime, virtualTime] = ["demanding", "real-time", "virtual-time"].map(queueOf);
+  await Promise.all(
+    Array.from({ length: JOBS_PER_KIND }).flatMap(() => [
+      drain(full ? [] : mixed, demanding, realTime, virtualTime),
+      drain(realTime, virtualTime),
+      drain(virtualTime),
+    ]),
+  );
   if (full) {
-    await Promise.all(jobs.map(() => drain(units)));
     await drain(mixed);
   } else {
-    await Promise.all(jobs.flatMap(() => [drain(mixed, units), drain(units, mixed)]));
     for (const { file, ms } of results) durations[keyOf(file)] = ms;
     mkdirSync(dirname(DURATIONS), { recursive: true });
     writeFileSync(DURATIONS, JSON.stringify(durations));
