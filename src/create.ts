@@ -35,6 +35,7 @@ import { RaftNode } from "./raft/raft_node.ts";
 import { RecordTable } from "./raft/witness/record_table.ts";
 import { RedisRecords } from "./raft/witness/redis_records.ts";
 import { claimFile, type FileClaim, newerFile } from "./raft/storage/folder.ts";
+import { FolderGuard } from "./raft/storage/folder_guard.ts";
 import { MemoryRaftStorage, type RaftStorage } from "./raft/storage/storage.ts";
 import { WitnessNode } from "./raft/witness/witness_node.ts";
 import { ClusterRouter } from "./delivery/router/router.ts";
@@ -56,7 +57,9 @@ export function createNode(options: ClusterOptions, index?: NameIndex): Servable
   const { dataDir } = resolved;
   const isRemembered = options.nodeId === undefined && dataDir !== undefined &&
     planOf(resolved).state === "raft";
-  const claim = isRemembered ? claimFile(dataDir) : undefined;
+  const claim = isRemembered
+    ? claimFile(dataDir, isAlone(resolved) ? resolved.nodeId : undefined)
+    : undefined;
   try {
     const nodeId = claim?.nodeId ?? resolved.nodeId;
     return assemble(options, Object.freeze({ ...resolved, nodeId }), claim, index);
@@ -64,6 +67,11 @@ export function createNode(options: ClusterOptions, index?: NameIndex): Servable
     claim?.take()?.close();
     throw thrown;
   }
+}
+
+/** Whether the options give a node no way to find another. */
+function isAlone({ transportType, nodes, bootstrapExpect = 1 }: ResolvedOptions): boolean {
+  return transportType === "ws" && bootstrapExpect === 1 && nodes.every((entry) => entry.trim() === "");
 }
 
 function assemble(
@@ -137,14 +145,18 @@ function raftNode(
 ): RaftNode {
   const { nodeId, clock, random, logger, dataDir, witness } = options;
   const isRedisWitness = witness?.includes("//") === true;
-  const openStorage = async (hasFailed: boolean): Promise<RaftStorage> => {
+  const openStorage = async (hasFailed: boolean, stopped?: AbortSignal): Promise<RaftStorage> => {
     // Loads node-redis now, so that a missing package makes `start()` fail. If it were loaded on first use,
     // the error would look like a failed connection to Redis, which the node only logs and retries.
     if (isRedisWitness) await Promise.all([loadRedis(), checkBrokerTlsFiles(options.redisTls)]);
     if (dataDir === undefined) return new MemoryRaftStorage(random);
     const { openSqliteStorage } = await import("./raft/storage/sqlite.ts");
-    return await openSqliteStorage({ dataDir, nodeId, random, logger, hasFailed, claim });
+    const patience = stopped && { clock, stopped };
+    return await openSqliteStorage({ dataDir, nodeId, random, logger, hasFailed, claim, patience });
   };
+  const guard = dataDir === undefined
+    ? undefined
+    : new FolderGuard({ dataDir, clock, fail: (error) => links.fail(error) });
   return new RaftNode({
     links,
     clock,
@@ -157,6 +169,7 @@ function raftNode(
     stopped: () => claim?.take()?.close(),
     expected: () => expectedNodes(transport, options),
     isDiscovering,
+    obstacleToFounding: guard && ((storage) => guard.obstacle(storage)),
     slowdown: links.greeting.capabilities.has(SLOW_HEARTBEATS)
       ? (leaderId) => raftSlowdown(links, leaderId)
       : undefined,

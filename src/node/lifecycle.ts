@@ -92,6 +92,11 @@ export class Lifecycle {
     return this.#state === "stopped";
   }
 
+  /** Whether this node is still waiting for its `dataDir`. Its clients would be apart from all others. */
+  get isOpening(): boolean {
+    return this.#parts.raft?.isOpening === true;
+  }
+
   get hasJoined(): boolean {
     return this.#joining.isDone;
   }
@@ -103,7 +108,7 @@ export class Lifecycle {
   }
 
   get acceptsClients(): boolean {
-    return this.isRunning && !this.#turnsClientsAway;
+    return this.isRunning && !this.#turnsClientsAway && !this.isOpening;
   }
 
   /** See `Joining.wait`. */
@@ -124,7 +129,7 @@ export class Lifecycle {
    */
   turnAway(endpoint: string, ownId: string | null, requestUrl?: string): string | null {
     if (this.#turnsClientsAway) return this.#drain.turnAway(endpoint, ownId, requestUrl);
-    if (this.isRunning) return null;
+    if (this.isRunning) return this.isOpening ? NOWHERE : null;
     if (this.#state === "new") {
       const { logger } = this.#parts.options;
       logger.warn("refused a client, because this node was not started: call start() of the cluster");

@@ -49,6 +49,8 @@ export interface RaftPart {
   readonly warning: string | undefined;
   /** Whether a connected peer has not said yet which cluster it belongs to. */
   readonly isDiscovering?: boolean;
+  /** Whether `start()` is still waiting for the storage, which another process may have. */
+  readonly isOpening?: boolean;
   /** Whether this node is still getting the data of a running cluster. */
   readonly isCatchingUp?: boolean;
   view(): RaftView;
@@ -180,6 +182,12 @@ export interface Lease extends AsyncDisposable {
    * token is smaller than one that it has already received.
    */
   readonly token: number;
+  /**
+   * Fires before another holder can get the lease: shortly before `ttlMs` have passed since the last confirmed request
+   * was sent, also while this node is cut off. Also fires when the lease is released, or this node stops. A process that
+   * is paused hears it only when it resumes; across such a pause, only `token` protects.
+   */
+  readonly signal: AbortSignal;
   /** Renews the lease for its full `ttlMs`. Resolves to false if the lease has already ended. */
   renew(options?: WaitOptions): Promise<boolean>;
   /** Ends the lease. Resolves to false if the lease had already ended. */
@@ -191,9 +199,11 @@ export interface LeaseOptions extends WaitOptions {
   readonly ttlMs: number;
   /**
    * Identifies the holder. If the holder already has the lease, `acquireLease()` renews the lease and returns
-   * it again. Default: an id of this process.
+   * it again. Default: each call is a new holder.
    */
   readonly holder?: string;
+  /** Whether the lease renews itself until it is released, its `signal` fires or this node stops. Default false. */
+  readonly renew?: boolean | undefined;
 }
 
 /**
@@ -242,7 +252,7 @@ export interface ReplicatedMap {
    * `afterRevision`.
    */
   watch(options?: WatchOptions): AsyncIterableIterator<StateChange>;
-  /** Acquires the lease `name`. Resolves to undefined while another holder has it. */
+  /** Acquires the lease `name`. Resolves to undefined while another holder has it, also one on this node. */
   acquireLease(name: string, options: LeaseOptions): Promise<Lease | undefined>;
   /** The revision of the last change that this node has applied. */
   readonly revision: number;

@@ -67,7 +67,7 @@ export interface RaftNodeContext {
    * Opens Raft's storage when the node starts. After a disk failure, it is called again with `hasFailed` set
    * to true.
    */
-  readonly openStorage: (hasFailed: boolean) => RaftStorage | Promise<RaftStorage>;
+  readonly openStorage: (hasFailed: boolean, stopped?: AbortSignal) => RaftStorage | Promise<RaftStorage>;
   /** See `MapContext.checkWrite`. */
   readonly checkWrite?: ((action: string) => void) | undefined;
   /** Returns the path of a file with more committed entries, which this node would continue after a restart. */
@@ -84,6 +84,8 @@ export interface RaftNodeContext {
    * `bootstrapExpect`, because one write to that cluster would keep it from joining an existing one. Default: false.
    */
   readonly isDiscovering?: (() => boolean) | undefined;
+  /** See `MembershipContext.obstacleToFounding`. */
+  readonly obstacleToFounding?: ((storage: RaftStorage) => string | undefined) | undefined;
   /** Returns the factor by which heartbeats and election timeouts are stretched under this leader. Default: 1. */
   readonly slowdown?: ((leaderId: string | null) => number) | undefined;
   /**
@@ -98,6 +100,8 @@ export class RaftNode implements LinkService, RaftPart {
   /** The replicated map. */
   readonly map: ReplicatedMap;
   readonly events: Emitter<RaftEvents>;
+  readonly #stopped = new AbortController();
+  #isOpening = false;
   readonly #context: RaftNodeContext;
   readonly #options: RaftNodeOptions;
   readonly #peers: PeerTable;
@@ -154,6 +158,7 @@ export class RaftNode implements LinkService, RaftPart {
       expected: () => context.expected(),
       hasWitnessProcess: typeof context.witness === "string",
       isDiscovering: context.isDiscovering,
+      obstacleToFounding: context.obstacleToFounding,
       host: this.#membershipHost(),
     });
     this.#lull = new Lull({
@@ -218,7 +223,9 @@ export class RaftNode implements LinkService, RaftPart {
     this.#risks = new Risks({ clock, logger, peers, voterReplaceAfterMs });
     this.map = new NodeReplicatedMap({
       logger,
-      leaseHolder: `${this.nodeId}/${links.incarnation}`,
+      clock,
+      stopped: this.#stopped.signal,
+      processId: `${this.nodeId}/${links.incarnation}`,
       proposer: this.#proposer,
       reads: this.#reads,
       watches: this.#watches,
@@ -244,7 +251,9 @@ export class RaftNode implements LinkService, RaftPart {
       throw new FlotillaError("not-running", "cannot start Raft: it can be started only once");
     }
     this.#state = "running";
-    const storage = await this.#context.openStorage(false);
+    this.#isOpening = true;
+    const storage = await this.#context.openStorage(false, this.#stopped.signal);
+    this.#isOpening = false;
     if (this.#isStopped()) return storage.close();
     if (this.#stateMachine !== undefined && storage.durable && storage.shelf === undefined) {
       this.#context.links.greeting.capabilities.delete(this.#stateMachine.capability);
@@ -313,6 +322,7 @@ export class RaftNode implements LinkService, RaftPart {
     this.#requests.stop("this node has stopped");
     this.#majority.stop("this node has stopped");
     this.#watches.stop();
+    this.#stopped.abort();
     this.#witness?.close();
     this.#membership.close();
     this.#context.stopped?.();
@@ -347,6 +357,10 @@ export class RaftNode implements LinkService, RaftPart {
       return asWarning("this node takes no part in the shared state; its log says why");
     }
     return this.#majority.isLost ? this.#majority.warning : this.#risks.warning;
+  }
+
+  get isOpening(): boolean {
+    return this.#isOpening;
   }
 
   get isDiscovering(): boolean {

@@ -308,7 +308,7 @@ export class ClusterLinks implements Links {
       const unproven = [...this.#peers.values()].filter(({ proven }) => !proven);
       if (unproven.length >= UNPROVEN_PEERS_MAX) this.#forget(unproven[0] as PeerLink);
     }
-    peer = new PeerLink(nodeId, this.#node, this.#keys, (error) => this.#fatal(error));
+    peer = new PeerLink(nodeId, this.#node, this.#keys, (error) => this.fail(error));
     this.#peers.set(nodeId, peer);
     return peer;
   }
@@ -361,7 +361,8 @@ export class ClusterLinks implements Links {
     );
   }
 
-  #fatal(error: FlotillaError): void {
+  /** Reports that this node cannot go on, which shuts it down. */
+  fail(error: FlotillaError): void {
     if (this.#state !== "running") return;
     this.#node.logger.error("this node must stop", { reason: error.message });
     const report = this.onFatal;

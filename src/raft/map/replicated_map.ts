@@ -1,7 +1,8 @@
 /** The replicated map that applications use. */
 import { type Bytes, utf8 } from "../../lib/bytes.ts";
+import type { Clock } from "../../lib/clock.ts";
 import { FlotillaError, restoring, shown } from "../../lib/errors.ts";
-import { checkObject, checkOptions, type OptionRules } from "../../lib/option_rules.ts";
+import { checkObject, checkOptions, oneOf, type OptionRules } from "../../lib/option_rules.ts";
 import type { Logger } from "../../lib/logger.ts";
 import { type Names, warnOfUnknown } from "../../lib/unknown_names.ts";
 import { WAIT_NAMES } from "../contract.ts";
@@ -16,6 +17,7 @@ import type {
   WaitOptions,
   WatchOptions,
 } from "../contract.ts";
+import { HeldLeases } from "./held_leases.ts";
 import type { Proposer } from "./proposer.ts";
 import type { Reads } from "./reads.ts";
 import type { Command } from "../state/commands.ts";
@@ -36,6 +38,9 @@ const WATCH_RULES: OptionRules<Omit<WatchOptions, "signal">> = {
   prefix: [isText, "a string"],
   afterRevision: [isWhole, "a whole number"],
 };
+const LEASE_RULES: OptionRules<Pick<LeaseOptions, "renew">> = {
+  renew: [oneOf(true, false), "true or false"],
+};
 
 /** What is read of a node's copy of the map. */
 export type MapCopy = Pick<
@@ -47,12 +52,11 @@ const READ_NAMES: Names<ReadOptions> = { ...WAIT_NAMES, stale: true };
 
 export interface MapContext {
   readonly logger: Logger;
-  /**
-   * The default holder of the leases that this node acquires. The value changes with each restart, so that a
-   * new process does not inherit the old process's leases. Work that began under those leases may still be in
-   * progress.
-   */
-  readonly leaseHolder: string;
+  readonly clock: Clock;
+  /** See `LeaseContext.processId`. */
+  readonly processId: string;
+  /** Fires when the node stops. */
+  readonly stopped: AbortSignal;
   readonly proposer: Pick<Proposer, "run">;
   readonly reads: Pick<Reads, "barrier">;
   readonly watches: Pick<Watches, "watch">;
@@ -63,9 +67,20 @@ export interface MapContext {
 
 export class NodeReplicatedMap implements ReplicatedMap {
   readonly #context: MapContext;
+  readonly #leases: HeldLeases;
 
   constructor(context: MapContext) {
     this.#context = context;
+    const { clock, logger, processId } = context;
+    const run = async (action: string, command: Command, options?: WaitOptions): Promise<Result> => {
+      const result = await this.#run(command, options);
+      const isRefused = command.kind === "acquire-lease" && result.kind !== "leased" &&
+        result.kind !== "held";
+      if (isRefused) throw this.#refused(action, result);
+      return result;
+    };
+    this.#leases = new HeldLeases({ clock, logger, processId, run });
+    context.stopped.addEventListener("abort", () => this.#leases.stop());
   }
 
   get revision(): number {
@@ -128,32 +143,9 @@ export class NodeReplicatedMap implements ReplicatedMap {
 
   async acquireLease(name: string, options: LeaseOptions): Promise<Lease | undefined> {
     checkObject(options);
-    this.#check("acquireLease", options, { ...WAIT_NAMES, ttlMs: true, holder: true });
-    const { ttlMs, holder = this.#context.leaseHolder } = options;
-    const result = await this.#run({ kind: "acquire-lease", name, holder, ttlMs }, options);
-    if (result.kind === "held") return undefined;
-    if (result.kind !== "leased") throw this.#refused(`acquire the lease ${shown(name)}`, result);
-    const { token } = result;
-    return this.#lease(name, token, ttlMs);
-  }
-
-  #lease(name: string, token: number, ttlMs: number): Lease {
-    const release = async (options?: WaitOptions): Promise<boolean> => {
-      this.#check("release", options, WAIT_NAMES);
-      const result = await this.#run({ kind: "release-lease", name, token }, options);
-      return result.kind === "done";
-    };
-    return {
-      name,
-      token,
-      renew: async (options) => {
-        this.#check("renew", options, WAIT_NAMES);
-        const result = await this.#run({ kind: "renew-lease", name, token, ttlMs }, options);
-        return result.kind === "leased";
-      },
-      release,
-      [Symbol.asyncDispose]: async () => void await release().catch(() => undefined),
-    };
+    this.#check("acquireLease", options, { ...WAIT_NAMES, ttlMs: true, holder: true, renew: true });
+    checkOptions({ renew: options.renew }, LEASE_RULES);
+    return await this.#leases.acquire(name, options);
   }
 
   /**

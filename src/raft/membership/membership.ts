@@ -78,6 +78,8 @@ export interface MembershipContext {
   readonly hasWitnessProcess: boolean;
   /** Whether this node is still looking for running nodes. */
   readonly isDiscovering: (() => boolean) | undefined;
+  /** Says why this node must not be a founder of a new, empty cluster. Returns undefined if it may. */
+  readonly obstacleToFounding: ((storage: RaftStorage) => string | undefined) | undefined;
   readonly host: MembershipHost;
 }
 
@@ -250,6 +252,7 @@ export class Membership implements MemberHolder {
       case "propose":
         // The coordinator repeats its plan, so this node can agree after it has ruled out a running cluster.
         if (frame.plan.from === null && this.#context.isDiscovering?.() === true) break;
+        if (frame.plan.from === null && this.#member === undefined && this.#isKeptFromFounding()) break;
         if (this.#suspended === undefined) this.#founder.asked(nodeId, frame.plan);
         break;
       case "agree":
@@ -289,6 +292,7 @@ export class Membership implements MemberHolder {
       this.#reason = "this node is still looking for running nodes";
       return;
     }
+    if (verdict.kind === "form" && !("voters" in scene) && this.#isKeptFromFounding()) return;
     if (verdict.kind === "wait" && verdict.reason !== this.#reason) {
       this.#reason = verdict.reason;
       this.#context.logger[verdict.refused ? "error" : "info"]("this node has no cluster", {
@@ -297,6 +301,14 @@ export class Membership implements MemberHolder {
     }
     if (verdict.kind === "form") this.#reason = "the nodes are agreeing on forming the cluster";
     this.#founder.follow(verdict);
+  }
+
+  #isKeptFromFounding(): boolean {
+    const reason = this.#storage && this.#context.obstacleToFounding?.(this.#storage);
+    if (reason === undefined) return false;
+    if (reason !== this.#reason) this.#context.logger.warn("this node has no cluster", { reason });
+    this.#reason = reason;
+    return true;
   }
 
   beat(): void {

@@ -11,6 +11,11 @@ import { FlotillaError, reasonOf } from "../../lib/errors.ts";
 /** Only their owner may use the files and folders that a node creates. */
 export const FILE_MODE = 0o600;
 export const FOLDER_MODE = 0o700;
+/** How long a node waits for another that runs in its folder, and that it cannot join. */
+export const FOLDER_WAIT_MS = 30_000;
+export const SEVERAL_NODES: string =
+  "a folder has one cluster: to run several nodes, give all of them engine, or let them " +
+  "find each other with nodes";
 const INDEX = "flotilla.index";
 const INDEX_FORMAT = 1;
 const INDEX_BUSY_MS = 10_000;
@@ -30,6 +35,10 @@ interface BuiltIns {
     writeFileSync(path: string, text: string, options: { flag?: string; mode: number }): void;
     chmodSync(path: string, mode: number): void;
     rmSync(path: string): void;
+    mkdirSync(path: string, mode: number): void;
+    openSync(path: string, flags: string): number;
+    fsyncSync(file: number): void;
+    closeSync(file: number): void;
     statSync(
       path: string,
       options?: { throwIfNoEntry: false },
@@ -37,6 +46,7 @@ interface BuiltIns {
   };
   readonly "node:path": {
     resolve(...parts: string[]): string;
+    dirname(path: string): string;
     basename(path: string, ending: string): string;
   };
   readonly "node:sqlite": { readonly DatabaseSync: new (path: string) => Database };
@@ -60,13 +70,22 @@ export interface FileClaim {
   take(): Database | undefined;
 }
 
-/** Claims the file to continue. Returns undefined if there is none. Throws `invalid-option`. */
-export function claimFile(dataDir: string): FileClaim | undefined {
+/**
+ * Claims the file to continue. Returns undefined if there is none. Throws `invalid-option`.
+ *
+ * A node that cannot join others passes its random id as `loneId`. It then also takes the id of a node that runs in the
+ * folder or is about to, and so waits for that node's file.
+ */
+export function claimFile(dataDir: string, loneId?: string): FileClaim | undefined {
   try {
-    if (pathsIn(dataDir).length === 0) return undefined;
+    if (pathsIn(dataDir).length === 0 && !(loneId !== undefined && isWritable(dataDir))) return undefined;
     return withIndex(dataDir, (index) => {
-      const file = choose(filesIn(dataDir), lastClusterIn(index));
-      if (file === undefined) return undefined;
+      const files = filesIn(dataDir), file = choose(files, lastClusterIn(index));
+      if (file === undefined) {
+        return loneId === undefined
+          ? undefined
+          : { nodeId: commonId(dataDir, files, loneId), take: () => undefined };
+      }
       if (file.clusterId !== undefined) setLastCluster(index, file.clusterId);
       // `start()` says what is wrong with an unreadable file.
       const held = file.state === "free" ? [locked(file.path)] : [];
@@ -80,10 +99,44 @@ export function claimFile(dataDir: string): FileClaim | undefined {
   }
 }
 
-/** Returns the file that a node without a nodeId would continue, apart from `ownPath`. */
-export function abandonedFile(dataDir: string, ownPath: string): NodeFile | undefined {
+/** Returns the id that all lone nodes of the folder have. The first of them reserves its own with an empty file. */
+function commonId(dataDir: string, files: readonly NodeFile[], ownId: string): string {
+  const reserved = pathsIn(dataDir).filter(isEmptyFile).map(stemOf);
+  const known = [...files.filter(({ state }) => state === "busy").map(({ nodeId }) => nodeId), ...reserved];
+  // The name of such a file does not tell its node's id.
+  const nodeId = known.find((each) => !each.includes("~"));
+  if (nodeId === undefined) makePrivate(builtIn("node:path").resolve(dataDir, `raft-${ownId}.db`));
+  return nodeId ?? ownId;
+}
+
+/** Creates the folder if it is missing. If that fails, `start()` says why. */
+function isWritable(dataDir: string): boolean {
+  try {
+    makeFolder(builtIn("node:path").resolve(dataDir));
+    return withIndex(dataDir, () => true);
+  } catch {
+    return false;
+  }
+}
+
+/**
+ * Returns a file of the cluster that has the folder, or undefined if there is none. For a node that has its own file
+ * open, and belongs to no cluster.
+ */
+export function occupantOf(dataDir: string, ownPath: string): NodeFile | undefined {
   if (pathsIn(dataDir, ownPath).length === 0) return undefined;
-  return withIndex(dataDir, (index) => choose(filesIn(dataDir, ownPath), lastClusterIn(index)));
+  return withIndex(dataDir, (index) => {
+    const files = filesIn(dataDir, ownPath), last = lastClusterIn(index);
+    const running = last === undefined ? undefined : files.find(({ state }) => state === "busy");
+    return running ?? choose(files.filter(({ state }) => state !== "busy"), last);
+  });
+}
+
+/** Lets the index forget a cluster whose files somebody has deleted. Must be called before a node creates its file. */
+export function forgetLostCluster(dataDir: string): void {
+  const hasNoFile = (): boolean => pathsIn(dataDir).every(isEmptyFile);
+  if (!hasFile(dataDir, INDEX) || !hasNoFile()) return;
+  withIndex(dataDir, (index) => hasNoFile() && index.exec("DELETE FROM last"));
 }
 
 /** Returns the files that no running node uses, apart from those that were set aside. */
@@ -120,7 +173,7 @@ export function newerFile(dataDir: string, clusterId: string, commit: number): s
 /** Whether some node has left its file in `dataDir`. Opens no file. Throws `invalid-option`. */
 export function hasNodeFile(dataDir: string): boolean {
   try {
-    return pathsIn(dataDir).length > 0;
+    return !pathsIn(dataDir).every(isEmptyFile);
   } catch (cause) {
     throw new FlotillaError(
       "invalid-option",
@@ -163,6 +216,43 @@ export function makePrivate(path: string): void {
   }
 }
 
+/**
+ * Creates a folder and its missing parents, one by one. Avoids the `recursive` option of `mkdirSync()`, which
+ * hangs on Node for a path under `/proc`.
+ */
+export function makeFolder(folder: string): void {
+  const { existsSync, mkdirSync } = builtIn("node:fs"), { dirname } = builtIn("node:path");
+  if (existsSync(folder)) return;
+  const parent = dirname(folder);
+  makeFolder(parent);
+  try {
+    mkdirSync(folder, FOLDER_MODE);
+  } catch (thrown) {
+    // Another node on this machine may have created the folder in the meantime.
+    if (!existsSync(folder)) throw thrown;
+  }
+  syncFolder(parent);
+}
+
+/**
+ * Syncs `folder` so that its new directory entries are durable. Windows cannot open folders and needs no such
+ * sync.
+ */
+export function syncFolder(folder: string): void {
+  const { openSync, fsyncSync, closeSync } = builtIn("node:fs");
+  try {
+    const file = openSync(folder, "r");
+    try {
+      fsyncSync(file);
+    } finally {
+      closeSync(file);
+    }
+  } catch {
+    // A failed sync is ignored. At worst, a power failure undoes the creation of a folder or the rename in
+    // `writeWhole()`. Nothing depends on the new folder or file yet.
+  }
+}
+
 export function isBusy(thrown: unknown): boolean {
   return thrown instanceof Error && "errcode" in thrown &&
     BUSY_RESULTS.includes(Number(thrown.errcode) & 0xff);
@@ -197,14 +287,23 @@ function filesIn(dataDir: string, except?: string): NodeFile[] {
     .flatMap(({ path }) => inspect(path) ?? []);
 }
 
+function stemOf(path: string): string {
+  return builtIn("node:path").basename(path, ".db").slice("raft-".length);
+}
+
+/** A file of one byte counts as empty, as in SQLite. */
+function isEmptyFile(path: string): boolean {
+  return (builtIn("node:fs").statSync(path, { throwIfNoEntry: false })?.size ?? 0) <= 1;
+}
+
 /** Returns undefined for a copy that somebody has put beside the original. */
 function inspect(path: string): NodeFile | undefined {
-  const stem = builtIn("node:path").basename(path, ".db").slice("raft-".length);
+  const stem = stemOf(path);
   const unknown = { path, nodeId: stem, clusterId: undefined, term: 0, commit: 0 };
   let db: Database | undefined;
   try {
     // Opening an empty file would delete its write-ahead log.
-    if ((builtIn("node:fs").statSync(path)?.size ?? 0) <= 1) return undefined;
+    if (isEmptyFile(path)) return undefined;
     db = locked(path);
     const row = db.prepare("SELECT node_id, cluster_id, term, commit_index FROM member").get() ?? {};
     const nodeId = String(row["node_id"]), clusterId = row["cluster_id"]?.toString();

@@ -4,13 +4,20 @@
  */
 import { basename, dirname } from "node:path";
 import type { DatabaseSync } from "node:sqlite";
-import { sleep, systemClock } from "../../lib/clock.ts";
-import { type ErrorCode, FlotillaError, reasonOf, shown } from "../../lib/errors.ts";
+import { type Clock, sleep, systemClock } from "../../lib/clock.ts";
+import { type ErrorCode, FlotillaError, notRunning, reasonOf, shown } from "../../lib/errors.ts";
 import { isNodeId } from "../../lib/ids.ts";
 import type { Logger } from "../../lib/logger.ts";
 import type { Random } from "../../lib/random.ts";
 import { demandDatabase, demandNoOrphan, demandRoom, fileNameOf, preparedPath } from "./sqlite_file.ts";
-import { type FileClaim, isBusy, makePrivate } from "./folder.ts";
+import {
+  type FileClaim,
+  FOLDER_WAIT_MS,
+  forgetLostCluster,
+  isBusy,
+  makePrivate,
+  SEVERAL_NODES,
+} from "./folder.ts";
 import type { Connect } from "./sqlite_keeper.ts";
 import { migrate } from "./sqlite_migration.ts";
 import { APPLICATION_ID, createMember, readMember, TABLE_FILE_FORMAT, TRIM_FORMAT } from "./sqlite_tables.ts";
@@ -33,6 +40,11 @@ export type SqliteOptions =
     readonly hasFailed?: boolean;
     /** Given if the nodeId comes from the folder. */
     readonly claim?: FileClaim | undefined;
+    /**
+     * Makes the call wait `FOLDER_WAIT_MS` for a process that has the file, unless `stopped` fires. A process manager
+     * may start a node's successor before it stops the node.
+     */
+    readonly patience?: { readonly clock: Clock; readonly stopped: AbortSignal } | undefined;
   }
   & (
     /** The data folder, created if missing. The file name is derived from the nodeId. */
@@ -99,9 +111,12 @@ export async function openSqlite<Used>(
     demandDatabase(path);
     demandRoom(path, ROOM_BYTES_MIN);
   }
+  forgetLostCluster(dirname(path));
   makePrivate(path);
   const connect: Connect = (file) => new DatabaseSync(file);
-  for (const from = systemClock.now();;) {
+  const { patience } = options, clock = patience?.clock ?? systemClock;
+  let hasWarned = false;
+  for (const from = clock.now();;) {
     let db: DatabaseSync | undefined;
     try {
       db = options.claim?.take() as DatabaseSync | undefined ?? connect(path);
@@ -121,11 +136,18 @@ export async function openSqlite<Used>(
       // Closing releases this process's file locks. If two processes kept their locks while retrying, they
       // could block each other.
       db?.close();
-      if (!isBusy(thrown) || systemClock.now() - from >= BUSY_MS) {
+      if (!isBusy(thrown) || clock.now() - from >= (patience ? FOLDER_WAIT_MS : BUSY_MS)) {
         throw refusal(path, thrown, db !== undefined);
       }
     }
-    await sleep(systemClock, random.float() * RETRY_MS_MAX);
+    if (!hasWarned && clock.now() - from >= BUSY_MS) {
+      hasWarned = true;
+      logger.warn(`this node waits for another process to leave its dataDir; ${SEVERAL_NODES}`, {
+        file: path,
+      });
+    }
+    await sleep(clock, random.float() * RETRY_MS_MAX);
+    if (patience?.stopped.aborted === true) throw notRunning("open the dataDir", false);
   }
 }
 
@@ -207,7 +229,7 @@ function refusal(path: string, thrown: unknown, isOpen: boolean): FlotillaError 
   const refused = (code: ErrorCode, reason: string): FlotillaError =>
     new FlotillaError(code, `${action}: ${reason}`, { cause: thrown });
   if (thrown instanceof FlotillaError) return refused(thrown.code, thrown.message);
-  if (isBusy(thrown)) return refused("invalid-option", "another process is using it");
+  if (isBusy(thrown)) return refused("invalid-option", `another process is using it; ${SEVERAL_NODES}`);
   const result = resultOf(thrown);
   // An error without a result code means that a stored number was too large for JavaScript. `ERROR` means
   // that a table or column is missing.

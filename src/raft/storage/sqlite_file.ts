@@ -3,7 +3,6 @@ import {
   closeSync,
   existsSync,
   fsyncSync,
-  mkdirSync,
   openSync,
   readdirSync,
   renameSync,
@@ -14,7 +13,7 @@ import {
 import { dirname, join, resolve } from "node:path";
 import { hex, utf8 } from "../../lib/bytes.ts";
 import { FlotillaError, reasonOf } from "../../lib/errors.ts";
-import { FILE_MODE, FOLDER_MODE, makePrivate } from "./folder.ts";
+import { FILE_MODE, makeFolder, makePrivate, syncFolder } from "./folder.ts";
 
 /** Matches nodeIds that are safe in file names, even on a case-insensitive file system. */
 const PLAIN_NAME = /^[a-z0-9][a-z0-9._-]{0,63}$/;
@@ -58,23 +57,6 @@ export function preparedPath(folder: string, name: string): string {
   }
   if (!statSync(absolute).isDirectory()) fail("it is not a directory");
   return join(absolute, name);
-}
-
-/**
- * Creates a folder and its missing parents, one by one. Avoids the `recursive` option of `mkdirSync()`, which
- * hangs on Node for a path under `/proc`.
- */
-function makeFolder(folder: string): void {
-  if (existsSync(folder)) return;
-  const parent = dirname(folder);
-  makeFolder(parent);
-  try {
-    mkdirSync(folder, FOLDER_MODE);
-  } catch (thrown) {
-    // Another node on this machine may have created the folder in the meantime.
-    if (!existsSync(folder)) throw thrown;
-  }
-  syncFolder(parent);
 }
 
 /**
@@ -167,24 +149,6 @@ export function writeWhole(path: string, write: (draft: string) => void): void {
   write(draft);
   renameSync(draft, path);
   syncFolder(dirname(path));
-}
-
-/**
- * Syncs `folder` so that its new directory entries are durable. Windows cannot open folders and needs no such
- * sync.
- */
-function syncFolder(folder: string): void {
-  try {
-    const file = openSync(folder, "r");
-    try {
-      fsyncSync(file);
-    } finally {
-      closeSync(file);
-    }
-  } catch {
-    // A failed sync is ignored. At worst, a power failure undoes the creation of a folder or the rename in
-    // `writeWhole()`. Nothing depends on the new folder or file yet.
-  }
 }
 
 function sizeOf(path: string): number {

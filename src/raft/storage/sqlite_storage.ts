@@ -6,7 +6,7 @@ import type { Logger } from "../../lib/logger.ts";
 import type { Random } from "../../lib/random.ts";
 import type { Snapshot } from "../core/types.ts";
 import { moveAside } from "./sqlite_file.ts";
-import { abandonedFile, noteCluster } from "./folder.ts";
+import { idleFiles, type NodeFile, noteCluster, occupantOf } from "./folder.ts";
 import { type Connect, SqliteKeeper } from "./sqlite_keeper.ts";
 import { MirroredStorage } from "./storage.ts";
 import type { StoredMember } from "./stored_member.ts";
@@ -28,15 +28,19 @@ export class SqliteStorage extends MirroredStorage {
     super(member, random, new SqliteKeeper(path, db, member.hardState, connect, logger));
     this.#path = path;
     this.#logger = logger;
+    const { clusterId } = member;
+    if (clusterId === undefined) return;
     this.#inFolder((folder) => {
-      if (member.clusterId !== undefined) return void noteCluster(folder, path, member.clusterId);
-      const other = abandonedFile(folder, path);
-      if (other === undefined) return;
-      logger.warn(
-        "this node starts empty, although dataDir has the data of a node with another id: to continue with them, " +
-          "restart with that id (nodeId, --id); a node without an id continues its folder by itself",
-        { file: other.path, id: other.nodeId },
-      );
+      noteCluster(folder, path, clusterId);
+      for (const other of idleFiles(folder, path)) {
+        if (other.clusterId === undefined || other.clusterId === clusterId) continue;
+        logger.warn(
+          "dataDir has a file of another cluster, whose data this node does not serve: to get them back, stop this " +
+            "node, and start it with that id (nodeId, --id), for good or to take a backup; if nobody needs them, " +
+            "delete the files whose names begin like that one",
+          { file: other.path, id: other.nodeId },
+        );
+      }
     });
   }
 
@@ -52,6 +56,13 @@ export class SqliteStorage extends MirroredStorage {
         { file: other.path, id: other.nodeId },
       );
     });
+  }
+
+  /** See `RaftStorage.occupant()`. */
+  occupant(): NodeFile | undefined {
+    let found: NodeFile | undefined;
+    this.#inFolder((folder) => found = occupantOf(folder, this.#path));
+    return found;
   }
 
   /** The cluster that had the folder when this one began may have stopped since. */

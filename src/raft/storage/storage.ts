@@ -6,6 +6,7 @@ import type { MemoryStorage } from "../core/memory_storage.ts";
 import type { Ready } from "../core/ready.ts";
 import type { Storage } from "../core/storage.ts";
 import type { ConfState, Entry, HardState, RaftId, Snapshot } from "../core/types.ts";
+import type { NodeFile } from "./folder.ts";
 import {
   drawRaftId,
   faultOf,
@@ -56,6 +57,8 @@ export interface RaftStorage extends Storage {
    * forgotten its vote could vote twice in a term. The change is atomic and durable.
    */
   reset(): void;
+  /** While this member has no cluster: returns a file of a cluster that has the same folder, if there is one. */
+  occupant?(): NodeFile | undefined;
   /** Closes the storage and keeps its whole content under another name, so that it is empty when it is opened again. */
   setAside?(): void;
   /**

@@ -65,6 +65,7 @@ export class RedisState implements RaftPart {
   readonly #calls: Calls;
   /** A restore also runs while the peers keep the state elsewhere, because that is how the state moves. */
   readonly #restoreCalls: Calls;
+  readonly #stopped = new AbortController();
   #phase: "new" | "running" | "stopping" | "left" | "stopped" = "new";
   /** A guest reads the state only once it uses it. */
   #isWanted: boolean;
@@ -117,7 +118,9 @@ export class RedisState implements RaftPart {
       logger,
       ...parts,
       watches: mirror.watches,
-      leaseHolder: `${nodeId}/${links.incarnation}`,
+      clock,
+      stopped: this.#stopped.signal,
+      processId: `${nodeId}/${links.incarnation}`,
     });
     this.archive = stateArchive({ ...parts, proposer: restoreCalls, reads: restoreCalls }, enable);
     this.archive.read = stateArchive(parts, enable).read;
@@ -197,6 +200,7 @@ export class RedisState implements RaftPart {
     this.#calls.stop();
     this.#restoreCalls.stop();
     this.#mirror.watches.stop();
+    this.#stopped.abort();
   }
 
   async transferLeadership(nodeId?: string, options: WaitOptions = {}): Promise<void> {
