@@ -3,7 +3,15 @@ import process from "node:process";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { ClusterView, ConnectionInfo } from "../mod.ts";
 import type { Overview } from "../src/node/observe/contract.ts";
-import { byNodeId, bytesText, crashText, NO_ANSWER, ratesOf, stateOf } from "../src/node/observe/rates.ts";
+import {
+  byNodeId,
+  bytesText,
+  crashText,
+  NO_ANSWER,
+  notesOf,
+  ratesOf,
+  stateOf,
+} from "../src/node/observe/rates.ts";
 import { type Api, part } from "./api.ts";
 import { EXIT, report, table, write } from "./terminal.ts";
 import { notReached } from "./channels.ts";
@@ -44,10 +52,12 @@ export async function status(api: Api, options: { json?: boolean }): Promise<num
   if (absent.length > 0) {
     lines.push(`absent members: ${absent.join(", ")}; if one is gone for good, run flotilla remove-node ID`);
   }
+  const notes = notesOf(overview.nodes);
   await report(
     options,
-    { ...view, nodes, warnings },
+    { ...view, nodes, warnings, notes },
     ...lines,
+    ...notes.map((each) => `note: ${each}`),
     ...warnings.map((each) => `warning: ${each}`),
   );
   const isWhole = view.nodes.every(({ status }) => status === "up") &&

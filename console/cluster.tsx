@@ -1,7 +1,15 @@
 /** The view of the whole cluster. */
 import type { JSX } from "preact";
 import type { NodeOverview, Overview } from "../src/node/observe/contract.ts";
-import { byNodeId, bytesText, crashText, type Rates, ratesOf, stateOf } from "../src/node/observe/rates.ts";
+import {
+  byNodeId,
+  bytesText,
+  crashText,
+  notesOf,
+  type Rates,
+  ratesOf,
+  stateOf,
+} from "../src/node/observe/rates.ts";
 import { actorCount } from "./actors.tsx";
 import { part } from "./api.ts";
 import { Chart, colourOf } from "./chart.tsx";
@@ -125,6 +133,11 @@ export function ClusterView(
             <bdi>{ids.join(", ")}</bdi>
           </b>{" "}
           {text}
+        </p>
+      ))}
+      {notesOf(nodes).map((text) => (
+        <p key={text} class="warning note">
+          <b>Note</b> {text}
         </p>
       ))}
       {overview.leaderId === null && nodes.some(({ nodeId, report }) =>

@@ -49,6 +49,8 @@ export interface Store {
   /** False while this node catches up, while the other nodes keep the shared state elsewhere, and in another cluster's Redis. */
   isReady(): boolean;
   warnings(): (Warning | undefined)[];
+  /** What an operator should know of the store. Unlike warnings, these may last in a healthy cluster. */
+  notes(): readonly string[];
   /** Why Redis cannot be used, if it has the logs. */
   outage(): string | undefined;
   /** Starts the logs and `state`. Does not wait for other nodes. */

@@ -107,6 +107,7 @@ export function openStore(
     engine,
     isReady: () => state?.isCatchingUp !== true && placement?.check() !== false && redis?.isReady !== false,
     warnings: () => [placement?.warning, relayedWarning(state?.warning), ...logs.warnings(selector?.warning)],
+    notes: () => redis?.masters.notes ?? [],
     outage: () => redis?.failure,
     async start() {
       looks = everyInStep(clock, LOOK_MS, () => {

@@ -23,6 +23,8 @@ export interface NodeReport extends Usage {
   readonly at: number;
   readonly ready: boolean;
   readonly warnings: readonly string[];
+  /** What an operator should know of the store, and may accept. Missing in release 0.6. */
+  readonly notes?: readonly string[];
   readonly subscriptions: number;
   /** Missing in release 0.5. */
   readonly addons?: readonly Addon[];

@@ -177,6 +177,7 @@ export class Observer {
       at: clock.now(),
       ready: cluster.ready,
       warnings: cluster.warnings,
+      notes: cluster.node.store.notes(),
       subscriptions: tally.subscriptions,
       addons: addonsOf(cluster),
       documents: tally.documents,

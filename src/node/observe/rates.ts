@@ -40,3 +40,8 @@ export const NO_ANSWER = "it does not answer";
 export function crashText(when: string): string {
   return `It crashed or was cut off at ${when}, and has not returned. Look at its log, and check that it was replaced.`;
 }
+
+/** The notes of all nodes. Nodes share their store, so each note is listed once. */
+export function notesOf(nodes: readonly NodeOverview[]): string[] {
+  return [...new Set(nodes.flatMap(({ report }) => report?.notes ?? []))];
+}

@@ -41,6 +41,8 @@ export interface RedisOptions extends TenantsOptions {
   readonly redisTls?: BrokerTls | undefined;
   /** How many replicas must have a write before it is acknowledged. Default: one, while one works. */
   readonly redisReplicas?: number | undefined;
+  /** Whether the data may vanish with Redis, without a note. */
+  readonly allowInMemory: boolean;
   /** The name of the option that has the URL, for errors. Default `logs.store`. */
   readonly option?: string;
   /** The maximum size of the entries of one log. Redis's own `maxmemory` bounds all logs together. */
@@ -94,6 +96,7 @@ export class Redis implements RedisAccess {
       canaries,
       probe,
       warnings: () => [...this.#topology.warnings, ...this.masters.warnings],
+      notes: () => this.masters.notes,
     });
     this.#surroundings = { clock, signal, complain: (...reason) => this.#checkup.complain(...reason) };
     this.database = parsed.database;
@@ -105,6 +108,7 @@ export class Redis implements RedisAccess {
     this.subscriptions = new Subscriptions(this.#topology, this.#surroundings);
     this.masters = new Masters(this.#topology, random, this.#surroundings, {
       replicas: options.redisReplicas,
+      allowInMemory: options.allowInMemory,
     });
   }
 

@@ -11,6 +11,7 @@ import { RedisRecords } from "../../../src/raft/witness/redis_records.ts";
 import { LogNodes, record } from "../../support/log_nodes.ts";
 import {
   asGuideUser,
+  askRedis,
   guideUser,
   onlyTls,
   startRedis,
@@ -18,6 +19,9 @@ import {
   startRedisSentinels,
   withoutBrokers,
 } from "../../support/redis.ts";
+import { freePort } from "../../support/free_port.ts";
+import { emptyFolder } from "../../support/getting.ts";
+import { Site } from "./engine/site.ts";
 import { until } from "../../support/until.ts";
 import { storeSuite } from "../log/store_suite.ts";
 import { survivesFailover } from "./failover.ts";
@@ -146,6 +150,28 @@ describe.skipIf(withoutBrokers)("a rented Redis", () => {
     for (const { offsets } of rooms) expect(offsets).toEqual([...new Set(offsets)].sort());
     expect(rooms.some(({ data }) => data.length < 12)).toBe(true);
   }, PATIENCE_MS);
+
+  test("as a Cluster that lists its shard by an IP address, and has a certificate for its name, takes writes", async () => {
+    await using folder = emptyFolder();
+    const { args, caFile } = onlyTls(folder.path);
+    await using redis = await startRedis(undefined, [
+      ...args,
+      ...["--bind", "127.0.0.1", "127.0.0.2", "--cluster-announce-ip", "127.0.0.2", "--dir", folder.path],
+      ...["--cluster-enabled", "yes", "--cluster-port", `${await freePort()}`],
+    ]);
+    await askRedis(redis.url, "CLUSTER", "ADDSLOTSRANGE", "0", "16383");
+    await until(
+      "the cluster",
+      async () => /cluster_state:ok/.test(await askRedis(redis.url, "CLUSTER", "INFO")),
+    );
+    await using site = new Site(redis.url.replace("127.0.0.1", "localhost"), { redisTls: { caFile } });
+    const [node] = await site.ready(1);
+    await node.channel("room:1").publish("kept");
+    expect([(await node.channel("room:1").history()).map(({ data }) => data), site.log]).toEqual([
+      ["kept"],
+      [],
+    ]);
+  });
 
   test.each(["Cluster", "Sentinel"])(
     "with %s, only TLS and the guide's user serves all, and tells what a failover has lost",

@@ -133,10 +133,8 @@ describe.skipIf(withoutBrokers)("by default", () => {
       expect((await append(store, "log", ["text"])).outcome).toBe("done");
     }
     expect(await waitsOf(alone)).toBe(0);
-    expect(stores.map(({ redis }) => redis.warnings.join())).toEqual([
-      "",
-      expect.stringMatching(/may run WAIT/),
-    ]);
+    expect(stores.flatMap(({ redis }) => redis.warnings)).toEqual([]);
+    expect(stores[1].redis.masters.notes).toEqual([expect.stringMatching(/refuses WAIT/)]);
   }, FAILOVER_MS_MAX);
 });
 

@@ -7,6 +7,8 @@ import { freePort } from "../../support/free_port.ts";
 import { failureOf, LogNodes, record } from "../../support/log_nodes.ts";
 import { asGuideUser, askRedis, guideUser, startRedis, withoutBrokers } from "../../support/redis.ts";
 import { until } from "../../support/until.ts";
+import { flotillaRoutes } from "../../../mod.ts";
+import { Site } from "./engine/site.ts";
 
 const PATIENCE_MS = 20_000;
 const ROOMS = { "*": { history: { entries: 100 } } };
@@ -80,4 +82,25 @@ describe.skipIf(withoutBrokers)("a node on a Redis without INFO", () => {
     for (let count = 3; count < 50; count++) await cluster.channel(`loud:${count}`).publish(large);
     await until("the warning", () => /evicted/.test(cluster.warnings.join()), PATIENCE_MS);
   }, 60_000);
+});
+
+describe.skipIf(withoutBrokers)("a Redis with neither appendonly nor a replica", () => {
+  test("gets one warning in the log, and a note for operators until it saves", async () => {
+    await using held = new AsyncDisposableStack();
+    const folder = mkdtempSync(join(tmpdir(), "redis-"));
+    held.defer(() => rmSync(folder, { recursive: true }));
+    const redis = held.use(await startRedis(undefined, ["--dir", folder]));
+    const site = held.use(new Site(redis.url, { allowInMemory: false }));
+    const [node] = await site.ready(1);
+    const routes = flotillaRoutes(node, { authenticate: () => null, apiToken: "token" });
+    const notes = async () => {
+      const response = await routes.request("/api/overview", { headers: { authorization: "Bearer token" } });
+      return (await response.json()).nodes[0].report.notes;
+    };
+    await until("the warning", () => site.log.length > 0);
+    expect([await notes(), node.warnings]).toEqual([[expect.stringMatching(/turn on appendonly/)], []]);
+    await askRedis(redis.url, "CONFIG", "SET", "appendonly", "yes");
+    await until("the end of the note", async () => (await notes()).length === 0);
+    expect(site.log).toEqual([expect.stringMatching(/neither appendonly nor a replica/)]);
+  });
 });

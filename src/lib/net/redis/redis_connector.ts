@@ -11,6 +11,7 @@ import type { BrokerTls } from "../broker_tls.ts";
 import { type Clock, everyInStep } from "../../clock.ts";
 import { FlotillaError, reasonOf } from "../../errors.ts";
 import { firstSuccess } from "../first_success.ts";
+import { ipNumber } from "../ip_address.ts";
 import { onAbort } from "../../on_abort.ts";
 import type { Random } from "../../random.ts";
 import { keepConnected, type ReconnectOptions } from "./reconnect.ts";
@@ -18,7 +19,7 @@ import { openRedisClient, type RedisClient, type RedisServer, REFUSED } from "./
 import { RedisFailovers } from "./redis_failovers.ts";
 import { RedisSentinels } from "./redis_sentinels.ts";
 import { RedisShards } from "./redis_shards.ts";
-import type { RedisUrl } from "./redis_url.ts";
+import { hostAndPort, type RedisUrl } from "./redis_url.ts";
 
 /** How often a connection checks whether the master, or a master of a cluster, has changed. */
 export const FAILOVER_CHECK_MS = 2_000;
@@ -92,13 +93,16 @@ export class RedisConnector {
       : [this.failovers?.newMaster ?? await sentinels.master()];
     const { server, clients, facts, ended } = await firstSuccess(
       addresses,
-      (address, ownSignal) => openServer({ ...this.#url, address, tls: this.#tls }, count, ownSignal),
+      (address, ownSignal) => openServer(this.#serverAt(address), count, ownSignal),
       this.#clock,
       signal,
     );
     void ended.then(lost);
     const client = clients[0] as RedisClient;
-    const shards = facts.isCluster ? new RedisShards(client, server, this.#clock, signal) : undefined;
+    const serverAt = (address: string): RedisServer => this.#serverAt(address);
+    const shards = facts.isCluster
+      ? new RedisShards(client, server, serverAt, this.#clock, signal)
+      : undefined;
     const ask = async (): Promise<void> => {
       if (shards === undefined) {
         return void await checkedFacts(client).catch((thrown) => lost(reasonOf(thrown)));
@@ -129,6 +133,15 @@ export class RedisConnector {
     return new RedisSentinels(servers, sentinel.masterName, this.#clock, signal);
   }
 
+  /** A hosted Redis Cluster has a certificate for the host name of its URL, but may list its shards by IP address. */
+  #serverAt(address: string): RedisServer {
+    const { sentinel, addresses } = this.#url, tls = this.#tls;
+    const isListedByIp = sentinel === undefined && !addresses.includes(address) && hasIpHost(address);
+    const named = isListedByIp ? addresses.find((each) => !hasIpHost(each)) : undefined;
+    if (tls === undefined || named === undefined) return { ...this.#url, address, tls };
+    return { ...this.#url, address, tls: { ...tls, serverName: tls.serverName ?? hostAndPort(named).host } };
+  }
+
   #sentinelAt(address: string): RedisServer {
     return { address, login: this.#url.sentinel?.login ?? {}, database: 0, tls: this.#tls };
   }
@@ -144,6 +157,10 @@ export class RedisConnector {
     });
     onAbort(signal, () => checks.cancel());
   }
+}
+
+function hasIpHost(address: string): boolean {
+  return ipNumber(hostAndPort(address).host) !== undefined;
 }
 
 /** Opens `count` clients of `server`. `ended` resolves with the reason when one of them has lost its connection. */

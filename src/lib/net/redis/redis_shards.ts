@@ -29,14 +29,25 @@ interface Shard {
 export class RedisShards {
   readonly #entry: RedisClient;
   readonly #server: RedisServer;
+  readonly #serverAt: (address: string) => RedisServer;
   readonly #clock: Clock;
   readonly #signal: AbortSignal;
   readonly #shards = new Map<string, Shard>();
   #ranges: readonly { readonly first: number; readonly last: number; readonly master: string }[] = [];
   #addresses: readonly string[] = [];
 
-  /** `entry` is connected to `server`, which is any server of the cluster. `signal` closes all connections. */
-  constructor(entry: RedisClient, server: RedisServer, clock: Clock, signal: AbortSignal) {
+  /**
+   * `entry` is connected to `server`, which is any server of the cluster. `serverAt` says how to connect to the others.
+   * `signal` closes all connections.
+   */
+  constructor(
+    entry: RedisClient,
+    server: RedisServer,
+    serverAt: (address: string) => RedisServer,
+    clock: Clock,
+    signal: AbortSignal,
+  ) {
+    this.#serverAt = serverAt;
     this.#entry = entry;
     this.#server = server;
     this.#signal = signal;
@@ -68,7 +79,7 @@ export class RedisShards {
   /** Returns the master that has `key`, or the sharded channel of this name. Undefined if no master has it. */
   masterOf(key: string): RedisServer | undefined {
     const address = this.#addressOf(key);
-    return address === undefined ? undefined : { ...this.#server, address };
+    return address === undefined ? undefined : this.#serverAt(address);
   }
 
   /** Whether a command for `key` can be sent at once. If not, starts to connect. */
@@ -102,7 +113,7 @@ export class RedisShards {
     const known = this.#shards.get(address);
     if (known !== undefined) return known;
     const life = childOf(this.#signal);
-    const client = openRedisClient({ ...this.#server, address }, () => life.abort(), life.signal);
+    const client = openRedisClient(this.#serverAt(address), () => life.abort(), life.signal);
     const answers = new AnswerWatch(this.#clock, SILENCE_MS, () => life.abort(), life.signal);
     const shard: Shard = { life, client, isOpen: false, answers };
     client.then(() => shard.isOpen = true, () => life.abort());

@@ -41,6 +41,8 @@ export interface CheckupOptions {
   probe(): Promise<unknown>;
   /** Returns the warnings of the connections. */
   warnings(): readonly Warning[];
+  /** Returns `Masters.notes`. Each is logged once. */
+  notes(): readonly string[];
 }
 
 export class Checkup {
@@ -145,6 +147,10 @@ export class Checkup {
       if (clock.now() < (this.#loggedAt.get(warning) ?? -Infinity) + REMEMBER_MS) continue;
       this.#loggedAt.set(warning, clock.now());
       logger.warn(warning);
+    }
+    for (const note of this.#options.notes()) {
+      if (!this.#loggedAt.has(note)) logger.warn(note);
+      this.#loggedAt.set(note, clock.now());
     }
   }
 }

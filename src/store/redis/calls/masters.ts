@@ -21,6 +21,9 @@ const ID_DIGITS = 12;
 /** What lingers of one history may fill this share of `maxmemory`, or these bytes. Redis would evict others for it. */
 const LINGER_SHARE = 1 / 256;
 const LINGER_BYTES_MIN = 2_097_152;
+const VOLATILE =
+  "this Redis has neither appendonly nor a replica, so a restart loses all that it has not saved in a " +
+  "snapshot: turn on appendonly, or add a replica";
 
 export interface Master extends Memory {
   readonly link: ServerLink;
@@ -49,6 +52,8 @@ export interface Master extends Memory {
   isDemoted: boolean;
   /** Why logs cannot be kept on this server, and what to do about it. */
   objection: string | undefined;
+  /** Whether the server is known to have neither an append-only file nor a replica. */
+  isVolatile: boolean;
   /** Replaces `LINGER_BYTES_MAX`, unless the server is known to have no limit. */
   lingerBytes: number | undefined;
   /** Since when the server has served this node without a break, by `Clock.now()`. */
@@ -58,6 +63,8 @@ export interface Master extends Memory {
 export interface MastersOptions {
   /** The option `redisReplicas`. */
   readonly replicas: number | undefined;
+  /** Whether the application has said that its data may vanish. */
+  readonly allowInMemory: boolean;
 }
 
 export class Masters {
@@ -102,6 +109,15 @@ export class Masters {
     return [...new Set([...this.#known.values()].flatMap(({ master }) => master?.replicas?.warning ?? []))];
   }
 
+  /** What an operator should know, but may have chosen or be unable to change. */
+  get notes(): string[] {
+    const notes = this.#connected.flatMap(({ isVolatile, replicas }) => [
+      isVolatile && !this.#options.allowInMemory ? VOLATILE : [],
+      replicas?.note ?? [],
+    ]);
+    return [...new Set(notes.flat())];
+  }
+
   /** Returns the master of `key` if it is connected. Otherwise starts to connect. */
   ready(key: string): Master | undefined {
     if (this.#topology.isHeld) return undefined;
@@ -130,9 +146,17 @@ export class Masters {
     let mayHaveInfo = true;
     /** This is asked only once for each connection. */
     let aboutServer: Promise<string> | undefined;
+    /** So is this, unless the operator may be about to turn on `appendonly`. */
+    let aboutFiles: Promise<string> | undefined;
     const link: ServerLink = new ServerLink(server, this.#topology.ofMaster, async (client) => {
+      if (known.master?.isVolatile === true && !this.#options.allowInMemory) aboutFiles = undefined;
       const sections = mayHaveInfo
-        ? [aboutServer ??= infoOf(client, "server"), infoOf(client, "memory"), infoOf(client, "replication")]
+        ? [
+          aboutServer ??= infoOf(client, "server"),
+          aboutFiles ??= infoOf(client, "persistence"),
+          infoOf(client, "memory"),
+          infoOf(client, "replication"),
+        ]
         : [];
       const texts = await Promise.all(sections);
       const info = texts.join("\n").trim();
@@ -192,7 +216,14 @@ async function helloOf(client: RedisClient): Promise<string> {
 interface Facts extends
   Pick<
     Master,
-    "serverId" | "runId" | "isOriginal" | "objection" | "fullness" | "maxmemory" | "lingerBytes"
+    | "serverId"
+    | "runId"
+    | "isOriginal"
+    | "objection"
+    | "isVolatile"
+    | "fullness"
+    | "maxmemory"
+    | "lingerBytes"
   > {
   readonly isReplica: boolean;
   /** NaN if unknown. */
@@ -220,6 +251,7 @@ function factsIn(info: string, isCluster: boolean): Facts {
     runId: numberOf(fact("run_id") ?? ""),
     isOriginal: /^0+$/.test(fact("master_replid2") ?? ""),
     objection,
+    isVolatile: fact("aof_enabled") === "0" && fact("connected_slaves") === "0",
     lingerBytes: fact("maxmemory") === "0" ? undefined : Math.min(
       Math.max(LINGER_SHARE * (Number(fact("maxmemory")) || 0), LINGER_BYTES_MIN),
       LINGER_BYTES_MAX,

@@ -25,7 +25,9 @@ const TOKEN_BYTES = 8;
 const SLOT_MOVED = /: (MOVED|ASK) /;
 const STALLED =
   "a failover of Redis could lose writes, because no replica acknowledges them in time: check that the replicas " +
-  "run and keep up, and that the user may run WAIT";
+  "run and keep up";
+const WITHOUT_WAIT =
+  "this Redis refuses WAIT, so writes do not wait for its replica, and a failover can lose the latest";
 
 /** The first DEL lets the script write even if Redis is full. The expiry removes a key that nobody takes. */
 const LEAVE = "redis.call('DEL', KEYS[1]) redis.call('SET', KEYS[1], '', 'PX', 10000)";
@@ -81,12 +83,19 @@ export class Replicas {
   /** Names no server, so it may be shown to anybody. */
   get warning(): Warning | undefined {
     const { wanted, clock } = this.#options;
-    if (wanted === undefined) return this.#stalledAt === undefined ? undefined : asWarning(STALLED);
+    if (wanted === undefined) {
+      return this.#stalledAt === undefined || this.#isWaitRefused ? undefined : asWarning(STALLED);
+    }
     if ((this.#online ?? wanted) >= wanted && clock.now() >= this.#warnsUntil) return undefined;
     return asWarning(
       `writes get timeout, because too few replicas of Redis acknowledge them (redisReplicas is ${wanted}): ` +
         "check that the replicas run and keep up, and that the user may run WAIT",
     );
+  }
+
+  /** Some providers refuse WAIT, and their customers cannot change that. */
+  get note(): string | undefined {
+    return this.#options.wanted === undefined && this.#isWaitRefused ? WITHOUT_WAIT : undefined;
   }
 
   get #mustWait(): boolean {
