@@ -139,7 +139,7 @@ process.stdout.on("error", () => process.exit(EXIT.done));
 
 const args = process.argv.slice(2);
 (args[0] === "serve"
-  ? runNode("flotilla serve", false, args.slice(1))
+  ? runNode({ file: "flotilla serve" }, args.slice(1))
   : program.parseAsync(args, { from: "user" }))
   .catch((thrown) => {
     if (!(thrown instanceof Failure)) throw thrown;

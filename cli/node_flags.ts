@@ -47,6 +47,7 @@ export interface NodeSettings {
   readonly jwksUrl?: string;
   readonly jwtIssuer?: string;
   readonly jwtAudience?: string | false;
+  readonly allowAnonymous?: boolean;
   readonly webhookUrl?: string;
   readonly webhookSecret?: readonly string[];
   readonly webhookEvents?: readonly string[];
@@ -252,6 +253,11 @@ const FLAGS: readonly { readonly [Name in keyof Required<NodeSettings>]: Flag<Na
       name: "jwtAudience",
       kind: { ...word, read: (value) => value.trim() !== "false" && word.read(value) },
       help: "what the claim aud must contain; false: the keys sign for no other app",
+    },
+    {
+      name: "allowAnonymous",
+      kind: onOff,
+      help: "admit everybody; with a key for tokens: also tokens without sub",
     },
     { name: "webhookUrl", kind: url, help: "where events are posted" },
     {

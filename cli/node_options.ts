@@ -103,6 +103,7 @@ export function optionsOf(settings: NodeSettings, file: FileOptions = {}): NodeO
   for (const [name, path] of Object.entries(OPTION_PATHS)) {
     set(path.split("."), settings[name as keyof NodeSettings]);
   }
+  if (options.jwt !== undefined) set(["jwt", "allowAnonymous"], settings.allowAnonymous);
   if (settings.centrifuge === false) options = { ...options, centrifuge: undefined };
   if (options.centrifuge !== undefined) set(["serve", "httpClients"], options.serve.httpClients ?? true);
   for (const right of ["monitor", "read", "send"] as const) {

@@ -16,18 +16,22 @@ const log: Logger = { debug() {}, info: say("info"), warn: say("warn"), error: s
 
 const deno = (globalThis as { Deno?: typeof Deno }).Deno;
 
-/**
- * Runs the node that the flags describe.
- *
- * @param file The name of the program, shown in usage and error messages.
- * @param isWitness If true, the node is a witness, whatever the flags say.
- */
+/** The program that runs a node. */
+export interface Program {
+  /** The name in usage and error messages. */
+  readonly file: string;
+  /** Whether the node is a witness, whatever the flags say. */
+  readonly isWitness?: boolean;
+  /** Whether a node that listens on loopback admits everybody if it has no sign-in. */
+  readonly isExample?: boolean;
+}
+
+/** Runs the node that the flags describe. */
 export async function runNode(
-  file: string,
-  isWitness = false,
+  program: Program,
   args: readonly string[] = deno?.args ?? process.argv.slice(2),
 ): Promise<void> {
-  if (deno !== undefined) await askForNetwork(deno, file);
+  if (deno !== undefined) await askForNetwork(deno, program.file);
   const mayReadEnv = deno === undefined || deno.permissions.querySync({ name: "env" }).state === "granted";
   const given: Environment = mayReadEnv ? process.env : {};
   try {
@@ -35,7 +39,7 @@ export async function runNode(
     const parsed = parseFlags(args, (name) => env.get(name), log.warn);
     if (parsed.kind === "help") return console.log(parsed.text);
     if (parsed.kind === "wrong") fail(2, parsed.message);
-    await configure(parsed.settings, isWitness, given);
+    await configure(parsed.settings, program, given);
   } catch (thrown) {
     if (!(thrown instanceof FlotillaError)) throw thrown;
     fail(thrown.code === "invalid-option" ? 2 : 1, thrown.message);
@@ -43,20 +47,21 @@ export async function runNode(
 }
 
 /** Combines the settings with the file of `--config`, and runs or prints the result. */
-async function configure(given: NodeSettings, isWitness: boolean, env: Environment): Promise<void> {
+async function configure(given: NodeSettings, program: Program, env: Environment): Promise<void> {
   // Import the library only now: on Deno, the import needs permissions, which `askForNetwork()` requests
   // first.
   const config = given.config === undefined
     ? undefined
     : (await import("./node_config.ts")).readConfig(given.config);
   const id = given.id ?? config?.options.cluster?.nodeId ?? "witness";
-  const settings = isWitness ? { ...given, id, witness: id } : given;
+  const settings = program.isWitness ? { ...given, id, witness: id } : given;
   if (settings.check || config !== undefined) {
     (await import("./node_check.ts")).checkSettings(settings, config);
   }
-  const options = await withOwnAddress(optionsOf(settings, config?.options), log.warn);
+  const { withSignIn } = await import("./node_sign_in.ts");
+  const located = await withOwnAddress(optionsOf(settings, config?.options), log.warn);
+  const options = withSignIn(located, settings.allowAnonymous, program.isExample === true, log.warn);
   if (!settings.check) return await run(options, settings.noticeMs, env);
-  warnIfOpen(options);
   // Warns of keys and claims as a start would.
   if (options.jwt) (await import("../src/addons/jwt/mod.ts")).jwt({ ...options.jwt, logger: log });
   console.log(plain(withoutSecrets({ ...options, noticeMs: settings.noticeMs }), true));
@@ -108,7 +113,6 @@ async function run(options: NodeOptions, noticeMs: number | undefined, env: Envi
     shutdown: leave,
   });
   await cluster.start();
-  warnIfOpen(options);
   if (isInShellOfNpm(env)) {
     if (!options.cluster.dev) {
       log.warn(
@@ -122,22 +126,6 @@ async function run(options: NodeOptions, noticeMs: number | undefined, env: Envi
   if (options.serve.apiToken === undefined && apiToken !== undefined) {
     console.log(`try the API: curl -H 'authorization: Bearer ${apiToken}' ${listener.url}/api/cluster`);
   }
-}
-
-function warnIfOpen({ cluster: { dev, nodeId, witness }, serve, jwt, backend }: NodeOptions): void {
-  if (serve.origins === "*" && backend?.headers?.some((name) => /^cookie$/i.test(name))) {
-    log.warn(
-      "any web page can connect with the cookies of its visitors: list your own pages in --origins, instead of *",
-    );
-  }
-  if (
-    jwt !== undefined || backend?.calls.includes("authenticate") || dev ||
-    (witness !== undefined && witness === nodeId)
-  ) return;
-  log.warn(
-    "anybody can connect as a client and read broadcasts: to require tokens, give a value to " +
-      "FLOTILLA_JWT_SECRET (--jwt-secret), --jwt-public-key or --jwks-url",
-  );
 }
 
 /** Whether npm has started a shell that waits for this process. On SIGTERM, that shell ends and leaves it behind. */

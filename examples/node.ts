@@ -7,7 +7,8 @@
  *     node examples/node.ts --dev --port 8082 --nodes ws://127.0.0.1:8080
  *
  * `--dev` is for development on one machine. Without it, nodes need a shared `--secret`, and the API needs a
- * token.
+ * token. Without a sign-in such as `--jwt-secret`, this example admits everybody, but only while it listens on
+ * loopback.
  *
  * With `--config examples/deploy/flotilla.jsonc` on all nodes, each room keeps its latest messages, and an SDK
  * client that returns gets those that it has missed. The nodes keep the messages themselves, which needs a
@@ -17,4 +18,4 @@
  */
 import { runNode } from "../cli/node_run.ts";
 
-await runNode("examples/node.ts");
+await runNode({ file: "examples/node.ts", isExample: true });

@@ -11,4 +11,4 @@
  */
 import { runNode } from "../cli/node_run.ts";
 
-await runNode("examples/witness.ts", true);
+await runNode({ file: "examples/witness.ts", isWitness: true });

@@ -23,4 +23,13 @@ export const differences = [
     only: ["bun", "node"],
     reason: "Deno has threads enough for hanging lookups, so a node there uses only the system's resolver",
   })),
+  ...[
+    "throws if that has the same path, and calls none of the application's code",
+    "takes its path from one that has all paths, and logs one that is created later",
+  ].map((name) => ({
+    file: "test/server/strangers.test.ts",
+    name: `attach() beside the application's WebSocketServer > ${name}`,
+    only: ["deno", "node"],
+    reason: "Bun has a ws of its own, whose listeners do not show their path",
+  })),
 ];

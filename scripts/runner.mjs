@@ -124,7 +124,7 @@ const RUNS_ON_ALL = [
   /^test\/server\/http_clients\/polls\./,
   /^test\/delivery\/connection\/(foreign_socket|slow_consumer)\./,
   /^test\/server\/(acceptor|adapter_ends|adapters|api_backup|api_streams|attach|bodies|compress|limits|tls)\./,
-  /^test\/server\/(frameworks|idle_connections|message_limits|private_parts|server_close|unread_replies)\./,
+  /^test\/server\/(frameworks|idle_connections|message_limits|private_parts|server_close|strangers|unread_replies)\./,
   /^test\/server\/(bun_\w+|deno_\w+|ws_\w+|\w+_sockets|\w+_writes)\./,
   /^test\/addons\/backend\/posting\./,
   /^test\/operations\/folders\./,

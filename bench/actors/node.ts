@@ -45,6 +45,7 @@ const cluster = createCluster({
 });
 const all = actors(cluster, { write: Write, call: Call, idle: Idle }, { idleMs: 3_600_000 });
 const { url } = await serve(cluster, {
+  authenticate: () => ({}),
   port: 0,
   hostname: "127.0.0.1",
   protocols: [all],

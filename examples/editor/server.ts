@@ -36,6 +36,7 @@ const hocuspocus = new Hocuspocus({
 });
 
 await serve(cluster, {
+  authenticate: () => null, // editors sign in with Hocuspocus, and there are no other clients
   port: Number(PORT),
   hostname: "127.0.0.1",
   origins: [PAGE],

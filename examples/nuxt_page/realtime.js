@@ -9,7 +9,9 @@ const place = NODE_ENV === "development"
 
 export const cluster = createCluster({ ...place, channels: { board: { history: { entries: 200 } } } });
 
-/** Anybody may read and write. A product also exports `authenticate`. */
+/** Anybody may connect. A product checks the cookies of the request here. */
+export const authenticate = () => ({});
+
 export const authorize = ({ name }) => name === "board";
 
 export const onPublish = ({ data }) =>

@@ -13,6 +13,9 @@ export const cluster = globalThis.cluster = createCluster({
   channels: { "farm:*": { latest: true } },
 });
 
+/** Anybody may watch. A product checks the cookies of the request here. */
+export const authenticate = () => ({});
+
 export const authorize = ({ name, action }) => NAMES.includes(name) && action === "subscribe";
 
 // Stands in for real sensors. Among several replicas, only the leader publishes.

@@ -1,6 +1,8 @@
 import { FlotillaError, shown } from "../lib/errors.ts";
 import { checkOptions } from "../lib/option_rules.ts";
-import { identifyAccepted } from "./gateway/admission.ts";
+import { CLOSE } from "../lib/net/close_codes.ts";
+import { ownPagesOf, warnOfPage } from "./client_route.ts";
+import { type Admission, identifyAccepted, originAllowed } from "./gateway/admission.ts";
 import type { ClientHandlers } from "./gateway/client.ts";
 import type { Proxies } from "./sockets/client_address.ts";
 import { type Arrival, opener, socketOptions } from "./gateway/opener.ts";
@@ -8,7 +10,7 @@ import type { ClientOptions } from "./sockets/contract.ts";
 import { CLIENT_RULES, clientSettings } from "./sockets/listen.ts";
 import { ROUTE_RULES } from "./routes.ts";
 import type { ClusterManager } from "../node/manager.ts";
-import type { Identity } from "./gateway/options.ts";
+import type { Identity, RouteOptions } from "./gateway/options.ts";
 import { type BunWebSocket, openGiven } from "./sockets/bun_sockets.ts";
 import { ConnectionLimiter } from "./sockets/connection_limiter.ts";
 import { ensureTlsBackpressure } from "./sockets/deno_tls.ts";
@@ -23,9 +25,9 @@ const UNKNOWN_HOST = "http://unknown.invalid/";
 
 /**
  * The options of `acceptor()`. There are no connection limits here: the application's own server must enforce
- * them. It must also check the header `Origin`.
+ * them.
  */
-export interface AcceptorOptions extends ClientOptions, ClientHandlers {}
+export interface AcceptorOptions extends ClientOptions, ClientHandlers, Pick<RouteOptions, "origins"> {}
 
 /** The client's upgrade request: a standard Request, or a request of `node:http`. */
 export interface Handshake {
@@ -39,8 +41,9 @@ export interface Handshake {
  * For applications that accept WebSockets themselves: returns a function that hands such a socket over to the
  * cluster. From then on, the client of this WebSocket is like all others: it gets messages and streams, and
  * its messages go to `onMessage`. Call the function as soon as the WebSocket exists, before a message
- * arrives. Without a third argument, the client is anonymous. The function closes the WebSocket with 4001 if
- * the identity is null, with 1011 if it is undefined or invalid, and with 1013 if the node has no memory for
+ * arrives. The third argument is the client's identity, `{}` for an anonymous one; only `dev` can do without it. The
+ * function closes the WebSocket with 4001 if the identity is null, or the client is a web page that `origins` does
+ * not allow; with 1011 if the identity is missing or invalid; and with 1013 if the node has no memory for
  * another client (`clientBytesMax`).
  *
  * The socket may be a standard WebSocket, one of the `ws` package, or one of `Bun.serve` if the server uses
@@ -53,7 +56,7 @@ export interface Handshake {
  * ```ts
  * const accept = acceptor(cluster, { onMessage });
  * webSocketServer.on("connection", (webSocket, request) => {
- *   accept(webSocket, request, { connectionId: userOf(request) });
+ *   accept(webSocket, request, { userId: userOf(request) });
  * });
  * ```
  */
@@ -65,20 +68,41 @@ export function acceptor(
   handshake: Handshake,
   ...identity: [] | [Identity | null]
 ) => void {
-  const { onMessage, onRequest, onPublish, concurrency, authorize } = ROUTE_RULES;
-  const rules = { ...CLIENT_RULES, onMessage, onRequest, onPublish, concurrency, authorize };
+  const { onMessage, onRequest, onPublish, concurrency, authorize, origins } = ROUTE_RULES;
+  const rules = { ...CLIENT_RULES, onMessage, onRequest, onPublish, concurrency, authorize, origins };
   checkOptions<AcceptorOptions>(options, rules);
   const { node } = cluster;
   const settings = clientSettings(options, node);
   const limiter = new ConnectionLimiter(settings, Infinity);
   const sockets = new OpenSockets(settings, limiter);
   const messageBytesMax = Math.min(settings.limits.messageBytes, node.options.messageBytesMax);
+  const admissionOf = ({ url, headers }: ReadHandshake, given: [] | [Identity | null]): Admission => {
+    if (!originAllowed(headers, options.origins ?? [], ownPagesOf(cluster, true))) {
+      const remedy = warnOfPage(node, headers.get("origin") ?? "");
+      const reason = `this page may not connect: ${remedy}`;
+      return { admitted: false, kind: "origin", code: CLOSE.unauthorized, reason };
+    }
+    if (given.length === 0 && !node.options.dev) {
+      node.logger.error(
+        "refused a client: pass its identity to accept() as the third argument; {} admits everybody",
+      );
+      return {
+        admitted: false,
+        kind: "handler-failed",
+        code: CLOSE.internal,
+        reason: "authentication failed",
+      };
+    }
+    // A default parameter would also admit `undefined`, which is what `users.get(token)` returns for a stranger.
+    return identifyAccepted(url, given.length === 0 ? {} : given[0], node, limiter.pace);
+  };
   const take = (
     webSocket: ServerWebSocket | BunWebSocket,
-    { url, remote, offers }: ReadHandshake,
-    identity: Identity | null,
+    handshake: ReadHandshake,
+    given: [] | [Identity | null],
     startedAt: number,
   ): void => {
+    const { url, remote, headers } = handshake, offers = headers.get("sec-websocket-protocol");
     // On Deno and Bun, the socket does not show which subprotocol the application accepted, so fall back to
     // the first subprotocol that the client offered.
     const { protocol, isMoving } = negotiate(offers, (webSocket as { protocol?: string }).protocol);
@@ -92,7 +116,7 @@ export function acceptor(
       startedAt,
     };
     const wanted: WantedUpgrade = {
-      open: opener(cluster, options, identifyAccepted(url, identity, node, limiter.pace), arrival),
+      open: opener(cluster, options, admissionOf(handshake, given), arrival),
       ...socketOptions(arrival),
       visit: undefined,
     };
@@ -100,8 +124,6 @@ export function acceptor(
     else openGiven(webSocket, wanted, sockets);
   };
   return (webSocket, handshake, ...given) => {
-    // A default parameter would also admit `undefined`, which is what `users.get(token)` returns for a stranger.
-    const identity = given.length === 0 ? {} : given[0];
     if (typeof webSocket !== "object" || webSocket === null || !("send" in webSocket)) {
       throw new FlotillaError("invalid-option", `cannot accept ${shown(webSocket)}: it is not a WebSocket`);
     }
@@ -110,26 +132,27 @@ export function acceptor(
     const startedAt = node.bans.now();
     // On Deno, the socket stays CONNECTING until the upgrade response has been sent.
     if (!("addEventListener" in webSocket) || webSocket.readyState !== CONNECTING) {
-      return take(webSocket, read, identity, startedAt);
+      return take(webSocket, read, given, startedAt);
     }
-    webSocket.addEventListener("open", () => take(webSocket, read, identity, startedAt));
+    webSocket.addEventListener("open", () => take(webSocket, read, given, startedAt));
   };
 }
 
 interface ReadHandshake extends Pick<Arrival, "url" | "remote"> {
-  /** The header `Sec-WebSocket-Protocol`. */
-  readonly offers: string | null;
+  /** A copy of the headers that decide about the client. On Deno, the request cannot be read once the socket is open. */
+  readonly headers: Pick<Headers, "get">;
 }
 
 function readHandshake({ url = "/", headers, socket = {} }: Handshake, proxies: Proxies): ReadHandshake {
   const get = (name: string): string | null =>
     headers instanceof Headers ? headers.get(name) : headers[name]?.toString() ?? null;
+  const copied = new Map(["host", "origin", "sec-websocket-protocol"].map((name) => [name, get(name)]));
   const { remoteAddress: address, remotePort: port } = socket;
   const base = hasLongHost(get("host")) ? UNKNOWN_HOST : `http://${get("host")}`;
   return {
     // The client may have sent an invalid URL or `Host` header.
     url: (URL.parse(url, base) ?? URL.parse(url, UNKNOWN_HOST))?.href ?? UNKNOWN_HOST,
     remote: address === undefined ? undefined : proxies.clientOf(remoteAddress({ address, port }), { get }),
-    offers: get("sec-websocket-protocol"),
+    headers: { get: (name) => copied.get(name) ?? null },
   };
 }

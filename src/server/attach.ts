@@ -24,6 +24,10 @@ import type { ClusterManager } from "../node/manager.ts";
 import { wantsWebSocket } from "./sockets/exchange.ts";
 import type { NodeHandlers } from "./sockets/node.ts";
 import { pathOf } from "./sockets/plain_path.ts";
+import { hasWsServerAt } from "./ws_listener.ts";
+
+const PATH_IS_TAKEN = "the application's own WebSocketServer has the same path, and would get no clients; " +
+  'give attach() another, such as path: "/realtime", or pass that server\'s sockets to acceptor()';
 
 /** The options of `attach()`. */
 export interface AttachOptions extends HostedOptions {
@@ -58,7 +62,7 @@ export interface Attachment {
  * @example
  * ```ts
  * const server = express().listen(8080);
- * attach(cluster, server, { authenticate: (request) => ({ connectionId: userOf(request) }) });
+ * attach(cluster, server, { authenticate: (request) => ({ userId: userOf(request) }) });
  * await cluster.start();
  * ```
  * @throws FlotillaError `invalid-option`
@@ -83,6 +87,10 @@ export function attach(cluster: ClusterManager, server: HttpServer, options: Att
       "invalid-option",
       `cannot attach to this server again with the path ${shown(path)}: ${rule}`,
     );
+  }
+  const hasRival = (): boolean => hasWsServerAt(server.listeners("upgrade"), path);
+  if (hasRival()) {
+    throw new FlotillaError("invalid-option", `cannot attach with the path ${shown(path)}: ${PATH_IS_TAKEN}`);
   }
   const app = apiPath === false
     ? new Hono<ServerBindings>()
@@ -112,6 +120,10 @@ export function attach(cluster: ClusterManager, server: HttpServer, options: Att
   };
   const open = async (): Promise<NodeHandlers> => {
     const { handlersOn, isTlsServer } = await import("./sockets/node.ts");
+    // The application may have created its own server just after `attach()`.
+    if (hasRival()) {
+      logger.error(`the cluster takes the clients of another server: ${PATH_IS_TAKEN}`, { path });
+    }
     usesTls = isTlsServer(server);
     if (server.listening) listening();
     else server.on("listening", listening);

@@ -3,9 +3,11 @@ import {
   identify,
   NO_MEMORY,
   originAllowed,
+  type OwnPages,
   refusalOfUrl,
   remedyForOrigin,
 } from "./gateway/admission.ts";
+import { checksClients } from "./gateway/anonymous.ts";
 import type { ClientHooks } from "./gateway/client.ts";
 import { JOIN_STEPS } from "./gateway/client_channels.ts";
 import { type Arrival, opener, socketOptions } from "./gateway/opener.ts";
@@ -97,9 +99,15 @@ export function refusalOfPage(
 ): Response | undefined {
   if (isPageAllowed(c, cluster, options)) return undefined;
   cluster.node.tally.countRejection("origin");
-  const origin = c.req.header("origin") ?? "", remedy = remedyForOrigin(origin);
-  cluster.node.logger.warn(`refused a web page: to admit it, ${remedy}`, { origin: shown(origin) });
+  const origin = c.req.header("origin") ?? "", remedy = warnOfPage(cluster.node, origin);
   return errorResponse(403, "unauthorized", `a page from ${shown(origin)} may not connect: ${remedy}`);
+}
+
+/** Logs that a page of this origin was refused, and returns how to admit it. */
+export function warnOfPage({ logger }: Node, origin: string): string {
+  const remedy = remedyForOrigin(origin);
+  logger.warn(`refused a web page: to admit it, ${remedy}`, { origin: shown(origin) });
+  return remedy;
 }
 
 /** Returns the response for a client that exceeds the limits of the node or its listener. */
@@ -176,16 +184,21 @@ export function isPageAllowed(
   headers: Headers = c.req.raw.headers,
 ): boolean {
   const loopbackOnly = requestContext(c)?.loopbackOnly ?? false;
-  const own = {
+  const own = ownPagesOf(cluster, checksClients(options) || !loopbackOnly);
+  return originAllowed(headers, options.origins ?? [], own);
+}
+
+/** Returns the pages that may connect to this node without being listed in `origins`. */
+export function ownPagesOf(cluster: ClusterManager, anyHostAllowed: boolean): OwnPages {
+  return {
     // Computed lazily: collecting the URLs of all nodes takes time, and few requests need them.
     get urls() {
       return pagesOfNodes(cluster);
     },
     givenUrl: cluster.node.statuses.givenUrl?.replace(/^ws/, "http"),
     loopbackAllowed: cluster.node.options.dev,
-    anyHostAllowed: options.authenticate !== undefined || !loopbackOnly,
+    anyHostAllowed,
   };
-  return originAllowed(headers, options.origins ?? [], own);
 }
 
 function outOfMemory(): Response {

@@ -1,5 +1,6 @@
 /** How further protocols of clients get their routes. */
 import type { ClusterManager } from "../node/manager.ts";
+import { checksClients } from "./gateway/anonymous.ts";
 import type { Identity, RouteOptions } from "./gateway/options.ts";
 import type { HonoApp } from "../lib/runtime/packages/hono.ts";
 import type { ServerBindings } from "./sockets/contract.ts";
@@ -31,7 +32,7 @@ export interface ClientRouteOptions extends RouteOptions {
 /** Returns `options` with an `authenticate` that lets each protocol look at the identity. */
 export function withProtocols<Options extends ClientRouteOptions>(options: Options): Options {
   const { authenticate, protocols = [] } = options;
-  if (authenticate === undefined || protocols.length === 0) return options;
+  if (authenticate === undefined || !checksClients(options) || protocols.length === 0) return options;
   return {
     ...options,
     authenticate: async (request, remote) =>

@@ -11,6 +11,7 @@ import {
   whole,
 } from "../lib/option_rules.ts";
 import { isOrigin } from "./gateway/admission.ts";
+import { demandAuthenticate } from "./gateway/anonymous.ts";
 import { apiRoutes } from "./api/routes.ts";
 import { clientRoute } from "./client_route.ts";
 import type { ClientOptions, ServerBindings } from "./sockets/contract.ts";
@@ -137,7 +138,7 @@ export const HOSTED_RULES: OptionRules<HostedOptions> = {
  * const app = new Hono().route("/", flotillaRoutes(cluster, { authenticate }));
  * const listener = await listen({ port: 8080, fetch: app.fetch });
  * ```
- * @throws FlotillaError `invalid-option` for a wrong option, or if `channelName` is one of the other paths.
+ * @throws FlotillaError `invalid-option` for a wrong option, without `authenticate`, or if `channelName` is one of the other paths.
  */
 export function flotillaRoutes(
   cluster: ClusterManager,
@@ -155,6 +156,7 @@ export function publicRoutes(cluster: ClusterManager, options: HostedOptions): H
 
 /** Returns an app with the endpoints for clients. */
 export function clientRoutes(cluster: ClusterManager, options: ClientRouteOptions): HonoApp<ServerBindings> {
+  demandAuthenticate(cluster.node, options);
   const { path = CLIENT_PATH } = options;
   const app = new Hono<ServerBindings>();
   for (const each of cluster.node.options.dev ? [path, ...pathsOfProtocols(options)] : []) {
@@ -257,6 +259,7 @@ function readiness(c: HttpContext, cluster: ClusterManager): Response {
   const view = cluster.running ? cluster.view() : undefined;
   if (view === undefined) reasons.push("the node is not running");
   else if (view.role === "witness") reasons.push("the node is a witness, which accepts no clients");
+  else if (cluster.node.lifecycle.isOpening) reasons.push("the node is waiting for its dataDir");
   else if (cluster.node.lifecycle.turnAway("/", null) !== null) {
     reasons.push("the node sends its clients to other nodes");
   } else if (view.nodes.some(({ nodeId, draining }) => nodeId === cluster.nodeId && draining)) {

@@ -236,13 +236,20 @@ export const GUARDS: readonly Guard[] = [
     testName: "each token in apiTokens allows only requests within its scope: `read`, `send` or `all`",
   },
   {
-    harm: "clients take over the connections of others with ?id=",
+    harm: "a server without authenticate starts",
+    file: "src/server/routes.ts",
+    guard: "demandAuthenticate(cluster.node, options);",
+    instead: "void demandAuthenticate;",
+    testFile: "test/server/strangers.test.ts",
+    testName: "no way to serve clients works without authenticate, and each names both ways out",
+  },
+  {
+    harm: "a stranger, for whom authenticate finds no userId, gets in",
     file: "src/server/gateway/admission.ts",
-    guard: "if (node.options.dev) return admitted(wished, true, copyIdentity({}));",
-    instead: "if (wished !== null) return admitted(wished, true, copyIdentity({}));",
-    testFile: "test/server/clients.test.ts",
-    testName:
-      "a client that chooses its connectionId with ?id= is closed with 4001 if neither `authenticate` nor `dev` is set",
+    guard: "if (namesNobody(copy, node))",
+    instead: "if (false)",
+    testFile: "test/server/strangers.test.ts",
+    testName: "an identity with an empty id is a stranger, which the log says once",
   },
   {
     harm: "strangers join a cluster without a secret as nodes",

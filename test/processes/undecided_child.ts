@@ -6,6 +6,7 @@ import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import process from "node:process";
 import { attach, connect, createCluster } from "../../mod.ts";
+import { EVERYBODY } from "../support/identity.ts";
 
 const hasStarted = Promise.withResolvers<void>();
 function hang(): Promise<never> {
@@ -15,7 +16,7 @@ function hang(): Promise<never> {
 
 const cluster = createCluster({ nodeId: "a" });
 const server = createServer();
-const attachment = attach(cluster, server, { [process.argv[2] as string]: hang });
+const attachment = attach(cluster, server, { ...EVERYBODY, [process.argv[2] as string]: hang });
 await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
 await cluster.start();
 

@@ -13,6 +13,7 @@ import { centrifuge } from "../../src/addons/centrifuge/mod.ts";
 import { documents } from "../../src/addons/hocuspocus/mod.ts";
 import { until } from "../support/until.ts";
 import { CLIENTS } from "./table_clients.ts";
+import { EVERYBODY } from "../support/identity.ts";
 
 const TOKEN = "t0ken-t0ken-t0ken-42", WAIT_MS = 20_000;
 const PROTOCOLS = ["actors", "centrifuge", "hocuspocus"];
@@ -233,7 +234,7 @@ test("the public routes show no user and no data", async () => {
 test("a node with another secret reaches nobody", async () => {
   const options = { secret: "x".repeat(32), nodes: [`ws://${site.address}`], raft: false };
   await using stranger = createCluster({ ...options, logger: silentLogger });
-  const listener = await serve(stranger, { port: 0 });
+  const listener = await serve(stranger, { port: 0, ...EVERYBODY });
   await using held = new AsyncDisposableStack();
   held.defer(() => listener.close());
   await stranger.start();

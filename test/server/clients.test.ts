@@ -72,9 +72,9 @@ describe("connectionIds", () => {
     expect([...cluster.connections.values()][0]?.details.ownId).toBe(false);
   });
 
-  test("a client that chooses its connectionId with ?id= is closed with 4001 if neither `authenticate` nor `dev` is set", async () => {
+  test("a client that chooses its connectionId with ?id= is closed with 4001 if `authenticate` admits everybody", async () => {
     cluster.dev = false;
-    const listener = await served();
+    const listener = await served({ authenticate: () => ({}) });
     const client = await connect(listener, "/ws?id=alice");
     await until(
       "the server has decided",
@@ -83,8 +83,7 @@ describe("connectionIds", () => {
     expect(cluster.connections.size).toBe(0);
     expect(await turnedAway(client)).toEqual({
       code: 4001,
-      reason:
-        "?id= needs authentication on this server: set the option authenticate, or dev for development (--jwt-secret, --dev)",
+      reason: "?id= needs an authenticate that returns this connectionId, or dev for development",
     });
     expect(cluster.rejected.unauthorized).toBe(1);
   });

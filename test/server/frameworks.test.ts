@@ -7,6 +7,7 @@ import type { ServerBindings } from "../../src/server/sockets/contract.ts";
 import { until } from "../support/until.ts";
 import { serveApp } from "./own_server.ts";
 import { RawClient } from "./raw_client.ts";
+import { EVERYBODY } from "../support/identity.ts";
 
 const secret = "a secret that is long enough for a test";
 const ends: (() => unknown)[] = [];
@@ -40,7 +41,7 @@ async function handshake(port: number, headers: Record<string, string> = {}): Pr
 describe("flotillaRoutes() in an application's app", () => {
   /** Serves the routes before the application's, which answer 418. Returns what asks for `METHOD /path`. */
   async function mounted(cluster: ServableCluster, options: Parameters<typeof flotillaRoutes>[1]) {
-    const app = new Hono<ServerBindings>().route("/", flotillaRoutes(cluster, options));
+    const app = new Hono<ServerBindings>().route("/", flotillaRoutes(cluster, { ...EVERYBODY, ...options }));
     app.all("*", async (c) => c.text(await c.req.text(), 418));
     const server = await serveApp(app, cluster, {}, { attach, bunSockets });
     ends.push(() => server.close());

@@ -21,6 +21,7 @@ import { SimClock } from "../support/sim_clock.ts";
 import { until } from "../support/until.ts";
 import { Served } from "./adapter_fixture.ts";
 import { longTest } from "../support/long_test.ts";
+import { EVERYBODY } from "../support/identity.ts";
 
 /** A second certificate, with the common name `renewed`. Valid until 2126. */
 const RENEWED = `-----BEGIN CERTIFICATE-----
@@ -244,7 +245,7 @@ test.each<[string, number]>([["ping", 0x89], ["pong", 0x8a], ["message", 0x81], 
   async (_kind, firstByte) => {
     write(CERTIFICATE, PRIVATE_KEY);
     const cluster = createCluster({ nodeId: "a", dev: true, raft: false });
-    const listener = await serve(cluster, { port: 0, tls: files });
+    const listener = await serve(cluster, { port: 0, tls: files, ...EVERYBODY });
     await cluster.start();
     // The relay stops reading, because a paused TLS client keeps reading on Deno.
     const tcp = net.connect(listener.port, "127.0.0.1").on("error", () => {});
@@ -279,7 +280,7 @@ test.each<[string, number]>([["ping", 0x89], ["pong", 0x8a], ["message", 0x81], 
 test("a node that uses TLS tells the others to connect with wss", async () => {
   write(CERTIFICATE, PRIVATE_KEY);
   const cluster = createCluster({ nodeId: "a" });
-  const listener = await serve(cluster, { port: 0, tls: files });
+  const listener = await serve(cluster, { port: 0, tls: files, ...EVERYBODY });
   expect(cluster.publicUrl).toBe(`wss://127.0.0.1:${listener.port}`);
   await listener.close();
 });

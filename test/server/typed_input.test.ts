@@ -12,6 +12,7 @@ import { FakeCluster } from "../support/fake_cluster.ts";
 import { serveNode } from "../support/served_node.ts";
 import { ask, connected } from "./api_fixture.ts";
 import { longTest } from "../support/long_test.ts";
+import { EVERYBODY } from "../support/identity.ts";
 
 const cluster = () => createCluster({ nodeId: "a", logger: silentLogger });
 
@@ -28,7 +29,7 @@ describe("options", () => {
   ].map(titled))(
     "the client is found in X-Forwarded-For with trustProxy %s",
     async (_, trustProxy, forwarded, address) => {
-      await (await serve(cluster(), { port: 0, trustProxy })).close();
+      await (await serve(cluster(), { port: 0, trustProxy, ...EVERYBODY })).close();
       const sender = { address: "127.0.0.1", port: 1, loopback: true };
       const client = new Proxies(trustProxy).clientOf(sender, new Headers({ "x-forwarded-for": forwarded }));
       expect(client).toMatchObject({ address, loopback: false });

@@ -3,6 +3,7 @@ import { connect, silentLogger } from "../../mod.ts";
 import { serveNode } from "./served_node.ts";
 import { TcpProxy } from "./tcp_proxy.ts";
 import { until } from "./until.ts";
+import { userIn } from "./identity.ts";
 
 let clusters = 0;
 
@@ -47,7 +48,7 @@ export class LogNodes {
       ...this.#options,
       ...more,
     }, {
-      authenticate: (request) => ({ userId: new URL(request.url).searchParams.get("user") ?? undefined }),
+      authenticate: userIn("user"),
       ...this.#serveOptions,
     }, release);
     this.nodes.push(node);

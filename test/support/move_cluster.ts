@@ -10,6 +10,7 @@ import {
 } from "../../mod.ts";
 import { type ServedNode, serveNode } from "./served_node.ts";
 import { until } from "./until.ts";
+import { userIn } from "./identity.ts";
 
 export interface Recorded {
   readonly client: FlotillaClient;
@@ -50,7 +51,7 @@ export class MoveCluster implements AsyncDisposable {
         ...this.#options,
         ...options,
       }, {
-        authenticate: ({ url }) => ({ userId: new URL(url).searchParams.get("user") ?? undefined }),
+        authenticate: userIn("user"),
         authorize: () => true,
         onMessage: (id, data) => this.hear(id, data),
         ...this.#serveOptions,

@@ -34,7 +34,8 @@ export async function serveNode(
   release = THIS_RELEASE,
 ): Promise<ServedNode> {
   const cluster = release.createCluster(options);
-  const listener = await release.serve(cluster, { port: 0, ...serveOptions });
+  const everybody = options.dev ? {} : { authenticate: () => ({}) };
+  const listener = await release.serve(cluster, { port: 0, ...everybody, ...serveOptions });
   await cluster.start();
   return {
     cluster,

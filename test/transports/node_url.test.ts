@@ -14,6 +14,7 @@ import { emptyFolder } from "../support/getting.ts";
 import { type ServedNode, serveNode } from "../support/served_node.ts";
 import { TcpProxy } from "../support/tcp_proxy.ts";
 import { until } from "../support/until.ts";
+import { EVERYBODY } from "../support/identity.ts";
 
 test("nodes behind proxies reach each other by nodeUrl, even if they are configured with only one seed node", async () => {
   await using ends = new AsyncDisposableStack();
@@ -53,7 +54,7 @@ test("nodes that join a seed node before they listen find each other once one of
     return cluster;
   };
   const [b, c] = [await join("b"), await join("c")];
-  const listener = await serve(b, { port: 0 });
+  const listener = await serve(b, { port: 0, ...EVERYBODY });
   ends.defer(() => listener.close());
   await until("b and c to meet", () => c.view().nodes.length === 3);
 });

@@ -20,6 +20,8 @@ export function identityIn(text: string): BackendIdentity | null {
   ]);
   if (!allow) return null;
   if (!isPlainObject(claims)) refuse("has claims of another type; send an object");
+  // The gateway refuses an empty userId.
+  if (userId === null) return { userId: "", claims: {} };
   if (userId === undefined) return { ...rest, claims: claims as Fields };
   // A larger number has been rounded, and may name another user.
   if (typeof userId !== "string" && !Number.isSafeInteger(userId)) {
@@ -50,11 +52,16 @@ function decisionIn(text: string, names: readonly string[]): Fields & { readonly
   return { ...fields, allow };
 }
 
-/** Leaves out fields that are null. Refuses unknown ones: with `user_id`, for example, the client would be anonymous. */
+/**
+ * Leaves out fields that are null, and refuses unknown ones. A `userId` that is null stays, and `user_id` is refused,
+ * because the client would otherwise be anonymous.
+ */
 function fieldsIn(text: string, names: readonly string[]): Fields {
   const answer = parsed(text);
   if (!isPlainObject(answer)) refuse("must be a JSON object");
-  const entries = Object.entries(answer).filter(([, value]) => value !== null);
+  const entries = Object.entries(answer).filter(([name, value]) =>
+    value !== null || (name === "userId" && names.includes(name))
+  );
   const [unknown] = entries.find(([name]) => !names.includes(name)) ?? [];
   if (unknown !== undefined) refuse(`has the field ${shown(unknown)}; use only ${names.join(", ")}`);
   return Object.fromEntries(entries);

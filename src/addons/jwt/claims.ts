@@ -18,8 +18,9 @@ const CLOCK_TOLERANCE_S = 30;
 /** A later time, in the year 5138, was meant as milliseconds. */
 const TIME_S_MAX = 1e11;
 
-/** The values that `iss` and `aud` may have. Default: any. */
+/** The values that `iss` and `aud` may have (default: any), and whether `sub` may be missing. */
 export interface Expected {
+  readonly allowAnonymous: boolean;
   readonly issuer?: readonly string[];
   readonly audience?: readonly string[];
 }
@@ -36,7 +37,8 @@ export interface JwtIdentity extends Identity {
 export function problemOf(claims: JWTPayload, expected: Expected, nowMs: number): string | undefined {
   return problemOfName("iss", claims.iss, "issuer", expected.issuer) ??
     problemOfName("aud", claims.aud, "audience", expected.audience) ??
-    problemOfTimes(claims, nowMs / 1_000) ?? problemOfUser(claims.sub ?? "") ?? problemOfRights(claims);
+    problemOfTimes(claims, nowMs / 1_000) ?? problemOfUser(claims.sub ?? null, expected) ??
+    problemOfRights(claims);
 }
 
 function problemOfName(
@@ -63,7 +65,11 @@ function problemOfTimes(claims: JWTPayload, nowS: number): string | undefined {
   return `nbf is ${aheadS} s ahead; compare the clocks of the backend and this node`;
 }
 
-function problemOfUser(sub: unknown): string | undefined {
+function problemOfUser(sub: unknown, { allowAnonymous }: Expected): string | undefined {
+  if (sub === null) {
+    if (allowAnonymous) return undefined;
+    return "sub is missing; sign the user's id as sub, or set allowAnonymous: true (--allow-anonymous) to admit such tokens";
+  }
   if (typeof sub === "number") {
     return Math.abs(sub) <= Number.MAX_SAFE_INTEGER
       ? undefined

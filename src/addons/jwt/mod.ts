@@ -20,6 +20,7 @@ import {
   checkOptions,
   CLOCK_RULE,
   LOGGER_RULE,
+  oneOf,
   type OptionRules,
   text,
 } from "../../lib/option_rules.ts";
@@ -50,6 +51,11 @@ export interface JwtOptions {
   readonly audience?: string | readonly string[] | false | undefined;
   /** The name of a cookie that has the token, if the request has neither `?token=` nor a bearer header. */
   readonly cookie?: string | undefined;
+  /**
+   * Whether a token without the claim `sub` signs in an anonymous client. Default false, because public keys for pages,
+   * such as Supabase's, are such tokens. A token whose `sub` is empty always does.
+   */
+  readonly allowAnonymous?: boolean | undefined;
   /** Is told why tokens are refused. Default: the console. */
   readonly logger?: Logger | undefined;
   /** For tests. Default: the runtime's clock. */
@@ -78,6 +84,7 @@ const RULES: OptionRules<JwtOptions> = {
   issuer: [isNames, "text, or a list of texts"],
   audience: [(value) => value === false || isNames(value), "text, a list of texts, or false"],
   cookie: [text, "the name of a cookie"],
+  allowAnonymous: [oneOf(true, false), "true or false"],
   logger: LOGGER_RULE,
   clock: CLOCK_RULE,
 };
@@ -89,7 +96,8 @@ const RULES: OptionRules<JwtOptions> = {
  */
 export function jwt(options: JwtOptions): JwtHandlers {
   checkOptions<JwtOptions>(options, RULES, ["secret", "publicKey"]);
-  const { issuer, audience, cookie, logger = consoleLogger, clock = systemClock } = options;
+  const { issuer, audience, cookie, allowAnonymous = false, logger = consoleLogger, clock = systemClock } =
+    options;
   const keys = keysOf(options, clock, logger);
   if (options.jwksUrl !== undefined && audience === undefined) {
     refuse(
@@ -98,6 +106,7 @@ export function jwt(options: JwtOptions): JwtHandlers {
     );
   }
   const expected = {
+    allowAnonymous,
     ...issuer !== undefined && { issuer: [issuer].flat() },
     ...audience && { audience: [audience].flat() },
   };

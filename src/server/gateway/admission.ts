@@ -14,6 +14,7 @@ import { problemOfTags } from "../../lib/tags.ts";
 import type { RejectionKind } from "../../node/contract.ts";
 import type { RemoteAddress } from "../sockets/contract.ts";
 import type { Node } from "../../node/node.ts";
+import { namesNobody } from "./anonymous.ts";
 import type { Identity, RouteOptions } from "./options.ts";
 import type { Pace } from "../sockets/pace.ts";
 import { decoded, hasLongHost } from "../sockets/plain_path.ts";
@@ -58,7 +59,11 @@ export interface OwnPages {
  * Whether a request's `Origin` header allows it to connect. Requests without the header always pass. Only
  * browsers send the header, so this check does no more than protect browser users from hostile pages.
  */
-export function originAllowed(headers: Headers, origins: "*" | readonly string[], own: OwnPages): boolean {
+export function originAllowed(
+  headers: Pick<Headers, "get">,
+  origins: "*" | readonly string[],
+  own: OwnPages,
+): boolean {
   const origin = headers.get("origin");
   if (origin === null || origins === "*") return true;
   const page = hasLongHost(origin) ? null : URL.parse(origin);
@@ -217,15 +222,17 @@ export async function identify(
   if (wished !== null && !isConnectionId(wished)) {
     return refused("bad-request", CLOSE.unauthorized, `the id must be ${CONNECTION_ID_RULE}`);
   }
+  // Only a node with `dev`, and one that takes no clients, can lack `authenticate`.
   if (authenticate === undefined) {
-    if (wished === null) return admitted(randomId(node.random), false, copyIdentity({}));
-    if (node.options.dev) return admitted(wished, true, copyIdentity({}));
-    const rule = "set the option authenticate, or dev for development (--jwt-secret, --dev)";
-    return refused("unauthorized", CLOSE.unauthorized, `?id= needs authentication on this server: ${rule}`);
+    if (!node.options.dev) return refused("unauthorized", CLOSE.unauthorized, "unauthorized");
+    return admitted(wished ?? randomId(node.random), wished !== null, copyIdentity({}));
   }
   const admission = await authenticated(() => authenticate(request, remote), wished, node);
   if (!admission.admitted || wished === null || admission.ownId) return admission;
-  return refused("unauthorized", CLOSE.unauthorized, "the id belongs to another user");
+  const reason = admission.identity.connectionId === undefined
+    ? "?id= needs an authenticate that returns this connectionId, or dev for development"
+    : "the id belongs to another user";
+  return refused("unauthorized", CLOSE.unauthorized, reason);
 }
 
 /** Like `admissionOf()`, for what a call of the application's `authenticate` returns. Never rejects. */
@@ -305,6 +312,7 @@ function checked(identity: Identity | null, wished: string | null, node: Node): 
     return invalid("has none of the expected properties", fields);
   }
   const copy = copyIdentity(identity, node.channels.connectionChannelsMax);
+  if (namesNobody(copy, node)) return refused("unauthorized", CLOSE.unauthorized, "unauthorized");
   const { connectionId = randomId(node.random), expiresAt = Infinity } = copy;
   if (!isConnectionId(connectionId)) {
     return invalid("has an invalid connectionId", {

@@ -14,7 +14,8 @@ export interface Identity {
   readonly connectionId?: string;
   /**
    * The id of the connection's user, in the same format as a connectionId. `cluster.user()` reaches all
-   * connections of a user. Default: none.
+   * connections of a user. An anonymous identity leaves the key out: with `undefined`, `null` or `""` in it, the client
+   * is refused.
    */
   readonly userId?: string;
   /**
@@ -126,8 +127,8 @@ export interface RouteOptions {
    * address unless you set `trustProxy`. A token that the client sends after the handshake is in the request, too: as
    * `?token=`, and as a bearer header.
    *
-   * Without `authenticate`, anybody may connect, and `?id=` works only if the cluster has the option `dev`.
-   * This restriction keeps a client from taking over another client's connection by choosing the same id.
+   * Required, unless the cluster has the option `dev`. `() => ({})` admits everybody, and `() => null` suits a server
+   * that has only documents or Socket.IO.
    */
   readonly authenticate?: (
     request: Request,

@@ -3,6 +3,7 @@ import process from "node:process";
 import { Hono } from "hono";
 import { createCluster, flotillaRoutes, listen } from "../../../mod.ts";
 import { Actor, actors } from "../../../src/addons/actors/mod.ts";
+import { EVERYBODY } from "../../support/identity.ts";
 
 class Counter extends Actor {
   onRequest(add) {
@@ -38,7 +39,7 @@ app.get("/offsets", async (c) => {
     cluster.node.logs.store.read(`./actors/counter/${at}`, query).then(({ info }) => info.lastOffset);
   return c.json(await Promise.all(Array.from({ length: 200 }, read)));
 });
-await listen({ port, fetch: app.route("/", flotillaRoutes(cluster)).fetch });
+await listen({ port, fetch: app.route("/", flotillaRoutes(cluster, EVERYBODY)).fetch });
 await cluster.start();
 process.once("SIGTERM", () => cluster.shutdown().then(() => process.exit()));
 console.log("started");

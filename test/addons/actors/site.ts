@@ -2,6 +2,7 @@
 import { connect, createCluster, serve, silentLogger } from "../../../mod.ts";
 import { actors } from "../../../src/addons/actors/mod.ts";
 import { until } from "../../support/until.ts";
+import { userIn } from "../../support/identity.ts";
 
 let clusters = 0;
 
@@ -47,7 +48,7 @@ export class Site {
       ...more,
     });
     const all = release.actors(cluster, kinds, rest);
-    const authenticate = ({ url }) => ({ userId: new URL(url).searchParams.get("user") ?? undefined });
+    const authenticate = userIn("user");
     const listener = await release.serve(cluster, { port: 0, protocols: [all], authenticate, ...serving });
     await cluster.start();
     const node = { cluster, all, listener, url: listener.url.replace("http", "ws") };

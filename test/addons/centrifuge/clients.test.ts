@@ -7,6 +7,7 @@ import { centrifuge } from "../../../src/addons/centrifuge/mod.ts";
 import { failureOf } from "../../support/log_nodes.ts";
 import { until } from "../../support/until.ts";
 import { connectCommand, ENCODINGS, rawClient, startSite } from "./site.ts";
+import { EVERYBODY } from "../../support/identity.ts";
 
 describe.each(ENCODINGS)("in %s", (encoding) => {
   test("the application's handlers get its publications, calls and messages, and the application reaches it", async () => {
@@ -174,6 +175,7 @@ test("attach() serves the protocol, and leaves the application its own paths", a
   const cluster = createCluster({ logger: silentLogger }),
     server = createServer((_request, response) => response.end("own"));
   const attachment = attach(cluster, server, {
+    ...EVERYBODY,
     protocols: [centrifuge()],
     authorize: () => true,
     apiToken: "key",

@@ -57,6 +57,7 @@ const hocuspocus = new Hocuspocus({
 
 const cluster = createCluster({ secret: "s".repeat(32), ...options });
 await serve(cluster, {
+  authenticate: () => null,
   port,
   hostname: "127.0.0.1",
   protocols: [documents(cluster, hocuspocus, { hookTimeoutMs })],

@@ -79,7 +79,12 @@ export class Site {
       ...typeof hooks === "function" ? hooks() : hooks,
     });
     const all = documents(cluster, hocuspocus, rest);
-    const listener = await serve(cluster, { port: 0, protocols: [all], ...serving });
+    const listener = await serve(cluster, {
+      port: 0,
+      protocols: [all],
+      authenticate: () => ({}),
+      ...serving,
+    });
     await cluster.start();
     const node = { cluster, hocuspocus, all, listener, url: listener.url.replace("http", "ws") };
     this.nodes.push(node);

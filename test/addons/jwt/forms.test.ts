@@ -84,7 +84,7 @@ test.each([
   ['{"sub":9007199254740991}', { userId: "9007199254740991" }],
   ['{"sub":"9007199254740993"}', { userId: "9007199254740993" }],
   ['{"sub":0,"exp":4102444800.123456}', { userId: "0", expiresAt: 4_102_444_800_123 }],
-  ['{"sub":null,"exp":null,"nbf":null,"iat":null,"aud":null,"channels":null,"logs":[]}', {}],
+  ['{"sub":"","exp":null,"nbf":null,"iat":null,"aud":null,"channels":null,"logs":[]}', {}],
   ['{"sub":""}', {}],
 ])("the claims %s are read exactly", async (text, identity) => {
   const { request, lines } = checker({ secret });
@@ -93,6 +93,16 @@ test.each([
     [],
   ]);
 });
+
+test.each(['{"role":"anon"}', '{"sub":null}'])(
+  "the claims %s name nobody, and need allowAnonymous",
+  async (text) => {
+    const strict = checker({ secret }), open = checker({ secret, allowAnonymous: true });
+    expect(await strict.request(`token=${signText(text)}`)).toBeNull();
+    expect(JSON.stringify(strict.lines)).toMatch(/sub is missing.*allowAnonymous/);
+    expect(await open.request(`token=${signText(text)}`)).toEqual({ claims: JSON.parse(text) });
+  },
+);
 
 test("a backend whose clock is a little ahead signs valid tokens", async () => {
   const claims = { sub: "ann", nbf: inSeconds(20), iat: inSeconds(20) };

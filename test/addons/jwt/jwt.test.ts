@@ -47,7 +47,7 @@ describe("on a cluster", () => {
   test("a client whose token has expired comes back with a new one, and one with a forged token does not", async () => {
     await using nodes = await start();
     const url = `${nodes.nodes[0].url}/ws`,
-      tokens = await Promise.all([60, -1, -3_600, 60].map((s) => sign({ exp: inSeconds(s) })));
+      tokens = await Promise.all([60, -1, -3_600, 60].map((s) => sign({ sub: "ann", exp: inSeconds(s) })));
     await using client = await connect(url, {
       query: () => ({ token: tokens.shift() }),
       reconnectDelayMs: 5,

@@ -33,7 +33,7 @@ describe("on two nodes", () => {
     site = await startSite(2, { logger: { ...silentLogger, warn: (line) => warnings.push(line) } }, {
       authenticate({ url }) {
         const userId = new URL(url).searchParams.get("user") || undefined;
-        return { userId, connectionId: userId === "eve" ? userId : undefined };
+        return { ...userId && { userId }, ...userId === "eve" && { connectionId: userId } };
       },
     });
     [a, b] = site.nodes;

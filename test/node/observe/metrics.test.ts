@@ -7,6 +7,7 @@ import { LogNodes, record } from "../../support/log_nodes.ts";
 import { someRedis, withoutBrokers } from "../../support/redis.ts";
 import { TcpProxy } from "../../support/tcp_proxy.ts";
 import { until } from "../../support/until.ts";
+import { EVERYBODY } from "../../support/identity.ts";
 
 const TOKENS = { apiTokens: { reader: "read", sender: "send" } };
 
@@ -82,10 +83,10 @@ test("/metrics needs a token that may read", async () => {
 
 test("/metrics and /console do not take the place of an application's own routes", async () => {
   await using cluster = createCluster({ nodeId: "a", secret: "only the nodes know" });
-  const app = flotillaRoutes(cluster).get("/:own", (c) => c.text("mine"));
+  const app = flotillaRoutes(cluster, EVERYBODY).get("/:own", (c) => c.text("mine"));
   for (const path of ["/metrics", "/console"]) expect(await (await app.request(path)).text()).toBe("mine");
   const server = createServer((_, response) => response.setHeader("connection", "close").end("mine"));
-  attach(cluster, server, { apiPath: "/ops", apiToken: "token" });
+  attach(cluster, server, { ...EVERYBODY, apiPath: "/ops", apiToken: "token" });
   await new Promise((resolve) => server.listen(0, "127.0.0.1", resolve));
   await cluster.start();
   const textOf = async (path) =>

@@ -10,6 +10,7 @@ const cluster = createCluster({
   ...options,
 });
 await serve(cluster, {
+  authenticate: () => ({}),
   port,
   authorize: () => true,
   apiToken: "token",

@@ -14,6 +14,7 @@ import { silentLogger } from "../../../src/lib/logger.ts";
 import { offsetOf } from "../../../src/lib/offset.ts";
 import { serveNode } from "../../support/served_node.ts";
 import { until, within } from "../../support/until.ts";
+import { EVERYBODY } from "../../support/identity.ts";
 
 const apiTokens = { reader: "read", sender: "send", admin: "all" } as const;
 const JSON_TYPE = { "content-type": "application/json" };
@@ -260,7 +261,7 @@ describe("the path of logs", () => {
   test("flotillaRoutes() serves logs only with logsPath, and attach() below apiPath", async () => {
     const cluster = createCluster({ nodeId: "a", allowInMemory: true, logger: silentLogger }),
       server = createServer();
-    const attachment = attach(cluster, server, { apiTokens, apiPath: "/flotilla" });
+    const attachment = attach(cluster, server, { ...EVERYBODY, apiTokens, apiPath: "/flotilla" });
     await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
     await cluster.start();
     try {
@@ -269,7 +270,7 @@ describe("the path of logs", () => {
       await created.arrayBuffer();
       expect([created.status, await cluster.logs()]).toEqual([201, ["a/b"]]);
       for (const [logsPath, status] of [[undefined, 404], ["/logs", 200]] as const) {
-        const routes = flotillaRoutes(cluster, { apiTokens, logsPath });
+        const routes = flotillaRoutes(cluster, { ...EVERYBODY, apiTokens, logsPath });
         expect((await routes.request("/logs/a/b", { headers })).status).toBe(status);
       }
     } finally {
