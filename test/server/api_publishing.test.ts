@@ -78,6 +78,12 @@ test("a batch has a result or an error for each publication, and a bad one stops
     .toEqual([["text", new Uint8Array([1, 2]), "both"], ['{"n":1}']]);
 });
 
+test("a batch passes on each digit of an integer that is too large for JavaScript", async () => {
+  const data = '{"id":1234567890123456789,"ids":[-9007199254740993,7],"text":"1234567890123456789","x":0.5}';
+  await ask(0, "POST batch", `{"publications":[{"channel":"room:digits","data":${data}}]}`);
+  expect(await kept(a.channel("room:digits"))).toEqual([data]);
+});
+
 test("a full batch keeps the order in each channel, and its retry through another node is kept once", async () => {
   const client = await all.client(all.nodes[0]), live = record(client.channel("live:order"));
   await live.channel.subscribe();

@@ -13,7 +13,7 @@ import type { StreamData } from "./cutter.ts";
  * - a `Response` or `Request`, whose body is sent
  * - text or bytes
  *
- * The bytes are not copied. A source must not change an array after it has yielded it, so it cannot reuse one buffer.
+ * A generator may reuse its buffer. The bytes of other sources are not copied, and must not change once they are given.
  */
 export type StreamSource =
   | ReadableStream<StreamData>
@@ -69,11 +69,14 @@ function from(source: AsyncIterable<StreamData> | Iterable<StreamData>): Readabl
   // Without a listener, an error that occurs before the stream is read would end the process. The iterator
   // reports the error later.
   nodeStream?.on("error", () => {});
+  // A generator that reads a file or a device commonly yields the same buffer each time.
+  const mayReuse = nodeStream === undefined && !Array.isArray(source);
   return new ReadableStream({
     async pull(controller) {
       const { done, value } = await iterator.next();
-      if (done === true) controller.close();
-      else controller.enqueue(await value);
+      if (done === true) return controller.close();
+      const piece = await value;
+      controller.enqueue(mayReuse && piece instanceof Uint8Array ? new Uint8Array(piece) : piece);
     },
     async cancel() {
       // For a Node.js stream, the iterator's `return()` would wait for the next data. `destroy()` does not.

@@ -13,6 +13,8 @@ import { dataOf } from "./messages.ts";
 export const BATCH_PUBLICATIONS_MAX = 1_000;
 const BATCH_BODY_BYTES_MAX = 16_777_216;
 const FIELDS = ["channel", "userId", "text", "base64", "data", "messageId", "ephemeral"];
+/** A number that JavaScript may round. Other bodies are parsed faster without a reviver. */
+const LONG_NUMBER = /[:,[]\s*-?\d{16}/;
 
 type Item = Readonly<Record<string, unknown>>;
 
@@ -21,7 +23,7 @@ export async function postBatch(c: HttpContext, cluster: ClusterManager): Promis
   const { clock, logger } = cluster.node;
   const body = await readText(c.req.raw, BATCH_BODY_BYTES_MAX, clock);
   if (body instanceof Response) return body;
-  const { publications } = parseJson(body);
+  const { publications } = parseJson(body, "the body", LONG_NUMBER.test(body) ? keepDigits : undefined);
   if (!Array.isArray(publications)) {
     throw new FlotillaError("malformed", `publications must be a list, not ${shown(publications)}`);
   }
@@ -41,6 +43,12 @@ export async function postBatch(c: HttpContext, cluster: ClusterManager): Promis
     publications.map((item, index) => publish(c, cluster, item, idAt(index)).catch(errorOf)),
   );
   return Response.json({ results, failed });
+}
+
+/** Other languages have integers of 64 bits, often as ids. `JSON.stringify()` writes a raw value as it has come. */
+function keepDigits(_key: string, value: unknown, { source = "" } = {}): unknown {
+  const isRounded = typeof value === "number" && Math.abs(value) > Number.MAX_SAFE_INTEGER;
+  return isRounded ? (JSON as JSON & { rawJSON(text: string): unknown }).rawJSON(source) : value;
 }
 
 async function publish(

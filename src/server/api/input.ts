@@ -152,18 +152,24 @@ export function isText(contentType: string): boolean {
  * Parses a JSON object. Error messages use `what` as the name of the object. @throws FlotillaError
  * `malformed`
  */
-export function parseJson(text: string, what = "the body"): Readonly<Record<string, unknown>> {
-  const value = parseJsonValue(text, what);
+export function parseJson(
+  text: string,
+  what = "the body",
+  reviver?: Reviver,
+): Readonly<Record<string, unknown>> {
+  const value = parseJsonValue(text, what, reviver);
   if (typeof value === "object" && value !== null && !Array.isArray(value)) {
     return value as Record<string, unknown>;
   }
   throw new FlotillaError("malformed", `${what} must be a JSON object, not ${shown(text)}`);
 }
 
+type Reviver = (key: string, value: unknown, context?: { readonly source?: string }) => unknown;
+
 /** Like `parseJson()`, for any JSON value. */
-export function parseJsonValue(text: string, what: string): unknown {
+export function parseJsonValue(text: string, what: string, reviver?: Reviver): unknown {
   try {
-    return JSON.parse(text);
+    return JSON.parse(text, reviver);
   } catch (cause) {
     throw new FlotillaError("malformed", `${what} is not JSON: ${jsonFault(text)}`, { cause });
   }

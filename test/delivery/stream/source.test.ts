@@ -31,6 +31,14 @@ describe("the source of a stream", () => {
     expect([text, opened.totalBytes]).toEqual(["words", totalBytes]);
   });
 
+  test("a generator may read into one buffer again and again", async () => {
+    async function* read() {
+      const buffer = new Uint8Array(2);
+      for (const byte of [1, 2, 3]) yield buffer.fill(byte);
+    }
+    expect((await Array.fromAsync(openSource(read()).readable)).join(" ")).toBe("1,1 2,2 3,3");
+  });
+
   test("a Response without a body gives an empty stream", async () => {
     const { readable } = openSource(new Response(null));
     expect((await readable.getReader().read()).done).toBe(true);
