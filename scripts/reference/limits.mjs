@@ -120,6 +120,7 @@ export const LIMITS = {
     ["a value", bytes(constant("VALUE_BYTES_MAX")), "`too-large`"],
     ["the whole state", bytes(constant("STATE_BYTES_MAX")), "`too-large`"],
     ["leases", count(constant("LEASES_MAX")), "`too-large`"],
+    ["a wait for [another node in `dataDir`](data.md#one-cluster-for-each-folder)", time(constant("FOLDER_WAIT_MS")), "`start()` rejects, or `fatal`"],
     ["changes kept for `watch`", `${count(constant("HISTORY_CHANGES_MAX"))} or ${bytes(constant("HISTORY_BYTES_MAX"))}`, "`compacted`"],
     ["pending calls of a node", `${count(constant("RESULTS_PER_SESSION_MAX"))} writes, ${count(constant("READS_MAX"))} reads`, "`backpressure`"],
     ["`proposalTimeoutMs`", time(cluster.proposalTimeoutMs), "`timeout` or `no-leader`"],

@@ -289,7 +289,10 @@ export interface ClusterOptions {
    * port, such as Cloudflare Workers.
    */
   readonly guest?: boolean | undefined;
-  /** The folder in which SQLite stores the replicated state and the logs. Default: none. */
+  /**
+   * The folder in which SQLite stores the replicated state and the logs. It has one cluster: a node that cannot join
+   * one that runs there waits for the folder. Default: none.
+   */
   readonly dataDir?: string | undefined;
   /**
    * Lets a node keep data that are lost when the last node stops. Otherwise, histories, inboxes, latest values,

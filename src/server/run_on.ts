@@ -13,8 +13,8 @@ export interface NodeModule extends AttachOptions {
 
 /**
  * Attaches a node to `server`, starts it, and stops both at SIGTERM or SIGINT. The server closes first, and its requests
- * get up to 5 s, so that they can still publish. Then the node moves its clients away, and the process exits. For
- * another order, or to close more, call `attach()`, `start()` and `shutdown()` yourself.
+ * get up to 5 s, so that they can still publish. Then the node moves its clients away, and the process exits. It
+ * exits with 1 at the event `fatal`. For another order, or to close more, call `attach()`, `start()` and `shutdown()` yourself.
  *
  * @example
  * ```ts
@@ -29,7 +29,8 @@ export async function runOn(
   const { cluster, ...options } = checkedModule(module);
   const { clock, logger, options: { dev } } = cluster.node;
   attach(cluster, server, options);
-  const { exitAtSignal } = await import("../lib/runtime/signals.ts");
+  const { exit, exitAtSignal } = await import("../lib/runtime/signals.ts");
+  cluster.on("fatal", () => exit(1));
   exitAtSignal(async () => {
     await new Promise<void>((resolve) => {
       server.close(() => resolve());

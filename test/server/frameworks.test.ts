@@ -26,7 +26,7 @@ async function started(options: ClusterOptions): Promise<{ cluster: ServableClus
 }
 
 async function served(cluster: ServableCluster): Promise<number> {
-  const listener = await serve(cluster, { port: 0 });
+  const listener = await serve(cluster, { port: 0, ...EVERYBODY });
   ends.push(() => listener.close());
   return listener.port;
 }
@@ -43,7 +43,7 @@ describe("flotillaRoutes() in an application's app", () => {
   async function mounted(cluster: ServableCluster, options: Parameters<typeof flotillaRoutes>[1]) {
     const app = new Hono<ServerBindings>().route("/", flotillaRoutes(cluster, { ...EVERYBODY, ...options }));
     app.all("*", async (c) => c.text(await c.req.text(), 418));
-    const server = await serveApp(app, cluster, {}, { attach, bunSockets });
+    const server = await serveApp(app, cluster, EVERYBODY, { attach, bunSockets });
     ends.push(() => server.close());
     const statusOf = async (line: string, headers: Record<string, string> = {}): Promise<number> => {
       const [method = "", path] = line.split(" ");

@@ -1,8 +1,10 @@
 /** Tests `runOn()` in a process of its own, on each runtime. */
 import { expect, test } from "bun:test";
+import { existsSync } from "node:fs";
 import { connect } from "../../mod.ts";
 import { startChild } from "../support/child.ts";
 import { freePort } from "../support/free_port.ts";
+import { emptyFolder } from "../support/getting.ts";
 import { commandFor, RUNTIMES } from "../support/runtimes.ts";
 import { until } from "../support/until.ts";
 
@@ -22,3 +24,17 @@ test.each(RUNTIMES)(
     expect([heard, (await child.ended()).code]).toEqual([["late"], 0]);
   },
 );
+
+test("the process exits with 1 if its node cannot go on, so that its manager sees that", async () => {
+  await using folder = emptyFolder();
+  const run = async (nodeId) =>
+    startChild(
+      ...commandFor("bun", "test/server/run_on_child.ts", [`${await freePort()}`, nodeId, folder.path]),
+    );
+  await using first = await run("old");
+  await until("the folder has a cluster", () => existsSync(`${folder.path}/flotilla.index`));
+  first.signal("SIGTERM");
+  await first.ended();
+  await using second = await run("new");
+  expect(await second.ended()).toMatchObject({ code: 1, output: expect.stringContaining("raft-old.db") });
+});

@@ -5,7 +5,8 @@ import process from "node:process";
 import { setTimeout } from "node:timers/promises";
 import { createCluster, runOn } from "../../mod.ts";
 
-const cluster = createCluster({ secret: "a secret that is long enough for a test" });
+const [nodeId, dataDir] = process.argv.slice(3);
+const cluster = createCluster({ secret: "a secret that is long enough for a test", nodeId, dataDir });
 const server = createServer(async (_request, response) => {
   const signal = once(process, "SIGTERM");
   console.log("requested");

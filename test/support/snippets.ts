@@ -79,7 +79,7 @@ declare global {
   function showAll(texts: readonly (string | null)[]): void;
   function answerOf(connectionId: string, question: string | Uint8Array): Promise<string>;
   function freshToken(): Promise<string>;
-  function runNightlyJob(options: { fencingToken: number }): Promise<void>;
+  function runNightlyJob(options: { signal: AbortSignal; fencingToken: number }): Promise<void>;
   function saveOnce(id: string, channel: string, userId: string | null, data: unknown): Promise<void>;
   function show(message: string | Uint8Array): void;
   function draw(bytes: number, totalBytes: number | null): void;

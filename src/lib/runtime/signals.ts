@@ -4,3 +4,7 @@ import process from "node:process";
 export function exitAtSignal(stop: () => Promise<number>): void {
   for (const signal of ["SIGTERM", "SIGINT"]) process.once(signal, async () => process.exit(await stop()));
 }
+
+export function exit(code: number): never {
+  process.exit(code);
+}

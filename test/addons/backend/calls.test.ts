@@ -71,6 +71,11 @@ test("the backend can admit a client without a user", async () => {
   expect((await it.client()).userId).toBe(null);
 });
 
+test("a userId that is null is a stranger's, whatever else the backend says", async () => {
+  await using it = await start(() => ({ allow: true, userId: null }));
+  expect((await failureOf(it.client())).code).toBe("unauthorized");
+});
+
 test("the backend decides on subscriptions, publications and requests, and hears messages", async () => {
   const verdicts = {
     hi: { allow: true },
@@ -123,7 +128,11 @@ test("tokens sign in and give rights, while the backend moderates by their claim
       .setProtectedHeader({ alg: "HS256" }).sign(secret);
     return (await failureOf((await it.client({ token })).channel("room").publish("hi")))?.code;
   };
-  expect([await publishAs({ sub: "ann" }), await publishAs({ sub: "eve", muted: true }), await publishAs({})])
+  expect([
+    await publishAs({ sub: "ann" }),
+    await publishAs({ sub: "eve", muted: true }),
+    await publishAs({ sub: "" }),
+  ])
     .toEqual([undefined, "unauthorized", undefined]);
   expect(it.fake.requests.map(({ body }) => body.userId)).toEqual(["ann", "eve", null]);
 });
