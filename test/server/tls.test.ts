@@ -245,7 +245,7 @@ test.each<[string, number]>([["ping", 0x89], ["pong", 0x8a], ["message", 0x81], 
   async (_kind, firstByte) => {
     write(CERTIFICATE, PRIVATE_KEY);
     const cluster = createCluster({ nodeId: "a", dev: true, raft: false });
-    const listener = await serve(cluster, { port: 0, tls: files, ...EVERYBODY });
+    const listener = await serve(cluster, { port: 0, tls: files });
     await cluster.start();
     // The relay stops reading, because a paused TLS client keeps reading on Deno.
     const tcp = net.connect(listener.port, "127.0.0.1").on("error", () => {});

@@ -111,7 +111,7 @@ test("a backend whose clock is a little ahead signs valid tokens", async () => {
 
 test("null as the actions of a pattern allows nothing", async () => {
   const identity = await checker({ secret }).request(
-    `token=${signText('{"channels":{"a":null,"b":["subscribe"]}}')}`,
+    `token=${signText('{"sub":"ann","channels":{"a":null,"b":["subscribe"]}}')}`,
   );
   const allows = (name) =>
     jwt({ secret }).authorize({ identity, kind: "channel", name, action: "subscribe" });
