@@ -136,7 +136,11 @@ export function occupantOf(dataDir: string, ownPath: string): NodeFile | undefin
 export function forgetLostCluster(dataDir: string): void {
   const hasNoFile = (): boolean => pathsIn(dataDir).every(isEmptyFile);
   if (!hasFile(dataDir, INDEX) || !hasNoFile()) return;
-  withIndex(dataDir, (index) => hasNoFile() && index.exec("DELETE FROM last"));
+  try {
+    withIndex(dataDir, (index) => hasNoFile() && index.exec("DELETE FROM last"));
+  } catch {
+    // A node can do without the index, and warns of it once it has opened its file.
+  }
 }
 
 /** Returns the files that no running node uses, apart from those that were set aside. */

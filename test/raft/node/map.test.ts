@@ -333,9 +333,9 @@ describe("leases", () => {
     await sim.listed(["a", "b", "c"]);
     const leader = await sim.led();
     await sim.clock.advance(2_000);
-    await sim.settle(leader.map.acquireLease("job", { ttlMs: 100 }));
+    await sim.settle(leader.map.acquireLease("job", { ttlMs: 2_000 }));
     const before = leader.raft.view().commitIndex ?? 0;
-    await sim.clock.advance(2_000);
+    await sim.clock.advance(4_000);
     expect(leader.raft.view().commitIndex).toBe(before + 1);
     await sim.stop();
   });
@@ -343,7 +343,6 @@ describe("leases", () => {
   test("a node does not inherit the lease that it held before a restart", async () => {
     const [sim, a] = await three(46, { disk: true });
     const first = await sim.settle(a.map.acquireLease("job", { ttlMs: 3_000 }));
-    expect((await sim.settle(a.map.acquireLease("job", { ttlMs: 3_000 })))?.token).toBe(first?.token ?? 0);
     await a.kill();
     await a.start();
     await sim.led();

@@ -192,7 +192,7 @@ describe("a nodeId", () => {
     expect(new Set(files.map((file) => file.toLowerCase())).size).toBe(names.length);
     expect(files.filter((file) => !/^raft-[a-z0-9._~-]{1,80}\.db$/.test(file))).toEqual([]);
     for (const nodeId of names) (await openIn(folder, nodeId)).close();
-    expect(readdirSync(folder).length).toBe(names.length + 1);
+    expect(readdirSync(folder).filter((name) => name !== "flotilla.index")).toEqual(files);
   });
 
   test.each([
