@@ -38,7 +38,7 @@ afterEach(async () => {
 async function served(options: Partial<ServeOptions>): Promise<{ cluster: FakeCluster; listener: Listener }> {
   const cluster = new FakeCluster();
   cluster.dev = false;
-  const listener = await serve(cluster, { port: 0, ...options });
+  const listener = await serve(cluster, { port: 0, authenticate: () => ({}), ...options });
   ends.push(() => listener.close());
   return { cluster, listener };
 }
