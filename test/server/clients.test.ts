@@ -130,12 +130,19 @@ describe("authenticate", () => {
     expect(cluster.connections.get("bob")?.details.ownId).toBe(true);
   });
 
-  test.each([["another connectionId", { connectionId: "carol" }], ["no connectionId", {}]])(
+  test.each([
+    ["another connectionId", { connectionId: "carol" }, "the id belongs to another user"],
+    [
+      "no connectionId",
+      {},
+      "?id= needs an authenticate that returns this connectionId, or dev for development",
+    ],
+  ])(
     "the option `authenticate` has to confirm the ?id= of a client. If it returns %s, the client is closed with 4001, even on loopback",
-    async (_what, identity) => {
+    async (_what, identity, reason) => {
       const listener = await served({ authenticate: () => identity });
       const client = await connect(listener, "/ws?id=bob");
-      expect(await turnedAway(client)).toEqual({ code: 4001, reason: "the id belongs to another user" });
+      expect(await turnedAway(client)).toEqual({ code: 4001, reason });
       expect(cluster.rejected.unauthorized).toBe(1);
     },
   );

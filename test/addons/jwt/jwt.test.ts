@@ -92,6 +92,7 @@ test.each([
 test("the claim documents says which documents a user may read and write", async () => {
   const { request, userOf, lines } = checker({ secret });
   const token = await sign({
+    sub: "ann",
     documents: { "notes/*": ["read"], "notes/ann": ["write"] },
     logs: { "*": ["read"] },
   });
