@@ -95,15 +95,12 @@ for (const [place, start, options] of PLACES) {
     test("a lease has one holder until it is released or expires, and tokens rise", async () => {
       const take = ({ state }, ttlMs = 60_000) => state.acquireLease("job", { ttlMs });
       const first = await take(a);
-      expect([await take(b), (await take(a)).token, await first.renew()]).toEqual([
-        undefined,
-        first.token,
-        true,
-      ]);
+      expect([await take(b), await take(a), await first.renew()]).toEqual([undefined, undefined, true]);
       expect([await first.release(), await first.release()]).toEqual([true, false]);
       const second = await take(b, 100);
-      await until("the lease to expire", async () => await take(c) !== undefined);
-      await using third = await take(c);
+      let taken;
+      await until("the lease to expire", async () => (taken = await take(c)) !== undefined);
+      await using third = taken;
       expect([await second.renew(), await second.release()]).toEqual([false, false]);
       expect(first.token < second.token && second.token < third.token).toBe(true);
     });
@@ -128,7 +125,7 @@ for (const [place, start, options] of PLACES) {
 
     test("the HTTP API writes under the condition of an ETag", async () => {
       const { url } = held.adopt(
-        await serve(b, { port: 0, hostname: "127.0.0.1", apiToken: SECRET }),
+        await serve(b, { port: 0, hostname: "127.0.0.1", apiToken: SECRET, authenticate: () => null }),
         (listener) => listener.close(),
       );
       const put = async (condition) => {

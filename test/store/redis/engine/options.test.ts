@@ -40,7 +40,7 @@ test("a folder is refused only if it has data, and raft is left open", async () 
   await using folder = emptyFolder();
   const options = { engine, dev: true, dataDir: folder.path };
   expect(resolveOptions(options).raft).toBe(false);
-  folder.write("raft-a.db", "");
+  folder.write("raft-a.db", "data");
   for (const check of [resolveOptions, checkSettings]) {
     expect(() => check(options)).toThrow(/^dataDir .* set raft to true/);
   }
