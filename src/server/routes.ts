@@ -24,6 +24,7 @@ import { LogRoute } from "./logs/route.ts";
 import { nodeRoute } from "./nodes.ts";
 import { type ClientRouteOptions, pathsOfProtocols, withProtocols } from "./protocols.ts";
 import type { ClusterManager } from "../node/manager.ts";
+import { takesClients } from "../node/options.ts";
 import { consolePage, metricsRoute } from "./operators.ts";
 import { type HttpContext, type Middleware, wantsWebSocket } from "./upgrade.ts";
 
@@ -156,7 +157,7 @@ export function publicRoutes(cluster: ClusterManager, options: HostedOptions): H
 
 /** Returns an app with the endpoints for clients. */
 export function clientRoutes(cluster: ClusterManager, options: ClientRouteOptions): HonoApp<ServerBindings> {
-  demandAuthenticate(cluster.node, options);
+  if (takesClients(cluster.node.options)) demandAuthenticate(cluster.node, options);
   const { path = CLIENT_PATH } = options;
   const app = new Hono<ServerBindings>();
   for (const each of cluster.node.options.dev ? [path, ...pathsOfProtocols(options)] : []) {

@@ -1,8 +1,6 @@
 /** Keeps a missing sign-in from admitting strangers. A client is anonymous only if the application says so. */
 import { FlotillaError } from "../../lib/errors.ts";
 import type { Node } from "../../node/node.ts";
-import { takesClients } from "../../node/options.ts";
-import type { IdentityCopy } from "./admission.ts";
 import type { Identity, RouteOptions } from "./options.ts";
 
 /** The nodes whose log has the warning of `namesNobody()`. Each stranger would cause another line. */
@@ -18,9 +16,9 @@ export function checksClients({ authenticate = admitEverybody }: RouteOptions): 
   return authenticate !== admitEverybody;
 }
 
-/** Throws `invalid-option` if a node would serve clients without `authenticate`. */
+/** Throws `invalid-option` unless a node that serves clients has `authenticate` or `dev`. */
 export function demandAuthenticate({ options }: Node, { authenticate }: RouteOptions): void {
-  if (authenticate !== undefined || options.dev || !takesClients(options)) return;
+  if (authenticate !== undefined || options.dev) return;
   throw new FlotillaError(
     "invalid-option",
     "cannot serve clients without the option authenticate: set it to a function that checks who a client is; " +
@@ -31,9 +29,12 @@ export function demandAuthenticate({ options }: Node, { authenticate }: RouteOpt
 
 /**
  * Whether `identity` has an empty id where it should say who the client is. That is what
- * `{ userId: await userOf(request) }` gives for a stranger.
+ * `{ userId: await userOf(request) }` gives for a stranger. `identity` has the ids as they were read from `original`.
  */
-export function namesNobody(identity: IdentityCopy, node: Node): boolean {
+export function namesNobody(
+  identity: { readonly original: Identity; readonly userId: unknown; readonly connectionId: unknown },
+  node: Node,
+): boolean {
   const key = "userId" in identity.original ? "userId" : "connectionId";
   if (!(key in identity.original) || (identity[key] ?? "") !== "") return false;
   if (!warned.has(node)) {
