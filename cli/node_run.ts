@@ -60,14 +60,22 @@ async function configure(given: NodeSettings, program: Program, env: Environment
   }
   const { withSignIn } = await import("./node_sign_in.ts");
   const located = await withOwnAddress(optionsOf(settings, config?.options), log.warn);
-  const options = withSignIn(located, settings.allowAnonymous, program.isExample === true, log.warn);
-  if (!settings.check) return await run(options, settings.noticeMs, env);
+  // A node that cannot start prints only why.
+  const warnings: string[] = [];
+  const options = withSignIn(located, settings.allowAnonymous, program.isExample === true, warnings);
+  if (!settings.check) return await run(options, settings.noticeMs, env, warnings);
+  for (const warning of warnings) log.warn(warning);
   // Warns of keys and claims as a start would.
   if (options.jwt) (await import("../src/addons/jwt/mod.ts")).jwt({ ...options.jwt, logger: log });
   console.log(plain(withoutSecrets({ ...options, noticeMs: settings.noticeMs }), true));
 }
 
-async function run(options: NodeOptions, noticeMs: number | undefined, env: Environment): Promise<void> {
+async function run(
+  options: NodeOptions,
+  noticeMs: number | undefined,
+  env: Environment,
+  warnings: readonly string[],
+): Promise<void> {
   const { createCluster, serve } = await import("../mod.ts");
   const access = options.jwt &&
     (await import("../src/addons/jwt/mod.ts")).jwt({ ...options.jwt, logger: log });
@@ -113,6 +121,7 @@ async function run(options: NodeOptions, noticeMs: number | undefined, env: Envi
     shutdown: leave,
   });
   await cluster.start();
+  for (const warning of warnings) log.warn(warning);
   if (isInShellOfNpm(env)) {
     if (!options.cluster.dev) {
       log.warn(

@@ -10,7 +10,7 @@ const WAYS_TO_SIGN_IN =
 
 /**
  * Returns `options`, with an `authenticate` that admits everybody if the operator wants that. An example wants it
- * while it listens on loopback.
+ * while it listens on loopback. Adds to `warnings`.
  *
  * @throws FlotillaError `invalid-option` if nothing says who may connect
  */
@@ -18,18 +18,20 @@ export function withSignIn(
   options: NodeOptions,
   allowAnonymous: boolean | undefined,
   isExample: boolean,
-  warn: (message: string) => void,
+  warnings: string[],
 ): NodeOptions {
   const { cluster: { dev, nodeId, witness }, serve, jwt, backend } = options;
   if (serve.origins === "*" && backend?.headers?.some((name) => /^cookie$/i.test(name))) {
-    warn(
+    warnings.push(
       "any web page can connect with the cookies of its visitors: list your own pages in --origins, instead of *",
     );
   }
   const isWitness = witness !== undefined && witness === nodeId;
   if (jwt !== undefined || backend?.calls.includes("authenticate") || dev || isWitness) return options;
   if (allowAnonymous === undefined && isExample && isLoopback(serve.hostname ?? "")) {
-    warn(`anybody can connect as a client and read broadcasts: to require a sign-in, ${WAYS_TO_SIGN_IN}`);
+    warnings.push(
+      `anybody can connect as a client and read broadcasts: to require a sign-in, ${WAYS_TO_SIGN_IN}`,
+    );
   } else if (allowAnonymous !== true) {
     throw new FlotillaError(
       "invalid-option",

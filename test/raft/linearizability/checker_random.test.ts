@@ -1,5 +1,6 @@
 /** Tests the checker with random histories, and compares it with a brute-force check. */
 import { describe, expect, test } from "bun:test";
+import process from "node:process";
 import { seededRandom } from "../../../src/lib/random.ts";
 import { report } from "../../support/measure.ts";
 import { scale } from "../../support/scale.ts";
@@ -101,9 +102,9 @@ describe("checking random histories", () => {
     const history = randomHistory(random, LARGE);
     const bad = spoilt("a read of a value that had been replaced before its call", random, history) ?? [];
     const times = [history, bad].map((each, index) => {
-      const from = performance.now();
+      const from = process.cpuUsage();
       expect(checkLinearizable(each).ok).toBe(index === 0);
-      return performance.now() - from;
+      return process.cpuUsage(from).user / 1_000;
     });
     const [goodMs = Infinity, badMs = Infinity] = times;
     report("linearizability of 20,000 operations", { goodMs, badMs });
