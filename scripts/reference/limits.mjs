@@ -65,6 +65,8 @@ export const LIMITS = {
     ["`messageBytesMax`", bytes(cluster.messageBytesMax), "`too-large`"],
     ["`deliveryTimeoutMs`", time(cluster.deliveryTimeoutMs), "`timeout`; a publication is dropped"],
     ["`outboxBytesMax`", bytes(cluster.outboxBytesMax), "a burst begins; after it, `slowConsumer` applies"],
+    ["publications in channels that wait for an SDK client", "another `outboxBytesMax` and a burst", "those of its busiest channel are dropped, and it gets `subscribed`"],
+    ["a direct message, or a reply, behind more than `outboxBytesMax` of them", `half of its deadline; ${time(constant("REPLY_PATIENCE_MS"))}`, "the same"],
     ["a burst to one client", `${time(constant("SLOW_MS", "client_memory.ts"))} or ${bytes(constant("BURST_BYTES_MAX"))}`, "the burst ends"],
     ["each queue for another node, and that of publications", bytes(ROUTER_DEFAULTS.waitingBytesMax), "`backpressure`, or `unknown`"],
     ["unanswered publications to a node", count(constant("UNANSWERED_MAX", "publisher.ts")), "`publish` reports `unknown` without waiting"],

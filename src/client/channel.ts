@@ -152,6 +152,8 @@ export class Channel implements ClientChannel {
   #wantsPresence = false;
   /** Whether the client is still subscribing and has yet to emit `subscribed`. */
   #isSubscribing = false;
+  /** Whether a request to unsubscribe is in flight. */
+  #isLeaving = false;
   #hasClientEnded = false;
   /** The number of subscribe requests in flight. */
   #inFlight = 0;
@@ -299,9 +301,10 @@ export class Channel implements ClientChannel {
 
   #leave(): Promise<unknown> {
     this.#isValueKnown = false;
+    this.#isLeaving = true;
     const onReply = (): void => {
       this.gap();
-      this.#isValueKnown = false;
+      this.#isValueKnown = this.#isLeaving = false;
       if (this.#wanted === undefined) this.follower.seek();
     };
     return this.#ask(TOPIC.unsubscribe, this.name, NO_TIMEOUT, { isOnce: true, onReply }).catch(() => {});
@@ -561,6 +564,10 @@ export class Channel implements ClientChannel {
     } else if (frame.kind === "skipped") {
       this.gap();
       this.#reloads.skipped();
+    } else if (frame.kind === "dropped") {
+      if (this.#wanted !== undefined) this.#mayHaveMissed();
+      // A subscription that the server has made hears of it, too.
+      else if (!this.#isLeaving) this.#subscribed(this.follower.offset !== undefined);
     } else {
       this.gap();
       // Unsubscribes, because a pending subscribe request could put the client back into the channel.

@@ -538,7 +538,7 @@ export interface ClientChannel {
    * the channel.
    *
    * Also called if a connected client may have missed events. This happens when two nodes lose contact, or
-   * when a node drops `join` or `leave` events because the client or the node cannot keep up.
+   * when a node drops publications, or `join` and `leave` events, because the client or the node cannot keep up.
    *
    * `recovered` is true if the client has missed nothing, because a leaving node has handed it over, or because the
    * channel has `history` and the client has got all messages since its last one. It is false for a new subscription without `after`.

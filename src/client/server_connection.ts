@@ -37,7 +37,7 @@ export type Hello = Extract<ToClient, { kind: "hello" }>;
 /** A frame from the node about one channel. */
 export type ChannelFrame = Extract<
   ToClient,
-  { kind: "publication" | "cleared" | "removed" | "presence" | "skipped" }
+  { kind: "publication" | "cleared" | "removed" | "presence" | "skipped" | "dropped" }
 >;
 
 /** The frame with which a node asks the client to move. */
@@ -308,6 +308,7 @@ export class ServerConnection implements StreamFeedback {
       case "removed":
       case "presence":
       case "skipped":
+      case "dropped":
         return this.#events?.channel(frame);
       case "entries":
       case "position":

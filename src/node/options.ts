@@ -223,7 +223,8 @@ export interface ClusterOptions {
    * `wait`: the message waits until the client has read enough, or until its deadline. Publications and
    * broadcasts never wait for one client: with `drop` and `wait`, the slow client misses the message, and its
    * node is counted in `Published.unknown`. With `wait`, a fast client can also miss a publication, while a
-   * burst of direct messages fills its queue. Default `close`.
+   * burst of direct messages fills its queue. The option does not concern an SDK client's publications in channels:
+   * those of its busiest channel give way, and it gets `subscribed`. Default `close`.
    */
   readonly slowConsumer?: OutboxOptions["slowConsumer"] | undefined;
   /**

@@ -127,6 +127,8 @@ export interface ChannelFrames {
   readonly skipped?: (channel: string) => Frame;
   /** The client may have missed publications or presence events, although it stayed connected. */
   readonly missed?: Frame;
+  /** The node has dropped publications of this channel, because the client read too slowly. */
+  readonly dropped?: ((channel: string) => Frame) | undefined;
 }
 
 /** Without `position` and `over`, the protocol needs a `gate`. */

@@ -162,6 +162,7 @@ export class Channels {
         audience === EVERYONE
           ? this.transfers.everyone(directory.localConnections())
           : this.audiences.of(audience),
+      channelOf: (audience) => isChannel(audience) ? audience.slice(1) : undefined,
       divert: histories.rules.hasLatest ? (copies) => latest.receive(copies) : undefined,
       listenerCall: (audience, data, head) => messageListeners.callFor(audience, data, head),
       memory,

@@ -40,6 +40,14 @@ const SPARED_SHARE = 16_384;
 export interface Consumer {
   /** Called when other clients need the memory. Must release all of this consumer's memory immediately. */
   makeRoom(): void;
+  /** Whether most of its memory holds the publications of channels, of which any member can cause any number. */
+  readonly isFlooded?: boolean;
+}
+
+/** An outbox with waiting publications that may be dropped. */
+export interface Shedder {
+  /** Must free at least half of the memory of these publications. */
+  shed(): void;
 }
 
 /**
@@ -50,7 +58,7 @@ interface Round {
   /** When the round began, as a value of `#activeMs()`. */
   readonly since: number;
   /** The round ends when the consumer's `takenBytes` reaches this value. */
-  readonly until: number;
+  until: number;
 }
 
 /**
@@ -60,6 +68,8 @@ interface Round {
 export class ClientMemory extends ByteBudget {
   /** A consumer that buffers at most this many bytes is never evicted, and need not call `progressed()`. */
   readonly sparedBytes: number;
+  /** The outboxes in which more than `sparedBytes` may be dropped. The one with the oldest backlog comes first. */
+  readonly shedders: Set<Shedder> = new Set();
   readonly #clock: Pick<Clock, "now" | "timer">;
   /**
    * Each consumer's current `Round`, oldest first. The first entry therefore belongs to the slowest consumer.
@@ -86,8 +96,13 @@ export class ClientMemory extends ByteBudget {
     while (!this.fits(needed)) {
       const [slowest] = this.#rounds;
       if (slowest === undefined || this.#activeMs() - slowest[1].since < SLOW_MS) return false;
-      this.#rounds.delete(slowest[0]);
-      slowest[0].makeRoom();
+      // A client that is slow because of a flood is closed only when no publications are left to drop.
+      const [shedder] = slowest[0].isFlooded === true ? this.shedders : [];
+      if (shedder !== undefined) shedder.shed();
+      else {
+        this.#rounds.delete(slowest[0]);
+        slowest[0].makeRoom();
+      }
     }
     return true;
   }
@@ -95,12 +110,13 @@ export class ClientMemory extends ByteBudget {
   /**
    * Records a client's reading progress. Must be called when `consumer` starts buffering data for its client,
    * and when the client has read data. `sentBytes` counts all bytes buffered so far, and `takenBytes` counts
-   * those that have left the buffer.
+   * those that have left the buffer. Dropped bytes count in neither.
    *
    * Returns the value of `takenBytes` at which to call this method again, or 0 if the buffer is empty.
    */
   progressed(consumer: Consumer, takenBytes: number, sentBytes: number): number {
     const round = this.#rounds.get(consumer);
+    if (round !== undefined) round.until = Math.min(round.until, sentBytes);
     if (round !== undefined && takenBytes < round.until) return round.until;
     if (round !== undefined) this.#rounds.delete(consumer);
     if (takenBytes >= sentBytes) return 0;

@@ -32,7 +32,7 @@ interface Burst {
 }
 
 /** What a `Fill` reads from its outbox. */
-interface Filled {
+export interface Filled {
   readonly options: { readonly outboxBytesMax: number };
   readonly leftBytes: number;
 }

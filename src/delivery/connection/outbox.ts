@@ -1,12 +1,21 @@
 import { type Bytes, compactBytes } from "../../lib/bytes.ts";
-import type { Clock } from "../../lib/clock.ts";
+import type { Clock, Timer } from "../../lib/clock.ts";
 import { CLOSE } from "../../lib/net/close_codes.ts";
 import { Deque } from "../../lib/collections/deque.ts";
+import { OrderedNameMap } from "../../lib/collections/name_map.ts";
 import type { Unsubscribe } from "../../lib/events.ts";
 import { nextMoment } from "../../lib/moment.ts";
-import { type ClientProtocol, type Frame, sizeOf, withoutPublications } from "../../protocol/contract.ts";
+import {
+  type ChannelFrames,
+  type ClientProtocol,
+  type Frame,
+  type SizedFrame,
+  sizeOf,
+  withoutPublications,
+} from "../../protocol/contract.ts";
 import { PLAIN } from "../../protocol/plain/protocol.ts";
-import { type ClientMemory, type Consumer, SLOW_MS } from "./client_memory.ts";
+import { ChannelBacklog } from "./channel_backlog.ts";
+import { type ClientMemory, type Consumer, type Shedder, SLOW_MS } from "./client_memory.ts";
 import { Fill, type Pace } from "./fill.ts";
 import type { ConnectionSink } from "./sink.ts";
 
@@ -63,6 +72,9 @@ const MESSAGE_OVERHEAD_BYTES = 64;
  */
 export const MESSAGE_MEMORY_BYTES = 1_024;
 
+/** How long a reply waits behind a burst of publications before they give way, in ms. Half of the SDK's default timeout. */
+const REPLY_PATIENCE_MS = 5_000;
+
 /** An empty queue. Every outbox uses it until one of its messages has to wait. */
 const NOTHING_QUEUED = new Deque<Entry>();
 
@@ -85,7 +97,8 @@ interface Entry {
   data: string | Bytes;
   readonly bytes: number;
   /**
-   * How many bytes of the message count towards `outboxBytesMax`. 0 for a message sent with `bounded: false`.
+   * How many bytes of the message count towards `outboxBytesMax`. 0 for a message sent with `bounded: false`,
+   * and for one with a `channel`.
    */
   readonly weight: number;
   readonly done: (outcome: SendOutcome) => void;
@@ -93,12 +106,20 @@ interface Entry {
   expiresAt: number;
   /** The value of `#handedBytes` right after this message was handed to the socket. */
   end: number;
+  /** See `discard()`. */
+  readonly audience: string | undefined;
+  /** Set for a publication that may be dropped: see `publish()`. */
+  readonly channel: string | undefined;
+  /** Whether the message is in the queue or held. */
+  isWaiting: boolean;
+  /** Fires when a waiting message has used up half of its time behind publications. */
+  patience: Timer | undefined;
 }
 
-/** The messages that wait until the client's rights are known, each with the audience that it is for, if any. */
+/** The messages that wait until the client's rights are known. */
 interface Hold {
   holders: number;
-  waiting: { readonly entry: Entry; readonly audience: string | undefined }[];
+  waiting: Entry[];
 }
 
 /**
@@ -110,7 +131,7 @@ interface Hold {
  * socket includes framing in `bufferedBytes`, messages are reported as `delivered` a little late, but never
  * too early.
  */
-export class Outbox implements Consumer {
+export class Outbox implements Consumer, Shedder {
   readonly options: OutboxOptions;
   readonly sink: ConnectionSink;
   /** The number of unanswered requests to or from the client. A draining node waits for their replies. */
@@ -132,6 +153,11 @@ export class Outbox implements Consumer {
   /** The value of `#handedBytes` after the last offered message. 0 if its bytes are counted or gone. */
   #offeredEnd = 0;
   #queuedBytes = 0;
+  /** How many of `#queuedBytes` belong to entries with a `channel`. */
+  #publicationBytes = 0;
+  #backlog: ChannelBacklog | undefined = undefined;
+  /** The latest frame that tells of dropped publications, by channel, until it is delivered. */
+  #notices: OrderedNameMap<Entry> | undefined = undefined;
   /**
    * `#heldBytes` is the memory that the queued messages use now. `#totalHeldBytes` is the total for all
    * messages ever queued.
@@ -189,7 +215,7 @@ export class Outbox implements Consumer {
       if (hold.holders > 0 || this.#hold !== hold) return;
       this.#hold = undefined;
       this.#makeQueues();
-      for (const { entry } of hold.waiting) this.#queue.pushBack(entry);
+      for (const entry of hold.waiting) this.#queue.pushBack(entry);
       this.#pump(this.options.sinkBytesMax);
       this.#tellIfWritable();
     };
@@ -205,13 +231,13 @@ export class Outbox implements Consumer {
     if (hold === undefined) return;
     const dropped = hold.waiting.filter((each) => each.audience === audience);
     hold.waiting = hold.waiting.filter((each) => each.audience !== audience);
-    for (const { entry } of dropped) this.#settle(entry, "closed");
+    for (const entry of dropped) this.#settle(entry, "closed");
   }
 
   #loseHeld(): void {
     const waiting = this.#hold?.waiting ?? [];
     this.#hold = undefined;
-    for (const { entry } of waiting) this.#settle(entry, "closed");
+    for (const entry of waiting) this.#settle(entry, "closed");
   }
 
   /** Created on first use, to save memory. */
@@ -222,6 +248,18 @@ export class Outbox implements Consumer {
   /** How many bytes this outbox has accepted and not yet passed to the kernel. */
   get queuedBytes(): number {
     return this.#queuedBytes;
+  }
+
+  /**
+   * `queuedBytes` without the publications that give way. Whatever waits for room must go by this number, or a flood in
+   * one channel would keep it waiting for ever.
+   */
+  get essentialBytes(): number {
+    return this.#queuedBytes - this.#publicationBytes;
+  }
+
+  get isFlooded(): boolean {
+    return this.#publicationBytes > this.essentialBytes;
   }
 
   /** How many bytes have left the socket's buffer since this outbox was created. */
@@ -285,6 +323,70 @@ export class Outbox implements Consumer {
   }
 
   /**
+   * Like `sendOnce()`, for a publication in a channel. If the client can be told of a gap, its slowness never closes
+   * it. The waiting publications of its busiest channels give way instead, and end with `backpressure`.
+   */
+  publish(
+    { frame, bytes }: SizedFrame,
+    done: (outcome: SendOutcome) => void,
+    pace: Pace,
+    mayUseReserve: boolean,
+    audience: string,
+    channel: string,
+  ): void {
+    if (!this.#canTellOf(channel)) return this.sendOnce(frame, bytes, done, pace, mayUseReserve, audience);
+    if (this.open && this.#backlog?.admits(pace) === false) this.shed();
+    const fits = this.open && this.#makeRoomFor(bytes, mayUseReserve);
+    if (!this.open) return done("closed");
+    if (fits) return this.#add(entryOf(frame, bytes, 0, done, audience, channel), pace);
+    this.#tellOfGap(channel);
+    done("backpressure");
+  }
+
+  /** An SDK without `dropped` passes `missed` on only to the channels to which it has subscribed by itself. */
+  #canTellOf(channel: string): boolean {
+    const frames = this.protocol.channels;
+    return frames?.dropped !== undefined ||
+      (frames?.missed !== undefined && this.sink.hasAskedFor?.(channel) === true);
+  }
+
+  /** Drops the waiting publications of the busiest channels, and tells the client. */
+  shed(): void {
+    const channels = this.#backlog?.busiest() ?? [], isBusiest = new OrderedNameMap<true>();
+    for (const channel of channels) isBusiest.set(channel, true);
+    const stays = (entry: Entry): boolean => {
+      if (entry.channel === undefined || !isBusiest.has(entry.channel)) return true;
+      // Otherwise, a client that reads nothing would seem to make progress.
+      this.#totalHeldBytes -= entry.bytes + MESSAGE_MEMORY_BYTES;
+      this.#settle(entry, "backpressure");
+      return false;
+    };
+    for (let left = this.#queue.size; left > 0; left--) {
+      const entry = this.#queue.popFront() as Entry;
+      if (stays(entry)) this.#queue.pushBack(entry);
+    }
+    if (this.#hold !== undefined) this.#hold.waiting = this.#hold.waiting.filter(stays);
+    if (this.#roundEnd > 0) this.#tellMemory();
+    for (const channel of channels) this.#tellOfGap(channel);
+  }
+
+  /** A notice that still waits also covers this gap, because the client reloads only when it gets the notice. */
+  #tellOfGap(channel: string): void {
+    const { dropped, missed } = this.protocol.channels as ChannelFrames;
+    const notices = this.#notices ??= new OrderedNameMap(), key = dropped === undefined ? "" : channel;
+    if (!this.open || notices.get(key)?.isWaiting === true) return;
+    const frame = dropped?.(channel) ?? missed as Frame;
+    const entry: Entry = entryOf(
+      frame,
+      sizeOf(frame),
+      0,
+      () => notices.get(key) === entry && notices.delete(key),
+    );
+    notices.set(key, entry);
+    this.#add(entry, "single");
+  }
+
+  /**
    * The short way for a message that needs no outcome. Returns false, and does nothing, unless the client keeps up.
    * Never calls back. The message is only counted as queued if the kernel does not take the socket's next write.
    */
@@ -305,7 +407,7 @@ export class Outbox implements Consumer {
     this.#offeredEnd = 0;
     if (bytes <= 0 || bufferedBytes === Infinity || this.#state === "closed") return;
     this.#count(bytes, bytes, "burst");
-    this.#handed.pushFront({ data: "", bytes, weight: bytes, done: ignore, expiresAt: Infinity, end });
+    this.#handed.pushFront({ ...entryOf("", bytes, bytes, ignore), end });
   }
 
   #count(bytes: number, weight: number, pace: Pace): void {
@@ -328,19 +430,28 @@ export class Outbox implements Consumer {
     pace: Pace = "single",
     mayUseReserve = false,
     audience?: string,
+    patienceMs: number = remainingMs / 2,
   ): void {
     const state = this.#state;
     if (bounded && !this.#fill.admits(pace)) return this.#refuse(done);
-    const heldBytes = bytes + MESSAGE_MEMORY_BYTES;
-    const keepsUp = this.#heldBytes < this.options.sinkBytesMax;
-    if (bounded && !this.#memory.makeRoom(heldBytes, keepsUp || mayUseReserve)) return done("backpressure");
+    if (bounded && !this.#makeRoomFor(bytes, mayUseReserve)) return done("backpressure");
     // `makeRoom()` evicts slow consumers, so it may have closed this outbox.
     if (this.#state !== state) return done("closed");
     const weight = bounded ? bytes + MESSAGE_OVERHEAD_BYTES : 0;
-    const entry: Entry = { data, bytes, weight, done, expiresAt: Infinity, end: 0 };
-    this.#count(bytes, weight, pace);
+    this.#add(entryOf(data, bytes, weight, done, audience), pace, remainingMs, patienceMs);
+  }
+
+  #makeRoomFor(bytes: number, mayUseReserve: boolean): boolean {
+    const keepsUp = this.#heldBytes < this.options.sinkBytesMax;
+    return this.#memory.makeRoom(bytes + MESSAGE_MEMORY_BYTES, keepsUp || mayUseReserve);
+  }
+
+  #add(entry: Entry, pace: Pace, remainingMs: number = Infinity, patienceMs: number = Infinity): void {
+    const { data, bytes, channel } = entry;
+    this.#count(bytes, entry.weight, pace);
+    if (channel !== undefined) this.#publicationBytes += bytes;
     // Reads `bufferedBytes` only when necessary: on Deno, the read accounts for a tenth of the delivery time.
-    const room = this.#handed.size === 0 || this.#bufferedBytes < this.options.sinkBytesMax;
+    const room = this.#handed.size === 0 || this.#fitsSocket(entry, this.options.sinkBytesMax);
     // After `finish()`, the message goes straight to the socket even if the socket's buffer is full. The
     // outbox is about to close, and `close()` would drop a queued message.
     if ((room || this.departing) && this.#queue.size === 0 && this.#hold === undefined) {
@@ -348,9 +459,32 @@ export class Outbox implements Consumer {
     }
     entry.expiresAt = this.#clock.now() + remainingMs;
     if (typeof data !== "string") entry.data = compactBytes(data);
-    if (this.#hold !== undefined) return void this.#hold.waiting.push({ entry, audience });
+    entry.isWaiting = true;
+    if (channel !== undefined) {
+      const backlog = this.#backlog ??= new ChannelBacklog(this, this.#clock, this.#memory);
+      backlog.add(channel, bytes + MESSAGE_OVERHEAD_BYTES, pace);
+      if (backlog.weight > this.#memory.sparedBytes) this.#memory.shedders.add(this);
+    } else if (patienceMs < Infinity && this.#isBehindBurst) {
+      entry.patience = this.#clock.timer(patienceMs, () => this.#isBehindBurst && this.shed());
+    }
+    if (this.#hold !== undefined) return void this.#hold.waiting.push(entry);
     this.#makeQueues();
     this.#queue.pushBack(entry);
+  }
+
+  /** Whether publications fill the queue. A slow client may need longer for one burst than a deadline allows. */
+  get #isBehindBurst(): boolean {
+    return (this.#backlog?.weight ?? 0) >= this.options.outboxBytesMax;
+  }
+
+  /** Must be called when a message leaves the queue or the hold. */
+  #endWait(entry: Entry): void {
+    entry.isWaiting = false;
+    entry.patience?.cancel();
+    if (entry.channel === undefined) return;
+    const backlog = this.#backlog as ChannelBacklog;
+    backlog.remove(entry.channel, entry.bytes + MESSAGE_OVERHEAD_BYTES);
+    if (backlog.weight <= this.#memory.sparedBytes) this.#memory.shedders.delete(this);
   }
 
   /**
@@ -362,7 +496,9 @@ export class Outbox implements Consumer {
     if (pace === "offered") return this.offer(frame, sizeOf(frame)) || this.sendReply(frame);
     let isRefused = false;
     const done = (outcome: SendOutcome): void => void (isRefused = outcome === "backpressure");
-    if (this.#takesReplies) this.#accept(frame, sizeOf(frame), done, Infinity, true, pace);
+    if (this.#takesReplies) {
+      this.#accept(frame, sizeOf(frame), done, Infinity, true, pace, false, undefined, REPLY_PATIENCE_MS);
+    }
     return !isRefused;
   }
 
@@ -494,6 +630,7 @@ export class Outbox implements Consumer {
   }
 
   #hand(entry: Entry): void {
+    if (entry.isWaiting) this.#endWait(entry);
     const isSent = this.#trySend(entry.data);
     // An application's sink may unregister its connection during `send()`, as a long poll does. The message
     // is then delivered only if the sink has sent all of it.
@@ -569,11 +706,18 @@ export class Outbox implements Consumer {
 
   /** Hands queued messages to the socket until `sinkBytesMax` bytes are in the socket's buffer. */
   #pump(sinkBytesMax: number): void {
-    while (this.#queue.size > 0 && this.#bufferedBytes < sinkBytesMax) {
+    while (this.#queue.size > 0 && this.#fitsSocket(this.#queue.front() as Entry, sinkBytesMax)) {
       const entry = this.#queue.popFront() as Entry;
       if (entry.expiresAt <= this.#clock.now()) this.#settle(entry, "timeout");
       else this.#hand(entry);
     }
+  }
+
+  /** While memory is short, a long publication waits for an empty socket, because it cannot be dropped from there. */
+  #fitsSocket({ bytes, channel }: Entry, sinkBytesMax: number): boolean {
+    const bufferedBytes = this.#bufferedBytes, memory = this.#memory;
+    const isStrict = channel !== undefined && this.#handed.size > 0 && memory.used * 2 > memory.bytesMax;
+    return bufferedBytes + (isStrict ? bytes : 0) < sinkBytesMax;
   }
 
   #tellMemory(): void {
@@ -588,6 +732,8 @@ export class Outbox implements Consumer {
   }
 
   #settle(entry: Entry, outcome: SendOutcome): void {
+    if (entry.isWaiting) this.#endWait(entry);
+    if (entry.channel !== undefined) this.#publicationBytes -= entry.bytes;
     this.#queuedBytes -= entry.bytes;
     this.#counters.queuedBytes -= entry.bytes;
     this.#fill.remove(entry.weight);
@@ -614,6 +760,28 @@ export class Outbox implements Consumer {
     this.#writableListeners = undefined;
     for (const listener of listeners) listener();
   }
+}
+
+function entryOf(
+  data: string | Bytes,
+  bytes: number,
+  weight: number,
+  done: Entry["done"],
+  audience?: string,
+  channel?: string,
+): Entry {
+  return {
+    data,
+    bytes,
+    weight,
+    done,
+    expiresAt: Infinity,
+    end: 0,
+    audience,
+    channel,
+    isWaiting: false,
+    patience: undefined,
+  };
 }
 
 /** Closes a sink and ignores any error it throws. */

@@ -35,6 +35,8 @@ export interface ConnectionSink
   readonly signedInAt?: number | undefined;
   /** Returns what the client has asked for in a channel. Undefined unless the subscription depends on its rights. */
   wishFor?(channel: string): { readonly presence: boolean } | undefined;
+  /** Whether the client has itself asked to subscribe to a channel. */
+  hasAskedFor?(channel: string): boolean;
   /** Called when another node has taken the connection over. The socket stays open for its last messages. */
   movedAway?(): void;
   /** Whether the client's identity names a connectionId. */

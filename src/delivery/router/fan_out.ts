@@ -68,6 +68,8 @@ export interface FanOutContext {
    * `head` is an encoded `PublicationHead`.
    */
   readonly listenerCall?: (audience: string, data: string | Bytes, head: Bytes) => (() => void) | undefined;
+  /** Returns the name of the channel whose subscribers are this audience, if they are. */
+  readonly channelOf?: (audience: string) => string | undefined;
   /** Returns a result if it takes the message in place of this class. */
   readonly divert?: ((copies: Copies) => Published | undefined) | undefined;
   /** The memory budget for messages queued for this node's clients. */
@@ -207,7 +209,7 @@ export class FanOut {
    */
   #attemptFor(copies: Copies, deadline: number, offered: Offered | undefined): Attempt {
     const { clock, memory } = this.#context;
-    const { head } = copies.to;
+    const { audience, head } = copies.to, channel = this.#context.channelOf?.(audience);
     // The memory for one client's copy of the message. This slightly overestimates it for plain WebSocket
     // clients.
     const copyBytes = copies.bytes + head.byteLength + MESSAGE_MEMORY_BYTES;
@@ -234,7 +236,8 @@ export class FanOut {
           // Sends without a deadline: the message is already counted as accepted, so it must not expire in
           // the outbox.
           const pace = this.#queue.size > 0 ? "delayed" : "burst";
-          outbox.sendOnce(copy.frame, copy.bytes, tally.done, pace, mayUseReserve, copies.to.audience);
+          if (channel !== undefined) outbox.publish(copy, tally.done, pace, mayUseReserve, audience, channel);
+          else outbox.sendOnce(copy.frame, copy.bytes, tally.done, pace, mayUseReserve, audience);
         } else (waiting ??= []).push(connection);
       }
       if (steps > taken) this.#countInTurn(steps - taken, copies.bytes + head.byteLength);

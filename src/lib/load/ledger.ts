@@ -40,7 +40,7 @@ export const ACCOUNTS: Readonly<Record<AccountName, AccountTerms>> = {
     bytesMax: 512 * MIB,
     holds: "messages that wait for clients",
     beyond:
-      "the slowest clients are closed; if none is slow, messages get `backpressure` and new clients 503",
+      "waiting publications give way, and then the slowest clients are closed; if none is slow, messages get `backpressure` and new clients 503",
   },
   streams: {
     part: 8,

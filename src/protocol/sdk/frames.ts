@@ -57,6 +57,8 @@
  *                                                        has handled all earlier frames
  *   cleared   39 | as a publication, without payload     the values of a channel with `latest` are deleted, up to
  *                                                        and including this version
+ *   dropped   40 | channel                               the node has dropped publications of the channel, because
+ *                                                        the client read too slowly
  *
  * logs.ts has the kinds from 48 and the topics from 16.
  *
@@ -123,6 +125,8 @@ export const MOVE = "move";
 export const LATEST = "latest";
 /** The capability for the frame `cleared`. */
 export const CLEARED = "cleared";
+/** The capability for the frame `dropped`. */
+export const DROPPED = "dropped";
 const TICKET_BYTES_MAX = 512;
 
 /** The first byte of a binary message. */
@@ -158,13 +162,24 @@ export const KIND = {
   stay: 37,
   receipt: 38,
   cleared: 39,
+  dropped: 40,
 } as const;
 
 /**
  * The additions to this protocol that this release knows. An unknown kind of message ends the connection, so each new
  * kind needs a name here, and may be sent only if the other side has named it. Never rename or remove one.
  */
-export const CAPABILITIES: readonly string[] = [MOVE, HISTORY, DELETED, RENEW, STATE, LATEST, START, CLEARED];
+export const CAPABILITIES: readonly string[] = [
+  MOVE,
+  HISTORY,
+  DELETED,
+  RENEW,
+  STATE,
+  LATEST,
+  START,
+  CLEARED,
+  DROPPED,
+];
 const CAPABILITIES_BYTES_MAX = 1_024;
 
 /** The topics of requests. A request with another topic is answered with the error `unsupported`. */
@@ -267,7 +282,7 @@ export type ToClient =
   | { readonly kind: "missed" }
   | PublicationFrame
   | Omit<PublicationFrame, "kind"> & { readonly kind: "cleared" }
-  | { readonly kind: "removed" | "skipped"; readonly channel: string }
+  | { readonly kind: "removed" | "skipped" | "dropped"; readonly channel: string }
   | {
     readonly kind: "presence";
     readonly channel: string;
@@ -469,6 +484,10 @@ export function encodeSkipped(channel: string): Bytes {
   return withText(headed(KIND.skipped), channel);
 }
 
+export function encodeDropped(channel: string): Bytes {
+  return withText(headed(KIND.dropped), channel);
+}
+
 /** `member` is the JSON text of a `Member`. */
 export function encodePresence(channel: string, event: PresenceEvent, member: string): Bytes {
   const json = `{"channel":${JSON.stringify(channel)},"event":"${event}","member":${member}}`;
@@ -507,6 +526,7 @@ export function decodeToClient(frame: Bytes): ToClient {
   if (kind === KIND.cleared) return { ...decodePublication(frame), kind: "cleared" };
   if (kind === KIND.removed) return { kind: "removed", channel: textIn(frame, 1) };
   if (kind === KIND.skipped) return { kind: "skipped", channel: textIn(frame, 1) };
+  if (kind === KIND.dropped) return { kind: "dropped", channel: textIn(frame, 1) };
   if (kind === KIND.presence) {
     const { channel, event, member } = jsonIn(frame, 1);
     return {

@@ -19,7 +19,9 @@ import {
   CAPABILITIES,
   CLEARED,
   decodeToken,
+  DROPPED,
   encodeCleared,
+  encodeDropped,
   encodeGoodbye,
   encodeHello,
   encodeLong,
@@ -119,7 +121,7 @@ export function sdkProtocol(capabilities: readonly string[]): ClientProtocol {
   const protocol = variants.get(key) ?? {
     ...SDK,
     session: has(RENEW) ? { ...SESSION, renewed: encodeRenewed } : SESSION,
-    channels: { ...CHANNELS, tellsUpdates: has(STATE) },
+    channels: { ...CHANNELS, tellsUpdates: has(STATE), dropped: has(DROPPED) ? encodeDropped : undefined },
     histories: has(HISTORY) ? { ...FEEDS, tellsDeletions: has(DELETED), tellsStart: has(START) } : undefined,
     moves: has(MOVE) ? MOVES : undefined,
     receipt: has(LATEST) ? encodeReceipt() : undefined,

@@ -436,6 +436,10 @@ export class Client implements ConnectionSink {
     return this.#ownChannels?.wishFor(channel);
   }
 
+  hasAskedFor(channel: string): boolean {
+    return this.#ownChannels?.hasAskedFor(channel) === true;
+  }
+
   removedFrom(channel: string, by: RemovedBy): boolean {
     if (by === "application") this.expiry?.removedFrom(channel);
     return this.#ownChannels?.removedFrom(channel, by) === true;

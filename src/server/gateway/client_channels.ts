@@ -63,6 +63,8 @@ interface Wish {
   grant?: Grant;
   /** The value of `grant` when the subscription was last updated. */
   applied?: Grant;
+  /** Set once the client has sent a request for the subscription. An identity or a URL may name a channel, too. */
+  isRequested?: boolean;
   /** Whether a renewal is about to check the subscription again. */
   isDue?: boolean;
   /** Set until the latest subscribe request is granted or refused, and resolved at that time. */
@@ -185,10 +187,11 @@ export class ClientChannels {
         const { channel, presence, state } = call;
         checkChannelName(channel);
         const hasHistory = this.#node.channels.histories.rules.own(channelAudience(channel)) !== undefined;
+        const subscribed = this.#subscribeCounted(channel, presence, SUBSCRIBE_STEPS, state);
+        const wish = this.#subscribed.get(channel);
+        if (wish !== undefined) wish.isRequested = true;
         // Avoids `await`: a suspended function takes memory, and an unresponsive peer can delay the reply for seconds.
-        return this.#subscribeCounted(channel, presence, SUBSCRIBE_STEPS, state).then(
-          hasHistory ? withHistory : withoutHistory,
-        );
+        return subscribed.then(hasHistory ? withHistory : withoutHistory);
       }
       case "unsubscribe":
         this.#unsubscribe(call.channel);
@@ -438,6 +441,11 @@ export class ClientChannels {
   wishFor(channel: string): { readonly presence: boolean } | undefined {
     const wish = this.#subscribed.get(channel);
     return wish && { presence: wish.presence };
+  }
+
+  /** See `ConnectionSink.hasAskedFor`. */
+  hasAskedFor(channel: string): boolean {
+    return this.#subscribed.get(channel)?.isRequested === true;
   }
 
   /** Checks the subscriptions that the client has brought from another node, as after a renewal. */

@@ -88,7 +88,7 @@ export class LogReader {
 
   get #hasRoom(): boolean {
     return !this.#ended.signal.aborted && this.#credit > 0 && !this.#outbox.isHeld &&
-      this.#outbox.queuedBytes < QUEUED_BYTES_MAX;
+      this.#outbox.essentialBytes < QUEUED_BYTES_MAX;
   }
 
   /** Waits until the reader may have room again, or has ended. */

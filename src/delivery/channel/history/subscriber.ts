@@ -18,8 +18,13 @@ const QUEUED_BYTES_MAX = 262_144;
 const IN_FLIGHT_MAX = 1_000;
 /** How often a subscriber looks for room that others have taken, in ms. */
 const ROOM_MS = 50;
+/** A subscriber that has found no room for this many ms may exceed `QUEUED_BYTES_MAX`, if no other one of its client does. */
+const STARVED_MS = 500;
 /** How often `catchUp()` looks how far the feed has come, in ms. */
 const CATCH_UP_MS = 1;
+
+/** For each outbox, the subscriber that exceeds `QUEUED_BYTES_MAX`. */
+const overdrawing = new WeakMap<Outbox, Subscriber>();
 
 export interface SubscriberContext {
   readonly clock: Clock;
@@ -59,6 +64,8 @@ export class Subscriber implements Follower {
   #inFlight = 0;
   /** The position at which the subscriber waits for room. */
   #behindAt: string | undefined;
+  /** Since when other messages have kept the subscriber from sending, by `Clock.now()`. */
+  #starvedSince = Infinity;
   /** The position up to which the feed has served this subscriber. */
   #reached = "";
 
@@ -194,7 +201,9 @@ export class Subscriber implements Follower {
   fellBehind(offset: string): void {
     this.#behindAt = offset;
     this.#reached = offset;
-    if (this.#inFlight === 0) this.#context.clock.timer(ROOM_MS, () => this.#goOn());
+    if (this.#inFlight > 0) return;
+    this.#starvedSince = Math.min(this.#starvedSince, this.#context.clock.now());
+    this.#context.clock.timer(ROOM_MS, () => this.#goOn());
   }
 
   skipped(from: string, { start, tail, isGap }: Step, isLoss: boolean): void {
@@ -244,15 +253,24 @@ export class Subscriber implements Follower {
 
   get #hasRoom(): boolean {
     const outbox = this.#outbox;
-    return outbox.open && !outbox.isHeld && outbox.queuedBytes < QUEUED_BYTES_MAX &&
+    return outbox.open && !outbox.isHeld && (outbox.essentialBytes < QUEUED_BYTES_MAX || this.#mayOverdraw) &&
       this.#inFlight < IN_FLIGHT_MAX;
   }
 
+  /** A flooded history refills the outbox at once, so the client's other histories would never find room. */
+  get #mayOverdraw(): boolean {
+    return this.#context.clock.now() - this.#starvedSince >= STARVED_MS && !overdrawing.has(this.#outbox);
+  }
+
   #offer(message: Frame, bytes: number = sizeOf(message)): boolean {
-    if (this.#outbox.offer(message, bytes)) return true;
-    const fits = this.#context.memory.makeRoom(bytes + MESSAGE_MEMORY_BYTES, false);
-    if (fits) this.#send(message, bytes);
-    return fits;
+    const outbox = this.#outbox;
+    if (!outbox.offer(message, bytes)) {
+      if (!this.#context.memory.makeRoom(bytes + MESSAGE_MEMORY_BYTES, false)) return false;
+      if (outbox.essentialBytes >= QUEUED_BYTES_MAX) overdrawing.set(outbox, this);
+      this.#send(message, bytes);
+    }
+    this.#starvedSince = Infinity;
+    return true;
   }
 
   #send(message: Frame, bytes: number = sizeOf(message)): void {
@@ -261,7 +279,9 @@ export class Subscriber implements Follower {
   }
 
   readonly #sent = (): void => {
-    if (--this.#inFlight === 0) this.#goOn();
+    if (--this.#inFlight > 0) return;
+    if (overdrawing.get(this.#outbox) === this) overdrawing.delete(this.#outbox);
+    this.#goOn();
   };
 
   #goOn(): void {

@@ -2,7 +2,7 @@ import type { ClientMemory } from "../../connection/client_memory.ts";
 import { MESSAGE_MEMORY_BYTES, type Outbox } from "../../connection/outbox.ts";
 import { concatBytes } from "../../../lib/bytes.ts";
 import type { Clock, Timer } from "../../../lib/clock.ts";
-import type { SizedFrame } from "../../../protocol/contract.ts";
+import type { Frame, SizedFrame } from "../../../protocol/contract.ts";
 import { encodePublicationHead } from "../../../protocol/relayed.ts";
 import type { Numbering } from "../history/page.ts";
 import { ReadWindow } from "./read_window.ts";
@@ -11,6 +11,8 @@ import { NoValue, type Value } from "./value.ts";
 
 /** A client gets no value while so many bytes wait in its outbox. */
 const QUEUED_BYTES_MAX = 65_536;
+/** An outbox always takes values with this much memory, so that other messages cannot starve them. */
+const OWN_BYTES = 32_768;
 /** How often to look for what no event reports: room in the outbox, and a gate that opens. In ms. */
 const RETRY_MS = 25;
 
@@ -28,6 +30,8 @@ export class Pacer implements Watcher {
   readonly #window: ReadWindow;
   /** The slots that may have a newer value, in the order of their turns. */
   readonly #due = new Set<Slot>();
+  /** The memory of the values that wait in the outbox. */
+  #queuedBytes = 0;
   #isReady = false;
   #isSending = false;
   #retry: Timer | undefined;
@@ -80,7 +84,7 @@ export class Pacer implements Watcher {
     for (const slot of this.#due) {
       if (receipt !== undefined && !this.#window.hasRoom()) break;
       if (
-        outbox.isHeld || outbox.queuedBytes >= QUEUED_BYTES_MAX ||
+        outbox.isHeld || (outbox.essentialBytes >= QUEUED_BYTES_MAX && this.#queuedBytes >= OWN_BYTES) ||
         !this.#context.memory.makeRoom(MESSAGE_MEMORY_BYTES, false)
       ) {
         this.#later(RETRY_MS);
@@ -99,7 +103,14 @@ export class Pacer implements Watcher {
 
   #sendDeletion({ head }: NoValue): void {
     const frame = this.#outbox.protocol.valueDeleted?.(head);
-    if (frame !== undefined && !this.#outbox.offer(frame, frame.length)) this.#outbox.sendFrame(frame);
+    if (frame !== undefined) this.#queue(frame, frame.length);
+  }
+
+  #queue(frame: Frame, bytes: number): void {
+    if (this.#outbox.offer(frame, bytes)) return;
+    const memoryBytes = bytes + MESSAGE_MEMORY_BYTES;
+    this.#queuedBytes += memoryBytes;
+    this.#outbox.send(frame, bytes, () => this.#queuedBytes -= memoryBytes, Infinity, false);
   }
 
   #send(value: Value): void {
@@ -110,9 +121,9 @@ export class Pacer implements Watcher {
       const { numbering } = this.#context, { data, channel, info } = value.frame;
       const head = { origin: numbering.origin, number: ++numbering.last, channel, info };
       frame = concatBytes(encodePublicationHead(head, typeof data === "string"), value.payload);
+      bytes = frame.byteLength;
     }
-    if (!outbox.offer(frame, bytes)) outbox.sendFrame(frame);
-    if (receipt === undefined || !this.#window.sent(bytes)) return;
-    if (!outbox.offer(receipt, receipt.length)) outbox.sendFrame(receipt);
+    this.#queue(frame, bytes);
+    if (receipt !== undefined && this.#window.sent(bytes)) this.#queue(receipt, receipt.length);
   }
 }
