@@ -19,7 +19,10 @@ const DEPART_MS_MAX = 5_000;
  */
 const UPLOAD_MS_MAX = 30_000;
 
-/** An SDK client that this node has asked to disconnect. */
+/** Like `DEPART_MS_MAX`, for the pong of a client without the SDK. Its messages prolong that up to `DEPART_MS_MAX`. */
+const PONG_MS_MAX = 1_000;
+
+/** A client whose last messages this node awaits. */
 interface Departing {
   readonly outbox: Outbox;
   /** The close reason that the node sends if the client does not close the socket first. */
@@ -28,6 +31,8 @@ interface Departing {
    * After this `Clock.now()` time, the next `#check()` closes the socket even if the client keeps sending.
    */
   readonly deadline: number;
+  /** The time between two checks, in ms. */
+  readonly checkMs: number;
   /** The value of `ConnectionSink.messagesIn` when the client was last checked. */
   readonly messagesIn: number | undefined;
 }
@@ -73,8 +78,8 @@ export class Redirects {
   }
 
   /**
-   * Tells a client to connect to `url`. If `url` is undefined, disconnects the client without a redirect. An
-   * SDK client may keep sending messages until `deadline`, in `Clock.now()` milliseconds.
+   * Tells a client to connect to `url`. If `url` is undefined, disconnects the client without a redirect. The
+   * client may keep sending messages until `deadline`, in `Clock.now()` milliseconds.
    */
   send(
     { outbox }: LocalConnection,
@@ -83,10 +88,10 @@ export class Redirects {
   ): void {
     const goodbye = outbox.protocol.session?.goodbye(url ?? null);
     if (goodbye !== undefined) this.#sayGoodbye(outbox, goodbye, url, deadline);
-    else outbox.close(CLOSE.leaving, this.reason(url, outbox.sink.requestUrl));
+    else this.#close(outbox, this.reason(url, outbox.sink.requestUrl), deadline);
   }
 
-  /** Stops waiting for redirected SDK clients to disconnect, and closes their sockets. */
+  /** Stops waiting for redirected clients to disconnect, and closes their sockets. */
   stop(): void {
     for (const departing of this.#departing.stop()) closeDeparting(departing);
   }
@@ -99,11 +104,27 @@ export class Redirects {
     // The queue limit does not apply here, because a client with a full queue must get the URL, too.
     outbox.sendFrame(goodbye);
     outbox.finish();
-    this.#await({ outbox, reason: closeReason(url), deadline, messagesIn: outbox.sink.messagesIn });
+    const { messagesIn } = outbox.sink;
+    this.#await({ outbox, reason: closeReason(url), deadline, checkMs: DEPART_MS_MAX, messagesIn });
+  }
+
+  /** Closes a client without the SDK. If its socket cannot read after that, first reads what is on its way. */
+  #close(outbox: Outbox, reason: string, deadline: number): void {
+    const now = this.#clock.now(), { sink } = outbox;
+    const departing = {
+      outbox,
+      reason,
+      deadline: Math.min(deadline, now + DEPART_MS_MAX),
+      checkMs: PONG_MS_MAX,
+      messagesIn: sink.messagesIn,
+    };
+    outbox.finish();
+    if (now < deadline && sink.readRest?.(() => closeDeparting(departing)) === true) this.#await(departing);
+    else outbox.close(CLOSE.leaving, reason);
   }
 
   #await(departing: Departing): void {
-    this.#departing.add(departing, this.#clock.now() + DEPART_MS_MAX);
+    this.#departing.add(departing, this.#clock.now() + departing.checkMs);
   }
 
   /**

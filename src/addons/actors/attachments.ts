@@ -31,7 +31,7 @@ const FOREIGN_STORE: Closing = [CLOSE.tryAgainLater, "the store of this node bel
 export interface Arrival
   extends Caller, Pick<Hello, "connectionId" | "userId" | "info" | "url" | "headers" | "hasMoved"> {
   readonly key: string;
-  readonly sink: Pick<ClientSink, "close" | "standing">;
+  readonly sink: Pick<ClientSink, "close" | "standing" | "isClosing">;
 }
 
 interface Waiting {
@@ -259,7 +259,9 @@ export class Attachment {
     if (end !== undefined) return this.#giveUp(end);
     if (needsHello === true) this.poke();
     if (close === undefined) return;
-    if (this.#state === "open") this.arrival.sink.close(...close);
+    // A client that its node sends away misses messages, too. Another close would drop those that it is still sending.
+    const isLeaving = isFinal !== true && this.arrival.sink.isClosing === true;
+    if (this.#state === "open" && !isLeaving) this.arrival.sink.close(...close);
     if (isFinal === true) this.#dropWaiting();
   }
 

@@ -56,6 +56,10 @@ export class HeldSocket implements Socket {
     } else this.#socket.close(code, reason);
   }
 
+  readRest(listener: () => void): boolean {
+    return this.#socket.readRest?.(listener) === true;
+  }
+
   terminate(): void {
     this.#socket.terminate();
   }

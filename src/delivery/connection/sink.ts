@@ -3,7 +3,7 @@ import type { ClientProtocol } from "../../protocol/contract.ts";
 
 /** The socket of one connection, as this node's outbox uses it. Two connections cannot share a sink. */
 export interface ConnectionSink
-  extends Pick<Socket, "bufferedBytes" | "replyWaits" | "send" | "offer" | "close"> {
+  extends Pick<Socket, "bufferedBytes" | "replyWaits" | "send" | "offer" | "close" | "readRest"> {
   /** The outbox sets this function. The sink must call it whenever `bufferedBytes` has decreased. */
   onDrain: (() => void) | undefined;
   /**

@@ -36,6 +36,11 @@ export interface Socket {
    * 123 bytes of UTF-8. The socket is terminated if the other side does not answer within 5 s.
    */
   close(code: number, reason: string): void;
+  /**
+   * For a server whose runtime discards what arrives after `close()`. Pings the client, and calls `listener` when all
+   * that it has sent before its answer has arrived. Returns false, and does nothing, on other sockets.
+   */
+  readRest?(listener: () => void): boolean;
   /** Drops the TCP connection immediately, without a closing handshake. */
   terminate(): void;
 }

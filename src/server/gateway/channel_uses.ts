@@ -54,6 +54,8 @@ interface PublishCheck {
 export interface ClientSink extends ConnectionSink {
   /** Undefined while no order has come, and the client has not gone. */
   readonly standing?: Standing | undefined;
+  /** Whether the client is being closed or redirected, and gets no more messages. */
+  readonly isClosing?: boolean;
 }
 
 interface ChannelUser {

@@ -168,6 +168,10 @@ export class Client implements ConnectionSink {
     return this.#socket.isPaused === true;
   }
 
+  get isClosing(): boolean {
+    return this.connection.outbox?.open === false;
+  }
+
   send(data: string | Uint8Array<ArrayBuffer>): boolean {
     const { session } = this.protocol;
     if (session !== undefined && isLonger(data, session.longBytes)) {
@@ -195,6 +199,10 @@ export class Client implements ConnectionSink {
 
   replyWaits(sent: Promise<void>): void {
     this.#socket.replyWaits?.(sent);
+  }
+
+  readRest(listener: () => void): boolean {
+    return this.#socket.readRest?.(listener) === true;
   }
 
   terminate(): void {
@@ -313,12 +321,15 @@ export class Client implements ConnectionSink {
   /**
    * Increments `messagesIn` and checks the length of a message. If the message is too long, closes the socket and
    * returns false. The socket itself may accept slightly longer messages, to leave room for the protocol's framing.
-   * Also returns false once the client is banned.
+   * Also returns false once the client is banned, or its node has stopped.
    */
   accepts(data: string | Bytes): boolean {
     this.messagesIn++;
     this.#count(data);
-    if (!isLonger(data, this.#messageBytesMax)) return this.standing?.isBanned !== true;
+    if (!isLonger(data, this.#messageBytesMax)) {
+      return this.standing === undefined ||
+        !(this.standing.isBanned || this.#cluster.node.lifecycle.hasStopped);
+    }
     this.#socket.close(CLOSE.tooLarge, tooLongReason(this.#messageBytesMax));
     return false;
   }

@@ -250,6 +250,10 @@ class BunSocket implements RawSocket {
     this.owner = sockets.adopt(this, wanted);
   }
 
+  get discardsAfterClose(): boolean {
+    return true;
+  }
+
   get bufferedBytes(): number {
     // Bun reports an empty buffer for a closing socket, even if bytes are unsent.
     return this.#ws.readyState === WebSocket.OPEN ? this.#watchBuffer() + this.#heldBytes : Infinity;
@@ -357,6 +361,7 @@ class BunSocket implements RawSocket {
   ponged(): void {
     if (this.#closeFrame !== undefined) this.#closeFrame.awaitsPong = false;
     this.#closeIfDue();
+    this.owner.ponged();
   }
 
   #closeIfDue(): void {

@@ -57,6 +57,8 @@ export interface RawSocket {
   readonly bufferedBytes: number;
   /** Whether messages may leave compressed. */
   readonly compresses?: boolean;
+  /** Whether the runtime discards the messages that arrive after `close()`, and reports pongs to `ponged()`. */
+  readonly discardsAfterClose?: boolean;
   /** Sends a message. Returns false if the socket is no longer open. If this method throws, the socket is terminated. */
   send(data: string | Uint8Array<ArrayBuffer>): boolean;
   /** Holds a message until `uncork()`: see `Socket.offer`. */
@@ -107,6 +109,9 @@ export class ServerSocket implements Socket {
   readonly #pace: Pace | undefined;
   readonly #onEnd: (socket: ServerSocket) => void;
   #state: "open" | "closing" | "ended" = "open";
+  /** Whether messages are handled. A client that is closed because its node leaves may send until it sees that. */
+  #isListening = true;
+  #onPong: (() => void) | undefined;
   #events: SocketEvents | undefined;
   #cut: Timer | undefined;
   /** The number of heartbeat checks since data last arrived from the client. */
@@ -274,17 +279,33 @@ export class ServerSocket implements Socket {
     // Flushes first. A closing socket emits no `drain` event, so messages flushed later would never be
     // reported as sent.
     this.uncork();
-    if (this.#state !== "open") return;
+    const listensOn = this.#isListening && code === CLOSE.leaving && this.#pace !== undefined;
+    if (this.#state !== "open") return void (this.#isListening = listensOn);
     const told = this.#translateClose === undefined
       ? [code, reason] as const
       : this.#translateClose(code, reason);
     if (told === undefined) return this.terminate();
     this.closing();
+    this.#isListening = listensOn;
+    this.#pauseOrResume();
     try {
       this.#raw.close(sendableCode(told[0]), cutReason(told[1]));
     } catch {
       this.terminate();
     }
+  }
+
+  readRest(listener: () => void): boolean {
+    if (this.#state !== "open" || this.#raw.discardsAfterClose !== true) return false;
+    this.#onPong = listener;
+    return this.#raw.ping();
+  }
+
+  /** Called for each pong, if the runtime `discardsAfterClose`. */
+  ponged(): void {
+    const listener = this.#onPong;
+    this.#onPong = undefined;
+    listener?.();
   }
 
   /** Answers the close of a client, where no runtime does that. Its waiting messages are still handled. */
@@ -350,13 +371,13 @@ export class ServerSocket implements Socket {
 
   /**
    * Calls `inflate` for a message of the client when its rate limit and the scheduler allow it, and counts the result
-   * as arrived. Resolves with undefined if the socket is no longer open by then.
+   * as arrived. Resolves with undefined if the socket takes no more messages by then.
    */
   async inflate<Inflated extends Uint8Array>(inflate: () => Inflated): Promise<Inflated | undefined> {
-    const pace = this.#pace as Pace, restMs = this.#state === "open" ? this.#allowance?.use(0, 0) ?? 0 : 0;
+    const pace = this.#pace as Pace, restMs = this.#isListening ? this.#allowance?.use(0, 0) ?? 0 : 0;
     if (restMs > 0) await new Promise<void>((end) => pace.clock.timer(restMs, end).unref?.());
     const inflated = await pace.scheduler.call("request", this, () => ({
-      result: this.#state === "open" ? inflate() : undefined,
+      result: this.#isListening ? inflate() : undefined,
       steps: 1,
     }));
     this.heard();
@@ -373,7 +394,7 @@ export class ServerSocket implements Socket {
   }
 
   #receivedOne(data: string | Bytes): void {
-    if (this.#state !== "open") return;
+    if (!this.#isListening) return;
     this.#silentChecks = 0;
     if (this.#isAnnouncement !== undefined) this.#allowance?.received(this.#isAnnouncement(data));
     const pace = this.#pace;
@@ -408,7 +429,7 @@ export class ServerSocket implements Socket {
     const isBurst = this.#unhandledMessages + (this.#backlog?.messages.size ?? 0) >= BURST_MESSAGES;
     if (isBurst && pace.hasTooManyHandlers) return this.expel(CLOSE.unfinished, TOO_MANY_WAITING);
     if (this.#backlog !== undefined) Array.from(this.#handleBacklog(this.#backlog));
-    if (this.#state === "open") this.#handleMessage(data);
+    if (this.#isListening) this.#handleMessage(data);
   }
 
   /** Handles the waiting messages. */
@@ -511,15 +532,16 @@ export class ServerSocket implements Socket {
   #leave(state: "closing" | "ended"): void {
     if (this.#state === "open") this.#unsentBytes = this.bufferedBytes;
     this.#state = state;
+    this.#isListening = false;
     this.#pauseOrResume();
   }
 
   #pauseOrResume(): void {
-    // A closing socket is not paused for slow handlers, because it must read the client's close frame. The
-    // handlers get no further messages from it anyway.
-    const isHandlerLate = this.#state === "open" && this.#unhandledBytes > UNHANDLED_BYTES_MAX;
+    // A socket that takes no more messages is not paused for slow handlers, because it must read the client's
+    // close frame.
+    const isHandlerLate = this.#isListening && this.#unhandledBytes > UNHANDLED_BYTES_MAX;
     const isOverShare = this.#unhandledBytes > OWN_UNHANDLED_BYTES && this.#pace?.areHandlersBehind === true;
-    const waitsForNode = this.#state === "open" && (this.#backlog !== undefined || isOverShare);
+    const waitsForNode = this.#isListening && (this.#backlog !== undefined || isOverShare);
     const paused = this.#state !== "ended" && (isHandlerLate || waitsForNode || this.#rest !== undefined);
     if (paused === this.#paused) return;
     if (paused && !this.#raw.pause()) {

@@ -59,17 +59,20 @@ function adopt(
   };
   webSocket.binaryType = "arraybuffer";
   const socket = wrapWebSocket(new ForeignSocket(webSocket), () => events, clock, logger);
+  const isWsPackage = webSocket.on !== undefined;
   const raw: RawSocket = {
+    discardsAfterClose: isWsPackage && "Bun" in globalThis,
     get bufferedBytes() {
       return socket.bufferedBytes;
     },
     send(data) {
       // The ws package buffers `data` without copying it. If `data` is a small view of a large packet, the
       // whole packet would stay in memory. So copy such a view if it will be buffered.
-      const isKept = webSocket.on !== undefined && typeof data !== "string" && socket.bufferedBytes > 0;
+      const isKept = isWsPackage && typeof data !== "string" && socket.bufferedBytes > 0;
       return socket.send(isKept ? compactBytes(data) : data);
     },
-    close: (code, reason) => socket.close(code, reason),
+    // After its own `close()`, `socket` would pass on no more messages.
+    close: (code, reason) => (isWsPackage ? webSocket : socket).close(code, reason),
     terminate: () => socket.terminate(),
     ping() {
       webSocket.ping?.();
@@ -89,5 +92,6 @@ function adopt(
   webSocket.on?.("ping", heard);
   webSocket.on?.("ping", () => server.pinged());
   webSocket.on?.("pong", heard);
+  if (raw.discardsAfterClose) webSocket.on?.("pong", () => server.ponged());
   server.start();
 }

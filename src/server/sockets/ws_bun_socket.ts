@@ -27,6 +27,10 @@ export class BunWsSocket extends WsSocket {
     warnOfMissingPart(logger, "the native socket of Bun's ws package", "bursts of messages are slower");
   }
 
+  get discardsAfterClose(): boolean {
+    return true;
+  }
+
   override get bufferedBytes(): number {
     // Bun reports an empty buffer for a closing socket, even if bytes are unsent.
     return this.isOpen ? super.bufferedBytes + this.#heldBytes : Infinity;
@@ -61,7 +65,7 @@ export class BunWsSocket extends WsSocket {
     const count = (data: Buffer): void => socket.arrived(1, data.length);
     const heard = (): void => socket.heard();
     this.webSocket.on("message", count).on("ping", count).on("pong", count);
-    this.webSocket.on("ping", () => socket.pinged());
+    this.webSocket.on("ping", () => socket.pinged()).on("pong", () => socket.ponged());
     this.webSocket.on("ping", heard).on("pong", heard);
   }
 }
