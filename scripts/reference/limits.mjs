@@ -32,7 +32,7 @@ export const LIMITS = {
     ["`limits.newConnectionsPerSecond`", `${count(server.newConnectionsPerSecond)} for each address`, "status 429"],
     ["`limits.messagesPerSecond`", `${count(server.messagesPerSecond)} for each client`, "the node reads later"],
     ["`limits.bytesPerSecond`", `${bytes(server.bytesPerSecond)} for each client`, "the node reads later"],
-    ["`limits.messageBytes`", bytes(server.messageBytes), "closed with 1009"],
+    ["`limits.messageBytes`", bytes(server.messageBytes), "`too-large` in the SDK; other clients are closed with 1009"],
     ["with `compress`, compressing in one turn", time(constant("COMPRESSING_MS_MAX")), "further messages are sent as they are"],
     ["with `compress` on Bun, what all clients send in one turn", bytes(constant("INFLATED_BYTES_MAX")), `a client that adds ${bytes(constant("OWN_INFLATED_BYTES"))} is closed with 1008`],
     ["`limits.writeDelayMs`", time(server.writeDelayMs), "a busy node writes the publications that it holds"],

@@ -1,7 +1,7 @@
 import { encodeMessage, TOPIC } from "../protocol/sdk/frames.ts";
 import { replyOf } from "../protocol/values.ts";
 import type { FeedFrame } from "../protocol/sdk/logs.ts";
-import type { Bytes } from "../lib/bytes.ts";
+import { aligned, type Bytes } from "../lib/bytes.ts";
 import { sleep, type Timer } from "../lib/clock.ts";
 import { ABNORMAL, CLOSE, EXPIRED, USER_CHANGED } from "../lib/net/close_codes.ts";
 import { type ErrorCode, FlotillaError, reasonOf } from "../lib/errors.ts";
@@ -228,16 +228,19 @@ export class Client implements FlotillaClient {
     if (options?.acknowledge === true) {
       return this.#ask(TOPIC.message, data, options).then(
         () => "acknowledged",
-        ({ code }: FlotillaError) => code,
+        ({ code, message }: FlotillaError) => {
+          if (code === "too-large") this.logger.error(message);
+          return code;
+        },
       );
     }
-    return this.#post(data, sendingOf(data));
+    return this.#post(data, this.#sendingOf(data, this.#connection));
   }
 
   async request(data: string | Uint8Array, options: RequestOptions = {}): Promise<string | Bytes> {
     checkData("make a request", data);
     warnOfOptions(this.logger, "request()", options, REQUEST_OPTIONS);
-    return await this.#ask(TOPIC.application, data, options);
+    return aligned(await this.#ask(TOPIC.application, data, options));
   }
 
   onRequest(answer: (data: string | Bytes) => unknown): void {
@@ -315,6 +318,24 @@ export class Client implements FlotillaClient {
   }
 
   // --- Sending ---
+
+  /**
+   * Returns a function that sends `data`. Copies binary data immediately, because the application may modify
+   * its buffer before the message is sent. Throws `too-large` if the node of `present` would not accept it.
+   */
+  #sendingOf(data: string | Uint8Array, present: ServerConnection | undefined): Send {
+    const refusal = present?.refusal(data);
+    if (refusal !== undefined) throw refusal;
+    const frame = typeof data === "string" ? data : encodeMessage(data);
+    return (connection) => {
+      const refusal = connection === present
+        ? undefined
+        : connection.refusal(typeof frame === "string" ? frame : frame.subarray(1));
+      if (refusal === undefined) return connection.send(frame);
+      this.logger.error(refusal.message);
+      return true;
+    };
+  }
 
   /** Sends `data` now, or queues it if there is no connection. Returns false if neither is possible. */
   #post(data: string | Uint8Array, send: Send): boolean {
@@ -417,15 +438,15 @@ export class Client implements FlotillaClient {
     const given: NewConnection = {
       connectionId,
       nodeId,
-      send(data) {
+      send: (data) => {
         checkData("send a message", data);
-        return sendingOf(data)(connection);
+        return this.#sendingOf(data, connection)(connection);
       },
       request: async (data, options = {}) => {
         checkData("make a request", data);
         warnOfOptions(logger, "request()", options, REQUEST_OPTIONS);
         const post = (send: Send): boolean => send(connection);
-        return await this.#requests.ask(TOPIC.application, data, options, post, { isOnce: true });
+        return aligned(await this.#requests.ask(TOPIC.application, data, options, post, { isOnce: true }));
       },
     };
     await new Promise<void>((resolve, reject) => {
@@ -717,13 +738,4 @@ export class Client implements FlotillaClient {
     this.#resolve(close);
     this.#events.emit("close", close);
   }
-}
-
-/**
- * Returns a function that sends `data`. Copies binary data immediately, because the application may modify
- * its buffer before the message is sent.
- */
-function sendingOf(data: string | Uint8Array): Send {
-  const frame = typeof data === "string" ? data : encodeMessage(data);
-  return (connection) => connection.send(frame);
 }

@@ -191,8 +191,8 @@ export interface ClientClose {
 /** The events of a client. Add your listeners directly after `await connect(…)`, before any other `await`. */
 export interface ClientEvents {
   /**
-   * A message has arrived. A binary message is a view of a larger buffer. If you read its `buffer`, start at
-   * its `byteOffset`.
+   * A message has arrived. A binary message may be a view of a larger buffer. If you read its `buffer`, start at
+   * its `byteOffset`, which is a multiple of 8.
    */
   readonly message: string | Bytes;
   /**
@@ -251,7 +251,8 @@ export interface FlotillaClient extends AsyncDisposable {
    * Returns false, and does not send the message, if too many bytes are queued or the client has ended.
    * Messages that are in flight when a connection breaks may be lost. The bytes are copied.
    *
-   * @throws FlotillaError `invalid-option` if `data` is neither a string nor a Uint8Array
+   * @throws FlotillaError `invalid-option` if `data` is neither a string nor a Uint8Array, and `too-large` if it exceeds
+   * the node's `limits.messageBytes`. Without a connection, that limit is not known: such a message is logged and dropped later.
    */
   send(data: string | Uint8Array): boolean;
   /**
@@ -577,7 +578,7 @@ export interface IncomingStream {
   /** Whether the sender declared the bytes as UTF-8 text. */
   readonly isText: boolean;
   /**
-   * The data. Each chunk is a view of a larger buffer. The readable closes when the whole stream has arrived
+   * The data. Each chunk is a view of a larger buffer, and its `byteOffset` is a multiple of 8. The readable closes when the whole stream has arrived
    * and its length and checksum are correct. Otherwise it fails with a FlotillaError: `malformed` for a wrong
    * length or checksum, `node-lost` if the connection was lost first, or the error that the node sent.
    * Cancelling it stops the sender.

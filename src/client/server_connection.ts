@@ -16,9 +16,10 @@ import {
 import { malformed } from "../protocol/fields.ts";
 import { encodeReply } from "../protocol/relayed.ts";
 import type { ReplyData } from "../protocol/values.ts";
-import { CREDENTIALS_BYTES_MAX } from "../protocol/contract.ts";
+import { CREDENTIALS_BYTES_MAX, sizeOf } from "../protocol/contract.ts";
 import { type FeedFrame, HISTORY } from "../protocol/sdk/logs.ts";
-import { type Bytes, utf8 } from "../lib/bytes.ts";
+import { aligned, type Bytes } from "../lib/bytes.ts";
+import { isLonger } from "../lib/codec/utf8_length.ts";
 import { ABNORMAL, CLOSE } from "../lib/net/close_codes.ts";
 import { type ErrorCode, FlotillaError, knownErrorCode, reasonOf } from "../lib/errors.ts";
 import type { Socket } from "../lib/net/socket.ts";
@@ -198,14 +199,14 @@ export class ServerConnection implements StreamFeedback {
   }
 
   /**
-   * Returns an error if `data` is longer than the node accepts in a request or a reply. Such data must not
+   * Returns an error if `data` is longer than the node accepts in a message, a request or a reply. Such data must not
    * be sent, because the node would close the connection.
    */
   refusal(data: string | Uint8Array): FlotillaError | undefined {
-    const { byteLength } = typeof data === "string" ? utf8(data) : data;
-    return byteLength > this.#messageBytesMax
-      ? new FlotillaError("too-large", `cannot get a reply: ${byteLength} bytes exceed the node's limit`)
-      : undefined;
+    if (!isLonger(data, this.#messageBytesMax)) return undefined;
+    const rule =
+      `the node accepts ${this.#messageBytesMax}; send less, or raise limits.messageBytes on the server`;
+    return new FlotillaError("too-large", `cannot send ${sizeOf(data as string | Bytes)} bytes: ${rule}`);
   }
 
   /** Pings the node immediately, and drops the connection unless it answers within `ms`. */
@@ -284,9 +285,9 @@ export class ServerConnection implements StreamFeedback {
   #frame(frame: ToClient): void {
     switch (frame.kind) {
       case "message":
-        return this.#events?.message(frame.payload);
+        return this.#events?.message(aligned(frame.payload));
       case "request":
-        return void this.#events?.request(frame.topic, frame.data).then((reply) => {
+        return void this.#events?.request(frame.topic, aligned(frame.data)).then((reply) => {
           const refusal = reply instanceof FlotillaError ? undefined : this.refusal(reply);
           this.#upload(encodeReply(frame.number, refusal ?? reply));
         });
@@ -304,6 +305,9 @@ export class ServerConnection implements StreamFeedback {
         this.#hasSentMessages = false;
         return this.#events?.moved();
       case "publication":
+        return this.#events?.channel(
+          typeof frame.data === "string" ? frame : { ...frame, data: aligned(frame.data) },
+        );
       case "cleared":
       case "removed":
       case "presence":
@@ -341,7 +345,7 @@ export class ServerConnection implements StreamFeedback {
       // Frames of unknown streams are ignored. The node sent them before it learned that the stream was
       // cancelled.
       case "data":
-        return this.#streams.get(frame.stream)?.data(frame.payload);
+        return this.#streams.get(frame.stream)?.data(alignedChunk(frame.payload));
       case "end":
         return this.#streams.get(frame.stream)?.end(frame.bytes, frame.checksum);
       case "abort": {
@@ -426,4 +430,13 @@ export class ServerConnection implements StreamFeedback {
     this.#streams.clear();
     for (const stream of streams) stream.fail(code, problem);
   }
+}
+
+/** Like `aligned()`, but moves a stream's chunk over the header of its own frame, so that a fast stream allocates nothing more. */
+function alignedChunk({ buffer, byteOffset, byteLength }: Bytes): Bytes {
+  const shift = byteOffset % 8;
+  return new Uint8Array(buffer, byteOffset - shift, shift + byteLength).copyWithin(0, shift).subarray(
+    0,
+    byteLength,
+  );
 }

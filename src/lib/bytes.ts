@@ -90,6 +90,11 @@ export function compactBytes(bytes: Bytes): Bytes {
   return bytes.byteLength * 2 < bytes.buffer.byteLength ? new Uint8Array(bytes) : bytes;
 }
 
+/** Returns `data`, or a copy if its `byteOffset` is no multiple of 8. An application can view the result as any typed array. */
+export function aligned<Data extends string | Bytes>(data: Data): Data | Bytes {
+  return typeof data === "string" || data.byteOffset % 8 === 0 ? data : new Uint8Array(data);
+}
+
 /**
  * Frees a long array that has its buffer to itself, which nobody may use afterwards. V8 would let such buffers pile up
  * until they cause a full garbage collection.

@@ -72,11 +72,11 @@ describe("streams that arrive", () => {
     client.close();
   });
 
-  test("the data of a stream are not copied", async () => {
+  test("the data of a stream stay in the buffer of their frame", async () => {
     const { client, socket, stream } = await streaming();
     socket.data(1, pattern(10));
     const { value } = await stream.readable.getReader().read();
-    expect([value?.byteOffset, value?.buffer.byteLength]).toEqual([5, 15]);
+    expect([value?.byteOffset, value?.buffer.byteLength]).toEqual([0, 15]);
     client.close();
   });
 

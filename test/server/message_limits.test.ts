@@ -1,6 +1,7 @@
 /** Tests message size limits on real nodes. */
 import { afterEach, expect, test } from "bun:test";
-import { connect, type ServeOptions } from "../../mod.ts";
+import type { ServeOptions } from "../../mod.ts";
+import { encodeMessage, SUBPROTOCOL } from "../../src/protocol/sdk/frames.ts";
 import { type ServedNode, serveNode } from "../support/served_node.ts";
 import { until } from "../support/until.ts";
 
@@ -28,26 +29,24 @@ async function startNode(
   return node;
 }
 
-test("binary messages from SDK clients have the same size limit as those from plain clients", async () => {
-  const lengths: number[] = [];
-  const { url } = await startNode("a", [], { onMessage: (_, data) => lengths.push(data.length) });
-  await using client = await connect(`${url}/ws`, { reconnect: false });
-  client.send(new Uint8Array(MESSAGE_BYTES_MAX));
-  await until("it has arrived", () => lengths.length === 1);
-  client.send(new Uint8Array(MESSAGE_BYTES_MAX + 1));
-  expect((await client.closed).code).toBe(1009);
-  expect(lengths).toEqual([MESSAGE_BYTES_MAX]);
-});
-
-test("text messages from SDK clients have the same size limit as those from plain clients", async () => {
-  const lengths: number[] = [];
-  const { url } = await startNode("a", [], { onMessage: (_, data) => lengths.push(data.length) });
-  await using client = await connect(`${url}/ws`, { reconnect: false });
-  client.send("x".repeat(MESSAGE_BYTES_MAX));
-  client.send("x".repeat(MESSAGE_BYTES_MAX + 1));
-  expect((await client.closed).code).toBe(1009);
-  expect(lengths).toEqual([MESSAGE_BYTES_MAX]);
-});
+test.each([
+  ["binary", (length: number) => encodeMessage(new Uint8Array(length))],
+  ["text", (length: number) => "x".repeat(length)],
+])(
+  "%s messages in the SDK's protocol have the same size limit as those from plain clients",
+  async (_, frameOf) => {
+    const lengths: number[] = [];
+    const { url } = await startNode("a", [], { onMessage: (_, data) => lengths.push(data.length) });
+    const socket = new WebSocket(`${url}/ws`, SUBPROTOCOL);
+    const closed = new Promise<CloseEvent>((resolve) => socket.onclose = resolve);
+    await new Promise((resolve) => socket.onmessage = resolve);
+    socket.send(frameOf(MESSAGE_BYTES_MAX));
+    await until("it has arrived", () => lengths.length === 1);
+    socket.send(frameOf(MESSAGE_BYTES_MAX + 1));
+    expect((await closed).code).toBe(1009);
+    expect(lengths).toEqual([MESSAGE_BYTES_MAX]);
+  },
+);
 
 test("packets between nodes may exceed the size limit for client messages", async () => {
   const a = await startNode("a", []);

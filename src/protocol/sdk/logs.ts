@@ -16,7 +16,7 @@
  * A client accepts `entries` only if `from` is its own offset, and otherwise asks to `resume` there. So whatever
  * happens to connections and nodes, it gets each entry once.
  */
-import { type Bytes, fromUtf8 } from "../../lib/bytes.ts";
+import { aligned, type Bytes, fromUtf8 } from "../../lib/bytes.ts";
 import { ByteReader, ByteWriter } from "../../lib/codec/varint.ts";
 import { nextOffset } from "../../lib/offset.ts";
 import type { Over, Position, WireEntry } from "../values.ts";
@@ -159,7 +159,7 @@ export function encodeOver({ feed, code, message, offset }: Over): Bytes {
   return writerWith(LOG_KIND.over, feed, code, message, offset).take();
 }
 
-/** Returns undefined for a frame of another kind. Binary data are views of `frame`. @throws FlotillaError `malformed` */
+/** Returns undefined for a frame of another kind. Binary data may be views of `frame`. @throws FlotillaError `malformed` */
 export function decodeFeedFrame(frame: Bytes): FeedFrame | undefined {
   const kind = frame[0] as number;
   if (!(kind >= LOG_KIND.entries && kind <= LOG_KIND.over)) return undefined;
@@ -188,7 +188,13 @@ export function decodeFeedFrame(frame: Bytes): FeedFrame | undefined {
     const connectionId = flags & HAS_SENDER ? text() || null : null,
       userId = flags & HAS_SENDER ? text() || null : null;
     const payload = reader.bytes(Infinity) as Bytes;
-    const entry = { data: flags & TEXT ? fromUtf8(payload) : payload, offset, time, connectionId, userId };
+    const entry = {
+      data: flags & TEXT ? fromUtf8(payload) : aligned(payload),
+      offset,
+      time,
+      connectionId,
+      userId,
+    };
     entries.push(flags & NOTICE ? { ...entry, isNotice: true } : entry);
   }
   return { kind: "entries", feed, from, to, entries, bytes: frame.byteLength };

@@ -1,7 +1,7 @@
 import type { Close, Subject } from "../../delivery/bans/contract.ts";
 import type { CarriedSubscription } from "../../delivery/channel/transfers.ts";
 import type { ConnectionSink, RemovedBy } from "../../delivery/connection/sink.ts";
-import type { Bytes } from "../../lib/bytes.ts";
+import { aligned, type Bytes } from "../../lib/bytes.ts";
 import type { Happening } from "../../lib/load/traces.ts";
 import { ABNORMAL, CLOSE, EXPIRED } from "../../lib/net/close_codes.ts";
 import { describeThrown, FlotillaError, reasonOf } from "../../lib/errors.ts";
@@ -310,7 +310,12 @@ export class Client implements ConnectionSink {
 
   #passOn(data: string | Bytes): unknown {
     if (this.standing?.isBanned === true) throw NOT_HANDLED;
-    return this.#options.onMessage?.(this.connection.id, data, this.#cluster, this.#identity.original);
+    return this.#options.onMessage?.(
+      this.connection.id,
+      aligned(data),
+      this.#cluster,
+      this.#identity.original,
+    );
   }
 
   #inTurn(handle: () => unknown): Promise<void> | undefined {
@@ -372,7 +377,13 @@ export class Client implements ConnectionSink {
         return this.#ask(
           onRequest &&
             (() =>
-              onRequest(this.connection.id, call.data, this.#cluster, this.#identity.original, call.method)),
+              onRequest(
+                this.connection.id,
+                aligned(call.data),
+                this.#cluster,
+                this.#identity.original,
+                call.method,
+              )),
         );
       case "publish":
         return this.#channels.publish(call, payload.length, request);

@@ -1,5 +1,5 @@
 import { Slots } from "../../lib/semaphore.ts";
-import { isBytes } from "../../lib/bytes.ts";
+import { aligned, isBytes } from "../../lib/bytes.ts";
 import { describeThrown, FlotillaError, shown } from "../../lib/errors.ts";
 import { isPromise } from "../../lib/is_promise.ts";
 import { Scheduler } from "../../lib/load/scheduler.ts";
@@ -53,7 +53,7 @@ export class PublishGate {
     call: PublishCall,
     request: RequestKey,
   ): Promise<string | Uint8Array | FlotillaError> {
-    const { channel, data, isEphemeral } = call, { clock, logger } = this.#node;
+    const { channel, isEphemeral } = call, data = aligned(call.data), { clock, logger } = this.#node;
     const refusal = (code: "unauthorized" | "handler-failed", why: string): FlotillaError =>
       new FlotillaError(code, `cannot ${VERBS.publish} ${shown(channel)}: ${why}`);
     try {

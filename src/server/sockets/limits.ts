@@ -40,7 +40,7 @@ export interface ServerLimits {
    */
   readonly bytesPerSecond?: number | false | undefined;
   /**
-   * The longest message from a client, in bytes. A longer message closes the connection with 1009. At most 64
+   * The longest message from a client, in bytes. The SDK refuses a longer one with `too-large`; other clients are closed with 1009. At most 64
    * MiB, and no more than the cluster's `messageBytesMax`. Default 1 MiB.
    */
   readonly messageBytes?: number | undefined;
