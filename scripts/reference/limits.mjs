@@ -28,8 +28,8 @@ export const SUBSCRIPTIONS_DEFAULT = [
 export const LIMITS = {
   "Clients": [
     ["`limits.connections`", "on Linux, most of the free file descriptors; see [Runtimes](installing.md#runtimes)", "status 503"],
-    ["`limits.connectionsPerAddress`", count(server.connectionsPerAddress), "status 429"],
-    ["`limits.newConnectionsPerSecond`", `${count(server.newConnectionsPerSecond)} for each address`, "status 429"],
+    ["`limits.connectionsPerAddress`", `${count(server.connectionsPerAddress)}, and at most ${percent(server.addressShare)} of \`limits.connections\``, "status 429"],
+    ["`limits.newConnectionsPerSecond`", `${count(server.newConnectionsPerSecond)} for each address, after a burst of ${count(server.newConnectionsBurst)}`, "status 429"],
     ["`limits.messagesPerSecond`", `${count(server.messagesPerSecond)} for each client`, "the node reads later"],
     ["`limits.bytesPerSecond`", `${bytes(server.bytesPerSecond)} for each client`, "the node reads later"],
     ["`limits.messageBytes`", bytes(server.messageBytes), "`too-large` in the SDK; other clients are closed with 1009"],

@@ -74,8 +74,8 @@ export class Routes {
       if (problem !== undefined) {
         return await clientRoute(this.#cluster, { ...options, ...refusing(problem) })(c);
       }
-      const address = requestContext(c)?.remote.address ?? "";
-      const hooks = this.#hooks(keyOf(kind, name), options, url, [...headers], address);
+      const network = requestContext(c)?.network();
+      const hooks = this.#hooks(keyOf(kind, name), options, url, [...headers], network);
       return await clientRoute(this.#cluster, { ...options, ...hooks })(c);
     });
     return app;
@@ -86,7 +86,7 @@ export class Routes {
     { authorize }: RouteOptions,
     url: string,
     headers: [string, string][],
-    address: string,
+    network: string | undefined,
   ): ClientHooks & Pick<RouteOptions, "onMessage" | "concurrency"> {
     let attachment: Attachment | undefined, info: string | undefined;
     return {
@@ -102,7 +102,7 @@ export class Routes {
       },
       onOpen: (sink, hasMoved) => {
         const { connectionId, identity: { userId = null } } = sink;
-        const holder = holderOf(userId, address);
+        const holder = holderOf(userId, network, connectionId);
         const beforeCreating = (): void => this.#countNew(holder);
         attachment = this.#node.attachments.open({
           key,

@@ -64,7 +64,10 @@ export class Gate {
     return this.#signIn.ask(visitor, asked).then((access) => {
       connectionConfig.readOnly = access.isReadOnly;
       addToContext(access.context);
-      this.#context.budget.holders.set(connectionConfig, holderOf(access.userId, visitor.remote.address));
+      this.#context.budget.holders.set(
+        connectionConfig,
+        holderOf(access.userId, visitor.network, visitor.id),
+      );
       this.#passes.set(
         connectionConfig,
         new Pass(this.#context, this.#signIn, visitor, { payload: asked, access, startedAt }),

@@ -18,6 +18,8 @@ const REVOKED: Close = { code: CLOSE.normal, reason: "access-revoked" satisfies 
 
 /** The socket of a client, as the passes for its documents see it. An `address` names a document on that socket. */
 export interface Visitor extends Applicant {
+  /** See `RequestContext.network`. */
+  readonly network: string | undefined;
   /** See `Outbox.hold`. What is held for a document that ends is dropped. */
   hold(): () => void;
   /** Whether the client can be asked for a new token. */

@@ -79,7 +79,15 @@ function accept(
     oversized.add(key);
     node.clock.timer(RETURN_MS, () => oversized.delete(key)).unref?.();
   };
-  const arrival = { request, details, plain, remote: listener.remote, options, onClose };
+  const arrival = {
+    request,
+    details,
+    plain,
+    remote: listener.remote,
+    network: listener.network(),
+    options,
+    onClose,
+  };
   const open: OpenSocket = (socket) => {
     if (oversized.delete(key)) {
       socket.close(CLOSE.tooLarge, "");

@@ -48,7 +48,7 @@ export interface PlainClient {
 }
 
 /** The handshake of a socket, and what decides on its rights. */
-export interface Arrival extends Pick<Visitor, "remote" | "options"> {
+export interface Arrival extends Pick<Visitor, "remote" | "network" | "options"> {
   readonly request: Request;
   readonly details: Partial<ConnectionDetails>;
   readonly plain: PlainClient | undefined;
@@ -81,6 +81,7 @@ interface Part {
 export class Session implements SocketEvents, Visitor, Watcher {
   readonly id: string;
   readonly remote: Visitor["remote"];
+  readonly network: Visitor["network"];
   readonly options: Visitor["options"];
   readonly #context: Context;
   readonly #socket: Socket;
@@ -111,7 +112,7 @@ export class Session implements SocketEvents, Visitor, Watcher {
     copies: Copies,
     gate: Gate,
     socket: Socket,
-    { request, details, plain, remote, options, onClose }: Arrival,
+    { request, details, plain, remote, network, options, onClose }: Arrival,
   ) {
     const { cluster, hocuspocus } = context, { clock, random, connections, tally } = cluster.node;
     const { maxPendingDocuments = OPENING_MAX, timeout } = hocuspocus.configuration;
@@ -121,6 +122,7 @@ export class Session implements SocketEvents, Visitor, Watcher {
     this.#onClose = onClose;
     this.id = hex(random.bytes(16));
     this.remote = remote;
+    this.network = network;
     this.options = options;
     this.#sink = {
       takes: "nothing",

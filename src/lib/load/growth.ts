@@ -1,6 +1,7 @@
 /**
  * Decides whether a document or an actor may grow. When room runs out, the largest are refused first, so that small and
- * new ones go on. A _holder_ is a user, or the address of an anonymous client.
+ * new ones go on. A _holder_ is a user, or the address of an anonymous client, or its connection
+ * if that address may be a proxy's.
  */
 import type { ByteBudget } from "../byte_budget.ts";
 import type { Clock } from "../clock.ts";

@@ -1,6 +1,7 @@
 import { ipNumber } from "../../lib/net/ip_address.ts";
 import { memoryBytes } from "../../lib/runtime/memory.ts";
 import { RateLimit, RateLimits } from "../../lib/load/rate_limit.ts";
+import type { Proxies } from "./client_address.ts";
 import type { ClientSettings, RemoteAddress } from "./contract.ts";
 import { errorResponse } from "./errors.ts";
 import { Pace } from "./pace.ts";
@@ -34,6 +35,7 @@ export class ConnectionLimiter {
   readonly pace: Pace;
   readonly #settings: ClientSettings;
   readonly #connectionsMax: number;
+  readonly #perAddressMax: number;
   readonly #networks = new Map<string, number>();
   readonly #arrivals: RateLimits;
   #connections = 0;
@@ -45,8 +47,16 @@ export class ConnectionLimiter {
     this.pace = new Pace(settings.clock, settings.limits);
     this.#settings = settings;
     this.#connectionsMax = connectionsMax;
-    const perSecond = settings.limits.newConnectionsPerSecond;
-    this.#arrivals = new RateLimits({ burst: perSecond, perSecond }, ADDRESSES_MAX);
+    const { connectionsPerAddress, addressShare, newConnectionsBurst, newConnectionsPerSecond } =
+      settings.limits;
+    this.#perAddressMax = Math.min(
+      connectionsPerAddress,
+      Math.max(Math.floor(connectionsMax * addressShare), 1),
+    );
+    this.#arrivals = new RateLimits(
+      { burst: newConnectionsBurst, perSecond: newConnectionsPerSecond },
+      ADDRESSES_MAX,
+    );
   }
 
   /** Counts a new client, or returns an error response if a connection limit has been reached. */
@@ -61,11 +71,11 @@ export class ConnectionLimiter {
     if (this.pace.areHandlersStalled) {
       return this.#refusal(503, "unhandledBytes", limits.unhandledBytes, client);
     }
-    const network = proxies.mayBeProxy(client) ? undefined : networkOf(client.address);
+    const network = networkOf(client, proxies);
     if (network !== undefined) {
       const open = this.#networks.get(network) ?? 0;
-      if (open >= limits.connectionsPerAddress) {
-        return this.#refusal(429, "connectionsPerAddress", limits.connectionsPerAddress, client);
+      if (open >= this.#perAddressMax) {
+        return this.#refusal(429, "connectionsPerAddress", this.#perAddressMax, client);
       }
       if (limits.newConnectionsPerSecond < Infinity && !this.#arrivals.of(network).allows(clock.now())) {
         return this.#refusal(429, "newConnectionsPerSecond", limits.newConnectionsPerSecond, client);
@@ -107,15 +117,25 @@ export function connectionsInMemory({ messageBytesMax }: Pick<ClientSettings, "m
   return Math.floor(memoryBytes() / 2 / messageBytesMax);
 }
 
-/** Names who is charged for what a client adds to documents and actors: see ../../lib/load/growth.ts. */
-export function holderOf(userId: string | null | undefined, address: string): string {
-  return userId === null || userId === undefined ? `address ${networkOf(address)}` : `user ${userId}`;
+/**
+ * Names who is charged for what a client adds to documents and actors: see ../../lib/load/growth.ts. `network` is what
+ * `networkOf()` has returned.
+ */
+export function holderOf(
+  userId: string | null | undefined,
+  network: string | undefined,
+  connectionId: string,
+): string {
+  if (userId !== null && userId !== undefined) return `user ${userId}`;
+  return network === undefined ? `connection ${connectionId}` : `address ${network}`;
 }
 
 /**
  * Returns the key for the per-address limits: an IPv4 address, or the /64 prefix of an IPv6 address. One
- * client can control a whole /64 prefix.
+ * client can control a whole /64 prefix. Returns undefined if the address may be that of a proxy, which these limits spare.
  */
-export function networkOf(address: string): string {
+export function networkOf(client: RemoteAddress, proxies: Proxies): string | undefined {
+  if (proxies.mayBeProxy(client)) return undefined;
+  const { address } = client;
   return address.includes(":") ? String((ipNumber(address) ?? 0n) >> 64n) : address;
 }

@@ -92,6 +92,8 @@ export interface UpgradeOptions {
 /** The context that the listener attaches to each request. */
 export interface RequestContext {
   readonly remote: RemoteAddress;
+  /** Returns the key of the limits for an address. Undefined if the address may be that of a proxy. */
+  network(): string | undefined;
   /** Whether this process terminates TLS for the connection. */
   readonly usesTls: boolean;
   /** Whether the listener is bound to a loopback address, so that other machines cannot reach it directly. */

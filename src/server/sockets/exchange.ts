@@ -3,7 +3,7 @@ import { isLoopback } from "../../lib/net/loopback.ts";
 import { withoutPrefix } from "./client_address.ts";
 import type { ClientSettings, ExchangeSettings, RemoteAddress, RequestContext } from "./contract.ts";
 import { errorResponse } from "./errors.ts";
-import type { ConnectionLimiter, Visit } from "./connection_limiter.ts";
+import { type ConnectionLimiter, networkOf, type Visit } from "./connection_limiter.ts";
 import { type Carrier, HttpSocket, STREAM_HEADERS } from "./http_socket.ts";
 import { isPlainPath } from "./plain_path.ts";
 import type { WantedUpgrade } from "./wanted_upgrade.ts";
@@ -64,6 +64,7 @@ export async function exchange(
   let startStream: (() => void) | undefined;
   const context: RequestContext = {
     remote: settings.proxies.clientOf(remoteAddress(from), request.headers),
+    network: () => networkOf(context.remote, settings.proxies),
     usesTls: settings.usesTls,
     loopbackOnly: settings.loopbackOnly,
     messageBytes: settings.limits.messageBytes,

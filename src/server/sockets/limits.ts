@@ -23,11 +23,14 @@ export interface ServerLimits {
    * apply if you call `Bun.serve` yourself.
    */
   readonly connections?: number | false | undefined;
-  /** The maximum number of connected clients per address. Further clients get status 429. Default 1,000. */
+  /**
+   * The maximum number of connected clients per address. Further clients get status 429. Each actor of a page is a
+   * client of its own. Without this option, an address also gets at most three quarters of `connections`. Default 5,000.
+   */
   readonly connectionsPerAddress?: number | false | undefined;
   /**
    * The maximum number of new connections per second from one address. Further clients get status 429.
-   * Default 100.
+   * A burst of 5,000 is allowed, so that an office can reconnect at once, unless you lower this limit. Default 100.
    */
   readonly newConnectionsPerSecond?: number | false | undefined;
   /**
@@ -79,7 +82,10 @@ export interface ServerLimits {
 export interface ResolvedLimits {
   readonly connections: number | undefined;
   readonly connectionsPerAddress: number;
+  /** One address also gets at most this share of the listener's connections. */
+  readonly addressShare: number;
   readonly newConnectionsPerSecond: number;
+  readonly newConnectionsBurst: number;
   readonly messagesPerSecond: number;
   readonly bytesPerSecond: number;
   readonly messageBytes: number;
@@ -92,10 +98,15 @@ export interface ResolvedLimits {
 /** The longest message that Deno's own WebSocket client can receive. */
 const MESSAGE_BYTES_LIMIT = 64 * 1_048_576;
 
+/** Enough for an office of 50 people, each with three tabs that have 30 actors. */
+const OFFICE_CONNECTIONS = 5_000;
+
 const DEFAULTS: ResolvedLimits = {
   connections: undefined,
-  connectionsPerAddress: 1_000,
+  connectionsPerAddress: OFFICE_CONNECTIONS,
+  addressShare: 0.75,
   newConnectionsPerSecond: 100,
+  newConnectionsBurst: OFFICE_CONNECTIONS,
   messagesPerSecond: 10_000,
   bytesPerSecond: 16 * 1_048_576,
   messageBytes: 1_048_576,
@@ -132,9 +143,13 @@ export function resolveLimits(limits: ServerLimits = {}): ResolvedLimits {
   checkOptions<ServerLimits>(limits, RULES);
   const entries = Object.entries(given(limits));
   const unfinishedBytes = Math.max(DEFAULTS.unfinishedBytes, 2 * (limits.messageBytes ?? 0));
+  const perSecond = limits.newConnectionsPerSecond || DEFAULTS.newConnectionsPerSecond;
+  const isLowered = perSecond < DEFAULTS.newConnectionsPerSecond;
   return {
     ...DEFAULTS,
     unfinishedBytes,
+    addressShare: limits.connectionsPerAddress === undefined ? DEFAULTS.addressShare : Infinity,
+    newConnectionsBurst: isLowered ? perSecond : Math.max(perSecond, DEFAULTS.newConnectionsBurst),
     ...Object.fromEntries(entries.map(([name, value]) => [name, value === false ? Infinity : value])),
   };
 }
