@@ -8,6 +8,7 @@ describe.skipIf(withoutBrokers)("ordinary users go on beside one who", () => {
     ["opens large tables", "node", "engine"],
     ["has a photo in her cursor", "deno", "embedded"],
     ["pins long notes on many boards", "bun", "engine"],
+    ["sends pictures faster than a phone reads", "node", "embedded"],
     ["has 300 small documents on one socket", "bun", "embedded"],
   ])(
     "%s, on %s with the store %s",

@@ -5,6 +5,7 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { HocuspocusProvider, HocuspocusProviderWebsocket } from "@hocuspocus/provider";
 import { createClient, silentLogger } from "../../mod.ts";
+import { Line } from "../alarms/line.ts";
 import { startChild } from "../support/child.ts";
 import { startRedis } from "../support/redis.ts";
 import { commandFor, ROOT } from "../support/runtimes.ts";
@@ -58,6 +59,14 @@ export class Site {
     client.on("close", ({ code, reason }) => client.ends.push(reason || `${code}`));
     this.#held.defer(() => client.close());
     return client;
+  }
+
+  /** A client whose network can `stall()`. */
+  async phone(token) {
+    const line = this.#held.use(await Line.open(() => Number(new URL(this.#url).port)));
+    const client = createClient(`ws://127.0.0.1:${line.port}/ws`, { token, logger: silentLogger });
+    this.#held.defer(() => client.close());
+    return Object.assign(client, { stall: (isStalled) => line.stall(isStalled) });
   }
 
   player(token, name) {

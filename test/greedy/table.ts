@@ -125,6 +125,21 @@ export const FLOODS = {
       return repeat(600, (at) => publish(client, `room:hog${at % 30}`, 200_000));
     },
   },
+  "sends pictures faster than a phone reads": {
+    told: /^the phone is told of a gap$/,
+    async run(site) {
+      const client = site.client("hog"), phone = await site.phone("eva"), room = phone.channel("pictures");
+      const heard = [];
+      await room.subscribe();
+      room.on("subscribed", () => heard.push("is told of a gap"));
+      phone.on("disconnect", ({ code }) => heard.push(`is closed with ${code}`));
+      phone.stall(true);
+      await repeat(80, () => publish(client, "pictures", MB / 2));
+      phone.stall(false);
+      await until("the phone to hear of it", () => heard.length > 0, WAIT_MS);
+      return `the phone ${heard[0]}`;
+    },
+  },
   "joins thousands of channels": {
     told: /connectionChannelsMax/,
     run(site) {

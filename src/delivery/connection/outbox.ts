@@ -1,5 +1,5 @@
 import { type Bytes, compactBytes } from "../../lib/bytes.ts";
-import type { Clock, Timer } from "../../lib/clock.ts";
+import type { Clock } from "../../lib/clock.ts";
 import { CLOSE } from "../../lib/net/close_codes.ts";
 import { Deque } from "../../lib/collections/deque.ts";
 import { OrderedNameMap } from "../../lib/collections/name_map.ts";
@@ -16,21 +16,11 @@ import {
 import { PLAIN } from "../../protocol/plain/protocol.ts";
 import { ChannelBacklog } from "./channel_backlog.ts";
 import { type ClientMemory, type Consumer, type Shedder, SLOW_MS } from "./client_memory.ts";
+import { type Entry, entryOf, MESSAGE_OVERHEAD_BYTES, type SendOutcome } from "./entry.ts";
 import { Fill, type Pace } from "./fill.ts";
 import type { ConnectionSink } from "./sink.ts";
 
-/** The outcome of one `send()`. A subset of `Outcome` in `lib/outcome.ts`. */
-export type SendOutcome =
-  /** The socket has passed the whole message to the kernel. */
-  | "delivered"
-  /** The socket was closed before it had passed the whole message to the kernel. */
-  | "closed"
-  /**
-   * The message was rejected because the client's queue was full, or the node's memory budget was used up.
-   */
-  | "backpressure"
-  /** The deadline passed while the message was still in the queue. The message was not sent. */
-  | "timeout";
+export type { SendOutcome };
 
 /**
  * What happens to a new message when the client reads too slowly and its queue is full:
@@ -64,8 +54,6 @@ export const OUTBOX_DEFAULTS: OutboxOptions = {
   slowConsumer: "close",
 };
 
-/** A fixed overhead counted for each queued message, so that empty messages also count towards the limit. */
-const MESSAGE_OVERHEAD_BYTES = 64;
 /**
  * The memory overhead of a queued message, in bytes. Includes the objects that are allocated to send the
  * message and to report its outcome.
@@ -90,30 +78,6 @@ export interface OutboxCounters {
    * terminating the socket.
    */
   slowConsumers: number;
-}
-
-interface Entry {
-  /** The content of the message. Cleared once the socket has buffered it, to avoid keeping two copies. */
-  data: string | Bytes;
-  readonly bytes: number;
-  /**
-   * How many bytes of the message count towards `outboxBytesMax`. 0 for a message sent with `bounded: false`,
-   * and for one with a `channel`.
-   */
-  readonly weight: number;
-  readonly done: (outcome: SendOutcome) => void;
-  /** When the message expires, in `Clock.now()` milliseconds. Ignored once the socket has the message. */
-  expiresAt: number;
-  /** The value of `#handedBytes` right after this message was handed to the socket. */
-  end: number;
-  /** See `discard()`. */
-  readonly audience: string | undefined;
-  /** Set for a publication that may be dropped: see `publish()`. */
-  readonly channel: string | undefined;
-  /** Whether the message is in the queue or held. */
-  isWaiting: boolean;
-  /** Fires when a waiting message has used up half of its time behind publications. */
-  patience: Timer | undefined;
 }
 
 /** The messages that wait until the client's rights are known. */
@@ -352,10 +316,9 @@ export class Outbox implements Consumer, Shedder {
 
   /** Drops the waiting publications of the busiest channels, and tells the client. */
   shed(): void {
-    const channels = this.#backlog?.busiest() ?? [], isBusiest = new OrderedNameMap<true>();
-    for (const channel of channels) isBusiest.set(channel, true);
+    const busiest = (this.#backlog as ChannelBacklog).busiest();
     const stays = (entry: Entry): boolean => {
-      if (entry.channel === undefined || !isBusiest.has(entry.channel)) return true;
+      if (entry.channel === undefined || !busiest.has(entry.channel)) return true;
       // Otherwise, a client that reads nothing would seem to make progress.
       this.#totalHeldBytes -= entry.bytes + MESSAGE_MEMORY_BYTES;
       this.#settle(entry, "backpressure");
@@ -367,7 +330,7 @@ export class Outbox implements Consumer, Shedder {
     }
     if (this.#hold !== undefined) this.#hold.waiting = this.#hold.waiting.filter(stays);
     if (this.#roundEnd > 0) this.#tellMemory();
-    for (const channel of channels) this.#tellOfGap(channel);
+    for (const [channel] of busiest) this.#tellOfGap(channel);
   }
 
   /** A notice that still waits also covers this gap, because the client reloads only when it gets the notice. */
@@ -461,30 +424,20 @@ export class Outbox implements Consumer, Shedder {
     if (typeof data !== "string") entry.data = compactBytes(data);
     entry.isWaiting = true;
     if (channel !== undefined) {
-      const backlog = this.#backlog ??= new ChannelBacklog(this, this.#clock, this.#memory);
-      backlog.add(channel, bytes + MESSAGE_OVERHEAD_BYTES, pace);
-      if (backlog.weight > this.#memory.sparedBytes) this.#memory.shedders.add(this);
-    } else if (patienceMs < Infinity && this.#isBehindBurst) {
-      entry.patience = this.#clock.timer(patienceMs, () => this.#isBehindBurst && this.shed());
+      (this.#backlog ??= new ChannelBacklog(this, this.#clock, this.#memory)).add(channel, bytes, pace);
+    } else if (patienceMs < Infinity && this.#backlog?.isLong === true) {
+      entry.patience = this.#clock.timer(patienceMs, () => this.#backlog?.isLong && this.shed());
     }
     if (this.#hold !== undefined) return void this.#hold.waiting.push(entry);
     this.#makeQueues();
     this.#queue.pushBack(entry);
   }
 
-  /** Whether publications fill the queue. A slow client may need longer for one burst than a deadline allows. */
-  get #isBehindBurst(): boolean {
-    return (this.#backlog?.weight ?? 0) >= this.options.outboxBytesMax;
-  }
-
   /** Must be called when a message leaves the queue or the hold. */
   #endWait(entry: Entry): void {
     entry.isWaiting = false;
     entry.patience?.cancel();
-    if (entry.channel === undefined) return;
-    const backlog = this.#backlog as ChannelBacklog;
-    backlog.remove(entry.channel, entry.bytes + MESSAGE_OVERHEAD_BYTES);
-    if (backlog.weight <= this.#memory.sparedBytes) this.#memory.shedders.delete(this);
+    if (entry.channel !== undefined) this.#backlog?.remove(entry.channel, entry.bytes);
   }
 
   /**
@@ -760,28 +713,6 @@ export class Outbox implements Consumer, Shedder {
     this.#writableListeners = undefined;
     for (const listener of listeners) listener();
   }
-}
-
-function entryOf(
-  data: string | Bytes,
-  bytes: number,
-  weight: number,
-  done: Entry["done"],
-  audience?: string,
-  channel?: string,
-): Entry {
-  return {
-    data,
-    bytes,
-    weight,
-    done,
-    expiresAt: Infinity,
-    end: 0,
-    audience,
-    channel,
-    isWaiting: false,
-    patience: undefined,
-  };
 }
 
 /** Closes a sink and ignores any error it throws. */
