@@ -113,8 +113,8 @@ test("an actor gets the late messages of a client that no longer gets the actor'
   const stopped = leaving.cluster.shutdown();
   await untilClosing(client);
   for (const text of ["first", "second", "third"]) {
-    client.send(OPCODE.text, text);
-    await until(`the ${text} message`, () => handled.includes(text));
+    // Keeps sending, because a node on Bun closes a client that is silent for a second.
+    await until(`the ${text} message`, () => (client.send(OPCODE.text, text), handled.includes(text)));
   }
   await answerClose(client);
   await Promise.all([stopped, leaving.cluster.shutdown({ force: true })]);
