@@ -9,6 +9,13 @@ type Content = NonNullable<SharedType["_start"]>["content"];
 /** Characters with the same formats, or one other element of a sequence. */
 type Run = { readonly formats: string; text: string } | { readonly formats: string; readonly value: unknown };
 
+interface Description {
+  readonly keys: Record<string, unknown>;
+  readonly runs: readonly Run[];
+  /** Only a nested type has this. It is null unless the type is an element of XML. */
+  readonly tag?: string | null;
+}
+
 /** Returns the SHA-256 in hex of JSON with sorted keys. It is stored, so a change of this function makes all closed documents seem changed. */
 export function digestOf(doc: Doc): Promise<string> {
   // A root does not know its class until somebody asks for it, and exists from then on, also if it is empty.
@@ -17,11 +24,43 @@ export function digestOf(doc: Doc): Promise<string> {
   return sha256(utf8(JSON.stringify(sortedObject(roots))));
 }
 
+/**
+ * Like `digestOf`, for what a row of plain text keeps. Rich text counts only by its characters, without white space. The
+ * values of maps and arrays all count. For a document without any of this, equals `digestOf`.
+ */
+export function textDigestOf(doc: Doc): Promise<string> {
+  const roots = Array.from(doc.share, ([name, root]) => [name, withoutFormatting(describe(root))] as const)
+    .filter(([, content]) => content !== "");
+  return roots.length === 0 ? digestOf(doc) : sha256(utf8(JSON.stringify(sortedObject(roots))));
+}
+
+function withoutFormatting(value: unknown): unknown {
+  if (!isDescription(value)) return value;
+  if (isRichText(value)) return charactersIn(value).replace(/\s+/g, "");
+  const keys = Object.entries(value.keys).map(([key, each]) => [key, withoutFormatting(each)]);
+  const elements = value.runs.map((run) => "value" in run && withoutFormatting(run.value));
+  return keys.length + elements.length === 0 ? "" : { keys, elements };
+}
+
+function isDescription(value: unknown): value is Description {
+  return isPlainObject(value) && "runs" in value;
+}
+
+function isRichText(value: unknown): boolean {
+  if (!isDescription(value)) return false;
+  return typeof value.tag === "string" || value.runs.some((run) => "text" in run || isRichText(run.value));
+}
+
+function charactersIn(value: unknown): string {
+  if (!isDescription(value)) return "";
+  return value.runs.map((run) => "text" in run ? run.text : charactersIn(run.value)).join("");
+}
+
 async function sha256(bytes: Bytes): Promise<string> {
   return hex(new Uint8Array(await crypto.subtle.digest("SHA-256", bytes)));
 }
 
-function describe(type: SharedType): { keys: Record<string, unknown>; runs: Run[] } {
+function describe(type: SharedType): Description {
   if (type._map.size === 0) return { keys: {}, runs: runsOf(type) };
   const entries = [...type._map].filter(([, item]) => !item.deleted);
   const keys = sortedObject(entries.map(([key, item]) => [key, valuesIn(item.content).at(-1)]));

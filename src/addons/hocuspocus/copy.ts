@@ -9,7 +9,7 @@ import { patiently, RETRY_MS } from "../../store/log/patience.ts";
 import { type Context, inTime } from "./context.ts";
 import { type Reason, refusal } from "./reasons.ts";
 import { Additions } from "./additions.ts";
-import { digestOf } from "./content.ts";
+import { textDigestOf } from "./content.ts";
 import type { Database, Probe } from "./database.ts";
 import { Encoding } from "./encoding.ts";
 import { Footprint } from "./footprint.ts";
@@ -291,10 +291,10 @@ export class Copy {
 
   async #writeNote(isClosed: boolean): Promise<void> {
     const { clock, logger } = this.#context.cluster.node;
-    const digestOfLog = (): Promise<string> => this.catchUp().then(() => digestOf(this.document));
+    const textDigestOfLog = (): Promise<string> => this.catchUp().then(() => textDigestOf(this.document));
     try {
       await this.writer.kept;
-      await this.#database.note(this.name, isClosed, this.probe, digestOfLog);
+      await this.#database.note(this.name, isClosed, this.probe, textDigestOfLog);
       await this.catchUp();
     } catch (thrown) {
       this.#notes--;

@@ -7,7 +7,7 @@ import { offsetOfAppend } from "../../store/log/refusals.ts";
 import type { LogSettings, LogStore } from "../../store/log/store.ts";
 import { type Doc, Y } from "../../lib/runtime/packages/yjs.ts";
 import { isOpenElsewhere } from "./audience.ts";
-import { digestOf } from "./content.ts";
+import { digestOf, textDigestOf } from "./content.ts";
 import type { Context } from "./context.ts";
 import { underLease } from "./lease.ts";
 import { type EarlyTail, inspectLog, type Tail, tailOf } from "./reader.ts";
@@ -52,20 +52,20 @@ export class Database {
   }
 
   /**
-   * Notes in a saved log whether the document is closed, and whether the database has its content. `digestOfLog` is only
-   * called if that is not known yet. Rejects if the hook or the store fails.
+   * Notes in a saved log whether the document is closed, and whether the database has its text. `textDigestOfLog` is
+   * only called if that is not known yet. Rejects if the hook or the store fails.
    */
   async note(
     name: string,
     isClosed: boolean,
     probe: Probe,
-    digestOfLog: () => Promise<string>,
+    textDigestOfLog: () => Promise<string>,
   ): Promise<void> {
     if (!this.isComparable) return;
     await underLease(this.#context, name, async () => {
       const tail = await tailOf(this.#store, PREFIX + name);
       if (tail?.saved === undefined) return;
-      const digest = tail.saved.digest ?? await commonDigest(probe, digestOfLog);
+      const digest = tail.saved.digest ?? await digestOfRow(probe, textDigestOfLog);
       const isNews = isClosed !== tail.saved.isClosed || digest !== tail.saved.digest;
       if (isNews) await this.#append(name, tail, { isClosed, digest });
     });
@@ -123,8 +123,8 @@ export class Database {
       (logged, latestDigest) =>
         latestDigest && probe(async (loaded) => {
           const merges = loaded.store.clients.keys().some((client) => logged.store.clients.has(client));
-          const digest = await digestOf(loaded);
-          const isKnown = digest === latestDigest || digest === await digestOf(logged);
+          const [digest, text] = await digestsOf(loaded);
+          const isKnown = digest === latestDigest || text === await textDigestOf(logged);
           return merges || isKnown ? undefined : latestDigest;
         }),
     );
@@ -181,9 +181,17 @@ export class Database {
   }
 }
 
-async function commonDigest(probe: Probe, digestOfLog: () => Promise<string>): Promise<string | undefined> {
-  const loaded = await probe(digestOf);
-  return loaded === await digestOfLog() ? loaded : undefined;
+/** Resolves with the digest of what the hook gives, if that has the same text as the log. */
+async function digestOfRow(
+  probe: Probe,
+  textDigestOfLog: () => Promise<string>,
+): Promise<string | undefined> {
+  const [digest, text] = await probe(digestsOf);
+  return text === await textDigestOfLog() ? digest : undefined;
+}
+
+function digestsOf(doc: Doc): Promise<[digest: string, text: string]> {
+  return Promise.all([digestOf(doc), textDigestOf(doc)]);
 }
 
 /** Returns undefined for a document that nobody has written to. */

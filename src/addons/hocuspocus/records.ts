@@ -53,7 +53,7 @@ export interface LogRecord {
 export interface Saved {
   /** Whether the node that has written this was closing the document. */
   readonly isClosed: boolean;
-  /** That of the content, if `onLoadDocument` is known to have given the same. */
+  /** That of what `onLoadDocument` has given, if that is known to have had the same text. */
   readonly digest: string | undefined;
 }
 

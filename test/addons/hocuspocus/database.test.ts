@@ -1,7 +1,7 @@
 import { describe, expect, test } from "bun:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import * as Y from "yjs";
-import { digestOf } from "../../../src/addons/hocuspocus/content.ts";
+import { digestOf, textDigestOf } from "../../../src/addons/hocuspocus/content.ts";
 import { tailOf } from "../../../src/addons/hocuspocus/reader.ts";
 import { DOCUMENT_DIGESTS } from "../../../src/peers/link/capabilities.ts";
 import { someRedis, withoutBrokers } from "../../support/redis.ts";
@@ -84,6 +84,23 @@ describe("a change in the database", () => {
     ann.leave();
     await site.unloaded();
     expect(await visit(site)).toBe("new");
+  });
+
+  test("wins although the row lacks the formatting, which stays until then", async () => {
+    await using site = await siteWith(FROM_ROW);
+    const ann = site.page(site.nodes[0], "plan");
+    ann.text.insert(0, "Price: 100", { bold: true });
+    await ann.saved();
+    ann.leave();
+    await site.unloaded();
+    await visit(site);
+    const unchanged = await site.nodes[0].all.read("plan");
+    expect(unchanged.getText("text").toDelta()).toEqual([{
+      insert: "Price: 100",
+      attributes: { bold: true },
+    }]);
+    site.change("plan", "Price: 900");
+    expect([await visit(site, " euros"), site.read("plan")]).toEqual(["Price: 900", "Price: 900 euros"]);
   });
 
   test("is loaded once by nodes that open the document at the same time", async () => {
@@ -210,6 +227,17 @@ describe("the log wins", () => {
     await visit(site, " Ann");
     template = "Hello";
     expect(await visit(site)).toBe("Hi Ann");
+  });
+
+  test("over a changed template whose text is untouched, if a map has edits", async () => {
+    let template = "Board";
+    const hooks = { onLoadDocument: async () => built(template), onStoreDocument: undefined };
+    await using site = await Site.start(1, { hooks });
+    const [{ all }] = site.nodes;
+    await all.edit("plan", (doc) => doc.getMap("shapes").set("circle", { x: 1 }));
+    await site.unloaded();
+    template = "Whiteboard";
+    expect((await all.read("plan")).getMap("shapes").toJSON()).toEqual({ circle: { x: 1 } });
   });
 
   test("over a template that differs each time", async () => {
@@ -349,7 +377,7 @@ test("with gc off, a copy that reads its log again keeps what others have delete
 });
 
 describe("the digest of a document", () => {
-  function article(edit = () => {}) {
+  function article(edit = () => {}, digest = digestOf) {
     const doc = new Y.Doc(), paragraph = new Y.XmlElement("p"), text = new Y.XmlText();
     doc.getXmlFragment("body").push([paragraph]);
     paragraph.push([text]);
@@ -361,8 +389,28 @@ describe("the digest of a document", () => {
     edit({ doc, paragraph, text });
     const loaded = new Y.Doc();
     Y.applyUpdate(loaded, Y.encodeStateAsUpdate(doc));
-    return digestOf(loaded);
+    return digest(loaded);
   }
+
+  test("ignores formats, elements and spaces if it is that of the text, but no word and no value", async () => {
+    const isSameText = async (edit) =>
+      await article(edit, textDigestOf) === await article(undefined, textDigestOf);
+    expect(
+      await Promise.all([
+        ({ text }) => text.format(0, 1, { bold: {} }),
+        ({ text }) => text.insert(0, "\n"),
+        ({ paragraph }) => paragraph.setAttribute("align", "right"),
+        ({ paragraph }) => paragraph.push([new Y.XmlElement("br")]),
+        ({ doc }) => doc.getXmlFragment("notes").push([new Y.XmlElement("p")]),
+        ({ text }) => text.insert(0, "x"),
+        ({ doc }) => doc.getMap("meta").set("size", { width: 1, height: 3 }),
+        ({ doc }) => doc.getArray("tags").push(["b"]),
+      ].map(isSameText)),
+    ).toEqual([true, true, true, true, true, false, false, false]);
+    const picture = new Y.Doc();
+    picture.getXmlFragment("body").push([new Y.XmlElement("img")]);
+    expect(await textDigestOf(picture)).not.toBe(await textDigestOf(new Y.Doc()));
+  });
 
   test("does not depend on authors, deleted text, the order of keys or empty roots", async () => {
     const roundabout = await article(({ doc, text }) => {
