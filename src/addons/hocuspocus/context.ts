@@ -4,6 +4,7 @@ import { within } from "../../lib/within.ts";
 import type { Hocuspocus } from "../../lib/runtime/packages/yjs.ts";
 import type { Budget } from "./budget.ts";
 import { refusal } from "./reasons.ts";
+import type { Stamps } from "./stamps.ts";
 
 /** What the hooks of Hocuspocus have returned for one client of one document. */
 export type HookContext = Readonly<Record<string, unknown>>;
@@ -12,6 +13,7 @@ export interface Context {
   readonly cluster: ClusterManager;
   readonly hocuspocus: Hocuspocus;
   readonly budget: Budget;
+  readonly stamps: Stamps;
   readonly keepMs: number | undefined;
   readonly documentBytesMax: number;
   readonly hookTimeoutMs: number;

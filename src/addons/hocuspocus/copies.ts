@@ -16,6 +16,7 @@ import { Copy, DOUBLED } from "./copy.ts";
 import { Database, type Probe } from "./database.ts";
 import { eraseLog } from "./erase.ts";
 import { SYNC } from "./frames.ts";
+import { contextOf, lastEditorInLog } from "./last_editor.ts";
 import { type LoadPayload, optionsOf, probeOf, type YjsOptions } from "./probe.ts";
 import { type EarlyTail, tailOf } from "./reader.ts";
 import { PREFIX } from "./records.ts";
@@ -123,6 +124,7 @@ export class Copies {
       const holder = this.#context.budget.holders.get(connection);
       if (holder !== undefined) copy.footprint.holders.add(holder);
       this.watchers.get(connection.webSocket)?.connected(connection, copy);
+      if (copy.isUnsaved && !connection.readOnly) this.#saves.visited(copy.name, connection.context);
       return run();
     },
     beforeSync: async ({ document, connection, type, payload }, run) => {
@@ -138,12 +140,11 @@ export class Copies {
       copy.signal.throwIfAborted();
       if (type === SYNC.answer) this.watchers.get(connection.webSocket)?.answered(connection);
     },
-    onStoreDocument: async ({ document, lastContext, lastTransactionOrigin: origin }, run) => {
+    onStoreDocument: async (payload, run) => {
+      const { document, lastTransactionOrigin: origin } = payload;
       // Hocuspocus queues a save for each debounce, also behind a slow one. The first of them has all edits.
       const isOfEdit = (origin as { source?: string } | null)?.source === "connection";
-      if (!isOfEdit || this.#copies.get(document)?.isEdited === true) {
-        await this.#save(document, lastContext, run);
-      }
+      if (!isOfEdit || this.#copies.get(document)?.isEdited === true) await this.#save(payload, run);
     },
     afterStoreDocument: async ({ document }, run) => document.isDestroyed ? undefined : await run(),
     beforeUnloadDocument: async ({ document }, run) => {
@@ -205,7 +206,7 @@ export class Copies {
     const probe: Probe = probeOf(this.#context, hooks, payload);
     const { budget } = this.#context;
     const holder = budget.holders.get(payload.connectionConfig);
-    const copy = new Copy(this.#context, this.database, document, probe, holder);
+    const copy = new Copy(this.#context, this.database, document, probe, holder, payload.context);
     const relaying = relay(this.#context, copy);
     this.#copies.set(document, copy);
     const early = await tailOf(logs.store, PREFIX + name).then(
@@ -246,8 +247,13 @@ export class Copies {
     return thrown instanceof FlotillaError ? refusal("try-again-later", thrown.code, thrown.message) : thrown;
   }
 
-  async #save(document: Document, lastContext: unknown, run: RunHooks): Promise<void> {
-    const copy = this.#copies.get(document) as Copy, { name } = document;
+  async #save(payload: Payloads["onStoreDocument"], run: RunHooks): Promise<void> {
+    const copy = this.#copies.get(payload.document) as Copy, { name } = copy;
+    // Hocuspocus has an empty context for the server's own edit, and for one that has waited for another node's.
+    if (contextOf(payload.lastTransactionOrigin) === undefined) {
+      payload.lastContext = await copy.lastEditor.context();
+    }
+    const { lastContext } = payload;
     let running: Promise<unknown> | undefined, skip: unknown;
     const repeat = (): void => this.#saves.repeat(name, lastContext), saved = this.#saves.begin(name);
     const mayHaveOverwritten = (): void => (copy.writer.markUnsaved(), repeat());
@@ -257,7 +263,7 @@ export class Copies {
         thrown?.name === "SkipFurtherHooksError" ? skip = thrown : Promise.reject(thrown)
       );
     try {
-      if (await copy.save(runHooks)) saved();
+      if (await copy.save(runHooks, this.#saves.counts(lastContext))) saved();
       else mayHaveOverwritten();
     } catch (thrown) {
       if (copy.fate === "document-erased") return;
@@ -290,6 +296,16 @@ export class Copies {
       requestParameters: new URLSearchParams(),
     });
     return { probe, options: optionsOf(document) };
+  }
+
+  /** Resolves with undefined if the document has no last editor, or if this node cannot read her context. */
+  async lastContextOf(name: string): Promise<unknown> {
+    const copy = this.#copyOf(name);
+    return await copy?.lastEditor.context() ?? (await lastEditorInLog(this.#context, name))?.context;
+  }
+
+  #copyOf(name: string): Copy | undefined {
+    return this.#copies.get(this.#context.hocuspocus.documents.get(name) as Document);
   }
 
   /** Resolves when the store has all edits of an open document. Rejects if its copy ends first. */

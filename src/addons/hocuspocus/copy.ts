@@ -13,6 +13,7 @@ import { textDigestOf } from "./content.ts";
 import type { Database, Probe } from "./database.ts";
 import { Encoding } from "./encoding.ts";
 import { Footprint } from "./footprint.ts";
+import { contextOf, LastEditor } from "./last_editor.ts";
 import { underLease } from "./lease.ts";
 import { optionsOf } from "./probe.ts";
 import { type EarlyTail, Reader } from "./reader.ts";
@@ -24,6 +25,7 @@ import {
   type LogRecord,
   PREFIX,
   savedUpTo,
+  stampIn,
   updatesIn,
   wasErasedBetween,
 } from "./records.ts";
@@ -57,6 +59,7 @@ export class Copy {
   readonly writer: Writer;
   readonly footprint: Footprint;
   readonly encoding: Encoding;
+  readonly lastEditor: LastEditor;
   readonly signal: AbortSignal;
   /** Set if the copy has ended before Hocuspocus has unloaded it. */
   fate: Reason | undefined;
@@ -78,13 +81,14 @@ export class Copy {
   #comparison: Timer | undefined;
   #lastNote: Promise<void> = Promise.resolve();
 
-  /** `holder` opens the document. Throws if the node has no memory for it. */
+  /** `holder` opens the document, with `hookContext`. Throws if the node has no memory for it. */
   constructor(
     context: Context,
     database: Database,
     document: Document,
     probe: Probe,
     holder: string | undefined,
+    hookContext: unknown,
   ) {
     const { logs, clock } = context.cluster.node, ending = new AbortController();
     this.#context = context;
@@ -95,6 +99,7 @@ export class Copy {
     this.signal = ending.signal;
     this.footprint = new Footprint(context, document, holder, () => this.end("memory-limit"));
     this.encoding = new Encoding(context, document, this.footprint);
+    this.lastEditor = new LastEditor(context.stamps, this.name, hookContext, () => this.#reader.stamp);
     this.writer = new Writer(context, this);
     this.#changes = new Changes(logs.store, PREFIX + this.name, clock);
     this.#reader = this.#newReader();
@@ -106,6 +111,11 @@ export class Copy {
         this.#cause ?? refusal(this.fate ?? "try-again-later", "closed", `cannot use ${this.#title}: ${why}`),
       );
     });
+  }
+
+  /** Whether the log has an edit that no save has covered, as far as this copy has read it. */
+  get isUnsaved(): boolean {
+    return this.#reader.saved === undefined && !this.#isEmpty;
   }
 
   get #title(): string {
@@ -146,14 +156,16 @@ export class Copy {
       isUnmarked = false;
       this.isEdited = true;
       this.footprint.add(update);
+      this.lastEditor.edited(contextOf(origin));
       writer.add(update);
     });
     if (added.length === 0) return;
     this.footprint.admitLoaded(added);
+    const body = bodyOf(added, await this.lastEditor.stampIfNew());
     // A node that was frozen has lost its lease. The order keeps it from adding a second template.
     const appended = wasEmpty
-      ? writer.append(KINDS.filled, bodyOf(added), `0${offset}`)
-      : writer.append(KINDS.updates, bodyOf(added));
+      ? writer.append(KINDS.filled, body, `0${offset}`)
+      : writer.append(KINDS.updates, body);
     const end = await inTime(clock, hookTimeoutMs, `keep ${this.#title}`, appended);
     if (end === undefined) return added.forEach((update) => writer.add(update));
     if (!wasEmpty) return;
@@ -208,9 +220,9 @@ export class Copy {
 
   /**
    * Runs the application's `onStoreDocument` with all that the log has. Resolves with false if it may have overwritten
-   * the later save of another node.
+   * the later save of another node. Unless the save `counts`, the log stays unsaved.
    */
-  async save(runHooks: () => Promise<unknown>): Promise<boolean> {
+  async save(runHooks: () => Promise<unknown>, counts: boolean): Promise<boolean> {
     const { cluster: { node: { clock, logger } }, hookTimeoutMs } = this.#context;
     const awhile = (work: Promise<unknown>): Promise<unknown> =>
       inTime(clock, APPEND_MS, "append", work).catch((thrown: unknown) => {
@@ -228,7 +240,7 @@ export class Copy {
       const reader = this.#reader, { offset } = reader;
       this.isEdited = false;
       await inTime(clock, hookTimeoutMs, `run onStoreDocument for ${this.#title}`, runHooks());
-      if (offset === undefined || reader.offset !== offset) return;
+      if (!counts || offset === undefined || reader.offset !== offset) return;
       await awhile(this.writer.append(KINDS.saved, savedUpTo(offset)));
       this.#compareSoon();
     });
@@ -240,7 +252,9 @@ export class Copy {
     if (info.bytes <= 2 * this.footprint.leastBytes + SLACK_BYTES) return;
     const state = this.footprint.measure(), { store } = this.#context.cluster.node.logs;
     if (info.bytes <= 2 * state.length + SLACK_BYTES) return;
-    if (await this.writer.append(KINDS.snapshot, bodyOf([state])) === undefined) return;
+    if (await this.writer.append(KINDS.snapshot, bodyOf([state], this.lastEditor.stamp)) === undefined) {
+      return;
+    }
     await store.write(PREFIX + this.name, { kind: "trim", offset: covered });
     await this.catchUp();
   }
@@ -327,7 +341,10 @@ export class Copy {
     const updates: Uint8Array[] = [], { pendingStructs, pendingDs } = this.document.store;
     for (const record of records) {
       if (record.writer === this.writer.id) this.#ownOffset = record.offset;
-      else for (const update of updatesIn(record)) updates.push(update);
+      else {
+        for (const update of updatesIn(record)) updates.push(update);
+        this.lastEditor.stamp = stampIn(record) ?? this.lastEditor.stamp;
+      }
     }
     // Yjs holds a client's update back until it has what that builds on, and then emits both as one.
     this.#apply(updates, pendingStructs === null && pendingDs === null ? REMOTE : { source: "local" });
@@ -364,6 +381,7 @@ export class Copy {
     if (!Y.snapshotContainsUpdate(Y.snapshot(stored), lacking)) this.writer.add(lacking);
     if (!reader.isFilled && !this.#isEmpty) this.#markFilled();
     this.#reader = reader;
+    this.lastEditor.stamp = reader.stamp ?? this.lastEditor.stamp;
     stored.destroy();
   }
 

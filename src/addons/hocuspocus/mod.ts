@@ -26,6 +26,7 @@ import { ADDRESS_BYTES_MAX } from "./frames.ts";
 import { Gate } from "./gate.ts";
 import { serveOperators } from "./operators.ts";
 import { routesOf } from "./routes.ts";
+import { Stamps } from "./stamps.ts";
 import { type DocumentList, type DocumentListOptions, Upkeep } from "./upkeep.ts";
 
 export type { DocumentList, DocumentListOptions, ListedDocument } from "./upkeep.ts";
@@ -70,14 +71,15 @@ export interface Documents extends ServedProtocol {
   list(options?: DocumentListOptions): Promise<DocumentList>;
   /**
    * Resolves with a private copy of a document, or with undefined if neither the store nor `onLoadDocument` has content for
-   * it. Opens, creates and saves nothing. The hook gets `context`, by default an empty one. Rejects like `erase()`, or
+   * it. Opens, creates and saves nothing. The hook gets `context`, by default that of the last editor. Rejects like `erase()`, or
    * with the hook's error.
    */
   read(name: string, context?: object): Promise<Doc | undefined>;
   /**
    * Opens or creates a document, and runs `change` in one transaction. Resolves with its result when the store has the
-   * change. Your hooks get `context`. Rejects like `read()`, and with `closed` if the document is erased meanwhile. After
-   * `timeout`, the change may still be kept. If `change` throws, what it has changed until then stays.
+   * change. Your hooks get `context`; without it, those that load and store get the last editor's. Rejects like `read()`,
+   * and with `closed` if the document is erased meanwhile. After `timeout`, the change may still be kept. If `change`
+   * throws, what it has changed until then stays.
    */
   edit<Result>(name: string, change: (document: Doc) => Result, context?: object): Promise<Awaited<Result>>;
   /**
@@ -131,7 +133,8 @@ export function documents<Context>(
   const userIdOf = (options.userId ?? usualUserId) as (context: HookContext) => unknown;
   const { userBytesPerHour = Math.max(USER_BYTES_PER_HOUR_DEFAULT, 2 * documentBytesMax) } = options;
   const budget = new Budget(cluster.node, options.memoryBytesMax, userBytesPerHour);
-  const context = { cluster, hocuspocus, budget, keepMs, documentBytesMax, hookTimeoutMs, userIdOf };
+  const stamps = new Stamps(cluster.node.options, cluster.node.random);
+  const context = { cluster, hocuspocus, budget, stamps, keepMs, documentBytesMax, hookTimeoutMs, userIdOf };
   const copies = new Copies(context);
   const gate = new Gate(context);
   const upkeep = new Upkeep(context, copies);

@@ -1,9 +1,19 @@
+import type { Bytes } from "../../lib/bytes.ts";
 import { shown } from "../../lib/errors.ts";
 import { eraOf } from "../../lib/offset.ts";
 import { unknownFormat } from "../../store/log/records.ts";
 import type { LogInfo, LogStore, Query, Slice } from "../../store/log/store.ts";
 import { type Doc, Y } from "../../lib/runtime/packages/yjs.ts";
-import { Assembler, CONTENT_TYPE, KINDS, type LogRecord, type Saved, savedIn, updatesIn } from "./records.ts";
+import {
+  Assembler,
+  CONTENT_TYPE,
+  KINDS,
+  type LogRecord,
+  type Saved,
+  savedIn,
+  stampIn,
+  updatesIn,
+} from "./records.ts";
 
 const SLICE = { limit: 1_000, bytesMax: 262_144 } as const;
 const LAST_ENTRY: Query = { direction: "backward", limit: 1, bytesMax: 1, isFresh: true };
@@ -25,6 +35,11 @@ export interface Tail {
 export interface EarlyTail {
   readonly tail: Tail | undefined;
   readonly readAt: number;
+}
+
+/** Whether a log ends with an edit that no save has covered. */
+export function isUnsaved(tail: Tail | undefined): tail is Tail {
+  return tail !== undefined && !tail.isEmpty && tail.saved === undefined;
 }
 
 /** Resolves with undefined if there is no log. */
@@ -65,6 +80,16 @@ export async function inspectLog<Result>(
   }
 }
 
+/** Resolves with a reader that has passed all records of a log to `take`, some perhaps twice. */
+export async function readLog(
+  store: Pick<LogStore, "read" | "peek">,
+  name: string,
+  take: (records: readonly LogRecord[]) => void = () => {},
+): Promise<Reader> {
+  const reader = new Reader(store, name);
+  return await reader.read(true, take) ? reader : await readLog(store, name, take);
+}
+
 function demandKnownFormat(name: string, { contentType }: LogInfo): void {
   if (`${contentType}.`.startsWith(`${CONTENT_TYPE}.`)) return;
   throw unknownFormat(`read the log ${shown(name)}`, contentType);
@@ -79,6 +104,8 @@ export class Reader {
   isFilled = false;
   /** What the latest entry says. */
   saved: Saved | undefined;
+  /** That of the last editor. */
+  stamp: Bytes | undefined;
   readonly assembler: Assembler = new Assembler();
   readonly #store: Pick<LogStore, "read" | "peek">;
   readonly #name: string;
@@ -118,6 +145,9 @@ export class Reader {
         const record = this.assembler.take(entry, this.offset);
         if (record !== undefined) records.push(record);
         this.saved = record && savedIn(record);
+        // The entries before a snapshot are trimmed, and that of release 0.6 has no stamp.
+        if (record?.kind === KINDS.snapshot) this.stamp = undefined;
+        this.stamp = (record && stampIn(record)) ?? this.stamp;
         // Release 0.5 has written no `filled` for a document that began empty.
         this.isFilled ||= record?.kind === KINDS.filled || record?.kind === KINDS.snapshot ||
           this.saved !== undefined;

@@ -5,7 +5,7 @@
  *   head = kind: 1 byte | writer: varint
  */
 import type { Bytes } from "../../lib/bytes.ts";
-import { hex, unhex } from "../../lib/bytes.ts";
+import { concatBytes, hex, unhex } from "../../lib/bytes.ts";
 import { ByteReader, ByteWriter } from "../../lib/codec/varint.ts";
 import { countOf } from "../../lib/offset.ts";
 import { cutRecord, entryOfPiece, isLastPiece, Joiner, readPiece } from "../../store/log/records.ts";
@@ -21,7 +21,7 @@ export const REPLACED_PREFIX = "./replaced/";
 export const CONTENT_TYPE = "application/x-flotilla-document.1";
 
 export const KINDS = {
-  /** Updates of Yjs, each behind its length. */
+  /** Updates of Yjs, each behind its length. The last one may be `EMPTY_UPDATE` with a stamp behind it: see stamps.ts. */
   updates: 1,
   /** Like `updates`, with the whole document. It cancels the records whose last piece is still missing. */
   snapshot: 2,
@@ -37,6 +37,8 @@ export const KINDS = {
 } as const;
 
 const HEAD_BYTES_MAX = 24;
+/** No authors, and no deletions. Yjs reads no further, so release 0.6 ignores a stamp. */
+const EMPTY_UPDATE = Uint8Array.of(0, 0);
 const SAVED_VERSION = 2;
 const REPLACEMENT = /\.r\w+$/;
 const WHAT = "an entry of a document";
@@ -80,13 +82,30 @@ export function piecesOf(kind: number, writer: number, body: Uint8Array, entryBy
   return cutRecord(body, entryBytesMax - HEAD_BYTES_MAX).map((piece) => entryOfPiece(writeHead, piece));
 }
 
-export function bodyOf(updates: readonly Uint8Array[]): Bytes {
+export function bodyOf(updates: readonly Uint8Array[], stamp?: Bytes): Bytes {
   const body = new ByteWriter();
   for (const update of updates) body.bytes(update);
+  if (stamp !== undefined) body.bytes(concatBytes(EMPTY_UPDATE, stamp));
   return body.take();
 }
 
-export function updatesIn({ kind, body }: LogRecord): Uint8Array[] {
+export function updatesIn(record: LogRecord): Uint8Array[] {
+  return partsOf(record).filter((part) => !hasStamp(part));
+}
+
+/** Returns a copy, which does not keep the record in memory. */
+export function stampIn(record: LogRecord): Bytes | undefined {
+  const last = partsOf(record).at(-1);
+  return last !== undefined && hasStamp(last)
+    ? new Uint8Array(last.subarray(EMPTY_UPDATE.length))
+    : undefined;
+}
+
+function hasStamp(part: Uint8Array): boolean {
+  return part.length > EMPTY_UPDATE.length && part[0] === 0 && part[1] === 0;
+}
+
+function partsOf({ kind, body }: LogRecord): Uint8Array[] {
   const updates: Uint8Array[] = [], reader = new ByteReader(body, WHAT);
   if (kind === KINDS.saved || kind === KINDS.erased) return updates;
   while (!reader.done) updates.push(reader.bytes(Infinity));

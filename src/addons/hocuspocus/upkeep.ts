@@ -3,10 +3,11 @@ import { FlotillaError, shown } from "../../lib/errors.ts";
 import { checkOptions, whole } from "../../lib/option_rules.ts";
 import { type Doc, type Document, Y } from "../../lib/runtime/packages/yjs.ts";
 import { within } from "../../lib/within.ts";
+import { patiently } from "../../store/log/patience.ts";
 import { isOpenElsewhere } from "./audience.ts";
 import type { Context } from "./context.ts";
 import { checkName, type Copies } from "./copies.ts";
-import { tailOf } from "./reader.ts";
+import { isUnsaved, tailOf } from "./reader.ts";
 import { PREFIX } from "./records.ts";
 
 const LIST_LIMIT = { default: 100, max: 1_000 } as const;
@@ -81,8 +82,9 @@ export class Upkeep {
   }
 
   /** See `Documents.read`. */
-  async read(name: string, hookContext: unknown = {}): Promise<Doc | undefined> {
+  async read(name: string, given?: unknown): Promise<Doc | undefined> {
     checkName(name);
+    const hookContext = given ?? await this.#copies.lastContextOf(name) ?? {};
     const { probe, options } = await this.#copies.probeWithoutCopy(name, hookContext);
     const state = await this.#copies.database.currentState(name, probe);
     if (state === undefined) return undefined;
@@ -95,7 +97,7 @@ export class Upkeep {
   async edit<Result>(
     name: string,
     change: (document: Doc) => Result,
-    hookContext: unknown = {},
+    hookContext?: unknown,
   ): Promise<Awaited<Result>> {
     const { cluster, hocuspocus, hookTimeoutMs } = this.#context;
     const action = `edit the document ${shown(name)}`;
@@ -104,7 +106,8 @@ export class Upkeep {
       const rule = `the change must be a function that gets the document, not ${shown(change)}`;
       throw new FlotillaError("invalid-option", `cannot ${action}: ${rule}`);
     }
-    const connection = await hocuspocus.openDirectConnection(name, hookContext);
+    const loader = hookContext ?? await this.#contextToEdit(name, action);
+    const connection = await hocuspocus.openDirectConnection(name, loader);
     const document = connection.document as Document;
     try {
       const origin = { source: "local", context: hookContext };
@@ -120,5 +123,16 @@ export class Upkeep {
       document.removeDirectConnection();
       void hocuspocus.unloadDocument(document);
     }
+  }
+
+  /** With an empty context, a hook might store the edits of a crashed node in the wrong place, and the old row would win. */
+  async #contextToEdit(name: string, action: string): Promise<unknown> {
+    const { clock, logs } = this.#context.cluster.node;
+    const context = await patiently(clock, () => this.#copies.lastContextOf(name));
+    if (context !== undefined) return context;
+    const tail = await patiently(clock, () => tailOf(logs.store, PREFIX + name));
+    if (!isUnsaved(tail) || await isOpenElsewhere(this.#context, name)) return {};
+    const why = "it has unsaved edits whose context is unknown; pass a context for your hooks, or {}";
+    throw new FlotillaError("invalid-option", `cannot ${action}: ${why}`);
   }
 }

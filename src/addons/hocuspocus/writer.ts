@@ -1,4 +1,4 @@
-import { getUint48 } from "../../lib/bytes.ts";
+import { type Bytes, getUint48 } from "../../lib/bytes.ts";
 import { sleep } from "../../lib/clock.ts";
 import { FlotillaError, hasCode, reasonOf, shown } from "../../lib/errors.ts";
 import { storeHasRoomFor } from "../../lib/load/growth.ts";
@@ -17,6 +17,7 @@ export interface Author {
   readonly name: string;
   readonly signal: AbortSignal;
   readonly footprint: { readonly bytes: number };
+  readonly lastEditor: { stampIfNew(): Promise<Bytes | undefined> };
   /** Reads the log to its end. Resolves with the offset of this writer's latest record that readers have accepted. */
   catchUp(): Promise<string | undefined>;
 }
@@ -53,7 +54,7 @@ export class Writer {
     if (this.#updates.push(update) > 1) return;
     void this.#inTurn(async () => {
       if (!this.#mayGrow) await this.#insist(() => this.#demandRoom());
-      const body = bodyOf(this.#updates.splice(0));
+      const body = bodyOf(this.#updates.splice(0), await this.#author.lastEditor.stampIfNew());
       while (await this.#write(KINDS.updates, body) === undefined);
     });
   }
