@@ -10,16 +10,18 @@ import {
   type HookPayloadByName,
   Y,
 } from "../../lib/runtime/packages/yjs.ts";
+import { isOpenElsewhere } from "./audience.ts";
 import { type Context, inTime } from "./context.ts";
 import { type Reason, refusal } from "./reasons.ts";
 import { Copy, DOUBLED } from "./copy.ts";
 import { Database, type Probe } from "./database.ts";
 import { eraseLog } from "./erase.ts";
+import { erasedAuthors, isErasedCopy, refusalOfCopy, restores } from "./erased_copies.ts";
 import { SYNC } from "./frames.ts";
 import { contextOf, lastEditorInLog } from "./last_editor.ts";
 import { type LoadPayload, optionsOf, probeOf, type YjsOptions } from "./probe.ts";
 import { type EarlyTail, tailOf } from "./reader.ts";
-import { PREFIX } from "./records.ts";
+import { PREFIX, wasErasedBetween } from "./records.ts";
 import { type Relay, relay } from "./relay.ts";
 import { Saves } from "./saves.ts";
 import { stepsFor } from "./weight.ts";
@@ -30,6 +32,9 @@ const PEERS_MS = 250;
 const IDLE_CHECK_MS = 20;
 /** How long a shutdown waits to note that documents are closed, in ms. Another node makes up for the rest. */
 const CLOSE_MS = 2_000;
+/** How long an erasure waits for the other nodes to end their copies, in ms. A silent one does that when it reads the log. */
+const ENDING_MS = 2_000;
+const ERASED_TOPIC = "flotilla.documents.erased";
 
 /** Keeps Hocuspocus from unloading a document. Without a message, it is not printed. */
 const KEEP = new FlotillaError("conflict", "");
@@ -108,6 +113,11 @@ export class Copies {
       });
       return await open(name, given);
     };
+    cluster.onNodeRequest(ERASED_TOPIC, (data) => {
+      const [name, contentType] = JSON.parse(data as string) as [string, string];
+      this.#endErased(name, contentType);
+      return "";
+    });
     cluster.node.lifecycle.beforeStop(() => this.#flush());
   }
 
@@ -132,6 +142,11 @@ export class Copies {
       const copy = this.#copies.get(document) as Copy;
       const { budget } = this.#context;
       const holder = budget.holders.get(connection);
+      if (copy.erasedAuthors !== undefined) {
+        // A page may load its own copy after it has synced.
+        const isRestoring = restores(authorsOf(type, payload), copy.erasedAuthors, document.store.clients);
+        if (isRestoring) throw refusalOfCopy(copy.name);
+      }
       if (type === SYNC.request) return await copy.encoding.turnFor(payload, holder);
       // Hocuspocus compares a reader's answer with the whole document.
       if (connection.readOnly) {
@@ -316,8 +331,36 @@ export class Copies {
   /** See `Documents.erase`. */
   async erase(name: string): Promise<void> {
     checkName(name);
-    await eraseLog(this.#context, name);
-    this.#copies.get(this.#context.hocuspocus.documents.get(name) as Document)?.end("document-erased");
+    const contentType = await eraseLog(this.#context, name);
+    this.#endErased(name, contentType);
+    if (!await isOpenElsewhere(this.#context, name).catch(() => true)) return;
+    const erasure = JSON.stringify([name, contentType]);
+    await this.#context.cluster.requestNodes(ERASED_TOPIC, erasure, { timeoutMs: ENDING_MS });
+  }
+
+  /** Spares a copy that was loaded after the erasure. */
+  #endErased(name: string, contentType: string): void {
+    const copy = this.#copyOf(name);
+    if (copy !== undefined && wasErasedBetween(copy.writer.contentType as string, contentType)) {
+      copy.end("document-erased");
+    }
+  }
+
+  /** Rejects if a page brings a copy of an erased document. That must precede the load, which would fill in a template. */
+  async refuseErasedCopy(name: string, stateVector: () => Promise<Uint8Array | undefined>): Promise<void> {
+    checkName(name);
+    const copy = this.#copyOf(name);
+    if (copy !== undefined && copy.erasedAuthors === undefined) return;
+    const explain = (thrown: unknown): never => {
+      throw this.#explained(thrown, name);
+    };
+    const erased = await erasedAuthors(this.#context, name).catch(explain);
+    const brought = erased && await stateVector();
+    if (erased === undefined || brought === undefined) return;
+    const isCopy = await isErasedCopy(this.#context, name, erased, authorsOf(SYNC.request, brought)).catch(
+      explain,
+    );
+    if (isCopy) throw refusalOfCopy(name);
   }
 
   /** See `Documents.replaced`. */
@@ -346,6 +389,15 @@ export class Copies {
 /** Hocuspocus logs the error of such a hook, and then leaves a rejection unhandled, which would end the process. */
 function logged(run: RunHooks): Promise<unknown> {
   return run().catch(() => {});
+}
+
+/** Returns the authors in a client's state vector or update. A malformed one has none, and is refused later. */
+function authorsOf(type: number, payload: Uint8Array): number[] {
+  try {
+    return [...(type === SYNC.request ? Y.decodeStateVector(payload) : Y.parseUpdateMeta(payload).to).keys()];
+  } catch {
+    return [];
+  }
 }
 
 /** Throws `invalid-option`. */

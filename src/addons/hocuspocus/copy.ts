@@ -12,6 +12,7 @@ import { Additions } from "./additions.ts";
 import { textDigestOf } from "./content.ts";
 import type { Database, Probe } from "./database.ts";
 import { Encoding } from "./encoding.ts";
+import { erasedAuthors } from "./erased_copies.ts";
 import { Footprint } from "./footprint.ts";
 import { contextOf, LastEditor } from "./last_editor.ts";
 import { underLease } from "./lease.ts";
@@ -65,6 +66,8 @@ export class Copy {
   fate: Reason | undefined;
   /** Whether this node has got an edit since it last ran `onStoreDocument`. */
   isEdited = false;
+  /** Set if an earlier document of this name was erased shortly before the load. */
+  erasedAuthors: ReadonlySet<number> | undefined;
   /** Loads with the context of the latest client. */
   probe: Probe;
   readonly #context: Context;
@@ -137,6 +140,9 @@ export class Copy {
       () => this.#database.yieldToChange(this.name, this.probe, early),
     );
     await read();
+    if (wasErasedBetween(CONTENT_TYPE, this.writer.contentType as string)) {
+      this.erasedAuthors = await erasedAuthors(this.#context, this.name);
+    }
     const complete = (): Promise<void> => this.#complete(runHooks);
     await (this.#isEmpty ? underLease(this.#context, this.name, () => read().then(complete)) : complete());
     void this.#follow();

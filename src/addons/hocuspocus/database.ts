@@ -96,6 +96,8 @@ export class Database {
   /** Resolves with the log's content, or with the database's if that would win in a load. Writes nothing. */
   async currentState(name: string, probe: Probe): Promise<Uint8Array | undefined> {
     const tail = await tailOf(this.#store, PREFIX + name);
+    // The hook would give a template, or a row that is about to be deleted.
+    if (tail?.isErased === true) return undefined;
     if (tail === undefined || tail.isEmpty) return await probe(stateOf);
     const isOutdated = this.isComparable && await this.#outdatedDigest(name, tail, probe) !== undefined;
     const logged = isOutdated ? undefined : await inspectLog(this.#store, PREFIX + name, stateOf);

@@ -42,6 +42,12 @@ export function isFirstRequest({ type, body }: Frame): boolean {
   return type === TYPES.sync && body[0] === SYNC.request && body[1] === 1 && body[2] === 0;
 }
 
+/** Returns undefined unless the frame is a client's request for what it lacks. Throws `malformed`. */
+export function stateVectorIn({ type, body }: Frame): Uint8Array | undefined {
+  if (type !== TYPES.sync || body[0] !== SYNC.request) return undefined;
+  return new ByteReader(body.subarray(1), "a state vector").bytes(Infinity);
+}
+
 export function requestAfter(address: string, stateVector: Uint8Array): Bytes {
   return concatBytes(frameOf(address, TYPES.sync, SYNC.request, stateVector.length), stateVector);
 }

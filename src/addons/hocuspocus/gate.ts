@@ -2,6 +2,7 @@ import { reasonOf, shown } from "../../lib/errors.ts";
 import type { Connection, Hocuspocus, HookPayloadByName } from "../../lib/runtime/packages/yjs.ts";
 import { holderOf } from "../../server/sockets/connection_limiter.ts";
 import type { Context } from "./context.ts";
+import type { Copies } from "./copies.ts";
 import { Pass, type Visitor } from "./pass.ts";
 import { SignIn, type SignInPayload } from "./sign_in.ts";
 
@@ -12,17 +13,19 @@ export class Gate {
   /** The sockets of Flotilla's route, by the request that Hocuspocus has got for each. */
   readonly visitors: WeakMap<Request, Visitor> = new WeakMap();
   readonly #context: Context;
+  readonly #copies: Copies;
   readonly #signIn: SignIn;
   /** By the `connectionConfig` of a sign-in, and later by its `Connection`. */
   readonly #passes = new WeakMap<object, Pass>();
   /** The documents whose load has just failed. */
   readonly #failedLoads = new Set<string>();
 
-  constructor(context: Context) {
+  constructor(context: Context, copies: Copies) {
     const { hocuspocus } = context;
     const hooks: Hocuspocus["hooks"] = hocuspocus.hooks.bind(hocuspocus);
     const closeHere = hocuspocus.closeConnections.bind(hocuspocus);
     this.#context = context;
+    this.#copies = copies;
     this.#signIn = new SignIn(context, hooks);
     hocuspocus.hooks = (name, payload, callback) => {
       const run = (): Promise<unknown> => hooks(name, payload, callback);
@@ -58,10 +61,11 @@ export class Gate {
   #admit(payload: SignInPayload, addToContext: (added: object) => void): Promise<void> | undefined {
     const visitor = this.visitors.get(payload.request);
     if (visitor === undefined) return undefined;
-    const { connectionConfig } = payload;
+    const { connectionConfig, documentName: name } = payload;
     const startedAt = this.#context.cluster.node.bans.now();
     const asked = { ...payload, connectionConfig: { ...connectionConfig } };
-    return this.#signIn.ask(visitor, asked).then((access) => {
+    return this.#signIn.ask(visitor, asked).then(async (access) => {
+      await this.#copies.refuseErasedCopy(name, () => visitor.stateVectorFor(name));
       connectionConfig.readOnly = access.isReadOnly;
       addToContext(access.context);
       this.#context.budget.holders.set(

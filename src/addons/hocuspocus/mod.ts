@@ -70,8 +70,8 @@ export interface Documents extends ServedProtocol {
   /** Resolves with a page of the documents in the store, open or closed. Those that only your database has are not listed. */
   list(options?: DocumentListOptions): Promise<DocumentList>;
   /**
-   * Resolves with a private copy of a document, or with undefined if neither the store nor `onLoadDocument` has content for
-   * it. Opens, creates and saves nothing. The hook gets `context`, by default that of the last editor. Rejects like `erase()`, or
+   * Resolves with a private copy of a document, or with undefined if it was erased, or if neither the store nor
+   * `onLoadDocument` has content for it. Opens, creates and saves nothing. The hook gets `context`, by default that of the last editor. Rejects like `erase()`, or
    * with the hook's error.
    */
   read(name: string, context?: object): Promise<Doc | undefined>;
@@ -84,7 +84,7 @@ export interface Documents extends ServedProtocol {
   edit<Result>(name: string, change: (document: Doc) => Result, context?: object): Promise<Awaited<Result>>;
   /**
    * Closes a document on all nodes, and deletes its content from the store. No save of it begins after this has
-   * resolved. Rejects with `invalid-option`, or with the errors of a log.
+   * resolved. For an hour, a page that brings a copy of it is refused. Rejects with `invalid-option`, or with the errors of a log.
    */
   erase(name: string): Promise<void>;
   /**
@@ -136,7 +136,7 @@ export function documents<Context>(
   const stamps = new Stamps(cluster.node.options, cluster.node.random);
   const context = { cluster, hocuspocus, budget, stamps, keepMs, documentBytesMax, hookTimeoutMs, userIdOf };
   const copies = new Copies(context);
-  const gate = new Gate(context);
+  const gate = new Gate(context, copies);
   const upkeep = new Upkeep(context, copies);
   serveOperators(context, copies, upkeep);
   return {

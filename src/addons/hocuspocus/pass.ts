@@ -26,6 +26,8 @@ export interface Visitor extends Applicant {
   readonly canRenew: boolean;
   /** Resolves with a new token, or with undefined if the client sends none in time. */
   renew(address: string): Promise<string | undefined>;
+  /** Resolves with the state vector of a client that is signing in to a document, or with undefined if it sends none in time. */
+  stateVectorFor(name: string): Promise<Uint8Array | undefined>;
   /** Closes the socket, so that the client comes back and signs in again. */
   sendAway(): void;
 }

@@ -26,6 +26,7 @@ export interface Tail {
   readonly bytes: number;
   /** Whether the document was erased, or was emptied for a row that is gone. */
   readonly isEmpty: boolean;
+  readonly isErased: boolean;
   /** Whether later entries may be lost, as after a restore. */
   readonly mayBeCut: boolean;
   readonly saved: Saved | undefined;
@@ -48,12 +49,13 @@ export async function tailOf(store: Pick<LogStore, "read">, name: string): Promi
   if (info === undefined) return undefined;
   demandKnownFormat(name, info);
   const record = entry && new Assembler().take(entry, "");
-  const isEmpty = entry === undefined || record?.kind === KINDS.erased;
+  const isErased = record?.kind === KINDS.erased;
   return {
     offset: info.lastOffset,
     contentType: info.contentType,
     bytes: info.bytes,
-    isEmpty,
+    isEmpty: entry === undefined || isErased,
+    isErased,
     mayBeCut: eraOf(info.lastOffset) < eraFloor,
     saved: record && savedIn(record),
   };

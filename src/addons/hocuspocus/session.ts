@@ -21,6 +21,7 @@ import {
   frameOf,
   isFirstRequest,
   requestAfter,
+  stateVectorIn,
   SYNC,
   textIn,
   TYPES,
@@ -61,6 +62,8 @@ interface Part {
   readonly settled: PromiseWithResolvers<void>;
   /** The client's frames, until Hocuspocus gets this document. */
   waiting: Bytes[] | undefined;
+  /** Gets the state vector of the client's first request. Undefined once the client is accepted. */
+  request: PromiseWithResolvers<Uint8Array> | undefined;
   hasToken?: boolean;
   isAccepted?: boolean;
   open?: { readonly connection: Connection; readonly copy: Copy };
@@ -168,8 +171,10 @@ export class Session implements SocketEvents, Visitor, Watcher {
 
   #fromClient(data: Bytes): Promise<unknown> | undefined {
     let frame: Frame;
+    let stateVector: Uint8Array | undefined;
     try {
       frame = decodeFrame(data);
+      stateVector = stateVectorIn(frame);
       if (this.#takesToken(frame)) return undefined;
     } catch (thrown) {
       return void this.#hangUp(UNREADABLE, reasonOf(thrown));
@@ -178,9 +183,11 @@ export class Session implements SocketEvents, Visitor, Watcher {
     let part = this.#parts.get(address);
     if (part === undefined) {
       if (type !== TYPES.auth && this.#ended.has(address)) return undefined;
-      part = { settled: Promise.withResolvers(), waiting: [], applied: 0, confirmed: 0 };
+      const request = Promise.withResolvers<Uint8Array>();
+      part = { settled: Promise.withResolvers(), request, waiting: [], applied: 0, confirmed: 0 };
       this.#parts.set(address, part);
     }
+    if (stateVector !== undefined) part.request?.resolve(stateVector);
     if (part.hasToken && isFirstRequest(frame)) return this.#greet(address, part, data);
     if (part.waiting === undefined) this.#client.handleMessage(data);
     else this.#keepWaiting(part, part.waiting, data, type === TYPES.auth);
@@ -277,6 +284,17 @@ export class Session implements SocketEvents, Visitor, Watcher {
     return token;
   }
 
+  async stateVectorFor(name: string): Promise<Uint8Array | undefined> {
+    const isSigningIn = ([address, { request }]: [string, Part]): boolean =>
+      request !== undefined && address.split("\0", 1)[0] === name;
+    const part = this.#parts.entries().find(isSigningIn)?.[1];
+    if (part?.request === undefined) return undefined;
+    const sent = Promise.race([part.request.promise, part.settled.promise.then(() => undefined)]);
+    return await within(this.#context.cluster.node.clock, DECISION_MS_MAX, sent, () => undefined, {
+      unref: true,
+    });
+  }
+
   // --- From Hocuspocus ---
 
   connected(connection: Connection, copy: Copy): void {
@@ -303,6 +321,7 @@ export class Session implements SocketEvents, Visitor, Watcher {
     const part = this.#parts.get(address);
     if (type === TYPES.auth && body[0] === AUTH.accepted && part !== undefined) {
       part.isAccepted = true;
+      part.request = undefined;
       this.#refusalsLeft++;
     }
     if (type === TYPES.awareness && part !== undefined && part.open === undefined) {

@@ -21,4 +21,4 @@ export function erasedLines({ messages, withinMs, absentMembers, filesSetAside }
 
 /** What the console and the command say about erasing a document. docs/documents.md has the steps. */
 export const ERASING_A_DOCUMENT: string =
-  "Its row in your database stays, and an open page uploads its copy again unless your sign-in refuses the document.";
+  "Its row in your database stays: delete that, too, or the next new page loads it.";

@@ -1,6 +1,7 @@
 /** Hooks that take the tenant from the context, and saves that no page is left for. */
 import { describe, expect, test } from "bun:test";
 import { codeOf } from "../../support/code_of.ts";
+import { longTest } from "../../support/long_test.ts";
 import { someRedis, withoutBrokers } from "../../support/redis.ts";
 import { until } from "../../support/until.ts";
 import { built } from "./hooks.ts";
@@ -58,7 +59,10 @@ const backupOf = (site) => new Response(site.nodes[0].cluster.backup()).blob();
 const rowHas = (site, text) => until(`the row to be "${text}"`, () => site.rows.get("acme/plan") === text);
 
 describe("the save that a node has missed", () => {
-  test.each([1, 2])("gets the context of the last editor, with %d nodes", async (count) => {
+  test("gets the context of the last editor, which the store has only encrypted", () => expectLastEditor(1));
+  longTest("gets the context of the last editor of all nodes", () => expectLastEditor(2));
+
+  async function expectLastEditor(count) {
     await using site = await start({ count });
     await editWithoutSave(site, [["ann", " One."], ["bob", " Two."], ["ann", " Three."]]);
     await rowHas(site, "Monday. One. Two. Three.");
@@ -70,7 +74,7 @@ describe("the save that a node has missed", () => {
       false,
       false,
     ]);
-  });
+  }
 
   test("gets that context also after a snapshot has trimmed the log", async () => {
     await using site = await start();
@@ -123,7 +127,8 @@ describe("the save that a node has missed", () => {
   });
 
   describe.each(withoutBrokers ? ["embedded"] : ["embedded", "engine"])("in the store %s", (store) => {
-    test("waits beyond keepMs for a visit if the context is unknown, and only a newer row wins", async () => {
+    const add = store === "engine" ? longTest : test;
+    add("waits beyond keepMs for a visit if the context is unknown, and only a newer row wins", async () => {
       await using source = await start({ keepMs: 60_000 });
       source.rows.set("acme/notes", "old");
       const notes = source.page(source.nodes[0], "notes", { token: "ann" });

@@ -215,7 +215,7 @@ describe("a change in the database", () => {
     await visit(site);
     await site.nodes[0].all.erase("plan");
     expect(await site.nodes[0].all.replaced("plan")).toBe(undefined);
-    expect(await site.logs()).toEqual(["./documents/plan"]);
+    expect(await site.logs()).toEqual(["./documents/plan", "./erased/plan"]);
   });
 });
 

@@ -7,6 +7,7 @@ import { Assembler, KINDS, piecesOf } from "../../../src/addons/hocuspocus/recor
 import { askRedis, someRedis, startRedis, withoutBrokers } from "../../support/redis.ts";
 import { scale } from "../../support/scale.ts";
 import { until } from "../../support/until.ts";
+import { built } from "./hooks.ts";
 import { Site, textOf } from "./site.ts";
 
 const SMALL_APPENDS = { logs: { appendBytesMax: 4_096 } };
@@ -177,6 +178,68 @@ describe.each(withoutBrokers ? ["embedded"] : ["embedded", "engine"])(
       await site.page(a, "plan").shows("Hi!");
     }, 30_000);
 
+    test("refuse each page that brings a copy after an erasure, and admit new ones", async () => {
+      await using site = await start(2, { template: "Hi" });
+      const [a, b] = site.nodes;
+      const ann = site.page(b, "plan");
+      const bob = site.page(b, "plan");
+      const cy = site.plainPage(b, "plan");
+      await ann.saved();
+      ann.type(" secret");
+      await Promise.all([site.stored("plan", "Hi secret"), bob.shows("Hi secret"), cy.shows("Hi secret")]);
+      for (const { provider } of [bob, cy]) provider.destroy();
+      // Node b learns of the erasure only from the caller.
+      const { store } = b.cluster.node.logs;
+      const read = store.read.bind(store);
+      const reads = Promise.withResolvers();
+      store.peek = undefined;
+      store.read = (log, query) =>
+        log === "./documents/plan" ? reads.promise.then(() => read(log, query)) : read(log, query);
+      await a.all.erase("plan");
+      expect(b.hocuspocus.documents.size).toBe(0);
+      reads.resolve();
+      site.database.clear();
+
+      const refused = async (page) => (await until("the refusal", () => page.ends.length > 0), page.ends[0]);
+      const returnOf = ({ doc }, node) => refused(site.page(node, "plan", { doc }));
+      expect([await returnOf(ann, b), await refused(site.plainPage(a, "plan", "write", cy.doc))])
+        .toEqual(["document-erased", 4410]);
+      expect([await b.all.read("plan"), (await a.all.list()).documents]).toEqual([undefined, []]);
+
+      const fresh = site.page(a, "plan");
+      fresh.doc.getMap("meta").set("title", "typed before the first sync");
+      await fresh.shows("Hi");
+      bob.type(" offline");
+      expect([await returnOf(bob, a), await returnOf(bob, b)]).toEqual([
+        "document-erased",
+        "document-erased",
+      ]);
+      // As when a page's IndexedDB answers after its socket.
+      const late = site.page(a, "plan");
+      await late.saved();
+      Y.applyUpdate(late.doc, Y.encodeStateAsUpdate(ann.doc));
+      expect(await refused(late)).toBe("document-erased");
+
+      fresh.provider.destroy();
+      const again = site.page(b, "plan", { doc: fresh.doc });
+      again.type("!");
+      await site.stored("plan", "Hi!");
+      expect(again.ends).toEqual([]);
+    }, 30_000);
+
+    test("refuse a copy after an erasure, also if only the database had the document", async () => {
+      await using site = await start(1);
+      const [a] = site.nodes;
+      await a.all.erase("plan");
+      const ann = site.page(a, "plan", { doc: built("secret") });
+      await until("the refusal", () => ann.ends.length > 0);
+      expect([ann.ends, await a.all.read("plan")]).toEqual([["document-erased"], undefined]);
+      expect(
+        (await site.store.read("./erased/plan", { direction: "forward", limit: 0, bytesMax: 1 })).info.ttlMs,
+      )
+        .toBe(3_600_000);
+    });
+
     test("stay in the store while they are open, and for keepMs afterwards", async () => {
       await using site = await start(1, { keepMs: 1_000 });
       const [a] = site.nodes, open = site.page(a, "open"), closed = site.page(a, "closed");
@@ -300,18 +363,13 @@ describe("a hook of the application", () => {
     30_000,
   );
 
-  const built = () => {
-    const doc = new Y.Doc();
-    doc.getText("text").insert(0, "Hi");
-    return doc;
-  };
   test.each([
-    ["onLoadDocument", () => ({ onLoadDocument: async () => built() })],
+    ["onLoadDocument", () => ({ onLoadDocument: async () => built("Hi") })],
     [
       "fetch",
       () => ({
         onLoadDocument: undefined,
-        extensions: [new Database({ fetch: async () => Y.encodeStateAsUpdate(built()) })],
+        extensions: [new Database({ fetch: async () => Y.encodeStateAsUpdate(built("Hi")) })],
       }),
     ],
   ])("that builds the document anew in each %s does not double it", async (_name, hooks) => {
@@ -325,13 +383,17 @@ describe("a hook of the application", () => {
     }
   }, 30_000);
 
-  test("that cannot load without a user keeps the unsaved log beyond keepMs", async () => {
-    const onLoadDocument = async ({ context }) => void context.token.length;
+  test("that cannot load with the editor's context keeps the unsaved log beyond keepMs", async () => {
+    const onLoadDocument = async ({ context }) => {
+      if (context.token === "expiring" && isExpired) throw new Error("the token has expired");
+    };
+    let isExpired = false;
     await using site = await Site.start(1, {
       keepMs: 2_000,
       hooks: { onLoadDocument, debounce: 60_000, maxDebounce: 60_000 },
     });
-    const [a] = site.nodes, direct = await a.hocuspocus.openDirectConnection("plan", { token: "write" });
+    const [a] = site.nodes, direct = await a.hocuspocus.openDirectConnection("plan", { token: "expiring" });
+    isExpired = true;
     direct.document.transact(() => direct.document.getText("text").insert(0, "one"), {
       source: "local",
       skipStoreHooks: true,

@@ -130,8 +130,8 @@ export class Site {
   }
 
   /** A page with y-websocket. `ends` has the code of each close. */
-  plainPage(node, name, token = "write") {
-    const doc = new Y.Doc(), ends = [];
+  plainPage(node, name, token = "write", doc = new Y.Doc()) {
+    const ends = [];
     const provider = new WebsocketProvider(`${node.url}/collab`, name, doc, {
       params: { token },
       disableBc: true,
