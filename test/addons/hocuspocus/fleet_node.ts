@@ -1,6 +1,7 @@
 /**
  * One node of the test of sequences. Its application has a token, a database (a folder), and a template for new
- * documents. While the file `.fault` exists in the database, its text says how the database misbehaves.
+ * documents. Its hooks find a row by the tenant in their context. While the file `.fault` exists in the database, its
+ * text says how the database misbehaves.
  */
 import { existsSync, readFileSync, renameSync, writeFileSync } from "node:fs";
 import { createServer } from "node:http";
@@ -35,20 +36,26 @@ async function reachDatabase() {
   while (databaseFault() === "stalls") await sleep(Math.random() * 100);
 }
 
+const CONTEXT = { tenant: "acme" };
+
+/** The fleet reads only the rows of the right tenant. */
+const rowOf = ({ tenant }, name) => join(database, tenant === CONTEXT.tenant ? name : `${tenant}.${name}`);
+
 const hocuspocus = new Hocuspocus({
   debounce: 300,
   maxDebounce: 1_000,
   async onAuthenticate(payload) {
     if (payload.token !== token) throw new Error("wrong token");
+    return CONTEXT;
   },
-  async onLoadDocument({ document, documentName }) {
+  async onLoadDocument({ context, document, documentName }) {
     await reachDatabase();
-    const row = join(database, documentName);
+    const row = rowOf(context, documentName);
     if (existsSync(row)) Y.applyUpdate(document, readFileSync(row));
     if (document.isEmpty("text")) document.getText("text").insert(0, template);
   },
-  async onStoreDocument({ document, documentName }) {
-    const row = join(database, documentName), state = Y.encodeStateAsUpdate(document);
+  async onStoreDocument({ lastContext, document, documentName }) {
+    const row = rowOf(lastContext, documentName), state = Y.encodeStateAsUpdate(document);
     await reachDatabase();
     writeFileSync(`${row}.${port}`, state);
     renameSync(`${row}.${port}`, row);
@@ -56,11 +63,12 @@ const hocuspocus = new Hocuspocus({
 });
 
 const cluster = createCluster({ secret: "s".repeat(32), ...options });
+const all = documents(cluster, hocuspocus, { hookTimeoutMs });
 await serve(cluster, {
   authenticate: () => null,
   port,
   hostname: "127.0.0.1",
-  protocols: [documents(cluster, hocuspocus, { hookTimeoutMs })],
+  protocols: [all],
 });
 
 const commands = {
@@ -69,11 +77,13 @@ const commands = {
     up: cluster.view().nodes.filter(({ status }) => status === "up").length,
   }),
   async edit({ name, text }) {
-    const connection = await hocuspocus.openDirectConnection(name);
+    const connection = await hocuspocus.openDirectConnection(name, CONTEXT);
     await connection.transact((document) => document.getText("text").insert(0, text));
     await connection.disconnect();
     return {};
   },
+  erase: ({ name }) => all.erase(name).then(() => ({})),
+  read: async ({ name }) => ({ text: (await all.read(name))?.getText("text").toString() }),
   async log({ name }) {
     const query = { direction: "forward", limit: 10_000, bytesMax: 8_000_000, isFresh: true };
     const { store } = cluster.node.logs, document = new Y.Doc();

@@ -77,6 +77,8 @@ export class Page {
   isOnline = true;
   /** How often the application has refused a document because its database failed. */
   refusals = 0;
+  /** Set by a step that erases the page's document. The page then notes when it `isRefusedForGood`. */
+  isErased = false;
   #connection;
   #judge;
   #isClosed = false;
@@ -130,6 +132,7 @@ export class Page {
 
   /** Only the application may refuse a page. Its user then tries again. */
   #refused(editor, reason) {
+    if (this.isErased && reason === "document-erased") return void (this.isRefusedForGood = true);
     if (reason !== REFUSAL) return void this.#judge.violations.push(`${editor.label} was refused: ${reason}`);
     this.refusals++;
     const { socket } = this;

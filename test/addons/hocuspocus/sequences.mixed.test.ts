@@ -14,7 +14,7 @@ async function expectAgreement(store, steps) {
 describe("with the embedded store", () => {
   test(
     TITLE,
-    () => expectAgreement("embedded", ["openAtOnce", "savedAndKilled", "freeze", "deploy"]),
+    () => expectAgreement("embedded", ["openAtOnce", "savedAndKilled", "freeze", "erase", "deploy"]),
     170_000,
   );
 });
@@ -22,7 +22,14 @@ describe("with the embedded store", () => {
 describe.skipIf(withoutBrokers)("with engine", () => {
   test(
     TITLE,
-    () => expectAgreement("engine", ["databaseFault", "killedWithoutStore", "directEdits", "savedAndKilled"]),
+    () =>
+      expectAgreement("engine", [
+        "databaseFault",
+        "killedWithoutStore",
+        "directEdits",
+        "erase",
+        "savedAndKilled",
+      ]),
     170_000,
   );
 });

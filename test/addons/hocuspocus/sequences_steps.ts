@@ -1,9 +1,11 @@
 /** The steps of a sequence. Each begins and ends with three running nodes, and with a store and a database that work. */
+import { existsSync, rmSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { askRedis } from "../../support/redis.ts";
 import { HOOK_TIMEOUT_MS, PEER_TIMEOUT_MS } from "./fleet.ts";
 
 export function stepsOf({ fleet, crowd, note, expectSoon, settle, restingCursors, random, pick, shuffled }) {
+  let erasures = 0;
   const newName = () => `new${crowd.names.size}`;
   const shortOrBeyond = (limitMs) =>
     Math.round(random() < 0.4 ? 100 + random() * 500 : (1.5 + random()) * limitMs);
@@ -86,8 +88,7 @@ export function stepsOf({ fleet, crowd, note, expectSoon, settle, restingCursors
   }
 
   /** Opens a new document on all nodes at once, and returns the pages. */
-  function openEverywhere() {
-    const name = newName();
+  function openEverywhere(name = newName()) {
     return shuffled(fleet.nodes).map((node, at) =>
       crowd.open(node, [name], { kind: at === 1 ? "y-websocket" : "hocuspocus" })
     );
@@ -201,6 +202,45 @@ export function stepsOf({ fleet, crowd, note, expectSoon, settle, restingCursors
       // Until its timeout, a load that hangs also fails the pages that join it later.
       if (fault === "hangs") await sleep(HOOK_TIMEOUT_MS);
       await release(pages);
+    },
+
+    /** One page is offline during the erasure, and the others return afterwards, as providers do by themselves. */
+    async erase() {
+      const name = `erased${++erasures}`;
+      const victim = random() < 0.5 ? pick(fleet.nodes) : undefined;
+      note(`erase ${name} while it is open${victim ? `, and kill ${victim.runtime}` : ""}`);
+      const pages = openEverywhere(name);
+      const editors = pages.flatMap((page) => page.editors);
+      await opened(editors);
+      await settle();
+      // From here on, only this step looks after the document and its pages.
+      crowd.names.delete(name);
+      for (const page of pages) crowd.pages.delete(page), page.isErased = true;
+      using _closing = { [Symbol.dispose]: () => pages.forEach((page) => page.close()) };
+      crowd.isTyping = true;
+      excuse(...fleet.nodes);
+      for (const { socket } of pages) socket.isExcused = true;
+      pick(pages).setOnline(false);
+      for (const editor of editors) editor.insert(random);
+      await sleep(random() * 400);
+      if (victim) await stop(victim, "SIGKILL");
+      const caller = pick(fleet.nodes.filter((node) => node !== victim));
+      await expectSoon(
+        "the erasure",
+        async () => [(await fleet.ask(caller, "erase", { name })).error ?? []].flat(),
+      );
+      rmSync(fleet.pathOf(name), { force: true });
+      if (victim) await fleet.run(victim);
+      for (const page of pages) page.setOnline(false), page.setOnline(true);
+      await expectSoon(
+        "the refusals",
+        () => pages.filter((page) => !page.isRefusedForGood).map(({ label }) => `${label} is not refused`),
+      );
+      await expectSoon("the erased document", async () => {
+        const { text, error } = await fleet.ask(caller, "read", { name });
+        const traces = [text, error, existsSync(fleet.pathOf(name)) ? "a row" : undefined];
+        return traces.flatMap((trace) => trace === undefined ? [] : `${name} has ${trace}`);
+      });
     },
 
     async openAtOnce() {
