@@ -22,8 +22,13 @@ export const LONG_TESTS = {
     "another node has open",
     "takes back no saved value",
     "tab is still open",
+    "lacks the formatting",
   ],
-  "test/addons/hocuspocus/keeping.test.ts": ["engine > get their template once", "after FLUSHALL"],
+  "test/addons/hocuspocus/keeping.test.ts": [
+    "engine > get their template once",
+    "after FLUSHALL",
+    "embedded > refuse each page",
+  ],
 
   // --- Installing and starting ---
   "test/house/getting.mixed.test.ts": [],

@@ -204,6 +204,8 @@ export const LIMITS = {
     ["the lease of a crashed node on a document", time(constant("LEASE_MS", "hocuspocus/lease.ts")), "another node fills or saves it"],
     ["a document's log", `twice the document, and ${bytes(constant("SLACK_BYTES", "hocuspocus/copy.ts"))}`, "the next save takes a snapshot"],
     ["how long `replaced()` has a document's earlier content", time(constant("REPLACED_MS")), "it is deleted"],
+    ["the JSON of an editor's context in a document's log", bytes(constant("CONTEXT_BYTES_MAX")), "after a crash, the hooks get the keys that fit, and the next visit saves again"],
+    ["how long copies of an erased document are refused", time(constant("REFUSING_MS")), "a page that returns later uploads its copy"],
     ["how long the store remembers `erase()`", time(constant("ERASED_MS")), "a node that was cut off for longer may write its copy again"],
   ],
   "Actors": [

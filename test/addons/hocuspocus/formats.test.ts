@@ -1,5 +1,6 @@
 import { expect, test } from "bun:test";
 import { readFileSync } from "node:fs";
+import * as Y from "yjs";
 import { until } from "../../support/until.ts";
 import { DATABASES } from "./hooks.ts";
 import { Site, textOf } from "./site.ts";
@@ -45,6 +46,22 @@ test("a stored digest still matches its row, and still gives way to another", as
     undefined,
     "new",
   ]);
+});
+
+/** "plan" has an unsaved edit with its stamp. "gone" had text by the author 7, and was erased. */
+const WITH_STAMPS = new URL("./fixtures/documents-3.backup", import.meta.url);
+
+test("a stored stamp still gives its context, and stored authors still refuse their copy", async () => {
+  await using site = await Site.start(1, { cluster: { secret: "the secret of the fixture" } });
+  const [a] = site.nodes;
+  await a.cluster.restore(new Blob([readFileSync(WITH_STAMPS)]).stream());
+  await a.all.edit("plan", (doc) => doc.getText("text").insert(4, "!"));
+  await site.stored("plan", "Hi ü!");
+  expect(site.saves.at(-1)).toEqual({ token: "write" });
+  const copy = site.page(a, "gone", { doc: Object.assign(new Y.Doc(), { clientID: 7 }) });
+  copy.type("secret");
+  await until("the refusal", () => copy.ends.length > 0);
+  expect(copy.ends).toEqual(["document-erased"]);
 });
 
 test("a document of a later format stays as it is, and the log names the remedy", async () => {

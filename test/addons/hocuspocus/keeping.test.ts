@@ -112,7 +112,7 @@ describe.each(withoutBrokers ? ["embedded"] : ["embedded", "engine"])(
       let isHeld = false;
       const release = site.holdAppends(
         site.nodes[0],
-        ({ entries }) => isHeld ||= String.fromCharCode(...entries[0].subarray(-8)).includes("END"),
+        ({ entries }) => isHeld ||= String.fromCharCode(...entries[0]).includes("pEND"),
       );
       ann.type(paste);
       await until("the last piece", () => isHeld);
@@ -181,13 +181,13 @@ describe.each(withoutBrokers ? ["embedded"] : ["embedded", "engine"])(
     test("refuse each page that brings a copy after an erasure, and admit new ones", async () => {
       await using site = await start(2, { template: "Hi" });
       const [a, b] = site.nodes;
-      const ann = site.page(b, "plan");
+      const ann = site.page(a, "plan");
+      await ann.saved();
       const bob = site.page(b, "plan");
       const cy = site.plainPage(b, "plan");
-      await ann.saved();
       ann.type(" secret");
       await Promise.all([site.stored("plan", "Hi secret"), bob.shows("Hi secret"), cy.shows("Hi secret")]);
-      for (const { provider } of [bob, cy]) provider.destroy();
+      cy.provider.destroy();
       // Node b learns of the erasure only from the caller.
       const { store } = b.cluster.node.logs;
       const read = store.read.bind(store);
@@ -198,6 +198,7 @@ describe.each(withoutBrokers ? ["embedded"] : ["embedded", "engine"])(
       await a.all.erase("plan");
       expect(b.hocuspocus.documents.size).toBe(0);
       reads.resolve();
+      for (const { provider } of [ann, bob]) provider.destroy();
       site.database.clear();
 
       const refused = async (page) => (await until("the refusal", () => page.ends.length > 0), page.ends[0]);
