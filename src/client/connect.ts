@@ -16,6 +16,14 @@ import { tokenTextOf } from "./credentials.ts";
 import { Dialler, requireSocketUrl } from "./dialler.ts";
 import { requireGlobals } from "./globals.ts";
 
+/** The key under which a client has its arguments, so that the hooks can connect to an actor in the same way. */
+export const MADE_WITH: unique symbol = Symbol.for("flotilla.madeWith");
+
+export interface MadeWith {
+  readonly urls: readonly (string | URL)[];
+  readonly options: ConnectOptions;
+}
+
 /**
  * Connects to a cluster. Resolves when a node has accepted the client. If this connection is lost later, the
  * client reconnects by itself.
@@ -66,7 +74,8 @@ function clientFor(url: string | URL | readonly (string | URL)[], options: Conne
     throw new FlotillaError("invalid-option", "cannot connect: the list of URLs is empty");
   }
   const dialler = new Dialler(urls.map((each) => requireSocketUrl(each, shown(each))), settings);
-  return new Client(dialler, settings);
+  const madeWith: MadeWith = { urls, options };
+  return Object.defineProperty(new Client(dialler, settings), MADE_WITH, { value: madeWith });
 }
 
 /** The numeric options, each with its lowest valid value. */

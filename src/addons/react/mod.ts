@@ -44,6 +44,7 @@ import type {
   UsedPresence,
 } from "../stores/contract.ts";
 import { identityOf, Session } from "../stores/session.ts";
+import { succeed } from "../stores/succession.ts";
 import * as views from "../stores/views.ts";
 
 export type * from "../stores/contract.ts";
@@ -73,8 +74,13 @@ export function FlotillaProvider(props: FlotillaProviderProps): ReactElement {
       session.props.onUserChange?.();
     }), identityOf(props));
   const session = later?.first === first ? later.session : first;
-  useInsertionEffect(() => void (session.props = props));
-  useEffect(() => session.hold(), [session]);
+  const committed = useRef(session);
+  useInsertionEffect(() => {
+    session.props = props;
+    succeed(committed.current, session);
+    committed.current = session;
+  });
+  useEffect(() => session.mount(), [session]);
   return createElement(SessionContext.Provider, { value: session, key }, props.children);
 }
 

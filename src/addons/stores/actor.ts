@@ -1,14 +1,16 @@
 /** Follows one actor, on a connection of its own. */
 import { type ClientClose, type FlotillaClient, FlotillaError } from "../../client/mod.ts";
 import { systemClock } from "../../lib/clock.ts";
-import { ACTOR_ERASED, CLOSE } from "../../lib/net/close_codes.ts";
+import { ACTOR_ERASED } from "../../lib/net/close_codes.ts";
 import { within } from "../../lib/within.ts";
 import { resultOf } from "../events/on_client.ts";
 import { isViewMessage, ViewReader } from "../events/views.ts";
 import { decode, encode } from "../events/wire.ts";
 import type { ActorOptions, ActorState, Name, UsedActor } from "./contract.ts";
 import { followConnection } from "./follow.ts";
+import { errorOf } from "./refusal.ts";
 import type { Follow, Session, Source } from "./session.ts";
+import { asSameUser } from "./succession.ts";
 import { type View, view } from "./views.ts";
 
 const CONNECTING: ActorState = { status: "connecting", view: undefined, error: null };
@@ -27,26 +29,17 @@ export function actor<Instance>(
   { path = "parties", onEvent }: ActorOptions<Instance>,
 ): View<UsedActor<Instance>> {
   const relative = `${path}/${kind}/${encodeURIComponent(name ?? "")}`;
-  const source: Source<ActorState> = {
+  const sourceIn = (session: Session): Source<ActorState> => ({
     key: `actor ${relative}`,
     follow: followActor,
-    connect: () => session.connect((url) => beside(url, relative)),
-  };
+    connect: () => session.connectBeside((url) => beside(url, relative)),
+  });
+  const source = sourceIn(session);
   const isActive = Boolean(name) && !session.isSignedOut;
   const call = async (call: string, input?: unknown, options?: object): Promise<unknown> => {
     if (!name) throw new FlotillaError("invalid-option", "cannot call an actor that has no name yet");
-    const { client, release } = session.borrow(source);
-    try {
-      const state = session.stateOf(source);
-      if (state?.status === "closed") throw state.error;
-      const reply = await client.request(encode({ call, data: input }), options);
-      await viewOf(reply, client);
-      return resultOf(reply);
-    } finally {
-      // The caller expects the view that its call has changed.
-      session.flush();
-      release();
-    }
+    const request = encode({ call, data: input });
+    return await asSameUser(session, (latest) => callActor(latest, sourceIn(latest), request, options));
   };
   const listen = (): () => void => {
     const { client, release } = session.borrow(source);
@@ -67,6 +60,26 @@ export function actor<Instance>(
     ([state = isActive ? CONNECTING : CLOSED]) => ({ ...state, call }) as UsedActor<Instance>,
     isActive && onEvent !== undefined ? listen : undefined,
   );
+}
+
+async function callActor(
+  session: Session,
+  source: Source<ActorState>,
+  request: string,
+  options: object | undefined,
+): Promise<unknown> {
+  const { client, release } = session.borrow(source);
+  try {
+    const state = session.stateOf(source);
+    if (state?.status === "closed") throw state.error;
+    const reply = await client.request(request, options);
+    await viewOf(reply, client);
+    return resultOf(reply);
+  } finally {
+    // The caller expects the view that its call has changed.
+    session.flush();
+    release();
+  }
 }
 
 /** Resolves when the client has the view that the reply names, or will not get it soon. */
@@ -113,18 +126,9 @@ const followActor: Follow<ActorState> = (client, changed) => {
   ];
   return {
     state() {
-      const { status } = connection.state();
-      return { status, view: reader.view, error: status === "connected" ? null : error };
+      const { status, error: refusal } = connection.state();
+      return { status, view: reader.view, error: status === "connected" ? null : refusal ?? error };
     },
     stop: () => stops.forEach((stop) => stop()),
   };
 };
-
-function errorOf({ code, reason }: ClientClose): FlotillaError {
-  const kind = code === CLOSE.unauthorized
-    ? "unauthorized"
-    : code === CLOSE.notFound
-    ? "not-found"
-    : "closed";
-  return new FlotillaError(kind, reason || `the connection has closed with ${code}`);
-}

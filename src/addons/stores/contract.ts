@@ -67,6 +67,8 @@ export interface ConnectionState {
   readonly userId: string | null;
   /** Why the client has ended. The code 4001 means that its credentials were refused. */
   readonly close: ClientClose | null;
+  /** Why the latest attempt to connect has failed, until one succeeds, or why a node has ended the client. */
+  readonly error: FlotillaError | null;
 }
 
 export interface UsedConnection extends ConnectionState {
@@ -110,6 +112,7 @@ export interface ChannelOptions {
 interface Loaded {
   /** It is `failed` if the server has refused or ended the subscription. The hook tries again with each new token. */
   readonly status: "loading" | "ready" | "failed";
+  /** Why it has `failed`, or why the socket is refused. */
   readonly error: FlotillaError | null;
 }
 
@@ -160,6 +163,8 @@ export interface InboxMessage extends Omit<HistoryMessage, "position"> {
 export interface InboxState {
   /** Stays `loading` unless the server has the option `users: { history }`. */
   readonly status: "loading" | "ready";
+  /** Why the socket is refused. */
+  readonly error: FlotillaError | null;
   /** All that the inbox keeps, oldest first. */
   readonly messages: readonly InboxMessage[];
   readonly unread: number;
@@ -193,7 +198,7 @@ export interface ActorState<View = unknown> {
   readonly status: ConnectionState["status"];
   /** The newest view, or undefined until the first. It stays without a connection. Unchanged parts keep their identity. */
   readonly view: View | undefined;
-  /** Why the connection has closed, until there is a new one. */
+  /** Why the connection has closed or is refused, until there is a new one. */
   readonly error: FlotillaError | null;
 }
 

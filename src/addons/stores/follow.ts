@@ -18,6 +18,7 @@ import { deletionsIn, HISTORY_LAST_DEFAULT, outranks } from "../../protocol/valu
 import type { ChannelMessage, ChannelState, ConnectionState, LogState, PresenceState } from "./contract.ts";
 import { continueAfter, type Initial, type Missed } from "./initial.ts";
 import { OwnMessages } from "./own_messages.ts";
+import { Refusal } from "./refusal.ts";
 import type { Follow } from "./session.ts";
 
 /** The pause after the members could not be loaded, in ms. */
@@ -26,7 +27,13 @@ const RETRY_MS = 2_000;
 /** A page of history with so many characters may have been cut at its limit of 1 MiB. */
 const FULL_PAGE = 131_072;
 
-export const CONNECTING: ConnectionState = { status: "connecting", client: null, userId: null, close: null };
+export const CONNECTING: ConnectionState = {
+  status: "connecting",
+  client: null,
+  userId: null,
+  close: null,
+  error: null,
+};
 export const SIGNED_OUT: ConnectionState = { ...CONNECTING, status: "closed" };
 export const NO_MESSAGES: ChannelState = {
   status: "loading",
@@ -45,13 +52,15 @@ export const followConnection: Follow<ConnectionState> = (client, changed) => {
   const stops = (["connect", "disconnect", "reconnect"] as const).map((event) =>
     client.on(event, () => changed())
   );
+  const refusal = Refusal.of(client);
+  stops.push(refusal.watch(changed));
   void client.closed.then((how) => (close = how, changed()));
   changed();
   return {
     state() {
       const waiting = client.nodeId === "" ? "connecting" : "reconnecting";
       const status = close !== null ? "closed" : client.connected ? "connected" : waiting;
-      return { status, client, userId: client.userId, close };
+      return { status, client, userId: client.userId, close, error: refusal.error };
     },
     stop: () => stops.forEach((stop) => stop()),
   };

@@ -17,7 +17,13 @@ interface Browser {
 
 const browser = globalThis as Browser;
 
-export const NO_INBOX: InboxState = { status: "loading", messages: [], unread: 0, markRead() {} };
+export const NO_INBOX: InboxState = {
+  status: "loading",
+  error: null,
+  messages: [],
+  unread: 0,
+  markRead() {},
+};
 
 export function followInbox(given: OffsetStorage | undefined): Follow<InboxState> {
   return (client, changed) => {
@@ -59,12 +65,13 @@ export function followInbox(given: OffsetStorage | undefined): Follow<InboxState
     browser.addEventListener?.("storage", load);
     return {
       state() {
+        if (!isReady) return NO_INBOX;
         messages = messages.map((each) =>
           !each.isRead && each.offset <= read ? { ...each, isRead: true } : each
         );
         shown = messages.at(-1)?.offset;
         const unread = messages.filter(({ isRead }) => !isRead).length;
-        return { status: "ready", messages: [...messages], unread, markRead };
+        return { status: "ready", error: null, messages: [...messages], unread, markRead };
       },
       stop() {
         stop();

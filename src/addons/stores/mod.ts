@@ -92,10 +92,10 @@ export function logStore(client: Client, name: Name): Store<UsedLog> {
 
 /**
  * Has the view of an actor, and makes its calls: `actorStore<Table>({ token }, "table", "42")`. An actor needs a connection
- * of its own, so the store takes what to connect with, in place of a client. With null, nothing connects.
+ * of its own, so the store takes what to connect with, or `{ client }` to connect like that one. With null, nothing connects.
  */
 export function actorStore<Instance>(
-  connection: Pick<ProviderOptions, "url" | "token" | "tokenIn" | "userId" | "options"> | null,
+  connection: Pick<ProviderOptions, "url" | "token" | "tokenIn" | "userId" | "options" | "client"> | null,
   kind: string,
   name: Name,
   options: ActorOptions<Instance> = {},

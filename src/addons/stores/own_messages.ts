@@ -1,11 +1,11 @@
 /** What this page has published with `optimistic`, until the server's copy takes its place in the lists. */
-import type {
-  ClientPublishOptions,
-  FlotillaClient,
+import {
+  type ClientPublishOptions,
+  type FlotillaClient,
   FlotillaError,
-  MessageInfo,
-  Published,
-  Unsubscribe,
+  type MessageInfo,
+  type Published,
+  type Unsubscribe,
 } from "../../client/mod.ts";
 import type { Bytes } from "../../lib/bytes.ts";
 import { systemClock } from "../../lib/clock.ts";
@@ -21,6 +21,8 @@ interface Entry {
 }
 
 const ofClients = new WeakMap<FlotillaClient, Map<string, OwnMessages>>();
+/** Of all clients, so that a key stays unique when its message is handed over. */
+let count = 0;
 
 /** Lasts as long as its client, so that a message still waits when the user has opened another room. */
 export class OwnMessages {
@@ -32,7 +34,6 @@ export class OwnMessages {
   /** The key that a copy inherits. Each list asks for it. */
   readonly #keys = new WeakMap<MessageInfo, string | undefined>();
   #entries: Entry[] = [];
-  #count = 0;
 
   static of(client: FlotillaClient, name: string): OwnMessages {
     const channels = ofClients.get(client) ?? new Map<string, OwnMessages>();
@@ -41,16 +42,18 @@ export class OwnMessages {
     return own;
   }
 
-  /** Lets the same user's next client retry the messages that have failed. */
+  /** Lets the same user's next client retry the messages that have failed, or still wait. */
   static handOver(from: FlotillaClient, to: FlotillaClient): void {
     for (const [name, earlier] of ofClients.get(from) ?? []) {
       const own = OwnMessages.of(to, name);
-      own.#count = earlier.#count;
-      for (const { message } of earlier.#entries) {
-        if (message.error === undefined) continue;
+      for (const { message, copy } of earlier.#entries) {
+        if (message.status === "sent" || copy !== undefined) continue;
         const entry = { message };
         own.#entries.push(entry);
-        own.#failed(entry, message.error);
+        own.#failed(
+          entry,
+          message.error ?? new FlotillaError("node-lost", "cannot publish: the client has ended"),
+        );
       }
     }
   }
@@ -85,7 +88,7 @@ export class OwnMessages {
 
   publish(given: string | Uint8Array, options?: ClientPublishOptions): Promise<Published> {
     const client = this.#client, data = given instanceof Uint8Array ? new Uint8Array(given) : given;
-    const { connectionId, userId } = client, key = `own ${this.#count++}`;
+    const { connectionId, userId } = client, key = `own ${count++}`;
     const entry: Entry = {
       message: { key, data, connectionId, userId, time: systemClock.wallTime(), status: "pending" },
     };
@@ -136,7 +139,7 @@ export class OwnMessages {
       discard();
       void this.publish(message.data);
     };
-    const key = copy === undefined ? message.key : `own ${this.#count++}`;
+    const key = copy === undefined ? message.key : `own ${count++}`;
     Object.assign(entry, {
       copy: undefined,
       message: { ...message, key, status: "failed", error, retry, discard },

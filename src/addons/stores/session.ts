@@ -1,5 +1,6 @@
 /** What a provider gives to the hooks below it. Knows no framework, and does nothing until a listener uses it. */
 import { createClient, type FlotillaClient, FlotillaError, type Unsubscribe } from "../../client/mod.ts";
+import { MADE_WITH, type MadeWith } from "../../client/connect.ts";
 import { warnOfOptions } from "../../client/mistakes.ts";
 import { USER_CHANGED } from "../../lib/net/close_codes.ts";
 import { Batch, nextFrame, nextTurn } from "./batch.ts";
@@ -62,13 +63,18 @@ type Replace = (session: Session, isOtherUser: boolean) => void;
 export class Session {
   /** The latest ones for this user. */
   props: ProviderOptions;
+  /** The session that has taken this one's place, perhaps for the same user: see succession.ts. */
+  next: Session | undefined;
+  /** Set by a sign-out, and by a change of the user. */
+  hasUserLeft = false;
+  /** Whether a provider has used this session, and no longer does. */
+  isUnmounted = false;
   /** Without one from the props, the first of the session's connections that has a user sets it. */
   #userId: ProviderOptions["userId"];
   readonly #replace: Replace;
-  /** The client that has ended before this session's, and may have left unsent messages. */
-  #earlier: FlotillaClient | undefined;
+  /** The clients that have ended before this session's has connected, and may have left unsent messages. */
+  #earlier: FlotillaClient[] = [];
   #hasEnded = false;
-  #hasUserChanged = false;
   #own: FlotillaClient | undefined;
   #isClosed = false;
   readonly #shared = new Map<string, Shared>();
@@ -85,12 +91,21 @@ export class Session {
     };
   });
 
+  /** Like `hold()`, for the provider. */
+  readonly mount: () => Unsubscribe = counted(() => {
+    const release = this.hold();
+    this.isUnmounted = false;
+    return () => {
+      this.isUnmounted = true;
+      release();
+    };
+  });
+
   readonly reconnect = (): void => {
-    if (this.isSignedOut) return;
+    if (this.next !== undefined) return this.next.reconnect();
+    if (this.isSignedOut || this.hasUserLeft || this.isUnmounted) return;
     if (!this.#hasEnded) return this.client.reconnect();
-    const next = new Session(this.props, this.#userId, this.#replace);
-    next.#earlier = this.client;
-    this.#replace(next, false);
+    this.#replace(new Session(this.props, this.#userId, this.#replace), false);
   };
 
   /** With a `userId`, the session serves nobody else. */
@@ -104,6 +119,11 @@ export class Session {
     return this.props.client === null || this.props.token === null;
   }
 
+  /** Null until the props or a node have named the user. */
+  get userId(): string | null {
+    return this.#userId?.toString() ?? this.props.client?.userId ?? null;
+  }
+
   /** Throws `unauthorized` while nobody is signed in. */
   get client(): FlotillaClient {
     this.#demandUser();
@@ -115,17 +135,31 @@ export class Session {
     throw new FlotillaError("unauthorized", "there is no connection, because nobody is signed in");
   }
 
-  /** Returns a new client with the session's credentials. `change` gets each of its URLs. */
-  connect(change: (url: string | URL) => string | URL = (url) => url): FlotillaClient {
-    const { url = "/ws", options, token, tokenIn = options?.tokenIn } = this.props;
+  /** Returns a further client with the session's credentials. `change` gets each of its URLs. */
+  connectBeside(change: (url: string | URL) => string | URL): FlotillaClient {
+    const { client: given } = this.props;
+    const madeWith = (given as { [MADE_WITH]?: MadeWith } | null | undefined)?.[MADE_WITH];
+    const { url = madeWith?.urls ?? "/ws", options = madeWith?.options } = this.props;
+    // These two are meant for the main connection.
+    const client = this.#connect([url].flat().map(change), {
+      ...options,
+      onConnect: undefined,
+      signal: undefined,
+    });
+    if (given) void Promise.race([given.closed, client.closed]).then(() => client.close());
+    return client;
+  }
+
+  #connect(url: NonNullable<ProviderOptions["url"]>, options: ProviderOptions["options"]): FlotillaClient {
+    const { token, tokenIn = options?.tokenIn } = this.props;
     const latestToken = async (): Promise<string | null | undefined> => {
       const { token } = this.props;
       return typeof token === "function" ? await token() : token;
     };
-    const client = createClient([url].flat().map(change), {
+    const client = createClient(url, {
       ...options,
-      userId: this.#userId ?? this.props.client?.userId,
-      ...options?.query && { query: async () => await this.props.options?.query?.() ?? {} },
+      userId: this.userId,
+      ...this.props.options?.query && { query: async () => await this.props.options?.query?.() ?? {} },
       ...token && { token: typeof token === "function" ? latestToken : token, tokenIn },
     });
     const compareUsers = (): void => {
@@ -142,20 +176,30 @@ export class Session {
 
   /** A client of the application's own would stay with its user in the next session, too. */
   #changeUser(): void {
-    if (this.#hasUserChanged || this.#isClosed || this.props.client) return;
-    this.#hasUserChanged = true;
+    if (this.hasUserLeft || this.#isClosed || this.props.client) return;
+    this.hasUserLeft = true;
     this.#replace(new Session(this.props, null, this.#replace), true);
   }
 
   #connectOwn(): FlotillaClient {
-    const client = this.connect();
+    const client = this.#connect(this.props.url ?? "/ws", this.props.options);
     this.#hasEnded = false;
     client.on("close", ({ reason }) => {
       if (client === this.#own && !this.#isClosed && reason !== USER_CHANGED) this.#hasEnded = true;
     });
-    if (this.#earlier !== undefined) OwnMessages.handOver(this.#earlier, client);
-    this.#earlier = undefined;
+    const takeOver = (): void => {
+      for (const earlier of this.#earlier.splice(0)) {
+        if ((earlier.userId ?? client.userId) === client.userId) OwnMessages.handOver(earlier, client);
+      }
+    };
+    if (client.userId !== null) takeOver();
+    else client.on("connect", takeOver);
     return client;
+  }
+
+  /** Takes over the optimistic messages that an earlier session has not sent, if that turns out to be the same user's. */
+  inheritFrom(earlier: Session): void {
+    this.#earlier = [...earlier.#earlier.splice(0), ...earlier.#own === undefined ? [] : [earlier.#own]];
   }
 
   /** Shows the changes that wait for the next turn at once. */

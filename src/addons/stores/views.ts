@@ -38,8 +38,10 @@ import {
 import { followInbox, NO_INBOX } from "./inbox.ts";
 import { initialOf } from "./initial.ts";
 import { OwnMessages } from "./own_messages.ts";
+import { withRefusal } from "./refusal.ts";
 import { retrying } from "./retrying.ts";
 import type { Session, Source } from "./session.ts";
+import { asSameUser } from "./succession.ts";
 
 const LIST_OPTIONS = ["initial", "last", "keep", "optimistic"];
 
@@ -111,22 +113,26 @@ function messages<Value>(
   const first = initial ? { ...NO_MESSAGES, messages: initial.messages } : NO_MESSAGES;
   const key =
     `channel ${last} ${keep} ${optimistic} ${initial?.messages.length} ${initial?.position} ${name}`;
-  const follow = retrying(followChannel(name ?? "", last, keep, { isOptimistic: optimistic, initial }));
+  const follow = withRefusal(
+    retrying(followChannel(name ?? "", last, keep, { isOptimistic: optimistic, initial })),
+  );
+  const source = { key, follow };
   const publish: UsedChannel["publish"] = (data, options) => {
-    const send = async (): Promise<Published> => {
-      const { client } = session, isListed = optimistic && name && !options?.ephemeral;
-      return await (isListed ? OwnMessages.of(client, name) : client.channel(name ?? "")).publish(
-        data,
-        options,
-      );
-    };
-    return optimistic ? handled(send()) : send();
+    const isListed = optimistic && name && !options?.ephemeral;
+    const send = ({ client }: Session): Promise<Published> =>
+      (isListed ? OwnMessages.of(client, name) : client.channel(name ?? "")).publish(data, options);
+    const sent = asSameUser(session, send);
+    return optimistic ? handled(sent) : sent;
   };
+  const loadEarlier = (): Promise<void> =>
+    asSameUser(session, (latest) => latest.stateOf(source)?.loadEarlier());
+  const clearGap = (): void =>
+    void handled(asSameUser(session, (latest) => latest.stateOf(source)?.clearGap()));
   let listeners = 0, stop: Unsubscribe | undefined;
   return view(
     session,
-    name ? [{ key, follow }] : [],
-    ([state = first]) => valueOf({ ...state, publish }),
+    name ? [source] : [],
+    ([state = first]) => valueOf({ ...state, publish, loadEarlier, clearGap }),
     () => {
       if (listeners++ === 0 && name && !session.isSignedOut) {
         warn(session.client.logger);
@@ -222,10 +228,13 @@ export function latest(session: Session, given: readonly string[]): View<LatestV
 }
 
 export function presence<Info, State>(session: Session, name: Name): View<UsedPresence<Info, State>> {
-  const sources = name ? [{ key: `presence ${name}`, follow: retrying(followPresence(name)) }] : [];
-  const setState = async (value: State): Promise<void> => {
-    if (name && !session.isSignedOut) await session.client.channel(name).setState(value);
-  };
+  const sources = name
+    ? [{ key: `presence ${name}`, follow: withRefusal(retrying(followPresence(name))) }]
+    : [];
+  const setState = (value: State): Promise<void> =>
+    asSameUser(session, async (latest) => {
+      if (name && !latest.isSignedOut) await latest.client.channel(name).setState(value);
+    });
   return view(
     session,
     sources,
@@ -234,12 +243,14 @@ export function presence<Info, State>(session: Session, name: Name): View<UsedPr
 }
 
 export function inbox(session: Session): View<InboxState> {
-  const sources = [{ key: "inbox", follow: followInbox(session.props.options?.storage) }];
-  return view(session, sources, ([state = NO_INBOX]) => state);
+  const source = { key: "inbox", follow: withRefusal(followInbox(session.props.options?.storage)) };
+  const markRead = (offset?: unknown): void =>
+    void handled(asSameUser(session, (latest) => latest.stateOf(source)?.markRead(offset)));
+  return view(session, [source], ([state = NO_INBOX]) => ({ ...state, markRead }));
 }
 
 export function log(session: Session, name: Name): View<UsedLog> {
-  const sources = name ? [{ key: `log ${name}`, follow: retrying(followLog(name)) }] : [];
-  const stop = async (): Promise<void> => await session.client.log(name ?? "").stop();
+  const sources = name ? [{ key: `log ${name}`, follow: withRefusal(retrying(followLog(name))) }] : [];
+  const stop = (): Promise<void> => asSameUser(session, ({ client }) => client.log(name ?? "").stop());
   return view(session, sources, ([state = NO_ENTRIES]) => ({ ...state, stop }));
 }

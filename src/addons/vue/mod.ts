@@ -44,6 +44,7 @@ import type {
   UsedPresence,
 } from "../stores/contract.ts";
 import { identityOf, Session } from "../stores/session.ts";
+import { succeed } from "../stores/succession.ts";
 import * as views from "../stores/views.ts";
 
 export type * from "../stores/contract.ts";
@@ -72,9 +73,10 @@ export function provideFlotilla(options: MaybeRefOrGetter<ProviderOptions> = {})
     if (identityOf(props).every((each, at) => each === earlier[at])) session.value.props = props;
     else session.value = open(props);
   }, { flush: "sync" });
+  watch(session, (next, earlier) => succeed(earlier, next), { flush: "sync" });
   provide(SESSION, session);
   provided.set(getCurrentInstance() ?? {}, session);
-  whileMounted(session, (each) => each.hold());
+  whileMounted(session, (each) => each.mount());
 }
 
 /** Tells whether the client is connected, and gives the client itself. */
@@ -100,7 +102,8 @@ export function useEvents<Of extends Events>(
 
 /** Gives the newest values of channels with `latest`, by name. Changes at most once for each frame. */
 export function useLatest(names: MaybeRefOrGetter<readonly string[]>): ComputedRef<LatestValues> {
-  return useView(() => JSON.stringify(toValue(names)), (session) => views.latest(session, toValue(names)));
+  return useView(() => JSON.stringify(toValue(names)), (session) => views.latest(session, toValue(names)))
+    .shown;
 }
 
 /** Joins a channel that has `presence`, and gives its users. `Info` and `State` are the types of their `info` and `state`. */
@@ -129,10 +132,17 @@ export function useActor<Instance>(
   return refsOf(useView(name, (session, name) => actor(session, kind, name, toValue(options))));
 }
 
+interface Used<Value> {
+  /** Follows a new name or session before the next render. */
+  readonly shown: ComputedRef<Value>;
+  /** Returns the value for the name and the session of this moment. */
+  readonly now: () => Value;
+}
+
 function useView<Value>(
   name: MaybeRefOrGetter<Name>,
   make: (session: Session, name: Name) => views.View<Value>,
-): ComputedRef<Value> {
+): Used<Value> {
   const session = provided.get(getCurrentInstance() ?? {}) ?? inject(SESSION, undefined);
   if (session === undefined) {
     throw new FlotillaError(
@@ -140,26 +150,33 @@ function useView<Value>(
       "the hooks of Flotilla need provideFlotilla() in their component, or in one above it",
     );
   }
-  const view = shallowRef(make(session.value, toValue(name))), value = shallowRef<Value>(view.value.first);
-  watch([session, () => toValue(name)], ([session, name]) => {
-    view.value = make(session, name);
-    value.value = view.value.get();
-  });
-  whileMounted(view, ({ subscribe }) => subscribe((each) => value.value = each));
-  return computed(() => value.value);
+  let madeFor = { session: session.value, name: toValue(name) };
+  const view = shallowRef(make(madeFor.session, madeFor.name));
+  const value = shallowRef<Value>(view.value.first);
+  const now = (): Value => {
+    if (session.value !== madeFor.session || toValue(name) !== madeFor.name) {
+      madeFor = { session: session.value, name: toValue(name) };
+      view.value = make(madeFor.session, madeFor.name);
+      value.value = view.value.get();
+    }
+    return view.value.get();
+  };
+  watch([session, () => toValue(name)], now);
+  whileMounted(view, ({ subscribe }) => subscribe(() => value.value = view.value.get()));
+  return { shown: computed(() => value.value), now };
 }
 
 function whileMounted<Value>(source: ShallowRef<Value>, start: (value: Value) => Unsubscribe): void {
   onMounted(() => watch(source, (value, _, onCleanup) => onCleanup(start(value)), { immediate: true }));
 }
 
-function refsOf<Value extends object>(whole: ComputedRef<Value>): Refs<Value> {
-  const fields = whole as ComputedRef<Record<string, unknown>>;
+function refsOf<Value extends object>(used: Used<Value>): Refs<Value> {
+  const { shown: fields, now } = used as Used<Record<string, unknown>>;
   return Object.fromEntries(
     Object.entries(fields.value).map(([key, field]) => [
       key,
       typeof field === "function"
-        ? (...args: unknown[]) => (fields.value[key] as typeof field)(...args)
+        ? (...args: unknown[]) => (now()[key] as typeof field)(...args)
         : computed(() => fields.value[key]),
     ]),
   ) as Refs<Value>;

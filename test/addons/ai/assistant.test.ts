@@ -8,6 +8,7 @@ import { silentLogger } from "../../../mod.ts";
 import { chatServer } from "../../../src/addons/ai/mod.ts";
 import { useAssistant } from "../../../src/addons/ai/react/mod.ts";
 import { systemClock } from "../../../src/lib/clock.ts";
+import { codeOf } from "../../support/code_of.ts";
 import { LogNodes } from "../../support/log_nodes.ts";
 import { until } from "../../support/until.ts";
 import { startRelay } from "./relay.ts";
@@ -379,6 +380,17 @@ describe("tokens", () => {
     ]);
   });
 
+  test("sendMessage() of an earlier render outlives the first sign-in, and rejects after a sign-out", async () => {
+    await using all = await start();
+    await all.show({ token: null });
+    const { sendMessage } = all.chat;
+    await all.show({ userId: "ann" });
+    void sendMessage({ text: "Hi" });
+    await until("the question", () => all.answers[0]?.asked === "ann: Hi");
+    await all.show({ token: null });
+    expect([await codeOf(sendMessage({ text: "Again" })), all.answers.length]).toEqual(["closed", 1]);
+  });
+
   test("a node signs the page in without the relay", async () => {
     await using all = await start();
     await all.show({ url: `${all.nodes[0].url}/ws` });
@@ -405,7 +417,7 @@ describe("a change of user", () => {
     all.token = () => jwtOf("eve");
     await all.show({ userId: "eve" });
     all.relay.isDown = false;
-    await ann.sendMessage({ text: "Late" });
+    expect(await codeOf(ann.sendMessage({ text: "Late" }))).toBe("closed");
     await all.ask("Me");
     expect(all.answers.map(({ asked }) => asked)).toEqual(["ann: Hi", "eve: Me"]);
     expect(all.commits.filter((chat) => chat.user === "eve" && textsOf(chat).includes("Hi"))).toEqual([]);

@@ -1,7 +1,7 @@
 /** The store of an actor, and its hooks in the real React and Vue, against a real node. */
 import { expect, test } from "bun:test";
 import { Window } from "happy-dom";
-import { createElement as h, StrictMode } from "react";
+import { createElement as h, StrictMode, useEffect } from "react";
 import { createRoot } from "react-dom/client";
 import { createRenderer, ref } from "vue";
 import { z } from "zod";
@@ -11,6 +11,8 @@ import { defineEvents, InvalidDataError } from "../../../src/addons/events/mod.t
 import * as react from "../../../src/addons/react/mod.ts";
 import { actorStore } from "../../../src/addons/stores/mod.ts";
 import * as vue from "../../../src/addons/vue/mod.ts";
+import { connect } from "../../../src/client/mod.ts";
+import { codeOf } from "../../support/code_of.ts";
 import { failureOf } from "../../support/log_nodes.ts";
 import { until } from "../../support/until.ts";
 import { Site } from "../actors/site.ts";
@@ -149,6 +151,89 @@ test("a page shows no actor as another user when its token begins to name one", 
   }
 });
 
+/** A page of React. `show(props, name)` resolves with what `useActor()` gives in the first render. */
+function reactPage(site) {
+  const window = globalThis.window = new Window();
+  const root = createRoot(window.document.createElement("div"));
+  const page = {
+    show(props, name = "1") {
+      const { promise, resolve } = Promise.withResolvers();
+      const provider = props && h(react.FlotillaProvider, props, h(Probe, { name, resolve }));
+      root.render(h(StrictMode, null, provider));
+      return promise;
+    },
+    closed: () =>
+      until("the sockets have closed", () => site.nodes[0].cluster.view().connections.total === 0),
+    async [Symbol.asyncDispose]() {
+      root.unmount();
+      await page.closed();
+      await window.happyDOM.close();
+      delete globalThis.window;
+    },
+  };
+  function Probe({ name, resolve }) {
+    const actor = page.latest = react.useActor("counter", name);
+    useEffect(() => resolve(actor), [resolve]);
+  }
+  return page;
+}
+
+test("in React, a call keeps the name of its render, and outlives a first sign-in and a new token", async () => {
+  const authenticate = ({ url }) => ({ userId: new URL(url).searchParams.get("token").split(":")[0] });
+  await using site = await Site.start(1, { counter: Counter }, { serve: { ...serve, authenticate } });
+  await using page = reactPage(site);
+  const { call } = await page.show({ ...propsFor(site), token: null });
+  await page.show({ ...propsFor(site), token: "ann:1" });
+  expect(await call("add", 1)).toBe(1);
+  const other = await page.show({ ...propsFor(site), token: "ann:2" }, "2");
+  expect([await call("add", 1), await other.call("add", 7)]).toEqual([2, 7]);
+});
+
+test.each([
+  ["a sign-out", (props) => ({ ...props, token: null })],
+  ["the end of its provider", () => null],
+])("in React, a call rejects after %s, and connects nothing", async (_change, change) => {
+  await using site = await startSite();
+  await using page = reactPage(site);
+  const { call } = await page.show(propsFor(site));
+  await call("add", 1);
+  void page.show(change(propsFor(site)));
+  await page.closed();
+  const { opened } = site.nodes[0].cluster.node.tally;
+  expect([await codeOf(call("add", 1)), site.nodes[0].cluster.node.tally.opened]).toEqual([
+    "unauthorized",
+    opened,
+  ]);
+});
+
+test("a hook and a store reach an actor as the user of the application's own client, until that ends", async () => {
+  await using site = await startSite();
+  await using page = reactPage(site);
+  const greeted = [];
+  const onConnect = ({ connectionId }) => void greeted.push(connectionId);
+  const client = await connect(`${site.nodes[0].url}/ws`, { token: "ann", onConnect, logger: silentLogger });
+  const { call } = await page.show({ client });
+  await until("the view", () => page.latest.view?.who.userId === "ann");
+  expect([await actorStore({ client }, "counter", "2").get().call("add", 3), greeted.length]).toEqual([3, 1]);
+  client.close();
+  await page.closed();
+  expect(await codeOf(call("add", 1))).not.toBe("resolved");
+});
+
+test("a store whose socket a limit refuses has that as its error, until there is room", async () => {
+  await using site = await Site.start(1, { counter: Counter }, {
+    serve: { ...serve, limits: { connections: 1 } },
+  });
+  const [first, second] = ["1", "2"].map((name) => actorStore(propsFor(site), "counter", name));
+  const stopFirst = first.subscribe(() => {});
+  await until("the first view", () => first.get().view !== undefined);
+  const stopSecond = second.subscribe(() => {});
+  await until("the refusal", () => second.get().error?.code === "unavailable");
+  stopFirst();
+  await until("the second view", () => second.get().view !== undefined && second.get().error === null);
+  stopSecond();
+});
+
 test("the hook of Vue follows a name that changes", async () => {
   await using site = await startSite();
   const nothing = () => {};
@@ -172,11 +257,14 @@ test("the hook of Vue follows a name that changes", async () => {
   await counter.call("add", 7);
   await until("the first view", () => counter.view.value?.count === 7);
   name.value = "2";
+  expect(await counter.call("add", 1)).toBe(1);
   await until(
     "the second view",
-    () => counter.view.value?.who.name === "2" && counter.view.value.count === 0,
+    () => counter.view.value?.who.name === "2" && counter.view.value.count === 1,
   );
   app.unmount();
+  await until("the sockets have closed", () => site.nodes[0].cluster.view().connections.total === 0);
+  expect(await codeOf(counter.call("add", 1))).toBe("unauthorized");
 });
 
 test("a call resolves only with its view, also if the node has failed to deliver that", async () => {

@@ -14,7 +14,7 @@ import { LogNodes } from "../../support/log_nodes.ts";
 import { until } from "../../support/until.ts";
 
 const channels = {
-  "room:*": { presence: true, leaveDelayMs: 0, history: { entries: 9 } },
+  "room:*": { presence: true, state: true, leaveDelayMs: 0, history: { entries: 9 } },
   "gauge:*": { latest: true },
 };
 const nothing = () => {};
@@ -77,6 +77,30 @@ test("the hooks of Vue follow a name and a token that change, and end with their
   app.unmount();
   await bobs.closed;
   expect(site.handshakes).toEqual(["ann", "bob"]);
+});
+
+test("the functions of Vue's hooks read their ref when they are called", async () => {
+  await using site = await start();
+  const { cluster, props } = site;
+  const name = ref("room:1");
+  const seen = {};
+  const app = createApp({
+    setup() {
+      provideFlotilla(props);
+      Object.assign(seen, useChannel(name), { here: usePresence(name) });
+      return () => null;
+    },
+  });
+  app.mount({});
+  await until("the first room", () => seen.status.value === "ready");
+  name.value = "room:2";
+  await Promise.all([seen.publish("by ann"), seen.here.setState({ away: true })]);
+  await until("the state", () => seen.here.users.value[0]?.state?.away === true);
+  props.token = "bob";
+  await seen.publish("by bob");
+  const historyOf = async (room) => (await cluster.channel(room).history()).map(({ userId }) => userId);
+  expect([await historyOf("room:1"), await historyOf("room:2")]).toEqual([[], ["ann", "bob"]]);
+  app.unmount();
 });
 
 test("on the server, Vue renders the initial page and connects nowhere", async () => {

@@ -23,6 +23,8 @@ export class Conversation<Message extends UIMessage> {
   #transport!: AssistantTransport<Message>;
   #holds = 0;
   #hasLeft = false;
+  /** The conversation that has taken this one's place at the first sign-in. */
+  #next: Conversation<Message> | undefined;
 
   /** Has no effects, because React may discard it. Throws `invalid-option`. */
   constructor(options: AssistantOptions<Message>, makeChat: (init: ChatInit<Message>) => Chat<Message>) {
@@ -76,6 +78,15 @@ export class Conversation<Message extends UIMessage> {
     };
   }
 
+  /** Must be called when `next` takes this one's place. The functions of earlier renders outlive a first sign-in. */
+  passTo(next: Conversation<Message>): void {
+    const { id, url, token, userId } = this.options;
+    const later = next.options;
+    const isSameChat = next !== this && id === later.id && String(url) === String(later.url);
+    const isSameUser = (userId ?? later.userId) === later.userId && (token === null || later.token !== null);
+    if (isSameChat && isSameUser) this.#next = next;
+  }
+
   #wake(wantsLatest = false): void {
     this.#transport.wake();
     if (this.#transport.hasOpenAnswer || (wantsLatest && this.options.token !== null)) {
@@ -121,10 +132,29 @@ export class Conversation<Message extends UIMessage> {
       onError: (error) => current()?.onError?.(error),
       sendAutomaticallyWhen: (state) => current()?.sendAutomaticallyWhen?.(state) ?? false,
     });
-    const { resumeStream } = chat;
-    // The `Chat` would abort the request that is under way, which means a stop.
-    chat.resumeStream = async (options) =>
-      transport.progress === "idle" ? await resumeStream(options) : undefined;
+    const { sendMessage, regenerate, resumeStream, stop } = chat;
+    const successor = (): Chat<Message> | undefined =>
+      this.#transport === transport ? this.#next?.firstState.chat : undefined;
+    // The `Chat` would drop the question without a word.
+    const demandShown = (): void => {
+      if (current() !== undefined) return;
+      const why =
+        "the page has left this chat, or its user has signed out; call the function of the latest render";
+      throw new FlotillaError("closed", `cannot ask in the chat ${shown(chat.id)}: ${why}`);
+    };
+    chat.sendMessage = async (...args) => {
+      if (successor() === undefined) demandShown();
+      await (successor()?.sendMessage ?? sendMessage)(...args);
+    };
+    chat.regenerate = async (options) => {
+      if (successor() === undefined) demandShown();
+      await (successor()?.regenerate ?? regenerate)(options);
+    };
+    chat.stop = () => (successor()?.stop ?? stop)();
+    chat.resumeStream = async (options) => {
+      // The `Chat` would abort the request that is under way, which means a stop.
+      if (transport.progress === "idle") await (successor()?.resumeStream ?? resumeStream)(options);
+    };
     return chat;
   }
 

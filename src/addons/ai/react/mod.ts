@@ -12,7 +12,7 @@
  */
 import { Chat, useChat } from "@ai-sdk/react";
 import type { UIMessage } from "ai";
-import { useEffect, useInsertionEffect, useMemo, useSyncExternalStore } from "react";
+import { useEffect, useInsertionEffect, useMemo, useRef, useSyncExternalStore } from "react";
 import type { Assistant, AssistantOptions } from "./contract.ts";
 import { Conversation } from "./conversation.ts";
 
@@ -34,7 +34,12 @@ export function useAssistant<Message extends UIMessage = UIMessage>(
     token === null,
     String(url),
   ]);
-  useInsertionEffect(() => void (conversation.options = options));
+  const committed = useRef(conversation);
+  useInsertionEffect(() => {
+    conversation.options = options;
+    committed.current.passTo(conversation);
+    committed.current = conversation;
+  });
   const { chat, progress } = useSyncExternalStore(
     conversation.subscribe,
     () => conversation.state,
