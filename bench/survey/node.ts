@@ -58,9 +58,11 @@ async function open(options: Partial<ServeOptions>): Promise<number> {
   return listener.port;
 }
 
+const { channel, user, routeMessage } = cluster;
 const doors: Record<Door, number> = {
   jwt: await open(jwt({ secret: SECRET })),
-  typed: await open(typed(cluster, CHAT).handlers()),
+  // With the cluster itself, typed() would refuse the other doors, which check nothing.
+  typed: await open(typed({ channel, user, routeMessage }, CHAT).handlers()),
   backend: await open(backend({ ...endpoint, calls: ["publish"] })),
   compress: await open({ compress: true }),
   documents: await open({ protocols: [documents(cluster, hocuspocus)] }),

@@ -43,6 +43,7 @@ import { OwnConnections } from "./own_connections.ts";
 import { Redirects } from "./redirects.ts";
 import { Replies } from "./replies.ts";
 import type { Redemption } from "./tickets.ts";
+import { TypedEvents } from "./typed_events.ts";
 
 /** The parts of a node, wired by `createCluster()` or by hand. */
 export interface ClusterParts {
@@ -94,6 +95,7 @@ export interface Node {
   readonly replies: Replies;
   /** Takes over the SDK clients that move here from other nodes. */
   readonly arrivals: Arrivals;
+  readonly typedEvents: TypedEvents;
 
   readonly lifecycle: Lifecycle;
 }
@@ -250,6 +252,7 @@ export function wireNode(parts: ClusterParts, isDiscovering: () => boolean): Nod
     outboxes,
     replies: new Replies(clock),
     arrivals,
+    typedEvents: new TypedEvents(options, links),
     lifecycle,
   };
   introduce(node);

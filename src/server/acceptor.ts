@@ -72,6 +72,7 @@ export function acceptor(
   const rules = { ...CLIENT_RULES, onMessage, onRequest, onPublish, concurrency, authorize, origins };
   checkOptions<AcceptorOptions>(options, rules);
   const { node } = cluster;
+  node.typedEvents.serve(options);
   const settings = clientSettings(options, node);
   const limiter = new ConnectionLimiter(settings, Infinity);
   const sockets = new OpenSockets(settings, limiter);

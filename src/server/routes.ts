@@ -158,6 +158,7 @@ export function publicRoutes(cluster: ClusterManager, options: HostedOptions): H
 /** Returns an app with the endpoints for clients. */
 export function clientRoutes(cluster: ClusterManager, options: ClientRouteOptions): HonoApp<ServerBindings> {
   if (takesClients(cluster.node.options)) demandAuthenticate(cluster.node, options);
+  cluster.node.typedEvents.serve(options);
   const { path = CLIENT_PATH } = options;
   const app = new Hono<ServerBindings>();
   for (const each of cluster.node.options.dev ? [path, ...pathsOfProtocols(options)] : []) {

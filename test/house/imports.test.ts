@@ -379,8 +379,8 @@ const ROOMS: readonly Room[] = [
   {
     room: "events",
     may: ["lib", "client"],
-    types: ["protocol", "node contract", "gateway"],
-    because: "also runs in browsers, and uses a cluster only through its public methods",
+    types: ["protocol", "node contract", "node", "gateway"],
+    because: "also runs in browsers, and uses a cluster only through its methods",
   },
   {
     room: "stores",

@@ -29,7 +29,8 @@ export function check(
 ): Checked | Promise<Checked> {
   const checkedOf = (result: Validated<unknown>): Checked => {
     if (result.issues === undefined) return { value: result.value };
-    const issues = result.issues.slice(0, ISSUES_MAX).map(({ message, path = [] }): Issue => ({
+    // The issues of arktype are a subclass of Array, which `map()` would keep, and whose `toJSON()` would then fail.
+    const issues = Array.from(result.issues.slice(0, ISSUES_MAX), ({ message, path = [] }): Issue => ({
       message: message.slice(0, MESSAGE_CHARACTERS_MAX),
       path: Array.from(path.slice(0, PATH_KEYS_MAX), (step) => {
         const key = typeof step === "object" && step !== null ? step.key : step;

@@ -1,37 +1,53 @@
 import { FlotillaError } from "../../client/mod.ts";
 import type { Identity, PublishVerdict } from "../../server/gateway/options.ts";
 import { shown } from "../../lib/errors.ts";
-import { isPromise } from "../../lib/is_promise.ts";
-import { check, type Checked, checkEvent, valueOf } from "./check.ts";
+import type { Node } from "../../node/node.ts";
+import type { TypedEvents } from "../../node/typed_events.ts";
+import { check, checkEvent, valueOf } from "./check.ts";
 import type { EmitOptions, EventCluster, Events, TypedServer } from "./contract.ts";
-import { decode, encode, encodeError, InvalidDataError, listenerFor } from "./wire.ts";
+import { type InOrder, ordered } from "./in_order.ts";
+import { checkArrival, textOf } from "./recheck.ts";
+import { decode, encode, encodeError, InvalidDataError } from "./wire.ts";
 
 type Handlers = Readonly<Record<string, (input: unknown, caller: Identity) => unknown>>;
 
+/** All listeners of a cluster get their events in one order, however often `typed()` was called. */
+const arrivals = new WeakMap<EventCluster, InOrder>();
+
 export function typedServer<Of extends Events>(cluster: EventCluster, defined: Of): TypedServer<Of> {
+  // An application's test may pass a stand-in that has no node.
+  const node = (cluster as { node?: Node }).node?.typedEvents;
+  node?.use();
   const all = { ...defined.events, ...defined.serverEvents };
-  /** Set while an asynchronous schema is at work. Later events wait for it, to keep their order. */
-  let pending: Promise<unknown> | undefined;
+  const inOrderOfEmits = ordered();
+  const inOrderOfArrivals = arrivals.get(cluster) ?? ordered();
+  arrivals.set(cluster, inOrderOfArrivals);
   const emitter =
-    <Result>(send: (text: string, options?: EmitOptions) => Promise<Result>) =>
+    <Result>(send: (text: string, options?: EmitOptions) => Promise<Result>, prover?: TypedEvents) =>
     async (event: string, data: unknown, options?: EmitOptions) => {
-      const checking = checkEvent(all, event, data);
-      const finish = (checked: Checked): Promise<Result> =>
-        send(encode({ event, data: valueOf(checked) }), options);
-      if (pending === undefined && !isPromise(checking)) return await finish(checking as Checked);
-      const turn = Promise.allSettled([pending, checking]).then(() => checking), mine = pending = turn;
-      try {
-        return await finish(await turn);
-      } finally {
-        if (pending === mine) pending = undefined;
-      }
+      const text = textOf(prover, all, event, checkEvent(all, event, data));
+      return await inOrderOfEmits(text, (ready) => send(ready, options));
     };
   return {
     channel(name) {
       const channel = cluster.channel(name);
       return {
-        emit: emitter((text, options) => channel.publish(text, options)),
-        on: (event, listener) => channel.on("message", listenerFor(event, listener)),
+        emit: emitter((text, options) => channel.publish(text, options), node),
+        on(event, listener) {
+          let isOn = true;
+          const stop = channel.on("message", (message, info) => {
+            const fields = decode(message);
+            if (fields["event"] !== event) return undefined;
+            return inOrderOfArrivals(checkArrival(node, all, event, fields), (checked) => {
+              if (checked instanceof InvalidDataError) return node?.dropped(event, name);
+              return isOn ? listener(checked.value as never, info) : undefined;
+            });
+          });
+          return () => {
+            isOn = false;
+            stop();
+          };
+        },
       };
     },
     user: (userId) => ({ emit: emitter((text, options) => cluster.user(userId).publish(text, options)) }),
@@ -43,7 +59,7 @@ export function typedServer<Of extends Events>(cluster: EventCluster, defined: O
         throw new FlotillaError("invalid-option", `handlers() needs a function for the call ${shown(name)}`);
       }
       return {
-        onPublish: ({ data }) => verdictOn(defined, data),
+        onPublish: ({ data }) => verdictOn(node, defined, data),
         onRequest: (connectionId, request, _cluster, identity) =>
           answer(defined, handlers, request, { ...identity, connectionId }),
       };
@@ -52,13 +68,18 @@ export function typedServer<Of extends Events>(cluster: EventCluster, defined: O
 }
 
 /** Others get the schema's output, so that keys which it has dropped do not reach them. */
-async function verdictOn({ events = {} }: Events, message: unknown): Promise<PublishVerdict> {
+async function verdictOn(
+  node: TypedEvents | undefined,
+  { events = {} }: Events,
+  message: unknown,
+): Promise<PublishVerdict> {
   const { event, data } = decode(message);
-  const checked = typeof event === "string"
-    ? await checkEvent(events, event, data)
+  const checking = typeof event === "string"
+    ? checkEvent(events, event, data)
     : new InvalidDataError('a message must be JSON like {"event":"name","data":…}');
+  const checked = await checking;
   if (checked instanceof InvalidDataError) return { refuse: `${checked.message}\n${encodeError(checked)}` };
-  return encode({ event: event as string, data: checked.value });
+  return await textOf(node, events, event as string, checking, message);
 }
 
 async function answer(

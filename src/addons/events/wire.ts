@@ -1,7 +1,7 @@
 /**
  * Events and calls as JSON text.
  *
- *   an event      {"event":"message","data":…}
+ *   an event      {"event":"message","data":…}, perhaps with "proof": see src/node/typed_events.ts
  *   a call        {"call":"price","data":…}
  *   its reply     {"data":…}, or {"error":"…","issues":[…]}
  *

@@ -31,6 +31,7 @@ export const ACTORS_2 = "actors-2";
 export const SAVE_VALUES = "save-values";
 export const LULL = "lull";
 export const LAST_WRITES = "last-writes";
+export const EVENT_PROOFS = "event-proofs";
 
 /**
  * The capabilities of this release. Never rename or remove one, even if no code here asks for it: 0.5.0 does.
@@ -47,6 +48,7 @@ export const LAST_WRITES = "last-writes";
  * - `save-values`: answers the request `saveValues` on `CHANNEL_LISTS_PORT`.
  * - `lull`: knows Raft's frames `lull` and `stir`, and waits for the rare heartbeats of an idle leader.
  * - `last-writes`: reads `hasLastWrites` in Raft's identities.
+ * - `event-proofs`: adds a proof to a typed event that would not pass its schema again.
  * - `chacha`: opens packets of the type `PACKET.chacha`, and prefers them. Only on Deno.
  */
 export const CAPABILITIES: readonly string[] = [
@@ -62,6 +64,7 @@ export const CAPABILITIES: readonly string[] = [
   SAVE_VALUES,
   LULL,
   LAST_WRITES,
+  EVENT_PROOFS,
   ...PREFERS_CHACHA ? [CHACHA] : [],
 ];
 

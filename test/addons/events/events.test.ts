@@ -1,8 +1,9 @@
 import { describe, expect, test } from "bun:test";
 import * as v from "valibot";
 import { z } from "zod";
-import { FlotillaError } from "../../../mod.ts";
+import { acceptor, createCluster, FlotillaError, flotillaRoutes, serve, silentLogger } from "../../../mod.ts";
 import { defineEvents, InvalidDataError, typed } from "../../../src/addons/events/mod.ts";
+import { codeOf } from "../../support/code_of.ts";
 import { failureOf, LogNodes, numbers, record } from "../../support/log_nodes.ts";
 import { until } from "../../support/until.ts";
 
@@ -118,6 +119,111 @@ describe.each(Object.keys(LIBRARIES))("events with %s", (library) => {
     expect((await failureOf(app.call("price", "gold"))).code).toBe("handler-failed");
     expect(all.called).toEqual([["tea", "ann"], ["gold", "ann"]]);
   });
+});
+
+describe("a node with typed events", () => {
+  const chat = defineEvents({ events: { message: z.string() } });
+  const create = () => createCluster({ secret: "s".repeat(32), allowInMemory: true, logger: silentLogger });
+  const options = { authenticate: () => ({}), authorize: () => true };
+
+  test("does not serve clients who may publish unchecked, whichever call comes first", async () => {
+    const first = create();
+    typed(first, chat);
+    expect(await codeOf(serve(first, { port: 0, ...options }))).toBe("invalid-option");
+    expect(() => acceptor(first, { authorize: options.authorize })).toThrow("handlers()");
+    const second = create();
+    flotillaRoutes(second, options);
+    expect(() => typed(second, chat)).toThrow("handlers()");
+  });
+
+  test("serves clients with handlers(), with an onPublish, or without any right to publish", () => {
+    const cluster = create();
+    flotillaRoutes(cluster, { ...options, ...typed(cluster, chat).handlers() });
+    flotillaRoutes(cluster, { ...options, onPublish: () => true });
+    flotillaRoutes(cluster, { authenticate: options.authenticate });
+  });
+});
+
+describe("a server's listener", () => {
+  const chat = defineEvents({
+    events: {
+      message: z.object({ text: z.string(), count: z.coerce.number().default(1) }),
+      tags: z.string().transform((text) => text.split(",")),
+      escaped: z.string().transform((text) => text.replaceAll("&", "&amp;")),
+      slow: z.string().refine(pause),
+    },
+    serverEvents: { closing: z.date() },
+  });
+
+  /** Clients publish unchecked in "open". The listener is on the other node. */
+  async function start() {
+    const onPublish = (publication, cluster) =>
+      publication.channel === "open" || typed(cluster, chat).handlers().onPublish(publication, cluster);
+    const all = await LogNodes.start(2, {}, { onPublish });
+    const heard = [];
+    for (const name of ["open", "checked"]) {
+      for (const event of ["message", "tags", "escaped", "slow", "closing"]) {
+        typed(all.clusters[1], chat).channel(name).on(event, (data) => heard.push(data));
+      }
+      const room = all.clusters[0].channel(name);
+      await until(
+        "the listener",
+        async () => (await room.publish('{"event":"slow","data":"1"}'), heard.length > 0),
+      );
+      await room.publish('{"event":"slow","data":"end"}');
+      await until("the last probe", () => heard.at(-1) === "end");
+      heard.length = 0;
+    }
+    return Object.assign(all, { heard, ann: await all.client(all.nodes[0]) });
+  }
+
+  test("gets nothing against its schema from a backend, or past the application's own onPublish", async () => {
+    await using all = await start();
+    const wrong = [
+      { event: "message", data: { text: 7 } },
+      { event: "slow", data: 7 },
+      { event: "tags", data: [7], proof: "0".repeat(32) },
+      { event: "tags", data: [7], proof: 7 },
+    ];
+    for (const channel of [all.ann.channel("open"), all.clusters[0].channel("open")]) {
+      for (const each of wrong) await channel.publish(JSON.stringify(each));
+      await channel.publish(
+        JSON.stringify({ event: "message", data: { text: "hi", count: "2", isAdmin: true } }),
+      );
+    }
+    await until("the valid events", () => all.heard.length >= 2);
+    expect(all.heard).toEqual([{ text: "hi", count: 2 }, { text: "hi", count: 2 }]);
+  });
+
+  test("gets the output of a schema once and in order, also if that is no valid input", async () => {
+    await using all = await start();
+    const server = typed(all.clusters[0], chat).channel("checked");
+    for (const room of [typed(all.ann).channel("checked"), server]) {
+      await Promise.all([
+        room.emit("tags", "a,b"),
+        room.emit("slow", "2"),
+        room.emit("escaped", "&"),
+        room.emit("message", { text: "hi" }),
+      ]);
+    }
+    await server.emit("closing", new Date(0));
+    await until("the events", () => all.heard.length === 9);
+    const outputs = [["a", "b"], "2", "&amp;", { text: "hi", count: 1 }];
+    expect(all.heard).toEqual([...outputs, ...outputs, "1970-01-01T00:00:00.000Z"]);
+  });
+});
+
+test("issues reach the sender although they are in a subclass of Array, as those of arktype 2.1", async () => {
+  class Errors extends Array {
+    toJSON() {
+      return this.map((each) => each.toJSON());
+    }
+  }
+  const issues = Errors.of({ message: "must be text", path: ["text"] });
+  const events = { message: { "~standard": { validate: () => ({ issues }) } } };
+  await using all = await LogNodes.start(1, {}, typed({ routeMessage() {} }, { events }).handlers());
+  const error = await failureOf(typed(await all.client(all.nodes[0])).channel("room").emit("message", 7));
+  expect(error.issues).toEqual([{ message: "must be text", path: ["text"] }]);
 });
 
 test("mistakes in the definition are named", () => {
