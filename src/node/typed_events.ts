@@ -29,7 +29,7 @@ export class TypedEvents {
     this.#links = links;
   }
 
-  /** Must be called by `typed()`. Throws `invalid-option` if clients may publish unchecked. */
+  /** Must be called before typed events are used in channels. Throws `invalid-option` if clients may publish unchecked. */
   use(): void {
     if (this.#hasUncheckedClients) throw unchecked();
     this.#isUsed = true;

@@ -69,7 +69,8 @@ export function defineEvents<const Of extends Events>(defined: Of): Of {
 /**
  * Returns the typed face of a cluster. From then on, clients who may publish need `handlers()`, or an `onPublish`.
  *
- * @throws FlotillaError `invalid-option` if the node serves such clients without either
+ * @throws FlotillaError `invalid-option` if the node serves such clients without either. On a node that runs already,
+ * `channel()` throws that.
  */
 export function typed<Of extends Events>(cluster: EventCluster, events: Of): TypedServer<Of>;
 /** Returns the typed face of a client. With `typed<typeof chat>(client)`, the page need not load the schemas. With them, a listener for an unknown event gets a warning. */

@@ -16,8 +16,9 @@ const arrivals = new WeakMap<EventCluster, InOrder>();
 
 export function typedServer<Of extends Events>(cluster: EventCluster, defined: Of): TypedServer<Of> {
   // An application's test may pass a stand-in that has no node.
-  const node = (cluster as { node?: Node }).node?.typedEvents;
-  node?.use();
+  const { typedEvents: node, lifecycle } = (cluster as { node?: Node }).node ?? {};
+  // A node that runs already may still emit to users and connections, which no client can publish to.
+  if (lifecycle?.isRunning === false) node?.use();
   const all = { ...defined.events, ...defined.serverEvents };
   const inOrderOfEmits = ordered();
   const inOrderOfArrivals = arrivals.get(cluster) ?? ordered();
@@ -30,6 +31,7 @@ export function typedServer<Of extends Events>(cluster: EventCluster, defined: O
     };
   return {
     channel(name) {
+      node?.use();
       const channel = cluster.channel(name);
       return {
         emit: emitter((text, options) => channel.publish(text, options), node),

@@ -136,6 +136,13 @@ describe("a node with typed events", () => {
     expect(() => typed(second, chat)).toThrow("handlers()");
   });
 
+  test("that runs already with such clients emits to users, and has no typed channels", async () => {
+    await using all = await LogNodes.start(1);
+    const server = typed(all.clusters[0], chat);
+    await server.user("ann").emit("message", "hi");
+    expect(() => server.channel("room")).toThrow("handlers()");
+  });
+
   test("serves clients with handlers(), with an onPublish, or without any right to publish", () => {
     const cluster = create();
     flotillaRoutes(cluster, { ...options, ...typed(cluster, chat).handlers() });
