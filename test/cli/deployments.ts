@@ -140,7 +140,7 @@ export const ENGINE_DEPLOYMENTS: Readonly<Record<string, () => Replicas>> = {
       args: image.args,
       env,
       config: `${container.volumeMounts[0].mountPath}/flotilla.jsonc`,
-      redisArgs: [],
+      redisArgs: ["--appendonly", "yes"],
       startsFirst: spec.strategy.rollingUpdate.maxUnavailable === 0,
       readiness: container.readinessProbe.httpGet.path,
     };

@@ -1,6 +1,6 @@
 import { hex } from "../../lib/bytes.ts";
 import { Backoff } from "../../lib/backoff.ts";
-import { every, sleep } from "../../lib/clock.ts";
+import { sleep } from "../../lib/clock.ts";
 import { shown } from "../../lib/errors.ts";
 import { OUTAGE_MS } from "../../lib/limits.ts";
 import { isPassing } from "../../store/log/refusals.ts";
@@ -22,7 +22,7 @@ export async function underLease(
   work: () => Promise<void>,
 ): Promise<boolean> {
   const { state, node: { clock, random } } = context.cluster;
-  const options = { ttlMs: LEASE_MS, holder: hex(random.bytes(8)) };
+  const options = { ttlMs: LEASE_MS, holder: hex(random.bytes(8)), renew: true };
   const pauses = new Backoff(random, PAUSE_MS.first, PAUSE_MS.max);
   for (const deadline = clock.now() + context.hookTimeoutMs + OUTAGE_MS; clock.now() < deadline;) {
     const lease = await state.acquireLease(PREFIX + name, options).catch((thrown: unknown) => {
@@ -32,11 +32,7 @@ export async function underLease(
       await sleep(clock, pauses.next());
       continue;
     }
-    const renewal = every(clock, LEASE_MS / 4, () => void lease.renew().catch(() => {}));
-    const release = (): Promise<boolean> => {
-      renewal.cancel();
-      return lease.release().catch(() => false);
-    };
+    const release = (): Promise<boolean> => lease.release().catch(() => false);
     return await work().then(release, (thrown: unknown) => {
       void release();
       throw thrown;

@@ -97,6 +97,11 @@ export class SignIn {
     const found = userIdOf(context) ?? null;
     const userId = typeof found === "number" || typeof found === "bigint" ? String(found) : found;
     if (isConnectionId(userId)) return userId;
+    // That is what `{ user: await userOf(token) }` gives for a stranger.
+    if (["userId", "user"].some((key) => key in context && (context[key] ?? "") === "")) {
+      logger.debug("onAuthenticate has returned an empty user", { document: shown(name) });
+      throw this.#denial(name, DENIED);
+    }
     if (!this.#hasWarnedOfUser) {
       this.#hasWarnedOfUser = true;
       logger.warn(

@@ -163,6 +163,14 @@ describe("with onAuthenticate", () => {
     await site.stored("notes", "mine");
   });
 
+  test.each([["userId", undefined], ["userId", ""], ["user", null]])(
+    "refuses a stranger for whom the hook returns an empty %s (%p)",
+    async (key, empty) => {
+      await using site = await Site.start(1, { hooks: { onAuthenticate: async () => ({ [key]: empty }) } });
+      expect(await lastEnd(site.plainPage(site.nodes[0], "plan", "eve"))).toBe(4403);
+    },
+  );
+
   test("warns once if the hook names no user", async () => {
     await using site = await Site.start(1, { hooks: { onAuthenticate: async () => ({}) } });
     await Promise.all(["plan", "notes"].map((name) => site.page(site.nodes[0], name).synced()));
