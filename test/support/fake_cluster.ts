@@ -113,6 +113,7 @@ export class FakeCluster {
       clock: this.clock,
       random: systemRandom,
       logger: this.logger,
+      typedEvents: { serve() {} },
       lifecycle: {
         turnAway: () => this.goodbye ?? (this.running ? null : NOWHERE),
         handling() {},
