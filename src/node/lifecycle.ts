@@ -64,6 +64,9 @@ export class Lifecycle {
   /** The drain in progress, or an idle instance ready for the next drain. */
   #drain: Drain;
   #state: "new" | "running" | "leaving" | "stopped" = "new";
+  /** Whether `start()` has resolved. Until then, it rejects with the `#failure`. */
+  #hasStarted = false;
+  #failure: FlotillaError | undefined;
   #healthChecks: Timer | undefined;
   #stopping: Promise<DrainReport> | undefined;
 
@@ -76,10 +79,13 @@ export class Lifecycle {
     this.#drain = new Drain(parts, this.#work);
     this.#rebalance = options.rebalance ? new Rebalance(parts) : undefined;
     links.onFatal = (error) => {
+      // A node that has not got its `dataDir` gets it at its next start, so its process must end unless somebody listens.
+      const endsProcess = this.#hasStarted && !events.has("fatal") && error.code === "invalid-option";
+      this.#failure = error;
       events.emit("fatal", error);
-      this.shutdown({ force: true }).catch((thrown) =>
-        options.logger.error("the shutdown failed", describeThrown(thrown))
-      );
+      void this.shutdown({ force: true })
+        .catch((thrown) => options.logger.error("the shutdown failed", describeThrown(thrown)))
+        .then(() => endsProcess ? Promise.reject(error) : undefined);
     };
   }
 
@@ -183,9 +189,11 @@ export class Lifecycle {
       this.#joining.start();
       const { hasAny, hasLatest } = channels.histories.rules;
       if (hasAny || hasLatest || options.logs.store !== undefined) store.probe();
+      if (this.#failure?.code === "invalid-option") throw this.#failure;
+      this.#hasStarted = true;
     } catch (thrown) {
       await this.shutdown({ force: true });
-      throw thrown;
+      throw this.#failure ?? thrown;
     }
   }
 

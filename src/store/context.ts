@@ -13,6 +13,7 @@ type ConnectionOptions = Omit<RedisOptions, "url" | "option" | "bytesMax">;
 export interface StoreOptions
   extends ConnectionOptions, Omit<RedisStateContext, "links" | "redis" | "isJoining">, KeepingOptions {
   readonly voterReplaceAfterMs: number;
+  readonly dev: boolean;
 }
 
 /** The parts that open.ts has chosen, for the other files of this folder. */

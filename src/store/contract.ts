@@ -51,6 +51,8 @@ export interface Store {
   warnings(): (Warning | undefined)[];
   /** What an operator should know of the store. Unlike warnings, these may last in a healthy cluster. */
   notes(): readonly string[];
+  /** Returns the secrets with which add-ons encrypt what they store: see `secretsForData()`. */
+  secrets(): readonly string[];
   /** Why Redis cannot be used, if it has the logs. */
   outage(): string | undefined;
   /** Starts the logs and `state`. Does not wait for other nodes. */

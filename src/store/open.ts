@@ -17,6 +17,7 @@ import type { RaftPart } from "../raft/contract.ts";
 import type { StoreContext, StoreOptions } from "./context.ts";
 import type { RedisUser, Store } from "./contract.ts";
 import { ActiveStore } from "./active_store.ts";
+import { secretsForData } from "./folder_secret.ts";
 import { logRefusals } from "./in_memory.ts";
 import { RedisNote } from "./move/redis_note.ts";
 import { Selector } from "./move/selector.ts";
@@ -108,6 +109,7 @@ export function openStore(
     isReady: () => state?.isCatchingUp !== true && placement?.check() !== false && redis?.isReady !== false,
     warnings: () => [placement?.warning, relayedWarning(state?.warning), ...logs.warnings(selector?.warning)],
     notes: () => redis?.masters.notes ?? [],
+    secrets: () => secretsForData(options),
     outage: () => redis?.failure,
     async start() {
       looks = everyInStep(clock, LOOK_MS, () => {

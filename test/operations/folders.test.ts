@@ -147,6 +147,7 @@ describe("a folder has one cluster", () => {
     await site.publish(old, "one");
     site.hub.partition([["old"]], { cut: true });
     const stray = await site.machine(undefined, old.folder).start();
+    stray.cluster.on("fatal", () => {});
     expect(await codeOf(site.publish(stray, "stray"))).not.toBe("resolved");
     await site.until("the stray node fails", () => !stray.cluster.running);
     expect(stray.complaints.join()).toMatch(/must stop.*another node runs.*engine.*nodes/);
@@ -160,6 +161,7 @@ describe("a folder has one cluster", () => {
     const [old] = await site.form(site.machine("old", site.newFolder()));
     await site.stop(old);
     const fresh = await site.machine("new", old.folder).start();
+    fresh.cluster.on("fatal", () => {});
     await site.until("the new node fails", () => !fresh.cluster.running, 5_000);
     expect(fresh.complaints.join()).toMatch(/must stop.*raft-old\.db.*without an id/);
   });

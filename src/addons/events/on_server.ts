@@ -26,7 +26,7 @@ export function typedServer<Of extends Events>(cluster: EventCluster, defined: O
   const emitter =
     <Result>(send: (text: string, options?: EmitOptions) => Promise<Result>, prover?: TypedEvents) =>
     async (event: string, data: unknown, options?: EmitOptions) => {
-      const text = textOf(prover, all, event, checkEvent(all, event, data));
+      const text = textOf(prover, all, event, checkEvent(all, event, data), data);
       return await inOrderOfEmits(text, (ready) => send(ready, options));
     };
   return {
@@ -81,7 +81,7 @@ async function verdictOn(
     : new InvalidDataError('a message must be JSON like {"event":"name","data":…}');
   const checked = await checking;
   if (checked instanceof InvalidDataError) return { refuse: `${checked.message}\n${encodeError(checked)}` };
-  return await textOf(node, events, event as string, checking, message);
+  return await textOf(node, events, event as string, checking, data);
 }
 
 async function answer(

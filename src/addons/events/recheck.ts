@@ -7,24 +7,36 @@ import { after, type Soon } from "./in_order.ts";
 import { decode, encode, InvalidDataError } from "./wire.ts";
 
 /**
- * Encodes the output of a check. Adds a proof unless a listener's check would give the same output again. `given` is the
- * message that was checked, if a client has sent one. Throws or rejects with the check's `InvalidDataError`.
+ * Encodes the output of a check. Adds a proof unless a listener's check would give the same output again. `input` is the
+ * data that were checked. Throws or rejects with the check's `InvalidDataError`.
  */
 export function textOf(
   node: TypedEvents | undefined,
   schemas: Schemas,
   event: string,
   checking: Soon<Checked>,
-  given?: unknown,
+  input: unknown,
 ): Soon<string> {
   return after(checking, (checked) => {
     const text = encode({ event, data: valueOf(checked) });
     // An asynchronous schema may ask a database, whose answer may change.
+    // So may what a transform adds, such as the time.
     const isRepeatable = (): boolean =>
-      !isPromise(checking) && (text === given || passesAgain(schemas, event, text));
+      !isPromise(checking) && isPartOf(valueOf(checked), input) && passesAgain(schemas, event, text);
     if (node === undefined || isRepeatable()) return text;
     return node.prove(text).then((proof) => `${text.slice(0, -1)},"proof":"${proof}"}`);
   });
+}
+
+/** Whether `output` has no value that `input` lacks. */
+function isPartOf(output: unknown, input: unknown): boolean {
+  if (output === input) return true;
+  if (typeof output !== "object" || output === null || typeof input !== "object" || input === null) {
+    return false;
+  }
+  return Object.entries(output).every(([key, value]) =>
+    isPartOf(value, (input as Record<string, unknown>)[key])
+  );
 }
 
 function passesAgain(schemas: Schemas, event: string, text: string): boolean {

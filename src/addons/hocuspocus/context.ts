@@ -17,8 +17,8 @@ export interface Context {
   readonly keepMs: number | undefined;
   readonly documentBytesMax: number;
   readonly hookTimeoutMs: number;
-  /** Finds the user in what `onAuthenticate` has returned. */
-  readonly userIdOf: (context: HookContext) => unknown;
+  /** Finds the user in what `onAuthenticate` has returned. Undefined for the usual places. */
+  readonly userIdOf: ((context: HookContext) => unknown) | undefined;
 }
 
 /** Like `work`, but rejects with `timeout` after `timeoutMs`. `action` completes "cannot …". */

@@ -130,10 +130,10 @@ export function documents<Context>(
   served.add(cluster);
   const { path = "/collab", keepMs, documentBytesMax = DOCUMENT_BYTES_DEFAULT } = options;
   const { hookTimeoutMs = HOOK_TIMEOUT_MS_DEFAULT } = options;
-  const userIdOf = (options.userId ?? usualUserId) as (context: HookContext) => unknown;
+  const userIdOf = options.userId as ((context: HookContext) => unknown) | undefined;
   const { userBytesPerHour = Math.max(USER_BYTES_PER_HOUR_DEFAULT, 2 * documentBytesMax) } = options;
   const budget = new Budget(cluster.node, options.memoryBytesMax, userBytesPerHour);
-  const stamps = new Stamps(cluster.node.options, cluster.node.random);
+  const stamps = new Stamps(cluster.node.store.secrets(), cluster.node.random);
   const context = { cluster, hocuspocus, budget, stamps, keepMs, documentBytesMax, hookTimeoutMs, userIdOf };
   const copies = new Copies(context);
   const gate = new Gate(context, copies);
@@ -151,8 +151,4 @@ export function documents<Context>(
     erase: (name) => copies.erase(name),
     replaced: (name) => copies.replaced(name),
   };
-}
-
-function usualUserId({ userId, user }: HookContext): unknown {
-  return userId ?? (user as { readonly id?: unknown } | null | undefined)?.id;
 }

@@ -1,4 +1,6 @@
 /** Decides whether a client may open a document: by the hook `onAuthenticate`, or else by `authenticate` and `authorize`. */
+import { isPromise } from "../../lib/is_promise.ts";
+import { isRecord } from "../../lib/plain_object.ts";
 import { authenticated, carriesRights } from "../../server/gateway/admission.ts";
 import { withConnectionId } from "../../server/gateway/client_rights.ts";
 import { permissionFor } from "../../server/gateway/permission.ts";
@@ -43,6 +45,7 @@ export class SignIn {
   readonly #context: Context;
   readonly #hooks: Hocuspocus["hooks"];
   #hasWarnedOfUser = false;
+  #hasWarnedOfNobody = false;
   #hasWarnedOfRule = false;
 
   /** `hooks` runs those of the application. */
@@ -76,11 +79,16 @@ export class SignIn {
     const connectionConfig = { ...payload.connectionConfig };
     const given = { ...payload.context };
     const added = {};
+    let isRefused = false;
     await this.#hooks(
       "onAuthenticate",
       { ...payload, connectionConfig, context: given },
-      (additions: unknown) => Object.assign(added, additions),
+      (additions: unknown) => {
+        isRefused ||= additions === null || additions === false;
+        Object.assign(added, additions);
+      },
     );
+    if (isRefused) throw this.#denial(payload.documentName, DENIED);
     const context = { ...given, ...added };
     const userId = this.#userIn(context, payload.documentName);
     return {
@@ -94,12 +102,15 @@ export class SignIn {
 
   #userIn(context: HookContext, name: string): string | null {
     const { cluster: { node: { logger } }, userIdOf } = this.#context;
-    const found = userIdOf(context) ?? null;
+    const found = (userIdOf ?? usualUserId)(context) ?? null;
     const userId = typeof found === "number" || typeof found === "bigint" ? String(found) : found;
     if (isConnectionId(userId)) return userId;
-    // That is what `{ user: await userOf(token) }` gives for a stranger.
-    if (["userId", "user"].some((key) => key in context && (context[key] ?? "") === "")) {
-      logger.debug("onAuthenticate has returned an empty user", { document: shown(name) });
+    // That is what `{ user: await userOf(token) }` gives for a stranger, and what a forgotten `await` gives for all.
+    if (userIdOf === undefined ? usualUsersIn(context).some(isNobody) : isNobody(found)) {
+      const why =
+        "onAuthenticate has returned an empty user or a promise: throw for a stranger, and await the user";
+      if (!this.#hasWarnedOfNobody) logger.warn(`refused a document's client, because ${why}`);
+      this.#hasWarnedOfNobody = true;
       throw this.#denial(name, DENIED);
     }
     if (!this.#hasWarnedOfUser) {
@@ -160,4 +171,18 @@ export class SignIn {
     const why = "the server could not decide whether the client may";
     return refusal("try-again-later", "handler-failed", `cannot open the document ${shown(name)}: ${why}`);
   }
+}
+
+function usualUserId({ userId, user }: HookContext): unknown {
+  return userId ?? (user as { readonly id?: unknown } | null | undefined)?.id;
+}
+
+/** Returns those of `userId`, `user` and `user.id` that the context has as keys. */
+function usualUsersIn(context: HookContext): unknown[] {
+  const { user } = context, ids = isRecord(user) && "id" in user ? [user["id"]] : [];
+  return [...["userId", "user"].filter((key) => key in context).map((key) => context[key]), ...ids];
+}
+
+function isNobody(user: unknown): boolean {
+  return !user || isPromise(user);
 }

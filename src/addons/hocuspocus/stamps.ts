@@ -4,11 +4,10 @@
  *
  *   stamp = version: 1 byte | nothing, for an empty context; or else nonce | AES-GCM of (isWhole: 1 byte | JSON)
  */
-import { type Bytes, concatBytes, fromUtf8, hex, utf8 } from "../../lib/bytes.ts";
+import { type Bytes, concatBytes, fromUtf8, utf8 } from "../../lib/bytes.ts";
 import { derivedBits } from "../../lib/derived_bits.ts";
 import { isPlainObject } from "../../lib/plain_object.ts";
 import type { Random } from "../../lib/random.ts";
-import { type Secret, secretsOf } from "../../lib/secret.ts";
 
 /** How much of a context is kept, as JSON. A log repeats it whenever another user edits. */
 export const CONTEXT_BYTES_MAX = 8_192;
@@ -41,13 +40,9 @@ export class Stamps {
   /** By context. */
   readonly #made = new WeakMap<object, Made>();
 
-  constructor(
-    { secret, dev }: { readonly secret: Secret | undefined; readonly dev: boolean },
-    random: Random,
-  ) {
+  constructor(secrets: readonly string[], random: Random) {
     this.#random = random;
-    // Without a secret, anybody could compute the key. Such a node has no peers, so it makes one up.
-    this.#keys = secretsOf(secret ?? (dev ? "dev" : hex(random.bytes(32)))).map(keyOf);
+    this.#keys = secrets.map(keyOf);
   }
 
   /** Resolves with the same bytes while the context is unchanged. `name` is that of the document. */

@@ -7,7 +7,7 @@ import { patiently } from "../../store/log/patience.ts";
 import { isOpenElsewhere } from "./audience.ts";
 import type { Context } from "./context.ts";
 import { checkName, type Copies } from "./copies.ts";
-import { isUnsaved, tailOf } from "./reader.ts";
+import { isUnsaved, readLog, tailOf } from "./reader.ts";
 import { PREFIX } from "./records.ts";
 
 const LIST_LIMIT = { default: 100, max: 1_000 } as const;
@@ -84,7 +84,7 @@ export class Upkeep {
   /** See `Documents.read`. */
   async read(name: string, given?: unknown): Promise<Doc | undefined> {
     checkName(name);
-    const hookContext = given ?? await this.#copies.lastContextOf(name) ?? {};
+    const hookContext = given ?? await this.#lastContext(name, `read the document ${shown(name)}`) ?? {};
     const { probe, options } = await this.#copies.probeWithoutCopy(name, hookContext);
     const state = await this.#copies.database.currentState(name, probe);
     if (state === undefined) return undefined;
@@ -128,11 +128,27 @@ export class Upkeep {
   /** With an empty context, a hook might store the edits of a crashed node in the wrong place, and the old row would win. */
   async #contextToEdit(name: string, action: string): Promise<unknown> {
     const { clock, logs } = this.#context.cluster.node;
-    const context = await patiently(clock, () => this.#copies.lastContextOf(name));
+    const context = await patiently(clock, () => this.#lastContext(name, action));
     if (context !== undefined) return context;
     const tail = await patiently(clock, () => tailOf(logs.store, PREFIX + name));
     if (!isUnsaved(tail) || await isOpenElsewhere(this.#context, name)) return {};
-    const why = "it has unsaved edits whose context is unknown; pass a context for your hooks, or {}";
-    throw new FlotillaError("invalid-option", `cannot ${action}: ${why}`);
+    throw unknownContext(action, "it has unsaved edits whose context is unknown");
   }
+
+  /** Resolves with undefined if the store has no context. Rejects if it has one that this node cannot decrypt. */
+  async #lastContext(name: string, action: string): Promise<unknown> {
+    const context = await this.#copies.lastContextOf(name);
+    if (context !== undefined) return context;
+    const { stamp } = await readLog(this.#context.cluster.node.logs.store, PREFIX + name);
+    if (stamp === undefined) return undefined;
+    const editor = await this.#context.stamps.open(name, stamp);
+    if (editor !== undefined) return editor.context;
+    throw unknownContext(action, "its last editor's context was encrypted with another secret");
+  }
+}
+
+function unknownContext(action: string, why: string): FlotillaError {
+  const remedy =
+    "pass the context that your hooks need, such as { tenant }; {} is only for hooks that use none";
+  return new FlotillaError("invalid-option", `cannot ${action}: ${why}; ${remedy}`);
 }

@@ -19,6 +19,7 @@ import {
   type InjectionKey,
   type MaybeRefOrGetter,
   onMounted,
+  onUnmounted,
   provide,
   type ShallowRef,
   shallowRef,
@@ -153,8 +154,11 @@ function useView<Value>(
   let madeFor = { session: session.value, name: toValue(name) };
   const view = shallowRef(make(madeFor.session, madeFor.name));
   const value = shallowRef<Value>(view.value.first);
+  // A timer that outlives its component must not act for the next user.
+  let isUnmounted = false;
+  onUnmounted(() => isUnmounted = true);
   const now = (): Value => {
-    if (session.value !== madeFor.session || toValue(name) !== madeFor.name) {
+    if (!isUnmounted && (session.value !== madeFor.session || toValue(name) !== madeFor.name)) {
       madeFor = { session: session.value, name: toValue(name) };
       view.value = make(madeFor.session, madeFor.name);
       value.value = view.value.get();

@@ -186,6 +186,8 @@ class HeldLease {
   async #renew(options?: WaitOptions): Promise<boolean> {
     const { clock, logger, run } = this.#context, { name } = this.lease, { token, ttlMs } = this.#grant;
     warnOfUnknown(logger, "renew", options, WAIT_NAMES);
+    this.checkTime();
+    if (this.#ending !== undefined) return false;
     const sentAt = clock.now();
     const result = await run(
       `renew the lease ${shown(name)}`,
@@ -194,7 +196,7 @@ class HeldLease {
     );
     if (result.kind === "leased") this.confirmed({ token, ttlMs, sentAt }, false);
     else this.end("taken");
-    return result.kind === "leased";
+    return this.#ending === undefined;
   }
 
   #renewAfter(delayMs: number): void {

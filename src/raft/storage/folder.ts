@@ -32,6 +32,7 @@ interface BuiltIns {
   readonly "node:fs": {
     existsSync(path: string): boolean;
     readdirSync(path: string): string[];
+    readFileSync(path: string, encoding: "utf8"): string;
     writeFileSync(path: string, text: string, options: { flag?: string; mode: number }): void;
     chmodSync(path: string, mode: number): void;
     rmSync(path: string): void;
@@ -194,6 +195,12 @@ export function hasFile(dataDir: string, name: string): boolean {
   } catch {
     return false;
   }
+}
+
+/** Returns undefined if there is no such file. */
+export function textOfFile(dataDir: string, name: string): string | undefined {
+  if (!hasFile(dataDir, name)) return undefined;
+  return builtIn("node:fs").readFileSync(builtIn("node:path").resolve(dataDir, name), "utf8");
 }
 
 /** Null deletes the file. */

@@ -48,5 +48,5 @@ function reasonFor({ state, nodeId, path }: NodeFile): string {
   return `this dataDir has the data of node ${shown(nodeId)} in ${
     JSON.stringify(path)
   }; to continue with them, ` +
-    "restart without an id (nodeId, --id), or with that one; to begin anew, use an empty folder";
+    "restart this node, without an id (nodeId, --id) or with that one; to begin anew, use an empty folder";
 }

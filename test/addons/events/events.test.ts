@@ -152,12 +152,14 @@ describe("a node with typed events", () => {
 });
 
 describe("a server's listener", () => {
+  let time = 1;
   const chat = defineEvents({
     events: {
       message: z.object({ text: z.string(), count: z.coerce.number().default(1) }),
       tags: z.string().transform((text) => text.split(",")),
       escaped: z.string().transform((text) => text.replaceAll("&", "&amp;")),
       slow: z.string().refine(pause),
+      stamped: z.object({}).transform(() => ({ time })),
     },
     serverEvents: { closing: z.date() },
   });
@@ -169,7 +171,7 @@ describe("a server's listener", () => {
     const all = await LogNodes.start(2, {}, { onPublish });
     const heard = [];
     for (const name of ["open", "checked"]) {
-      for (const event of ["message", "tags", "escaped", "slow", "closing"]) {
+      for (const event of ["message", "tags", "escaped", "slow", "stamped", "closing"]) {
         typed(all.clusters[1], chat).channel(name).on(event, (data) => heard.push(data));
       }
       const room = all.clusters[0].channel(name);
@@ -200,6 +202,15 @@ describe("a server's listener", () => {
     }
     await until("the valid events", () => all.heard.length >= 2);
     expect(all.heard).toEqual([{ text: "hi", count: 2 }, { text: "hi", count: 2 }]);
+  });
+
+  test("gets the time that a transform has added at the sender, and not a later one", async () => {
+    await using all = await start();
+    const emitted = typed(all.clusters[0], chat).channel("checked").emit("stamped", {});
+    time++;
+    await emitted;
+    await until("the event", () => all.heard.length === 1);
+    expect(all.heard).toEqual([{ time: time - 1 }]);
   });
 
   test("gets the output of a schema once and in order, also if that is no valid input", async () => {

@@ -1,5 +1,6 @@
 /** Hooks that take the tenant from the context, and saves that no page is left for. */
 import { describe, expect, test } from "bun:test";
+import { emptyFolder } from "../../raft/storage/folders.ts";
 import { codeOf } from "../../support/code_of.ts";
 import { longTest } from "../../support/long_test.ts";
 import { someRedis, withoutBrokers } from "../../support/redis.ts";
@@ -149,7 +150,9 @@ describe("the save that a node has missed", () => {
         () => site.warnings.filter((line) => /next visit/.test(line)).length === 2,
       );
       expect([(await site.log("plan")).info.ttlMs, site.rows.contexts]).toEqual([undefined, []]);
-      expect(await codeOf(a.all.edit("plan", () => {}))).toBe("invalid-option");
+      for (const call of [a.all.edit("plan", () => {}), a.all.read("plan")].map(codeOf)) {
+        expect(await call).toBe("invalid-option");
+      }
 
       await site.page(a, "notes", { token: "bob" }).shows("newer");
       await site.page(a, "plan", { token: "bob" }).shows("Monday. Tuesday.");
@@ -158,6 +161,22 @@ describe("the save that a node has missed", () => {
       expect([...site.rows.keys()]).toEqual(["acme/plan", "acme/notes"]);
     });
   });
+});
+
+test("a node without a secret knows the last editor's context after a restart in its folder", async () => {
+  const cluster = { secret: undefined, dev: false, dataDir: emptyFolder() };
+  {
+    await using site = await start({ cluster });
+    const page = site.page(site.nodes[0], "plan", { token: "ann" });
+    await page.shows("Monday.");
+    page.type("!");
+    await rowHas(site, "Monday.!");
+  }
+  await using site = await start({ cluster });
+  site.rows.set("acme/plan", "Monday.!");
+  await site.nodes[0].all.edit("plan", (document) => document.getText("text").insert(8, "?"));
+  await rowHas(site, "Monday.!?");
+  expect([...site.rows.keys()]).toEqual(["acme/plan"]);
 });
 
 test("a backend that names no context reads and edits with that of the last editor", async () => {

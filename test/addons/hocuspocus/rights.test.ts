@@ -163,10 +163,17 @@ describe("with onAuthenticate", () => {
     await site.stored("notes", "mine");
   });
 
-  test.each([["userId", undefined], ["userId", ""], ["user", null]])(
-    "refuses a stranger for whom the hook returns an empty %s (%p)",
-    async (key, empty) => {
-      await using site = await Site.start(1, { hooks: { onAuthenticate: async () => ({ [key]: empty }) } });
+  test.each([
+    ["an empty userId", { userId: undefined }],
+    ["an empty user", { user: null }],
+    ["a user without an id", { user: { id: "" } }],
+    ["a promise as userId", { userId: Promise.resolve("ann") }],
+    ["false", false],
+    ["nothing for the option userId", { session: null }, { userId: ({ session }) => session?.userId }],
+  ].map(([what, result, options = {}]) => [what, result, options]))(
+    "refuses a stranger for whom the hook returns %s",
+    async (_what, result, options) => {
+      await using site = await Site.start(1, { hooks: { onAuthenticate: async () => result }, ...options });
       expect(await lastEnd(site.plainPage(site.nodes[0], "plan", "eve"))).toBe(4403);
     },
   );

@@ -11,6 +11,7 @@ import {
   usePresence,
 } from "../../../src/addons/vue/mod.ts";
 import { LogNodes } from "../../support/log_nodes.ts";
+import { codeOf } from "../../support/code_of.ts";
 import { until } from "../../support/until.ts";
 
 const channels = {
@@ -100,6 +101,25 @@ test("the functions of Vue's hooks read their ref when they are called", async (
   await seen.publish("by bob");
   const historyOf = async (room) => (await cluster.channel(room).history()).map(({ userId }) => userId);
   expect([await historyOf("room:1"), await historyOf("room:2")]).toEqual([[], ["ann", "bob"]]);
+  app.unmount();
+});
+
+test("the functions of a component that is gone do not act for the next user", async () => {
+  await using site = await start();
+  const { cluster, props } = site, hooks = [];
+  const Room = { setup: () => (hooks.push(useChannel("room:1")), () => null) };
+  const app = createApp({
+    setup() {
+      provideFlotilla(props);
+      return () => h(Room, { key: props.token });
+    },
+  });
+  app.mount({});
+  await until("ann's room", () => hooks[0].status.value === "ready");
+  props.token = "bob";
+  await until("bob's room", () => hooks[1]?.status.value === "ready");
+  expect(await codeOf(hooks[0].publish("ann's draft"))).toBe("unauthorized");
+  expect(await cluster.channel("room:1").history()).toEqual([]);
   app.unmount();
 });
 

@@ -37,6 +37,7 @@ describe("a lease", () => {
     await sim.clock.runUntil(() => signal.aborted);
     expect((sim.clock.now() - renewedAt) / TTL_MS).toBeCloseTo(0.95, 1);
     expect(signal.reason.message).toContain("renew: true");
+    expect(await sim.settle(renew())).toBe(false);
   });
 
   test("with renew lasts through the crash of the leader, and ends with its node", async () => {
