@@ -98,9 +98,9 @@ class Bench {
     this.#time = now ?? systemClock.wallTime();
     this.cluster = createNode({ ...options, nodeId: "test", transportType, dev: true });
     // The node itself keeps the real time, so that a year passes without a year of heartbeats.
-    const clock = { ...systemClock, wallTime: () => this.#time };
+    const time = { wallTime: () => this.#time, whenKnown: () => undefined };
     const limits = { memoryBytesMax: undefined, userBytesPerHour: USER_BYTES_PER_HOUR_DEFAULT };
-    this.#node = new ActorNode(this.cluster, new Map(Object.entries(kinds)), TIMER_MS_MAX, limits, clock);
+    this.#node = new ActorNode(this.cluster, new Map(Object.entries(kinds)), TIMER_MS_MAX, limits, time);
   }
 
   async start(): Promise<void> {

@@ -1,5 +1,6 @@
 import type { BrokerTls } from "../src/lib/net/broker_tls.ts";
 import { FlotillaError, shown } from "../src/lib/errors.ts";
+import { silentLogger } from "../src/lib/logger.ts";
 import type { Secret } from "../src/lib/secret.ts";
 import type { TlsFiles } from "../src/lib/net/tls_files.ts";
 import {
@@ -32,8 +33,9 @@ export interface TransportSettings {
   /** The URLs of the brokers that the transport uses. */
   readonly redisConnectionString?: string | undefined;
   readonly rabbitMQConnectionString?: string | undefined;
-  /** If the URL of Redis comes from this option, remedies name it. */
+  /** If the URL of Redis comes from this option, remedies name it. With `ws`, detours lead through this Redis. */
   readonly engine?: string | undefined;
+  readonly guest?: boolean | undefined;
   /** How to verify these brokers over TLS. */
   readonly redisTls?: BrokerTls | undefined;
   readonly rabbitMQTls?: BrokerTls | undefined;
@@ -63,7 +65,8 @@ export function createTransport(settings: TransportSettings, context: TransportC
       });
       const { secret, nodeTls: tls } = settings;
       const isListed = settings.isListed ?? (settings.nodes?.length ?? 0) > 0;
-      return new WsTransport({ nodes, isListed, channelName, advertise, secret, tls }, context);
+      const broker = brokerForDetours(settings, context);
+      return new WsTransport({ nodes, isListed, channelName, advertise, secret, tls, broker }, context);
     }
     case "redis": {
       const options = { ...brokerOptions(settings, context), url: redisUrl(settings), tls: redisTls };
@@ -96,6 +99,20 @@ export function createTransport(settings: TransportSettings, context: TransportC
         }`,
       );
   }
+}
+
+/**
+ * Returns the transport through the Redis of `engine` that direct links fall back on. It has channels of its own, and
+ * logs nothing, because the store reports the faults of that Redis.
+ */
+function brokerForDetours(
+  settings: TransportSettings,
+  context: TransportContext,
+): ClusterTransport | undefined {
+  const { engine: url, clusterName = "", secret, dev = false, guest = false, redisTls: tls } = settings;
+  if (url === undefined || guest || (!secret && !dev)) return undefined;
+  const options = { url, tls, clusterName: `${clusterName}\0detours`, secret, dev };
+  return redisTransport(options, { ...context, logger: silentLogger });
 }
 
 /**

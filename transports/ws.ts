@@ -13,13 +13,14 @@ import type { Timer } from "../src/lib/clock.ts";
 import { CLOSE } from "../src/lib/net/close_codes.ts";
 import { dial, type Dialer } from "../src/lib/net/dial.ts";
 import { addressesOf } from "../src/lib/net/dns.ts";
-import { FlotillaError, shown } from "../src/lib/errors.ts";
+import { FlotillaError, reasonOf, shown } from "../src/lib/errors.ts";
 import type { Secret } from "../src/lib/secret.ts";
 import type { Warning } from "../src/lib/warning.ts";
 import type { Socket, SocketEvents } from "../src/lib/net/socket.ts";
 import type { TlsFiles } from "../src/lib/net/tls_files.ts";
 import {
   type ClusterTransport,
+  DETOUR_PACKET,
   type ListedNode,
   type NodeLister,
   PACKET_BYTES_MAX,
@@ -30,6 +31,8 @@ import {
   type TransportFeature,
   type TransportSink,
 } from "../src/peers/transport.ts";
+import { Detour } from "./detour.ts";
+import { Detours } from "./detours.ts";
 import { isLoopbackUrl, isPrivateUrl, type NodeAddress, socketOrigin } from "./node_list.ts";
 import { checkPacketSize } from "./packet_size.ts";
 import { AddressBook } from "./ws_addresses.ts";
@@ -77,6 +80,11 @@ export interface WsTransportOptions {
   readonly packetBytesMax?: number;
   /** The TLS settings for dialling `wss://` addresses; see `DialOptions.tls`. */
   readonly tls?: TlsFiles | undefined;
+  /**
+   * A second transport between the same nodes, without paths. It carries the packets of two nodes that cannot reach
+   * each other. Default: none, and only a third node does.
+   */
+  readonly broker?: ClusterTransport | undefined;
   /** Opens sockets. Default: the dialer of the runtime. */
   readonly dialer?: Dialer;
   /**
@@ -112,6 +120,7 @@ export class WsTransport implements ClusterTransport, SocketAcceptor, NodeLister
   readonly #pool = new PacketPool();
   readonly #book: AddressBook;
   readonly #refusals: Refusals;
+  readonly #detours: Detours;
   /** For each path that this node has dialled, the loop that dialled it. */
   readonly #loops = new Map<WsPath, DialLoop>();
   /** Paths whose sockets are not completely closed. */
@@ -161,6 +170,16 @@ export class WsTransport implements ClusterTransport, SocketAcceptor, NodeLister
     this.features = new Set(this.#private ? ["lossless", "paths", "private"] : ["lossless", "paths"]);
     this.#instance = hex(context.random.bytes(8));
     this.#refusals = new Refusals(context.clock);
+    this.#detours = new Detours(
+      {
+        packetBytesMax: this.packetBytesMax,
+        reaches: (nodeId) => this.#table.proven(nodeId) !== undefined,
+        send: (nodeId, packet) => this.#table.proven(nodeId)?.send(packet),
+        neighbours: () => this.#table.neighbours(),
+      },
+      options.broker,
+      context,
+    );
     this.#book = new AddressBook(channelName, {
       context,
       refusals: this.#refusals,
@@ -190,6 +209,7 @@ export class WsTransport implements ClusterTransport, SocketAcceptor, NodeLister
     this.#sink = sink;
     this.#book.start(this.#nodes, this.#ownUrl());
     this.#awaitPeers();
+    await this.#detours.start(sink);
   }
 
   #awaitPeers(): void {
@@ -204,6 +224,10 @@ export class WsTransport implements ClusterTransport, SocketAcceptor, NodeLister
     this.#sink = undefined;
     this.#book.stop();
     this.#tellTimer?.cancel();
+    await Promise.all([this.#detours.stop(), this.#closeSockets()]);
+  }
+
+  async #closeSockets(): Promise<void> {
     for (const path of this.#table.openPaths()) path.askToClose();
     if (this.#sockets.size === 0) return;
     const allClosed = new Promise<void>((resolve) => this.#onEmpty = resolve);
@@ -232,7 +256,7 @@ export class WsTransport implements ClusterTransport, SocketAcceptor, NodeLister
 
   send(nodeId: string, packet: Bytes, path?: Path): void {
     checkPacketSize(packet, this.packetBytesMax, nodeId);
-    const used = path instanceof WsPath ? path : this.#table.pathTo(nodeId);
+    const used = path instanceof WsPath || path instanceof Detour ? path : this.#table.pathTo(nodeId);
     used?.send(packet);
   }
 
@@ -269,8 +293,22 @@ export class WsTransport implements ClusterTransport, SocketAcceptor, NodeLister
     return this.#table.provenPaths().length === 0 ? this.#refusals.current : undefined;
   }
 
+  get detour(): Warning | undefined {
+    return this.#detours.warning;
+  }
+
+  suspect(nodeId: string): void {
+    this.#detours.search(nodeId);
+  }
+
   confirm(nodeId: string, path: Path): void {
+    if (path instanceof Detour) {
+      this.#detours.confirm(nodeId, path);
+      // The socket may look open for minutes. Once it is closed, this node dials again until the direct way works.
+      return this.#table.proven(nodeId)?.close("no answer");
+    }
     if (!(path instanceof WsPath) || !path.open || this.#sink === undefined) return;
+    this.#detours.confirm(nodeId);
     for (const other of this.#table.confirm(path, nodeId)) {
       if (other.hello?.instance === path.hello?.instance) this.#found(other, nodeId);
       other.close("another path was proven");
@@ -310,7 +348,9 @@ export class WsTransport implements ClusterTransport, SocketAcceptor, NodeLister
   readonly #handlers = {
     hello: (path: WsPath, hello: Hello): void => this.#onHello(path, hello),
     packet: (path: WsPath, packet: Bytes): void => {
-      if (path.nodeId !== undefined) this.#sink?.packet(path.nodeId, packet, path);
+      if (path.nodeId === undefined) return;
+      if (packet[0] === DETOUR_PACKET) this.#onDetourPacket(path, path.nodeId, packet);
+      else this.#sink?.packet(path.nodeId, packet, path);
     },
     refused: (path: WsPath, why: Refusal): void => {
       this.#refused[why]++;
@@ -326,6 +366,14 @@ export class WsTransport implements ClusterTransport, SocketAcceptor, NodeLister
       if (this.#sockets.size === 0) this.#onEmpty();
     },
   };
+
+  #onDetourPacket(path: WsPath, peerId: string, packet: Bytes): void {
+    try {
+      if (path.proven) this.#detours.fromPeer(peerId, packet);
+    } catch (thrown) {
+      path.refuse("malformed", reasonOf(thrown));
+    }
+  }
 
   #onHello(path: WsPath, hello: Hello): void {
     const { nodeId, logger } = this.#context;
@@ -365,7 +413,10 @@ export class WsTransport implements ClusterTransport, SocketAcceptor, NodeLister
     if (nodeId !== undefined) queueMicrotask(() => this.#sink?.peerGone(nodeId, path));
     if (this.#sink !== undefined) {
       this.#loops.get(path)?.closed(reason);
-      if (wasProven && nodeId !== undefined) this.#book.lost(nodeId, reason === LEAVING);
+      if (wasProven && nodeId !== undefined) {
+        this.#book.lost(nodeId, reason === LEAVING);
+        this.#detours.lost(nodeId, reason === LEAVING);
+      }
       // Sends a hello without the lost peer. Only changed hellos are sent, so guests would otherwise not be told
       // when the peer returns.
       if (wasProven) this.#tellLater();
@@ -392,8 +443,14 @@ export class WsTransport implements ClusterTransport, SocketAcceptor, NodeLister
       entry,
       // If this node cannot dial the address `entry`, `nodeId` is undefined. In that case, look for a
       // connected peer that has announced this address as its own.
-      nodeId: nodeId ?? proven.find(({ hello }) => hello?.url === entry)?.nodeId,
+      nodeId: nodeId ?? proven.find(({ hello }) => hello?.url === entry)?.nodeId ?? this.#behindDetour(entry),
     }));
+  }
+
+  /** Returns the node that a peer has found at `url`, if this node reaches it by a detour. */
+  #behindDetour(url: string): string | undefined {
+    const named = this.#table.provenPaths().flatMap(({ hello }) => hello?.peers ?? []);
+    return named.find(([nodeId, its]) => its === url && this.#detours.to(nodeId) !== undefined)?.[0];
   }
 
   /**
@@ -402,6 +459,7 @@ export class WsTransport implements ClusterTransport, SocketAcceptor, NodeLister
    */
   #learn(path: WsPath): void {
     this.#tellLater();
+    this.#detours.changed();
     const { hello } = path;
     if (hello === undefined) return;
     const ownUrl = this.#ownUrl();

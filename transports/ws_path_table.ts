@@ -77,6 +77,16 @@ export class PathTable {
     return [...this.#proven.values()];
   }
 
+  /** Maps each verified peer to the nodes that it has named as its own peers. */
+  neighbours(): Map<string, string[]> {
+    return new Map(
+      Array.from(
+        this.#proven,
+        ([peerId, { hello }]) => [peerId, hello?.peers.map(([nodeId]) => nodeId) ?? []],
+      ),
+    );
+  }
+
   openPaths(): WsPath[] {
     return [...this.#open];
   }

@@ -1,10 +1,12 @@
 import { ABNORMAL, CLOSE, USER_CHANGED } from "../lib/net/close_codes.ts";
 import { FlotillaError, hasCode, reasonOf } from "../lib/errors.ts";
 import { withParameters } from "../lib/query.ts";
+import { type ProbeAnswer, probeUrl } from "../protocol/sdk/probe.ts";
 import { afterClose, socketUrl } from "./after_close.ts";
 import type { ClientClose, ClientSettings } from "./contract.ts";
 import { isReachable } from "./network.ts";
 import { openConnection } from "./open_connection.ts";
+import { probe } from "./probe.ts";
 import type { ServerConnection } from "./server_connection.ts";
 
 /** After this many redirects in a row the client returns to the URLs that `connect()` was given. */
@@ -27,6 +29,8 @@ export class Dialler {
   #home = 0;
   /** How often `dialToMove()` has tried one of `#homes`. */
   #moves = 0;
+  /** How many probes the client has made. */
+  #probes = 0;
   readonly #settings: ClientSettings;
   #redirect: URL | undefined;
   /**
@@ -150,6 +154,7 @@ export class Dialler {
     isMove = false,
   ): Promise<ServerConnection> {
     const connection = await openConnection(this.#withCredentials(url, home), this.#settings, signal, isMove);
+    connection.probe = (challenge) => this.#probe(connection, challenge);
     const { userId = this.userId } = connection;
     if ((this.userId ??= userId) === userId) return connection;
     connection.close(CLOSE.normal, USER_CHANGED);
@@ -157,6 +162,16 @@ export class Dialler {
     throw new FlotillaError("unauthorized", "cannot connect: the credentials belong to another user", {
       cause,
     });
+  }
+
+  /** Takes the configured URLs in turn. The next attempt goes to one that has answered. */
+  async #probe({ nodeId, url }: ServerConnection, challenge: string): Promise<ProbeAnswer | undefined> {
+    const index = (this.#home + ++this.#probes) % this.#homes.length, home = this.#homes[index] as URL;
+    // A server that uses `acceptor()` may want the credentials for any handshake.
+    const target = home.origin === url.origin ? withParameters(home, url.search) : home;
+    const answer = await probe(probeUrl(target, { nodeId, challenge }), this.#settings);
+    if (answer?.isLost === true || answer?.evidence) this.#home = index;
+    return answer;
   }
 
   /** Returns the first configured URL that has the same origin as the given one. */

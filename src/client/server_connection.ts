@@ -5,11 +5,14 @@ import {
   encodeCapabilities,
   encodeCredit,
   encodeFinished,
+  encodePing,
+  encodeProbe,
   encodeReceipt,
   encodeRenewal,
   KIND,
   LONG_UPLOAD_BYTES,
   MOVE,
+  PROBE,
   RENEWAL_BYTES_MAX,
   type ToClient,
 } from "../protocol/sdk/frames.ts";
@@ -20,12 +23,14 @@ import { CREDENTIALS_BYTES_MAX, sizeOf } from "../protocol/contract.ts";
 import { type FeedFrame, HISTORY } from "../protocol/sdk/logs.ts";
 import { aligned, type Bytes } from "../lib/bytes.ts";
 import { isLonger } from "../lib/codec/utf8_length.ts";
+import type { ProbeAnswer } from "../protocol/sdk/probe.ts";
 import { ABNORMAL, CLOSE } from "../lib/net/close_codes.ts";
 import { type ErrorCode, FlotillaError, knownErrorCode, reasonOf } from "../lib/errors.ts";
 import type { Socket } from "../lib/net/socket.ts";
 import type { ClientClose, ClientSettings, IncomingStream } from "./contract.ts";
 import { freshCredentials, parametersOf } from "./credentials.ts";
 import { hasStreams } from "./globals.ts";
+import { HostWatch } from "./host_watch.ts";
 import { Incoming, type StreamFeedback } from "./incoming.ts";
 import { SilenceWatch } from "./silence_watch.ts";
 
@@ -84,6 +89,8 @@ export class ServerConnection implements StreamFeedback {
   isAwaited: () => boolean = () => false;
   /** Sends a request that has no effect. Its reply shows that the node has read all earlier messages. */
   confirm: () => void = () => {};
+  /** Asks whichever node answers one of the client's URLs about this connection's node. Never rejects. */
+  probe: (challenge: string) => Promise<ProbeAnswer | undefined> = () => Promise.resolve(undefined);
   /** Called when the connection has ended, even if `start()` has not been called. */
   over: () => void = () => {};
   /**
@@ -99,6 +106,8 @@ export class ServerConnection implements StreamFeedback {
   readonly #settings: ClientSettings;
   readonly #streams = new Map<number, Incoming>();
   readonly #watch: SilenceWatch;
+  /** Undefined if the nodes answer no probes. */
+  readonly #hostWatch: HostWatch | undefined;
   /** The latest token that the node has accepted. */
   #token: string;
   /** The renewal in progress. Resolves with whether the node has accepted it. */
@@ -135,6 +144,14 @@ export class ServerConnection implements StreamFeedback {
     this.#watch = new SilenceWatch(settings.clock, settings.heartbeatTimeoutMs, socket, () => {
       // Does not drop a closing socket, which may still be sending data. The close timeout will end it.
       if (!this.#closing) this.drop("the node does not answer");
+    });
+    if (!settings.reconnect || !capabilities.includes(PROBE)) return;
+    this.#hostWatch = new HostWatch(settings, {
+      isAwaited: () => this.isAwaited(),
+      isInTransit: () => this.#watch.isInTransit,
+      ping: () => void socket.send(encodePing()),
+      isLost: async () => (await this.probe(""))?.isLost === true,
+      leave: () => this.drop("the node does not answer, and another node has lost it"),
     });
   }
 
@@ -195,6 +212,7 @@ export class ServerConnection implements StreamFeedback {
       this.#socket.send(announcement);
     }
     this.#watch.sent(data);
+    this.#hostWatch?.sent();
     return this.#socket.send(data);
   }
 
@@ -217,6 +235,7 @@ export class ServerConnection implements StreamFeedback {
   close(code: number, reason: string): void {
     if (this.#closing) return;
     this.#closedHere = this.#closing = true;
+    this.#hostWatch?.stop();
     this.#failStreams("node-lost", "this client was closed");
     this.#socket.close(code, reason);
   }
@@ -231,6 +250,7 @@ export class ServerConnection implements StreamFeedback {
 
   received(data: string | Bytes): void {
     this.#watch.heard();
+    this.#hostWatch?.heard();
     const isEvent = typeof data === "string" || (data[0] !== KIND.reply && data[0] !== KIND.long);
     const mustWait = isEvent || (this.inUse && this.#held.length > 0);
     if (mustWait && this.#events === undefined) this.#held.push(data);
@@ -239,6 +259,7 @@ export class ServerConnection implements StreamFeedback {
 
   lost(code: number, reason: string): void {
     this.#watch.stop();
+    this.#hostWatch?.stop();
     this.#renewalAnswered(false);
     this.end = { code, reason };
     this.over();
@@ -322,6 +343,10 @@ export class ServerConnection implements StreamFeedback {
         return this.#events?.missed();
       case "receipt":
         return void this.#socket.send(encodeReceipt());
+      case "probe":
+        return void this.probe(frame.challenge).then((answer) =>
+          answer?.evidence && this.#socket.send(encodeProbe(answer.evidence))
+        );
       case "pong":
         return;
       case "renew":

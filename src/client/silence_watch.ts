@@ -61,6 +61,11 @@ export class SilenceWatch {
     return this.#uploadedAt > this.#clock.now();
   }
 
+  /** Like `isUploading`, and also for a long message that the node has announced. */
+  get isInTransit(): boolean {
+    return Math.max(this.#uploadedAt, this.#heardAt) > this.#clock.now();
+  }
+
   /**
    * Must be called whenever a message arrives. `bytesToCome` is the length of the next message if the node has
    * announced a long one.

@@ -12,6 +12,7 @@ import { FlotillaError, shown } from "../lib/errors.ts";
 import type { TimeShare } from "../lib/load/time_share.ts";
 import type { MembersEncoder, Report, StateChange } from "../protocol/commands.ts";
 import type { Frame } from "../protocol/contract.ts";
+import type { CutOff } from "./cut_off.ts";
 import type { Departures } from "./departures.ts";
 
 export interface ConnectionParts {
@@ -20,6 +21,7 @@ export interface ConnectionParts {
   readonly streams: ClusterStreams;
   readonly channels: Channels;
   readonly departures: Departures;
+  readonly cutOff: Pick<CutOff, "probed">;
 }
 
 /** What a client can do on its node. Once a newer socket has taken the id, the older one's calls have no effect. */
@@ -94,11 +96,12 @@ export class Connection<Sink extends ConnectionSink = ConnectionSink> {
    * @throws FlotillaError `malformed`
    */
   reported(report: Report): void {
-    const { departures, router, streams, channels } = this.#parts;
+    const { departures, router, streams, channels, cutOff } = this.#parts;
     if (report.kind === "stay") return departures.failed(this.sink, report.ticket);
     const outbox = departures.outboxOf(this.sink) ?? this.outbox;
     if (outbox === undefined) return;
     if (report.kind === "receipt") return channels.latest.confirmed(outbox);
+    if (report.kind === "probed") return cutOff.probed(outbox, report.evidence);
     if (report.kind === "reply") return router.replied(outbox, report);
     if (report.kind !== "ping") return streams.reported(outbox, report);
     // Skips the pong if messages are queued for the client, because any message shows that this node is

@@ -18,6 +18,7 @@ import type { Store } from "../store/contract.ts";
 import { Admittance } from "./admittance.ts";
 import type { MoveRequests } from "./arrivals.ts";
 import type { ClusterEvents, DrainOptions, DrainReport } from "./contract.ts";
+import type { CutOff } from "./cut_off.ts";
 import type { Departures } from "./departures.ts";
 import { Drain, type PendingWork } from "./drain.ts";
 import { type DrainSettings, resolveDrainOptions } from "./drain_options.ts";
@@ -38,6 +39,7 @@ interface Parts {
   readonly moves: MoveRequests;
   readonly statuses: NodeStatuses;
   readonly overview: Overview;
+  readonly cutOff: CutOff;
   readonly store: Store;
   readonly raft: RaftPart | undefined;
   readonly consumers: Consumers;
@@ -109,7 +111,8 @@ export class Lifecycle {
 
   get isReady(): boolean {
     const { statuses, directory, store } = this.#parts;
-    return this.isRunning && !statuses.own.draining && !directory.joining && !this.#admittance.check() &&
+    return this.isRunning && !statuses.own.draining && !statuses.isCutOff && !directory.joining &&
+      !this.#admittance.check() &&
       store.isReady();
   }
 
@@ -181,6 +184,7 @@ export class Lifecycle {
     });
     this.#rebalance?.start();
     retention?.start();
+    this.#parts.cutOff.start();
     try {
       await store.start();
       if (options.witness !== links.nodeId) consumers.start();
@@ -218,7 +222,8 @@ export class Lifecycle {
   }
 
   get #turnsClientsAway(): boolean {
-    return this.#parts.statuses.own.draining && !this.#drain.isGivingNotice;
+    const { own, isCutOff } = this.#parts.statuses;
+    return isCutOff || (own.draining && !this.#drain.isGivingNotice);
   }
 
   #refusal(action: string): FlotillaError | undefined {
@@ -249,7 +254,7 @@ export class Lifecycle {
 
   async #shutdown(settings: DrainSettings): Promise<DrainReport> {
     const { links, directory, router, channels, connections, store, raft, consumers } = this.#parts;
-    const { bans, rpc, moves, retention } = this.#parts;
+    const { bans, rpc, moves, retention, cutOff, statuses } = this.#parts;
     if (this.#state === "running") this.#state = "leaving";
     if (!settings.force) raft?.beginToStop?.();
     const report = await this.#drain.run(settings, true);
@@ -268,6 +273,7 @@ export class Lifecycle {
     this.#healthChecks?.cancel();
     this.#rebalance?.stop();
     retention?.stop();
+    cutOff.stop();
     if (!settings.force) await raft?.leave();
     router.stop();
     // Ends the pending lookups. If the router were still running, it would report their messages as `not-found`.
@@ -281,6 +287,7 @@ export class Lifecycle {
 
     await this.#drain.awaitSentMessages();
     await links.stop();
+    statuses.stop();
     raft?.stop();
     // The directory must stop after the links, because ending a peer session still updates the directory.
     directory.stop();

@@ -71,7 +71,9 @@ export class ClusterManager implements Cluster, AsyncDisposable {
   get warnings(): readonly string[] {
     const { links } = this.node;
     const warnings: (Warning | undefined)[] = [
+      this.node.cutOff.warning,
       relayedWarning(links.refusal ?? links.outage),
+      relayedWarning(links.detour),
       ...this.node.store.warnings(),
       ...this.node.consumers.warnings,
       ...this.node.shortages.warnings,

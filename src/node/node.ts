@@ -31,6 +31,7 @@ import { Leases } from "../store/leases/leases.ts";
 import { openStore } from "../store/open.ts";
 import { Arrivals, type MoveRequests } from "./arrivals.ts";
 import type { ClusterEvents } from "./contract.ts";
+import { CutOff } from "./cut_off.ts";
 import { Departures } from "./departures.ts";
 import { Endpoint } from "./endpoint.ts";
 import { explainOutage } from "./explain.ts";
@@ -75,6 +76,7 @@ export interface Node {
   /** What this node and its peers say of themselves, such as their URLs. */
   readonly statuses: NodeStatuses;
   readonly overview: Overview;
+  readonly cutOff: CutOff;
   /** Where this node listens. */
   readonly endpoint: Endpoint;
 
@@ -124,7 +126,8 @@ export function wireNode(parts: ClusterParts, isDiscovering: () => boolean): Nod
   });
   const { logs, state: raft } = store;
 
-  const statuses = new NodeStatuses(links, takesClients(options));
+  const statuses = new NodeStatuses(links, clock, takesClients(options));
+  directory.countUnreached = () => statuses.unreached;
   const hosts = new LostHosts(links, clock, statuses);
   const banList = new BanList();
   const banTimes = new BanTimes(logs.store, clock, logger);
@@ -175,7 +178,7 @@ export function wireNode(parts: ClusterParts, isDiscovering: () => boolean): Nod
     views: logs.archive.backlogs,
     hasJoined: () => lifecycle.hasJoined,
   });
-  const consumers: Consumers = wireConsumers(logs, leases, channels, options, () => lifecycle);
+  const consumers: Consumers = wireConsumers(store, leases, channels, options, () => lifecycle);
   const { rules } = channels.histories;
   const retention = !rules.hasAny || !takesClients(options) ? undefined : new QuietRetention({
     ...common,
@@ -196,7 +199,14 @@ export function wireNode(parts: ClusterParts, isDiscovering: () => boolean): Nod
   const overview = new Overview({ ...common, raft, statuses, forgetsCrashed: store.engine !== undefined });
   const redirects = new Redirects(clock, statuses, overview);
   const departures = new Departures({ ...common, channels, bans, streams, redirects });
-  const connections = new OwnConnections({ ...parts, channels, bans, streams, departures, events });
+  const cutOff = new CutOff({
+    ...parts,
+    routerOptions,
+    store,
+    statuses,
+    turnAway: (...client) => lifecycle.turnAway(...client),
+  });
+  const connections = new OwnConnections({ ...parts, channels, bans, streams, departures, cutOff, events });
   const moves: MoveRequests = new ChannelRequests({
     ...common,
     port: MOVES_PORT,
@@ -222,6 +232,7 @@ export function wireNode(parts: ClusterParts, isDiscovering: () => boolean): Nod
     rpc,
     statuses,
     overview,
+    cutOff,
     store,
     consumers,
     router,
@@ -260,7 +271,7 @@ export function wireNode(parts: ClusterParts, isDiscovering: () => boolean): Nod
 }
 
 function wireConsumers(
-  logs: Store["logs"],
+  { logs, time }: Store,
   leases: Leases,
   { audiences }: Channels,
   options: ResolvedOptions,
@@ -269,6 +280,7 @@ function wireConsumers(
   return new Consumers({
     ...options,
     leases,
+    time,
     joined: () => lifecycle().joined("use consumers"),
     isGuest: options.guest,
     store: logs.store,

@@ -1,3 +1,4 @@
+import type { Clock, Timer } from "../lib/clock.ts";
 import { decodeCbor, encodeCbor } from "../lib/codec/cbor.ts";
 import { NODE_ID_BYTES_MAX, PUBLIC_URL_BYTES_MAX } from "../lib/limits.ts";
 import { asList, asText, asTuple, asWhole } from "../lib/codec/shape.ts";
@@ -20,6 +21,8 @@ export interface NodeStatus {
   readonly draining: boolean;
 }
 
+/** A new host gets so many ms to meet all nodes, before they hear of it from others. */
+const RETELL_MS = 2_000;
 const UNKNOWN: NodeStatus = { publicUrl: null, draining: false };
 
 /**
@@ -28,6 +31,7 @@ const UNKNOWN: NodeStatus = { publicUrl: null, draining: false };
  */
 export class NodeStatuses implements LinkService {
   readonly #links: Pick<Links, "sessions" | "peer">;
+  readonly #clock: Clock;
   readonly #peers = new Map<string, NodeStatus>();
   readonly #isHost: boolean;
   /** The connected peers that are hosts. A host can have clients, unlike a guest or a witness. */
@@ -42,6 +46,9 @@ export class NodeStatuses implements LinkService {
   readonly #suspects = new Set<string>();
   #hasDefaultUrl = false;
   #own: NodeStatus = UNKNOWN;
+  #isCutOff = false;
+  /** Tells the peers of the hosts that this node has met since its last status. */
+  #retelling: Timer | undefined;
   /** Called when a peer begins to accept clients: at its startup, or when it stops draining. */
   onTarget: () => void = () => {};
   /** Called when a peer has said in a new session that it is a host. */
@@ -49,8 +56,9 @@ export class NodeStatuses implements LinkService {
   /** Called when the session with a host has ended, unless it has left in good order. */
   onHostLost: (nodeId: string) => void = () => {};
 
-  constructor(links: Pick<Links, "sessions" | "peer">, isHost: boolean) {
+  constructor(links: Pick<Links, "sessions" | "peer">, clock: Clock, isHost: boolean) {
     this.#links = links;
+    this.#clock = clock;
     this.#isHost = isHost;
   }
 
@@ -60,7 +68,27 @@ export class NodeStatuses implements LinkService {
 
   set own(status: NodeStatus) {
     this.#own = status;
-    for (const session of this.#links.sessions()) this.#tell(session);
+    this.#tellAll();
+  }
+
+  /** See `CutOff`. To its peers, such a node seems to drain. */
+  get isCutOff(): boolean {
+    return this.#isCutOff;
+  }
+
+  set isCutOff(isCutOff: boolean) {
+    this.#isCutOff = isCutOff;
+    this.#tellAll();
+  }
+
+  /** How many hosts are known to run although this node has no link to them. */
+  get unreached(): number {
+    let count = 0;
+    for (const nodeId of this.named) {
+      if (!this.#peers.has(nodeId) && this.#links.peer(nodeId)?.hasLeft !== true) count++;
+    }
+    // The node that has given the evidence is one.
+    return count === 0 && this.#isCutOff && this.#hosts.size === 0 ? 1 : count;
   }
 
   /**
@@ -140,7 +168,7 @@ export class NodeStatuses implements LinkService {
     if (!this.#hosts.delete(session.nodeId) || reason === "stopping") return;
     if (reason !== "left") this.onHostLost(session.nodeId);
     // A starting peer may be waiting for the lost host, because this node has named it.
-    for (const other of this.#links.sessions()) this.#tell(other);
+    this.#tellAll();
   }
 
   /** Handles the status that a peer has sent. Throws `malformed` if it is invalid. */
@@ -155,11 +183,21 @@ export class NodeStatuses implements LinkService {
     if (asWhole(isHost, 0, 1, "a flag") === 1 && !this.#hosts.has(session.nodeId)) {
       this.#hosts.add(session.nodeId);
       this.onHost(session);
+      this.#retelling?.cancel();
+      this.#retelling = this.#clock.timer(RETELL_MS, () => this.#tellAll());
     }
     this.#namedBy.set(session.nodeId, named);
     this.#named = undefined;
     this.#peers.set(session.nodeId, status);
     if (!wasTarget && isTarget(status)) this.onTarget();
+  }
+
+  stop(): void {
+    this.#retelling?.cancel();
+  }
+
+  #tellAll(): void {
+    for (const session of this.#links.sessions()) this.#tell(session);
   }
 
   #tell(session: Session): void {
@@ -168,7 +206,7 @@ export class NodeStatuses implements LinkService {
     session.send(
       CONTROL,
       STATUS_PORT,
-      encodeCbor([publicUrl, draining ? 1 : 0, this.#isHost ? 1 : 0, others]),
+      encodeCbor([publicUrl, draining || this.#isCutOff ? 1 : 0, this.#isHost ? 1 : 0, others]),
     );
   }
 }

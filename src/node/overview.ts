@@ -21,7 +21,7 @@ export const NO_RAFT: RaftView = Object.freeze({
 export interface OverviewContext {
   readonly links: Pick<Links, "nodeId" | "incarnation" | "peers">;
   readonly directory: Pick<Directory, "countOf" | "total">;
-  readonly statuses: Pick<NodeStatuses, "own" | "of" | "named">;
+  readonly statuses: Pick<NodeStatuses, "own" | "of" | "named" | "isCutOff">;
   readonly raft?: Pick<RaftPart, "view" | "leaderId"> | undefined;
   /** With the engine, nobody waits for a crashed node. So a node that is down counts only while it seems to run. */
   readonly forgetsCrashed?: boolean;
@@ -80,7 +80,12 @@ export class Overview implements NodeKnowledge {
 
   describe(nodeId: string): NodeStatus {
     const { links, statuses } = this.#context;
-    return nodeId === links.nodeId ? statuses.own : statuses.of(nodeId);
+    if (nodeId !== links.nodeId) return statuses.of(nodeId);
+    return statuses.isCutOff ? { ...statuses.own, draining: true } : statuses.own;
+  }
+
+  get isCutOff(): boolean {
+    return this.#context.statuses.isCutOff;
   }
 
   /** This node's share of all connections, from 0 to 1. */

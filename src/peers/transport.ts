@@ -50,6 +50,8 @@ export interface Path {
    * the answer carries the TCP ACK that releases the next write.
    */
   readonly holdsSmallWrites: boolean;
+  /** Whether the path leads through another node or a broker. The link layer prefers a direct one. Default false. */
+  readonly isDetour?: boolean;
   /**
    * Provides the memory for one outgoing packet, so that the transport can reuse buffers. The caller must
    * overwrite every byte, send the packet only once and only on this path, and not use the bytes afterwards.
@@ -82,7 +84,12 @@ export interface TransportSink {
    * `path` is a hint that the node may be unreachable.
    */
   peerGone(nodeId: string, path?: Path): void;
+  /** Whether a connected peer has named the capability for packets that begin with `DETOUR_PACKET`. */
+  knowsDetours?(nodeId: string): boolean;
 }
+
+/** No packet of the link layer begins with this byte. A transport may use it for packets that it passes on. */
+export const DETOUR_PACKET = 8;
 
 /** The transports that can be selected by name in the options. */
 export const TRANSPORT_NAMES = ["ws", "redis", "rabbitmq", "hybrid"] as const;
@@ -115,6 +122,8 @@ export interface ClusterTransport extends AsyncDisposable {
   readonly refusal?: string | undefined;
   /** A sentence for operators while the broker is out of reach. Other nodes then seem gone, although they may run. */
   readonly outage?: string | undefined;
+  /** A sentence for operators while packets to a peer take a detour. */
+  readonly detour?: string | undefined;
   /** Whether the network is simulated, for tests. Nodes then need no store: see the option `allowInMemory`. */
   readonly isSimulated?: boolean;
   /** Length of the longest packet that `send()` accepts, in bytes. At least 1,200. */
@@ -153,6 +162,8 @@ export interface ClusterTransport extends AsyncDisposable {
    * path and close all others to that node.
    */
   confirm(nodeId: string, path: Path): void;
+  /** Called repeatedly while a connected peer is suspect. The transport may open other paths to it. */
+  suspect?(nodeId: string): void;
 }
 
 /** An entry in a transport's configured node list. */

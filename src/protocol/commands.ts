@@ -24,6 +24,8 @@ export type Report =
   | { readonly kind: "ping" }
   /** Answers `ClientProtocol.receipt`. */
   | { readonly kind: "receipt" }
+  /** Answers `ClientProtocol.askToProbe`. */
+  | { readonly kind: "probed"; readonly evidence: string }
   | { readonly kind: "reply"; readonly number: number; readonly data: ReplyData }
   /** The client could not move with this ticket. */
   | { readonly kind: "stay"; readonly ticket: string };

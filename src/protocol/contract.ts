@@ -44,6 +44,8 @@ export interface ClientProtocol {
   readonly receipt?: Bytes | undefined;
   /** Says that a latest value is deleted. `head` is that of a publication with the highest deleted version. */
   readonly valueDeleted?: ((head: Bytes) => Bytes) | undefined;
+  /** Asks the client to show a challenge to whichever node answers its URL. */
+  readonly askToProbe?: ((challenge: string) => Frame) | undefined;
   /** The close after which the client returns with new credentials. Default: the one for expired credentials. */
   readonly closeToRenew?: { readonly code: number; readonly reason: string } | undefined;
   /** Whether the client takes the stream frames of sdk/frames.ts, which nodes pass on unchanged. */

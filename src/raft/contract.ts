@@ -23,6 +23,8 @@ export interface NodeKnowledge {
   describe(nodeId: string): { readonly publicUrl: string | null; readonly draining: boolean };
   /** This node's share of all client connections in the cluster, from 0 to 1. */
   load(): number;
+  /** Whether there is evidence that another node has the store, which this node lacks. */
+  readonly isCutOff?: boolean;
 }
 
 export const NO_KNOWLEDGE: NodeKnowledge = {

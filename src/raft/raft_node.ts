@@ -211,6 +211,7 @@ export class RaftNode implements LinkService, RaftPart {
       logger,
       calls,
       recoverAfterMs,
+      isCutOff: () => this.knowledge.isCutOff === true,
       newerFile: context.newerFile,
       links,
       peers,

@@ -22,6 +22,7 @@ import { RETRY_AFTER } from "./sockets/connection_limiter.ts";
 import type { OpenSocket, RemoteAddress, RequestContext, UpgradeOptions } from "./sockets/contract.ts";
 import { errorResponse } from "./sockets/errors.ts";
 import { negotiate } from "./negotiation.ts";
+import { probeOpener } from "./probe.ts";
 import { type HttpContext, requestContext, upgrade, wantsWebSocket } from "./upgrade.ts";
 
 /**
@@ -84,6 +85,8 @@ export async function acceptClient(
     messageBytesMax: Math.min(messageBytes, node.options.messageBytesMax),
     startedAt: node.bans.now(),
   };
+  const probed = probeOpener(node, url);
+  if (probed !== undefined) return { open: probed, options: { messageBytesMax: 0, protocol: subprotocol } };
   const admit = admitter(cluster, options, arrival, remote);
   const open: OpenSocket = offersToken && refusalOfUrl(url) === undefined
     ? (socket) => new SignIn(node, socket, protocol.signIn, (token) => admit(withToken(arrival, token)))

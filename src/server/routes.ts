@@ -262,6 +262,7 @@ function readiness(c: HttpContext, cluster: ClusterManager): Response {
   if (view === undefined) reasons.push("the node is not running");
   else if (view.role === "witness") reasons.push("the node is a witness, which accepts no clients");
   else if (cluster.node.lifecycle.isOpening) reasons.push("the node is waiting for its dataDir");
+  else if (cluster.node.cutOff.warning !== undefined) reasons.push(cluster.node.cutOff.warning);
   else if (cluster.node.lifecycle.turnAway("/", null) !== null) {
     reasons.push("the node sends its clients to other nodes");
   } else if (view.nodes.some(({ nodeId, draining }) => nodeId === cluster.nodeId && draining)) {

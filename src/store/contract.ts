@@ -6,6 +6,7 @@ import type { StateArchive } from "../raft/state_machine.ts";
 import type { LogLocations } from "./embedded/locations.ts";
 import type { LogArchive, Unreached } from "./log/archive.ts";
 import type { Logs } from "./log/logs.ts";
+import type { StoreTime } from "./log/store_time.ts";
 import type { RedisAccess } from "./redis/calls/access.ts";
 
 /** The index of `engine`, as the store sees it. */
@@ -42,12 +43,15 @@ export interface NodeLogs extends Logs {
 
 export interface Store {
   readonly logs: NodeLogs;
+  readonly time: StoreTime;
   /** The shared state and the leader: Raft, or the engine in its place. Undefined if the node has neither. */
   readonly state: RaftPart | undefined;
   /** Set if `state` is in Redis, which answers even while no other node runs. */
   readonly engine: { hasLeader(): Promise<boolean> } | undefined;
   /** False while this node catches up, while the other nodes keep the shared state elsewhere, and in another cluster's Redis. */
   isReady(): boolean;
+  /** Whether Redis answers and Raft has a leader, as far as this node uses them. Undefined if it uses neither. */
+  isServed(): boolean | undefined;
   warnings(): (Warning | undefined)[];
   /** What an operator should know of the store. Unlike warnings, these may last in a healthy cluster. */
   notes(): readonly string[];

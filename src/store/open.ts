@@ -10,6 +10,7 @@ import { RAFT_PORT } from "../peers/link/ports.ts";
 import { HEAD_BYTES } from "./embedded/head.ts";
 import { EmbeddedLogStore } from "./embedded/store.ts";
 import { type ResolvedLogsOptions, resolveLogsOptions } from "./log/options.ts";
+import { StoreTime } from "./log/store_time.ts";
 import { LOG_SCRIPTS } from "./redis/logs/scripts.ts";
 import { Redis } from "./redis/redis.ts";
 import { RedisLogStore } from "./redis/logs/store.ts";
@@ -101,13 +102,21 @@ export function openStore(
   links.greeting.capabilities.add(ERA_FLOOR);
 
   const logs = new StoreLogs(context, limits, engine?.archive);
+  const time = new StoreTime(activeStore, clock);
   let looks: Timer | undefined;
   return {
     logs,
+    time,
     state,
     engine,
     isReady: () => state?.isCatchingUp !== true && placement?.check() !== false && redis?.isReady !== false,
-    warnings: () => [placement?.warning, relayedWarning(state?.warning), ...logs.warnings(selector?.warning)],
+    isServed: () => (redis ?? raft) && redis?.isServed !== false && raft?.leaderId !== null,
+    warnings: () => [
+      placement?.warning,
+      relayedWarning(state?.warning),
+      ...logs.warnings(selector?.warning),
+      redis !== undefined || time.isUsed ? time.warning : undefined,
+    ],
     notes: () => redis?.masters.notes ?? [],
     secrets: () => secretsForData(options),
     outage: () => redis?.failure,

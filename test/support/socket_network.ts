@@ -9,6 +9,9 @@ import type { Socket, SocketEvents } from "../../src/lib/net/socket.ts";
 /** `protocol` is the subprotocol that the other end offers. */
 export type AcceptSocket = (socket: Socket, protocol?: string) => SocketEvents;
 
+/** How long a socket waits for the answer to its close frame, in ms. */
+const CLOSE_TIMEOUT_MS = 5_000;
+
 export class SocketNetwork {
   /** How many connections were opened. */
   opened = 0;
@@ -19,6 +22,8 @@ export class SocketNetwork {
   readonly #listeners = new Map<string, AcceptSocket>();
   readonly #silent = new Set<string>();
   readonly #ends = new Set<SocketEnd>();
+  /** Has "a b" while the packets from the host a to the host b vanish. */
+  readonly #drops = new Set<string>();
 
   constructor(clock: Clock, latencyMs = 1) {
     this.#clock = clock;
@@ -53,25 +58,61 @@ export class SocketNetwork {
     for (const end of [...this.#ends]) end.cut();
   }
 
-  readonly dialer: Dialer = (url, handlers, { timeoutMs, protocols = [] }) => {
-    const { origin } = new URL(url);
-    this.dials.set(origin, (this.dials.get(origin) ?? 0) + 1);
-    const silent = this.#silent.has(origin);
-    const timer = this.#clock.timer(silent ? timeoutMs : 2 * this.#latencyMs, () => {
-      const accept = this.#listeners.get(origin);
-      if (silent || accept === undefined) handlers.failed(silent ? "no answer" : "refused");
-      else {this.#connect((socket) =>
-          handlers.opened(socket, false), (socket) =>
-          accept(socket, protocols[0]));}
-    });
-    return { cancel: () => timer.cancel() };
-  };
+  /**
+   * Silently drops the packets from one host to another, until `heal()`. As in TCP, what open sockets send meanwhile
+   * arrives afterwards. A listener's host is the name in its origin.
+   */
+  drop(from: string, to: string): void {
+    this.#drops.add(`${from} ${to}`);
+  }
 
-  #connect(dialled: AcceptSocket, accepted: AcceptSocket): void {
+  heal(): void {
+    this.#drops.clear();
+    for (const end of [...this.#ends]) end.retransmit();
+  }
+
+  carries(from: string, to: string): boolean {
+    return !this.#drops.has(`${from} ${to}`);
+  }
+
+  /** Ends the sockets of a host, whose peers get a reset once its packets arrive again. */
+  reset(host: string): void {
+    for (const end of [...this.#ends]) if (end.host === host) end.cut();
+  }
+
+  readonly dialer: Dialer = this.dialerOf("");
+
+  dialerOf(from: string): Dialer {
+    return (url, handlers, { timeoutMs, protocols = [] }) => {
+      const { origin, hostname: to } = new URL(url);
+      this.dials.set(origin, (this.dials.get(origin) ?? 0) + 1);
+      const silent = this.#silent.has(origin) || !this.carries(from, to) || !this.carries(to, from);
+      const timer = this.#clock.timer(silent ? timeoutMs : 2 * this.#latencyMs, () => {
+        const accept = this.#listeners.get(origin);
+        if (silent || accept === undefined) return handlers.failed(silent ? "no answer" : "refused");
+        this.connect(
+          from,
+          to,
+          (socket) => handlers.opened(socket, false),
+          (socket) => accept(socket, protocols[0]),
+        );
+      });
+      return { cancel: () => timer.cancel() };
+    };
+  }
+
+  /** Opens a connection between two hosts at once. */
+  connect(from: string, to: string, dialled: AcceptSocket, accepted: AcceptSocket): void {
     this.opened++;
-    const make = (): SocketEnd =>
-      new SocketEnd(this.#clock, this.#latencyMs, (end) => this.#ends.delete(end));
-    const [near, far] = [make(), make()];
+    const make = (host: string, other: string): SocketEnd =>
+      new SocketEnd(
+        host,
+        this.#clock,
+        this.#latencyMs,
+        () => this.carries(host, other),
+        (end) => this.#ends.delete(end),
+      );
+    const [near, far] = [make(from, to), make(to, from)];
     near.peer = far;
     far.peer = near;
     this.#ends.add(near).add(far);
@@ -85,10 +126,22 @@ class SocketEnd implements Socket {
   peer: SocketEnd | undefined;
   readonly #clock: Clock;
   readonly #latencyMs: number;
+  readonly host: string;
+  readonly #isCarried: () => boolean;
   readonly #gone: (end: SocketEnd) => void;
   #state: "open" | "closing" | "closed" = "open";
+  /** What this end has sent while its packets were dropped. */
+  #unsent: ((peer: SocketEnd) => void)[] = [];
 
-  constructor(clock: Clock, latencyMs: number, gone: (end: SocketEnd) => void) {
+  constructor(
+    host: string,
+    clock: Clock,
+    latencyMs: number,
+    isCarried: () => boolean,
+    gone: (end: SocketEnd) => void,
+  ) {
+    this.host = host;
+    this.#isCarried = isCarried;
     this.#clock = clock;
     this.#latencyMs = latencyMs;
     this.#gone = gone;
@@ -106,6 +159,8 @@ class SocketEnd implements Socket {
   close(code: number, reason: string): void {
     if (this.#state !== "open") return;
     this.#state = "closing";
+    const isSilent = !this.#isCarried() || (this.peer !== undefined && !this.peer.#isCarried());
+    if (isSilent) this.#clock.timer(CLOSE_TIMEOUT_MS, () => this.#end(1006, ""));
     this.#later((peer) => {
       peer.#later((self) => self.#end(code, reason));
       peer.#end(code, reason);
@@ -123,7 +178,13 @@ class SocketEnd implements Socket {
     this.#later((peer) => peer.#end(1006, ""));
   }
 
+  retransmit(): void {
+    for (const act of this.#unsent.splice(0)) this.#later(act);
+    if (this.peer !== undefined && this.peer.#state === "closed") this.cut();
+  }
+
   #later(act: (peer: SocketEnd) => void): void {
+    if (!this.#isCarried()) return void this.#unsent.push(act);
     this.#clock.timer(this.#latencyMs, () => this.peer !== undefined && act(this.peer));
   }
 

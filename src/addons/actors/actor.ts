@@ -101,7 +101,7 @@ export interface Backing {
   readonly name: string;
   readonly cluster: ClusterManager;
   readonly actors: ActorFinder;
-  readonly clock: Clock;
+  readonly time: Pick<Clock, "wallTime">;
   readonly storage: ActorStorage;
   readonly signal: AbortSignal;
   readonly members: {
@@ -206,9 +206,9 @@ export abstract class Actor<Of = Events> {
     this.#backing.members.emit(event, data);
   }
 
-  /** Returns the time in milliseconds since the Unix epoch, like `Date.now()`. `testActors()` controls it. */
+  /** Like `Date.now()`, but the same on all hosts, because it is the time of the store. `testActors()` controls it. */
   now(): number {
-    return Math.floor(this.#backing.clock.wallTime());
+    return Math.floor(this.#backing.time.wallTime());
   }
 
   /**

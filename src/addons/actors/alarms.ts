@@ -62,7 +62,7 @@ export class Alarms {
 
   /** Whether no wake-up would start the actor in time. */
   get isNear(): boolean {
-    return (this.#owner.state.nextAlarm ?? Infinity) <= this.#context.clock.wallTime() + HORIZON_MS;
+    return (this.#owner.state.nextAlarm ?? Infinity) <= this.#context.time.wallTime() + HORIZON_MS;
   }
 
   get(options: Pick<AlarmOptions, "name"> | undefined): number | null {
@@ -101,7 +101,7 @@ export class Alarms {
     if (!(typeof time === "number" && time >= 0 && time <= TIME_MAX)) {
       throw this.#refusal(
         "invalid-option",
-        `pass a time such as Date.now() + 30_000, or null, not ${shown(time)}`,
+        `pass a time such as this.now() + 30_000, or null, not ${shown(time)}`,
       );
     }
     if (name === UNNAMED) {
@@ -144,7 +144,7 @@ export class Alarms {
     this.#timer = undefined;
     const next = this.nextDue;
     if (next === Infinity) return;
-    const delayMs = Math.min(Math.max(next - clock.wallTime(), 0), TIMER_MS_MAX);
+    const delayMs = Math.min(Math.max(next - this.#context.time.wallTime(), 0), TIMER_MS_MAX);
     this.#timer = clock.timer(delayMs, () => this.ringDue());
   }
 
@@ -163,7 +163,7 @@ export class Alarms {
 
   ringDue(): void {
     const { state } = this.#owner;
-    const now = this.#context.clock.wallTime();
+    const now = this.#context.time.wallTime();
     const { alarmsByTime } = state;
     const firstLater = alarmsByTime.findIndex(([, [time]]) => time > now);
     const reached = firstLater < 0 ? alarmsByTime : alarmsByTime.slice(0, firstLater);
@@ -175,9 +175,9 @@ export class Alarms {
   }
 
   #ring(name: string, alarm: PendingAlarm): void {
-    const { clock, cluster: { node: { tally } } } = this.#context;
+    const { cluster: { node: { tally } } } = this.#context;
     const [time, data] = alarm;
-    if (!this.#retries.has(name) && clock.wallTime() > time + LATE_MS) tally.actors.lateAlarms++;
+    if (!this.#retries.has(name) && this.#context.time.wallTime() > time + LATE_MS) tally.actors.lateAlarms++;
     const job: Job = { ending: new AbortController(), isReplaced: false, hasSignal: false };
     const { signal } = job.ending;
     const rung = {
@@ -202,11 +202,11 @@ export class Alarms {
   }
 
   #settle(name: string, alarm: PendingAlarm, job: Job, hasSucceeded: boolean): void {
-    const { clock, cluster: { node: { random } } } = this.#context;
+    const { cluster: { node: { random } } } = this.#context;
     const { state, turn } = this.#owner;
     if (turn.isDropped) {
       if (!hasSucceeded && state.alarms.get(name) === alarm) {
-        state.putOffAlarm(name, clock.wallTime() + PUT_OFF_MS);
+        state.putOffAlarm(name, this.#context.time.wallTime() + PUT_OFF_MS);
       }
       return;
     }
@@ -220,7 +220,7 @@ export class Alarms {
     }
     const pauses = this.#retries.get(name)?.pauses ??
       new Backoff(random, ALARM_PAUSE_MS.first, ALARM_PAUSE_MS.max);
-    this.#retries.set(name, { pauses, time: clock.wallTime() + pauses.next() });
+    this.#retries.set(name, { pauses, time: this.#context.time.wallTime() + pauses.next() });
   }
 
   /** Returns whether a wake-up that is due can be deleted, once the next record is kept. */

@@ -6,6 +6,7 @@ import { isName } from "../../lib/ids.ts";
 import { within } from "../../lib/within.ts";
 import { ACTORS_2 } from "../../peers/link/capabilities.ts";
 import type { Session } from "../../peers/link/contract.ts";
+import type { StoreTime } from "../../store/log/store_time.ts";
 import type { Budget } from "./budget.ts";
 import type { ActorFinder } from "./handle_contract.ts";
 import type { Kind } from "./kind.ts";
@@ -20,6 +21,8 @@ export const ACTOR_NAME_BYTES_MAX = 256;
 export interface Context {
   readonly cluster: ClusterManager;
   readonly clock: Clock;
+  /** The time of alarms and of `Actor.now()`. */
+  readonly time: Pick<StoreTime, "wallTime" | "whenKnown">;
   readonly peers: Peers;
   readonly kinds: ReadonlyMap<string, Kind>;
   readonly finder: ActorFinder;

@@ -1,5 +1,4 @@
 import { isBytes } from "../../lib/bytes.ts";
-import type { Clock } from "../../lib/clock.ts";
 import { FlotillaError, hasCode, reasonOf, shown } from "../../lib/errors.ts";
 import { Scheduler } from "../../lib/load/scheduler.ts";
 import type { ClusterManager } from "../../node/manager.ts";
@@ -115,8 +114,8 @@ export class Instance implements Backing {
     return this.#context.cluster;
   }
 
-  get clock(): Clock {
-    return this.#context.clock;
+  get time(): Context["time"] {
+    return this.#context.time;
   }
 
   get actors(): ActorFinder {
@@ -186,6 +185,8 @@ export class Instance implements Backing {
   async #start(waitingOn: readonly string[] | "all"): Promise<void> {
     const { key, journal, state, members } = this;
     if (!await this.acquired) throw lost(key, "another node has acquired it");
+    const known = this.#context.time.whenKnown();
+    if (known !== undefined) await known;
     this.cluster.node.tally.actors.claims++;
     const contents = new Contents();
     const recovered = await journal.load(contents);

@@ -139,7 +139,7 @@ export function actors<Kinds extends Readonly<Record<string, ActorKind>>>(
     rebalance = true,
   } = options;
   const limits = { memoryBytesMax, userBytesPerHour };
-  const node = new ActorNode(cluster, classes, idleMs, limits, cluster.node.clock, rebalance);
+  const node = new ActorNode(cluster, classes, idleMs, limits, cluster.node.store.time, rebalance);
   served.add(cluster);
   const routes = new Routes(cluster, node, path, newActorsPerHour === false ? Infinity : newActorsPerHour);
   return {

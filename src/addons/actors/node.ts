@@ -1,5 +1,5 @@
 import type { ClusterManager } from "../../node/manager.ts";
-import { type Clock, sleep } from "../../lib/clock.ts";
+import { sleep } from "../../lib/clock.ts";
 import { FlotillaError, shown } from "../../lib/errors.ts";
 import { onAbort } from "../../lib/on_abort.ts";
 import type { ActorKind } from "./actor.ts";
@@ -40,7 +40,7 @@ export class ActorNode {
     given: ReadonlyMap<string, ActorKind>,
     idleMs: number,
     limits: Limits,
-    clock: Clock = cluster.node.clock,
+    time: Context["time"] = cluster.node.store.time,
     rebalances: boolean = true,
   ) {
     const { node } = cluster;
@@ -73,7 +73,8 @@ export class ActorNode {
     });
     const context = this.#context = {
       cluster,
-      clock,
+      clock: node.clock,
+      time,
       peers,
       kinds,
       finder: this.finder,
@@ -96,6 +97,8 @@ export class ActorNode {
     });
     serveOperators(cluster, instances, this.finder);
     node.leases.join(LEASE, () => {
+      // The embedded store keeps its time only for nodes that ask for it.
+      time.wallTime();
       this.#review();
       if (rebalances) placement.review();
     });

@@ -43,7 +43,7 @@ function newWakeUp({ cluster }: Context, time: number): string {
  */
 export function wakeUpsFor(context: Context, state: State, needsPurge: boolean): string[] {
   const { nextAlarm: alarm, wakeUp } = state;
-  const wakeUps = needsPurge ? [newWakeUp(context, Math.ceil(context.clock.wallTime()) + PURGE_MS)] : [];
+  const wakeUps = needsPurge ? [newWakeUp(context, Math.ceil(context.time.wallTime()) + PURGE_MS)] : [];
   if (alarm === null || (wakeUp !== null && timeOf(wakeUp) <= alarm)) return wakeUps;
   state.wakeUp = newWakeUp(context, alarm);
   return [...wakeUps, state.wakeUp];
@@ -132,7 +132,7 @@ export class WakeUps {
   }
 
   async #round(): Promise<void> {
-    const { clock, cluster: { node: { logs: { store }, logger } } } = this.#context;
+    const { clock, time, cluster: { node: { logs: { store }, logger } } } = this.#context;
     const work = async (name: string): Promise<void> => {
       try {
         if (this.#hasLease && await this.#serve(name)) await store.write(name, { kind: "delete" });
@@ -142,7 +142,7 @@ export class WakeUps {
     };
     for (let after: string | undefined = ""; after !== undefined && this.#hasLease;) {
       const page: string[] = await store.list({ prefix: PREFIX, after, limit: PAGE });
-      const due = page.filter((name) => timeOf(name.slice(PREFIX.length)) <= clock.wallTime() + HORIZON_MS);
+      const due = page.filter((name) => timeOf(name.slice(PREFIX.length)) <= time.wallTime() + HORIZON_MS);
       await eachOf(
         due,
         (name) => name === ACTORS_RESTORED ? work(name) : settlesWithin(clock, PATIENCE_MS, work(name)),

@@ -69,7 +69,7 @@ export interface ChannelsContext
   readonly explain: (thrown: unknown) => never;
   readonly directory: Pick<
     Directory,
-    "tally" | "joining" | "localConnection" | "localConnections" | "lookup" | "search"
+    "tally" | "joining" | "localConnection" | "localConnections" | "lookup" | "search" | "countUnreached"
   >;
   readonly circles?: Circles | undefined;
   /** The memory budget for messages queued for this node's clients. */
@@ -170,6 +170,7 @@ export class Channels {
       options,
       joined,
       fence: context.fence,
+      countUnreached: () => directory.countUnreached(),
     });
     this.ownerRequests = new OwnerRequests(context, {
       add: (args) => this.transfers.whenThawed(args.connectionId, () => this.memberships.add(args)),

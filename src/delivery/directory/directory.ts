@@ -43,6 +43,8 @@ export class Directory implements LinkService {
   readonly circles: Circles | undefined;
   /** The directory is the first part that counts, and all others have it. */
   readonly tally: Tally = new Tally();
+  /** Counts the nodes that are known to run, but whose connections this node cannot learn. */
+  countUnreached: () => number = () => 0;
   readonly #logger: Logger;
   readonly #options: DirectoryOptions;
   readonly #claims: Claims;

@@ -510,7 +510,8 @@ export class Flows {
       if (route !== undefined) return this.#unblock(flow);
       // Keep the flow blocked during this loop. Otherwise, each `#giveUp()` would start a new lookup for the
       // remaining calls.
-      for (const call of flow.waiting()) this.#giveUp(call, "not-found");
+      const outcome = this.#directory.countUnreached() > 0 ? "node-lost" : "not-found";
+      for (const call of flow.waiting()) this.#giveUp(call, outcome);
     };
     this.#directory.resolve(flow.connectionId).then(heard, () => heard(undefined));
   }

@@ -83,6 +83,8 @@ export interface PublisherContext extends FanOutContext {
   readonly joined: Joined;
   /** Publications wait for it, so that none overtakes a ban. */
   readonly fence: Pick<Fence, "turn">;
+  /** See `Directory.countUnreached`. */
+  readonly countUnreached: () => number;
 }
 
 /** Says which nodes get a publication. */
@@ -163,7 +165,8 @@ export class Publisher implements LinkService {
     if (head === undefined) reach.sending?.(address, payload, message.text);
     const publication = new PendingPublication(++this.#lastNumber), nodeIds = reach.nodesOf(address.audience);
     // A peer that was lost while this node was joining may have subscribers, but `reach` no longer names it.
-    publication.unknown = this.#losses - earlierLosses + (reach.countBehind?.(nodeIds) ?? 0);
+    const missing = Math.max(this.#losses - earlierLosses, this.#context.countUnreached());
+    publication.unknown = missing + (reach.countBehind?.(nodeIds) ?? 0);
     if (nodeIds.length > 0) this.#send(publication, address, message, payload, nodeIds, head);
     if (publication.open > 0) {
       await this.#pending.answers(

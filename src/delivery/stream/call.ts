@@ -29,7 +29,7 @@ const LOOKUP_SHARE = 1 / 3;
 /** The dependencies shared by all stream calls on a node. */
 export interface CallingNode {
   readonly clock: Clock;
-  readonly directory: Pick<Directory, "lookup" | "resolve">;
+  readonly directory: Pick<Directory, "lookup" | "resolve" | "countUnreached">;
   readonly stallWatch: StallWatch;
   readonly scheduler: Scheduler;
   readonly options: Pick<StreamsOptions, "deliveryTimeoutMs" | "chunkSize">;
@@ -268,7 +268,7 @@ export class StreamCall implements LegHost {
         if (isNew) {
           tried.set(id, route);
           routes.set(id, route);
-        } else this.#settle(id, "not-found", "");
+        } else this.#settle(id, this.#node.directory.countUnreached() > 0 ? "node-lost" : "not-found", "");
         unplaced.delete(id);
       }
       const legs = this.#legsTo(routes);

@@ -35,7 +35,7 @@ export interface StreamsContext {
    * The connection directory. Register it with `links` before creating `ClusterStreams`, so that the
    * directory learns of a lost session before the streams do.
    */
-  readonly directory: Pick<Directory, "isStarted" | "lookup" | "resolve" | "outbox">;
+  readonly directory: Pick<Directory, "isStarted" | "lookup" | "resolve" | "outbox" | "countUnreached">;
   /** The memory budget shared by all streams to this node's clients. */
   readonly memory: ClientMemory;
   readonly clock: Clock;

@@ -30,6 +30,8 @@ export const CLOSE = {
    * connection.
    */
   peerRefused: 4009,
+  /** The node has answered a probe. The reason has the answer. */
+  probed: 4200,
   /** No node has the kind of actor that the client has asked for. The SDK does not reconnect. */
   notFound: 4404,
   /** A newer connection with the same connectionId replaced this one. The client must not reconnect. */

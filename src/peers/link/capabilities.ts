@@ -32,6 +32,12 @@ export const SAVE_VALUES = "save-values";
 export const LULL = "lull";
 export const LAST_WRITES = "last-writes";
 export const EVENT_PROOFS = "event-proofs";
+/** Takes the packets of detours, and passes them on. */
+export const DETOURS = "detours";
+/** Gives evidence that it has the store. */
+export const EVIDENCE = "evidence";
+/** Tells the keeper of the embedded store's time what its own clock says. */
+export const OWN_TIME = "own-time";
 
 /**
  * The capabilities of this release. Never rename or remove one, even if no code here asks for it: 0.5.0 does.
@@ -65,6 +71,9 @@ export const CAPABILITIES: readonly string[] = [
   LULL,
   LAST_WRITES,
   EVENT_PROOFS,
+  DETOURS,
+  EVIDENCE,
+  OWN_TIME,
   ...PREFERS_CHACHA ? [CHACHA] : [],
 ];
 

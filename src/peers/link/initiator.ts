@@ -33,6 +33,8 @@ export interface HandshakeLink {
    * paths.
    */
   readonly paths: readonly (Path | undefined)[];
+  /** Those of `paths` on which this node asks for a handshake. */
+  readonly wantedPaths: readonly (Path | undefined)[];
   openSpace(options: PacketSpaceOptions): PacketSpace;
   /** Ends the session, if there is one, because the peer with this `incarnation` does not have it. */
   disowned(incarnation: string): void;
@@ -238,7 +240,7 @@ export class Initiator {
   #repeat(attempt: Attempt, packet: Bytes): void {
     const { clock, random } = this.#node;
     attempt.packet = packet;
-    for (const path of attempt.replied ? [attempt.path] : this.#link.paths) this.#send(packet, path);
+    for (const path of attempt.replied ? [attempt.path] : this.#link.wantedPaths) this.#send(packet, path);
     attempt.timer?.cancel();
     attempt.timer = clock.timer(jittered(random, attempt.repeatMs), () => {
       if (this.#attempt !== attempt) return;

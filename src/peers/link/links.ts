@@ -4,7 +4,7 @@ import { FlotillaError, reasonOf, shown } from "../../lib/errors.ts";
 import { jittered } from "../../lib/random.ts";
 import { secretsOf } from "../../lib/secret.ts";
 import type { ClusterTransport, Path, TransportContext, TransportSink } from "../transport.ts";
-import type { Greeting } from "./capabilities.ts";
+import { DETOURS, type Greeting } from "./capabilities.ts";
 import { ClusterKeys } from "./cluster_keys.ts";
 import type { Links, LinkService, LinkStats, PeerInfo } from "./contract.ts";
 import { Gate } from "./gate.ts";
@@ -82,6 +82,11 @@ export class ClusterLinks implements Links {
   /** See `ClusterTransport.outage`. */
   get outage(): string | undefined {
     return this.#node.transport.outage;
+  }
+
+  /** See `ClusterTransport.detour`. */
+  get detour(): string | undefined {
+    return this.#node.transport.detour;
   }
 
   /** Whether this node has had a session with any peer. */
@@ -232,6 +237,7 @@ export class ClusterLinks implements Links {
         peer?.gone(path);
         if (peer !== undefined && !peer.proven && !peer.hinted) this.#forget(peer);
       },
+      knowsDetours: (nodeId) => this.session(nodeId)?.capabilities.has(DETOURS) === true,
     };
   }
 

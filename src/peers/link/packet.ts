@@ -30,6 +30,7 @@ export const PACKET = {
   reset: 6,
   /** Like `sealed`, with ChaCha20-Poly1305 in place of AES-GCM. Only for peers with `CHACHA`. */
   chacha: 7,
+  // 8 is `DETOUR_PACKET` of the transports.
 } as const;
 
 export const DATA_HEADER_BYTES = 12;

@@ -114,6 +114,12 @@ export class PeerLink implements HandshakeLink, SessionLink {
     return this.#paths.size === 0 ? [undefined] : [...this.#paths];
   }
 
+  /** A session whose path works only changes to a direct one. */
+  get wantedPaths(): readonly (Path | undefined)[] {
+    const isServed = this.#session?.space?.path !== undefined && !this.#suspected;
+    return isServed ? [...this.#paths].filter(({ isDetour }) => isDetour !== true) : this.paths;
+  }
+
   get info(): PeerInfo {
     const session = this.#session;
     const sameHost = session?.space?.path?.sameHost ?? false;
@@ -136,6 +142,7 @@ export class PeerLink implements HandshakeLink, SessionLink {
       this.#initiator.tryPath(path);
     }
     if (this.#session?.space === undefined) this.#retryIn(this.#node.nodeId < this.nodeId ? 0 : YIELD_MS);
+    else this.#changePathIfBetter();
   }
 
   /** Called when `path` has closed, or when the transport reports that the peer is not reachable. */
@@ -313,10 +320,24 @@ export class PeerLink implements HandshakeLink, SessionLink {
     const silentMs = this.silence.ms(now);
     if (silentMs >= peerTimeoutMs) return this.end("timeout");
     if (silentMs >= pingIntervalMs * this.#pingIntervals(session)) session.ping();
+    this.#changePathIfBetter();
     if (silentMs < pingIntervalMs * SUSPECT_INTERVALS) return;
     if (!this.silence.isConfirmed(now, pingIntervalMs / 2)) return;
     if (!this.#suspected) this.#setSuspected(true);
+    this.#node.transport.suspect?.(this.nodeId);
     if (!this.#initiator.busy && !this.#node.lossless) this.#initiate();
+  }
+
+  /**
+   * Resumes the session on a detour if its path has fallen silent, and on a direct path as soon as there is one again.
+   * The node that has opened the new path begins the handshake.
+   */
+  #changePathIfBetter(): void {
+    const used = this.#session?.space?.path;
+    if (used === undefined || this.#paths.size < 2) return;
+    const isBetter = (path: Path): boolean =>
+      path !== used && path.outbound && (path.isDetour === true ? this.#suspected : used.isDetour === true);
+    if ([...this.#paths].some(isBetter)) this.#initiateIfIdle();
   }
 
   /**

@@ -32,3 +32,5 @@ export const CIRCLES_PORT = 22;
 export const LOSS_CHECKS_PORT = 23;
 export const BANS_PORT = 24;
 export const BAN_AGES_PORT = 25;
+/** Only to peers with the capability `EVIDENCE`. */
+export const EVIDENCE_PORT = 26;

@@ -59,6 +59,8 @@
  *                                                        and including this version
  *   dropped   40 | channel                               the node has dropped publications of the channel, because
  *                                                        the client read too slowly
+ *   probe     41 | text                                  node → client: probe your URL with this challenge (probe.ts).
+ *                                                        client → node: the evidence that the probe has found
  *
  * logs.ts has the kinds from 48 and the topics from 16.
  *
@@ -127,6 +129,8 @@ export const LATEST = "latest";
 export const CLEARED = "cleared";
 /** The capability for the frame `dropped`. */
 export const DROPPED = "dropped";
+/** The capability for the frame `probe`. Such a node also answers probes. */
+export const PROBE = "probe";
 const TICKET_BYTES_MAX = 512;
 
 /** The first byte of a binary message. */
@@ -163,6 +167,7 @@ export const KIND = {
   receipt: 38,
   cleared: 39,
   dropped: 40,
+  probe: 41,
 } as const;
 
 /**
@@ -179,6 +184,7 @@ export const CAPABILITIES: readonly string[] = [
   START,
   CLEARED,
   DROPPED,
+  PROBE,
 ];
 const CAPABILITIES_BYTES_MAX = 1_024;
 
@@ -275,6 +281,7 @@ export type ToClient =
   | { readonly kind: "goodbye"; readonly redirect: string | null }
   | { readonly kind: "move"; readonly url: string; readonly ticket: string }
   | { readonly kind: "moved" }
+  | { readonly kind: "probe"; readonly challenge: string }
   | { readonly kind: "pong" }
   | { readonly kind: "receipt" }
   | { readonly kind: "renew" }
@@ -310,6 +317,10 @@ export function encodeMessage(payload: Uint8Array): Bytes {
   const frame = new Uint8Array(1 + payload.byteLength);
   frame.set(payload, 1);
   return frame;
+}
+
+export function encodeProbe(text: string): Bytes {
+  return withText(headed(KIND.probe), text);
 }
 
 export function encodeRequest({ number, ageMs, sender, topic, data }: Request): Bytes {
@@ -520,6 +531,7 @@ export function decodeToClient(frame: Bytes): ToClient {
     return { kind: "move", url: text("url", url), ticket: text("ticket", ticket) };
   }
   if (kind === KIND.moved) return { kind: "moved" };
+  if (kind === KIND.probe) return { kind: "probe", challenge: textIn(frame, 1) };
   if (kind === KIND.receipt) return { kind: "receipt" };
   if (kind === KIND.pong) return { kind: "pong" };
   if (kind === KIND.publication) return decodePublication(frame);

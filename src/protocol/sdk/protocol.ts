@@ -31,6 +31,7 @@ import {
   encodeMoved,
   encodePong,
   encodePresence,
+  encodeProbe,
   encodeReceipt,
   encodeRemoved,
   encodeRenew,
@@ -42,6 +43,7 @@ import {
   LATEST,
   LONG_BYTES,
   MOVE,
+  PROBE,
   RENEW,
   sdkMessageBytesMax,
   SENDER_BYTES,
@@ -125,6 +127,7 @@ export function sdkProtocol(capabilities: readonly string[]): ClientProtocol {
     histories: has(HISTORY) ? { ...FEEDS, tellsDeletions: has(DELETED), tellsStart: has(START) } : undefined,
     moves: has(MOVE) ? MOVES : undefined,
     receipt: has(LATEST) ? encodeReceipt() : undefined,
+    askToProbe: has(PROBE) ? encodeProbe : undefined,
     valueDeleted: has(CLEARED) ? encodeCleared : undefined,
   };
   variants.set(key, protocol);

@@ -4,6 +4,7 @@ import { FlotillaError, reasonOf } from "../../lib/errors.ts";
 import { CHANNEL_BYTES_MAX } from "../../lib/limits.ts";
 import type { Call, Command } from "../commands.ts";
 import type { Frame } from "../contract.ts";
+import { textIn } from "../fields.ts";
 import { noHandler } from "../values.ts";
 import {
   checkErrorLength,
@@ -35,6 +36,8 @@ export function decodeCommand(frame: Frame): Command {
       return { kind: "ticket", ticket: decodeTicket(frame) };
     case KIND.receipt:
       return { kind: "receipt" };
+    case KIND.probe:
+      return { kind: "probed", evidence: textIn(frame, 1) };
     case KIND.stay:
       return { kind: "stay", ticket: decodeTicket(frame) };
   }

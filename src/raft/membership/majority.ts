@@ -26,6 +26,10 @@ const CALLS_MAX = 256;
 const MAJORITY_WARNING: string = "the shared state has lost its majority: start the missing nodes again " +
   "or, if they are gone for good, call cluster.recover() or POST /api/recover, or run flotilla recover";
 
+const APART_WARNING: string =
+  "the shared state has a majority that this node cannot reach: check the network " +
+  "between the nodes";
+
 export interface MajorityContext {
   readonly clock: Clock;
   readonly logger: Logger;
@@ -33,6 +37,8 @@ export interface MajorityContext {
   readonly recoverAfterMs: number | undefined;
   /** A node that its peers or its broker refuse cannot tell whether the majority is lost. */
   readonly links: { readonly refusal?: string | undefined; readonly outage?: string | undefined };
+  /** See `NodeKnowledge.isCutOff`. */
+  readonly isCutOff: () => boolean;
   /** See `RaftNodeContext.newerFile`. */
   readonly newerFile?: ((clusterId: string, commit: number) => string | undefined) | undefined;
   readonly peers: PeerTable;
@@ -61,7 +67,8 @@ export class Majority {
 
   /** What to do about a lost majority. While the broker is away, a recovery would split a healthy cluster. */
   get warning(): Warning {
-    const { links, roster } = this.#context, awaited = roster.awaited().join(", ");
+    const { links, roster, isCutOff } = this.#context, awaited = roster.awaited().join(", ");
+    if (isCutOff()) return asWarning(APART_WARNING);
     return relayedWarning(links.outage) ??
       asWarning(MAJORITY_WARNING + (awaited === "" ? "" : `; it waits for ${awaited}`));
   }
@@ -80,7 +87,7 @@ export class Majority {
     this.#isLost = isLost;
     const isDue = this.#pendingCalls > 0 || (isLost && roster.haveVotersGoneBack());
     const isWanted = missingMs >= Math.max(isDue ? 0 : recoverAfterMs, RECOVER_AFTER_MS_MIN);
-    if (isWanted && this.#newerFile() === undefined) this.#ask();
+    if (isWanted && !this.#context.isCutOff() && this.#newerFile() === undefined) this.#ask();
   }
 
   /** See `Cluster.recover()`. */
@@ -97,6 +104,7 @@ export class Majority {
         if (roster.lacksMajority() && links.refusal !== undefined) {
           throw this.#waits.error("unauthorized", links.refusal);
         }
+        if (this.#context.isCutOff()) throw this.#waits.error("conflict", APART_WARNING);
         const newer = roster.lacksMajority() ? this.#newerFile() : undefined;
         if (newer !== undefined) {
           throw this.#waits.error(

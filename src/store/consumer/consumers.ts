@@ -145,10 +145,10 @@ export class Consumers {
 
   /** See `Cluster.consumers`. */
   async list(): Promise<ConsumerInfo[]> {
-    const { views, clock } = this.#context, notes = await this.#look();
+    const { views, time } = this.#context, notes = await this.#look();
     const shards = notes.consumers.size === 0 ? [] : allOf(notes.shards);
     const counts = await Promise.all(shards.map((shard) => views.census({ shard, withHolders: false })));
-    return infosOf(notes, sizesOf(notes, counts, clock.wallTime()));
+    return infosOf(notes, sizesOf(notes, counts, time.wallTime()));
   }
 
   /** See `Cluster.removeConsumer`. */

@@ -26,6 +26,8 @@ const COUNTS_IN_FLIGHT_MAX = 16;
 const CROWDED = { share: 0.9, bytes: 1_048_576 };
 
 export interface CoordinatorContext extends Context {
+  /** The time of the store, by which backlogs age. */
+  readonly time: { wallTime(): number };
   /** The share of its memory that the store uses, if backlogs count towards that. */
   memoryShare(): number;
 }
@@ -209,8 +211,8 @@ export class Coordinator {
 
   /** Each shard keeps the limit by itself. Here, the largest give up as much as all together have too much. */
   async #trim(notes: Notes): Promise<void> {
-    const { store, clock, memoryShare } = this.#context,
-      sizes = sizesOf(notes, this.#counts, clock.wallTime());
+    const { store, time, memoryShare } = this.#context,
+      sizes = sizesOf(notes, this.#counts, time.wallTime());
     for (const [consumer, { bytes, bytesMax }] of Object.entries(sizes)) {
       const limit = memoryShare() < CROWDED.share
         ? bytesMax

@@ -98,6 +98,7 @@ export class EmbeddedLogStore implements LogStore {
       clock,
       calls,
       keeper: () => this.#timeKeeper,
+      hosts: () => this.#hosts,
       isWhole: () => this.#isWhole,
     });
     const copy = this.#copy, hosted = copy && hostedOf(copy, watchers, time, context);

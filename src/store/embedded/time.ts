@@ -1,13 +1,15 @@
 /**
  * The time of the embedded store. The leader keeps it, and the other nodes ask for it. A new leader goes on from what it
- * has heard, so the nodes' own clocks only say where the time begins. Nothing runs until somebody needs it.
+ * has heard, so the nodes' own clocks only say where the time begins. One wrong clock among three says nothing. Nothing
+ * runs until somebody needs the time.
  */
 import type { Clock, Timer } from "../../lib/clock.ts";
 import { nullable, record } from "../../lib/codec/codec.ts";
-import { STORE_TIME } from "../../peers/link/capabilities.ts";
+import { OWN_TIME, STORE_TIME } from "../../peers/link/capabilities.ts";
 import type { Session } from "../../peers/link/contract.ts";
 import { RemoteClock } from "../log/remote_clock.ts";
 import { isHistory, type TimeBounds, timeOfVersion } from "../log/store.ts";
+import { AGREEING_MS } from "../log/store_time.ts";
 import { type Calls, NOTHING, type Topic } from "../../peers/rpc/log_calls.ts";
 import { NUMBER } from "./codecs.ts";
 import type { LogCopy } from "./copy.ts";
@@ -29,6 +31,16 @@ export const TIME: Topic<void, TimeBounds | null> = {
   result: nullable(record<TimeBounds>({ earliest: NUMBER, latest: NUMBER })),
 };
 
+/** What a node's own clock says, in ms. */
+const CLOCK: Topic<void, number> = {
+  number: 29,
+  action: "ask for the clock of a node",
+  argument: NOTHING,
+  result: NUMBER,
+};
+/** How long a leader waits for the clocks of the others, in ms. */
+const CLOCKS_MS = 300;
+
 export function answerOf(time: TimeBounds | undefined): TimeBounds | null {
   if (time === undefined) return null;
   return { earliest: Math.floor(time.earliest * 1_000), latest: Math.ceil(time.latest * 1_000) };
@@ -39,6 +51,8 @@ interface Context {
   readonly calls: Calls;
   /** Returns this node's copy if it leads, and otherwise the peer to ask. */
   keeper(): LogCopy | Session | undefined;
+  /** Returns the peers that have a copy. */
+  hosts(): readonly Session[];
   /** Whether this node is connected to all members. */
   isWhole(): boolean;
 }
@@ -55,6 +69,7 @@ export class EmbeddedTime {
 
   constructor(context: Context) {
     this.#context = context;
+    context.calls.handle(CLOCK, () => Math.floor(context.clock.wallTime()));
   }
 
   now(): TimeBounds | undefined {
@@ -90,17 +105,35 @@ export class EmbeddedTime {
   async #keep(copy: LogCopy): Promise<void> {
     const { clock, isWhole } = this.#context;
     const stored = this.now() === undefined ? await copy.current((table) => this.#newestIn(table)) : 0;
-    const now = clock.now();
-    const heard = this.#estimate.at(now);
     // A machine that has slept has a monotonic clock that is behind.
-    const isUsable = heard !== undefined && heard.latest > clock.wallTime() - WRONG_MS;
+    const isBehind = (wallTime: number): boolean => (this.now()?.latest ?? -Infinity) <= wallTime - WRONG_MS;
+    const shiftMs = isBehind(clock.wallTime()) ? await this.#shiftToMajority() : 0;
+    const now = clock.now(), wallTime = clock.wallTime() + (shiftMs ?? 0);
+    const heard = this.#estimate.at(now);
+    const isUsable = heard !== undefined && (shiftMs === undefined || !isBehind(wallTime));
     this.#source = copy;
     this.#heardAt = now;
     // A former leader that is cut off counts on from its own time, which lies anywhere within the bounds.
     if (isUsable && heard.latest - heard.earliest <= PRECISE_MS && !isWhole()) return;
-    const time = isUsable ? heard.latest : Math.max(clock.wallTime(), stored + 1);
+    const time = isUsable ? heard.latest : Math.max(wallTime, stored + 1);
     this.#estimate = new RemoteClock();
     this.#estimate.sample(time, time, now, now);
+  }
+
+  /**
+   * Resolves with the ms that make this node's clock agree with most clocks, which is 0 if it does already. Undefined if
+   * there is no such majority.
+   */
+  async #shiftToMajority(): Promise<number | undefined> {
+    const { clock, calls, hosts } = this.#context;
+    const asked = hosts().filter(({ capabilities }) => capabilities.has(OWN_TIME));
+    const answers = await Promise.allSettled(
+      asked.map(async (peer) => await calls.call(peer, CLOCK, undefined, CLOCKS_MS) - clock.wallTime()),
+    );
+    const shifts = [0, ...answers.flatMap((answer) => answer.status === "fulfilled" ? [answer.value] : [])];
+    return shifts.find((shift) =>
+      shifts.filter((other) => Math.abs(other - shift) <= AGREEING_MS).length > (asked.length + 1) / 2
+    );
   }
 
   /** After a restart of all nodes, the leader's clock may be behind the time that the cluster has had. */

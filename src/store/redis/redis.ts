@@ -122,6 +122,11 @@ export class Redis implements RedisAccess {
     return this.#checkup.failure;
   }
 
+  /** See `Checkup.isServed`. */
+  get isServed(): boolean {
+    return this.#checkup.isServed;
+  }
+
   /** What else an operator must mend. */
   get warnings(): Warning[] {
     return this.#checkup.warnings;

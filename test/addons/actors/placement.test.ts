@@ -26,7 +26,7 @@ class Fleet extends Site {
         new Map(kinds),
         30_000,
         { userBytesPerHour: 1e9 },
-        run.clock,
+        undefined,
         rebalances,
       );
     }

@@ -16,7 +16,7 @@ import {
 import { userAudience } from "../audiences.ts";
 import { publicationOf } from "../history/page.ts";
 import { LATEST_SETTINGS, logNameOf, SAVE_MS } from "../history/rules.ts";
-import type { StoreTime } from "./store_time.ts";
+import type { StoreTime } from "../../../store/log/store_time.ts";
 import { Value, versionAfter } from "./value.ts";
 
 /** A value that is not stored so many milliseconds after its publication is _late_. */

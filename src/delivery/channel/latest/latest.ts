@@ -21,7 +21,8 @@ import { Deletions, type DeletionsContext } from "./deletions.ts";
 import { Pacer, type PacerContext } from "./pacer.ts";
 import { Saver } from "./saver.ts";
 import { Slot, type SlotContext, type Watcher } from "./slot.ts";
-import { StoreTime } from "./store_time.ts";
+import { logNameOf } from "../history/rules.ts";
+import { StoreTime } from "../../../store/log/store_time.ts";
 import { Value } from "./value.ts";
 
 /** The values for subscribers, and the unsaved ones, may each take this share of the memory for outboxes. */
@@ -58,7 +59,7 @@ export class Latest {
     this.#origin = origin();
     this.#forPacers = { clock, memory, numbering: { origin: origin(), last: 0 } };
     this.#unsavedBudget = new ByteBudget(memory.bytesMax * MEMORY_SHARE);
-    const time = this.#time = new StoreTime(store, clock);
+    const time = this.#time = new StoreTime(store, clock, logNameOf);
     const deletions = this.deletions = new Deletions({ ...context, store, time });
     this.saver = new Saver({ store, clock, logger, budget: this.#unsavedBudget, time, deletions });
     this.#forSlots = {

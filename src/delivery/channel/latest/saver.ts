@@ -7,7 +7,7 @@ import { isPassing } from "../../../store/log/refusals.ts";
 import { type LogStore, timeOfVersion } from "../../../store/log/store.ts";
 import { LATEST_SETTINGS, logNameOf, SAVE_MS } from "../history/rules.ts";
 import { type Deletions, storedVersionOf } from "./deletions.ts";
-import type { StoreTime } from "./store_time.ts";
+import type { StoreTime } from "../../../store/log/store_time.ts";
 import type { Value } from "./value.ts";
 
 /** A stored version that is ahead of this node's time is remembered for at most this many milliseconds. */

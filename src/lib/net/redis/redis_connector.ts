@@ -24,6 +24,8 @@ import { hostAndPort, type RedisUrl } from "./redis_url.ts";
 /** How often a connection checks whether the master, or a master of a cluster, has changed. */
 export const FAILOVER_CHECK_MS = 2_000;
 
+/** A master that takes so many ms to open a connection may be silent, so its successor is looked for meanwhile. */
+const SLOW_OPENING_MS = 250;
 const REPLACED = "the sentinels have chosen another master";
 
 export interface RedisConnection {
@@ -39,6 +41,11 @@ export interface RedisConnection {
   run<Result>(key: string, work: (client: RedisClient) => Promise<Result>): Promise<Result>;
   /** Asks the server for its role, or in a Redis Cluster who has the slots, ahead of the regular check. */
   check(): Promise<void>;
+  /**
+   * Resolves with whether a majority of those who could replace the master at `address` see no reason to. Undefined
+   * behind one address, where nobody can be asked.
+   */
+  readonly rulesOutFailover: ((address: string) => Promise<boolean>) | undefined;
 }
 
 export class RedisConnector {
@@ -91,12 +98,19 @@ export class RedisConnector {
     const addresses = sentinels === undefined
       ? [...new Set([...this.#url.addresses, ...this.#learnt])]
       : [this.failovers?.newMaster ?? await sentinels.master()];
+    let isWatching = false;
+    const watchSentinels = (): void => {
+      if (sentinels === undefined || isWatching || signal.aborted) return;
+      isWatching = true;
+      this.#watch(sentinels, addresses[0] as string, () => lost(REPLACED), signal);
+    };
+    const slow = this.#clock.timer(SLOW_OPENING_MS, watchSentinels);
     const { server, clients, facts, ended } = await firstSuccess(
       addresses,
       (address, ownSignal) => openServer(this.#serverAt(address), count, ownSignal),
       this.#clock,
       signal,
-    );
+    ).finally(() => slow.cancel());
     void ended.then(lost);
     const client = clients[0] as RedisClient;
     const serverAt = (address: string): RedisServer => this.#serverAt(address);
@@ -114,23 +128,25 @@ export class RedisConnector {
     const check = (): Promise<void> => answers?.watch(ask()) ?? ask();
     if (shards !== undefined) await check();
     this.#repeat(check, signal);
-    if (sentinels !== undefined) {
-      this.failovers?.listen(server.address, () => lost(REPLACED), signal);
-      this.#repeat(async () => {
-        // The master stays in use while no sentinel answers.
-        const master = await sentinels.master().catch(() => server.address);
-        if (master !== server.address && !signal.aborted) lost(REPLACED);
-      }, signal);
-    }
+    watchSentinels();
     const run: RedisConnection["run"] = (key, work) => shards?.run(key, work) ?? work(client);
-    return { clients, server, shards, version: facts.version, run, check };
+    const voters = shards ?? sentinels, rulesOutFailover = voters?.rulesOutFailover.bind(voters);
+    return { clients, server, shards, version: facts.version, run, check, rulesOutFailover };
+  }
+
+  /** Calls `replaced` when the sentinels have chosen a successor of `master`, until `signal` aborts. */
+  #watch(sentinels: RedisSentinels, master: string, replaced: () => void, signal: AbortSignal): void {
+    this.failovers?.listen(master, replaced, signal);
+    this.#repeat(async () => {
+      // The master stays in use while no sentinel answers.
+      if (await sentinels.master().catch(() => master) !== master && !signal.aborted) replaced();
+    }, signal);
   }
 
   #sentinels(signal: AbortSignal): RedisSentinels | undefined {
-    const { sentinel, addresses } = this.#url;
-    if (sentinel === undefined) return undefined;
-    const servers = addresses.map((address) => this.#sentinelAt(address));
-    return new RedisSentinels(servers, sentinel.masterName, this.#clock, signal);
+    const { sentinel, addresses } = this.#url,
+      sentinelAt = (address: string): RedisServer => this.#sentinelAt(address);
+    return sentinel && new RedisSentinels(addresses, sentinelAt, sentinel.masterName, this.#clock, signal);
   }
 
   /** A hosted Redis Cluster has a certificate for the host name of its URL, but may list its shards by IP address. */

@@ -13,6 +13,7 @@ import type { Random } from "../../random.ts";
 import { AnswerWatch } from "../answer_watch.ts";
 import { type Attempt, keepConnected } from "./reconnect.ts";
 import { openRedisClient, REDIS_SILENCE_MS, type RedisServer, unlessForbidden } from "./redis.ts";
+import { addressIn, fieldOf, SENTINELS_MAX } from "./redis_sentinels.ts";
 import { redisAddress } from "./redis_url.ts";
 
 /**
@@ -27,7 +28,6 @@ const FAILOVER_HOLD_MS_MAX = 2_000;
 const FAILOVER_OPEN_MS_MAX = 60_000;
 /** How long an announced master is trusted without asking, in milliseconds. Other sentinels may not know it yet. */
 const ANNOUNCED_MS = 2_000;
-const SENTINELS_MAX = 32;
 const PING_MS = 4_000;
 const RECONNECT_MS_MIN = 250;
 const RECONNECT_MS_MAX = 10_000;
@@ -178,13 +178,4 @@ function parseEvent(event: string, text: string): { masterName: string; master: 
   // master NAME HOST PORT, or: KIND ID HOST PORT @ NAME HOST PORT
   const nameAt = words[0] === "master" ? 1 : 5;
   return { masterName: words[nameAt] ?? "", master: addressAt(nameAt + 1), subject: addressAt(2) };
-}
-
-/** In the answers of a sentinel, names and values alternate. */
-function fieldOf(answer: readonly string[], name: string): string {
-  return answer.find((_, at) => at % 2 === 1 && answer[at - 1] === name) ?? "";
-}
-
-function addressIn(answer: readonly string[]): string {
-  return redisAddress(fieldOf(answer, "ip"), fieldOf(answer, "port"));
 }

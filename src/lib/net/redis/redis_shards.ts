@@ -8,7 +8,8 @@ import { utf8 } from "../../bytes.ts";
 import type { Clock } from "../../clock.ts";
 import { FlotillaError, reasonOf } from "../../errors.ts";
 import { childOf } from "../first_success.ts";
-import { openRedisClient, type RedisClient, type RedisServer } from "./redis.ts";
+import { hasMajority } from "../majority.ts";
+import { openRedisClient, type RedisClient, type RedisServer, unlessForbidden } from "./redis.ts";
 import { hostAndPort, redisAddress } from "./redis_url.ts";
 
 const SLOTS = 16_384;
@@ -16,7 +17,7 @@ const SLOTS = 16_384;
 const SILENCE_MS = 1_000;
 
 /** A row of the answer to CLUSTER SLOTS: the first and the last slot, the master, and its replicas. */
-type SlotsRow = [number, number, ...[host: string | null, port: number][]];
+type SlotsRow = [number, number, ...[host: string | null, port: number, id?: string][]];
 
 /** The connection to one master. After a failure it stays closed until the next `refresh()`. */
 interface Shard {
@@ -33,7 +34,12 @@ export class RedisShards {
   readonly #clock: Clock;
   readonly #signal: AbortSignal;
   readonly #shards = new Map<string, Shard>();
-  #ranges: readonly { readonly first: number; readonly last: number; readonly master: string }[] = [];
+  #ranges: readonly {
+    readonly first: number;
+    readonly last: number;
+    readonly master: string;
+    readonly id: string;
+  }[] = [];
   #addresses: readonly string[] = [];
 
   /**
@@ -66,7 +72,7 @@ export class RedisShards {
     const ownHost = hostAndPort(this.#server.address).host;
     const ranges = rows.map(([first, last, ...servers]) => {
       const addresses = servers.map(([host, port]) => redisAddress(host || ownHost, port));
-      return { first, last, addresses, master: addresses[0] as string };
+      return { first, last, addresses, master: addresses[0] as string, id: servers[0]?.[2] ?? "" };
     });
     this.#ranges = ranges;
     this.#addresses = [...new Set(ranges.flatMap(({ addresses }) => addresses))];
@@ -89,8 +95,33 @@ export class RedisShards {
   }
 
   /** Calls `work` with a client of the master that has `key`. Never retries, also not if the key has moved. */
-  async run<Result>(key: string, work: (client: RedisClient) => Promise<Result>): Promise<Result> {
-    const shard = this.#shardOf(key);
+  run<Result>(key: string, work: (client: RedisClient) => Promise<Result>): Promise<Result> {
+    return this.#runOn(this.#shardOf(key), work);
+  }
+
+  /** Resolves with whether a majority of the masters take the server at `address` for a master that works. */
+  rulesOutFailover(address: string): Promise<boolean> {
+    const id = this.#ranges.find(({ master }) => master === address)?.id;
+    const masters = [...new Set(this.#ranges.map(({ master }) => master))];
+    const votes = masters.map(async (master) => {
+      const ask = (client: RedisClient): Promise<string | undefined> =>
+        unlessForbidden(client.sendCommand<string>(["CLUSTER", "NODES"]));
+      const list = await this.#runOn(this.#shardAt(master), ask);
+      // ID ADDRESS FLAGS MASTER PING PONG EPOCH LINK SLOTS. A master that was replaced has no slots.
+      const [, , flags = "", , , , , , slots] = list?.split("\n").find((line) =>
+        line.startsWith(`${id} `)
+      )?.split(" ") ?? [];
+      const isCalm = /master/.test(flags) && !/fail/.test(flags) && slots !== undefined;
+      // A provider that hides the list is like one address.
+      return isCalm || list === undefined ? master : undefined;
+    });
+    return hasMajority(votes, () => masters.length, this.#clock);
+  }
+
+  async #runOn<Result>(
+    shard: Shard | undefined,
+    work: (client: RedisClient) => Promise<Result>,
+  ): Promise<Result> {
     if (shard === undefined) {
       throw new FlotillaError("node-lost", "no master of the Redis Cluster has this key");
     }
@@ -109,7 +140,10 @@ export class RedisShards {
 
   #shardOf(key: string): Shard | undefined {
     const address = this.#addressOf(key);
-    if (address === undefined) return undefined;
+    return address === undefined ? undefined : this.#shardAt(address);
+  }
+
+  #shardAt(address: string): Shard {
     const known = this.#shards.get(address);
     if (known !== undefined) return known;
     const life = childOf(this.#signal);

@@ -26,8 +26,8 @@ export interface Space {
    * `stamp` and `boundaries:1` are taken.
    */
   readonly lua: string;
-  /** The kinds of steps that wait for the replicas. Default: none. */
-  readonly replicatedKinds?: readonly string[];
+  /** Whether a write with these `Step.fields` and this result waits for the replicas. Default: none does. */
+  readonly isReplicated?: (fields: object, result: unknown) => boolean;
 }
 
 /** Runs steps in the order of the calls. Rejects like the calls of `LogStore`. */

@@ -98,7 +98,7 @@ export class Bucket {
   readonly #options: BucketOptions;
   readonly #isSpace: boolean;
   readonly #full: JoinedCalls<FullTerms, FullResult>;
-  readonly #replicatedKinds: readonly unknown[];
+  readonly #isReplicated: Space["isReplicated"];
   readonly #queue = new Deque<Waiting>();
   readonly #inflow = new Inflow();
   #isSending = false;
@@ -113,7 +113,7 @@ export class Bucket {
   constructor(prefix: string, options: BucketOptions, space?: Space) {
     this.#isSpace = space !== undefined;
     this.#full = space ? new JoinedCalls(new FullScript(scriptOf(space.lua), options, space)) : options.full;
-    this.#replicatedKinds = space?.replicatedKinds ?? [];
+    this.#isReplicated = space?.isReplicated;
     this.keys = bucketKeys(prefix);
     this.lastSeen = new LastSeenWrites(this.keys.stamp);
     this.prefix = prefix;
@@ -260,11 +260,7 @@ export class Bucket {
   /** Returns `result`, or a promise for it if the step must wait for replicas. Later calls do not wait for that. */
   #replicated({ replicas }: Master, step: Step, result: unknown): unknown {
     if (replicas === undefined || !step.isWrite) return result;
-    if (
-      step.name === undefined && !("kind" in step.fields && this.#replicatedKinds.includes(step.fields.kind))
-    ) {
-      return result;
-    }
+    if (step.name === undefined && this.#isReplicated?.(step.fields, result) !== true) return result;
     return replicas.confirm(this.prefix)?.then((reason) => {
       if (reason === undefined) return result;
       throw failure(step, "timeout", reason);

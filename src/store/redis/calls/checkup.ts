@@ -77,6 +77,11 @@ export class Checkup {
     return this.#options.tenants.refusal ?? (this.#hasFailed ? this.#cause : undefined);
   }
 
+  /** False after a failure, and once a check has been without an answer until the next was due. */
+  get isServed(): boolean {
+    return this.failure === undefined && this.#missed <= 1;
+  }
+
   get warnings(): Warning[] {
     const { clock, tenants, warnings } = this.#options;
     return [

@@ -123,7 +123,9 @@ export class Masters {
     if (this.#topology.isHeld) return undefined;
     const server = this.#topology.masterOf(key);
     const known = server && this.#known.get(server.address);
-    if (known?.master?.client.isReady === true) return known.master;
+    if (known?.master?.client.isReady === true && known.master.replicas?.isInDoubt !== true) {
+      return known.master;
+    }
     if (server === undefined || known !== undefined) this.#topology.recheck();
     if (server !== undefined && this.#surroundings.clock.now() >= (known?.retryAt ?? -Infinity)) {
       this.#open(server);
@@ -190,9 +192,15 @@ export class Masters {
         facts,
       );
     });
-    const replicas = wanted === 0
-      ? undefined
-      : new Replicas({ wanted, server, link, clock, random: this.#random, topology: this.#topology });
+    const replicas = wanted === 0 ? undefined : new Replicas({
+      wanted,
+      server,
+      link,
+      clock,
+      complain,
+      random: this.#random,
+      topology: this.#topology,
+    });
     onAbort(link.signal, () => {
       if (known.master?.serverClock.at(clock.now()) !== undefined) this.#lastClock = known.master.serverClock;
     });

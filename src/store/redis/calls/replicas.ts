@@ -12,6 +12,7 @@ import type { Random } from "../../../lib/random.ts";
 import { asWarning, type Warning } from "../../../lib/warning.ts";
 import { type RedisClient, redisRemedy, type RedisServer, whyFailed } from "../../../lib/net/redis/redis.ts";
 import { ReplicaCount, replicasIn, sendWait } from "./replica_count.ts";
+import { LoneMaster } from "./lone_master.ts";
 import { ServerLink } from "./server_link.ts";
 import type { Surroundings, Topology } from "./topology.ts";
 
@@ -42,7 +43,8 @@ export interface ReplicasOptions {
   readonly link: ServerLink;
   readonly random: Random;
   readonly clock: Surroundings["clock"];
-  readonly topology: Pick<Topology, "isFailingOver">;
+  readonly complain: Surroundings["complain"];
+  readonly topology: Pick<Topology, "isFailingOver" | "rulesOutFailover">;
 }
 
 /** The writes that one WAIT confirms. */
@@ -54,6 +56,7 @@ interface Round {
 
 export class Replicas {
   readonly #options: ReplicasOptions;
+  readonly #lone: LoneMaster;
   /** Follows the prefix of a bucket. */
   readonly #key: string;
   /** The connection for WAIT, once it is known to lead to the server of the writes. */
@@ -77,6 +80,7 @@ export class Replicas {
 
   constructor(options: ReplicasOptions) {
     this.#options = options;
+    this.#lone = new LoneMaster({ ...options, isAlone: () => this.#isAlone });
     this.#key = `barrier:${hex(options.random.bytes(TOKEN_BYTES))}`;
   }
 
@@ -98,6 +102,17 @@ export class Replicas {
     return this.#options.wanted === undefined && this.#isWaitRefused ? WITHOUT_WAIT : undefined;
   }
 
+  /** See `LoneMaster.isInDoubt`. */
+  get isInDoubt(): boolean {
+    return this.#lone.isInDoubt;
+  }
+
+  /** Whether writes would go on without a replica. */
+  get #isAlone(): boolean {
+    const isMissing = this.#online === 0 || this.#stalledAt !== undefined;
+    return isMissing && this.#options.wanted === undefined && !this.#isWaitRefused;
+  }
+
   get #mustWait(): boolean {
     return this.#required !== undefined || ((this.#online ?? 0) > 0 && this.#stalledAt === undefined);
   }
@@ -117,6 +132,7 @@ export class Replicas {
     if (this.#online === 0) this.#stalledAt = undefined;
     if (!this.#options.topology.isFailingOver) this.#onlineBefore = this.#online || 1;
     if (this.#stalledAt !== undefined && !this.#isProbing && !this.#isWaitRefused) void this.#probe();
+    this.#lone.review();
   }
 
   /**
@@ -126,7 +142,7 @@ export class Replicas {
    */
   confirm(prefix: string): Promise<string | undefined> | undefined {
     this.#prefix = prefix;
-    if (!this.#mustWait && this.#rounds === 0) return undefined;
+    if (!this.#mustWait && this.#rounds === 0 && !this.isInDoubt) return undefined;
     if (this.#next === undefined) {
       const prefixes = new Set<string>();
       // The answers that arrive in one turn share a round.
@@ -152,7 +168,7 @@ export class Replicas {
     let failure: string | undefined;
     this.#next = undefined;
     // A master that has been replaced has no replica to wait for, and its successor may lack these writes.
-    if (!this.#mustWait && !this.#options.link.signal.aborted) return undefined;
+    if (!this.#mustWait && !this.#options.link.signal.aborted) return await this.#lone.objection();
     for (const prefix of prefixes) {
       failure = await this.#failureOf(this.#wait(prefix));
       // This slot has just moved, but the master may still have that of another bucket.
@@ -160,7 +176,7 @@ export class Replicas {
     }
     if (SLOT_MOVED.test(failure ?? "")) failure = await this.#failureOf(this.#waitWithoutBarrier());
     this.#warnsUntil = failure === undefined ? -Infinity : this.#options.clock.now() + WARNING_MS;
-    return failure;
+    return failure ?? await this.#lone.objection();
   }
 
   #failureOf(waiting: Promise<number | undefined>): Promise<string | undefined> {

@@ -51,6 +51,11 @@ export class Topology {
     return this.#connector.failovers?.isOpen === true;
   }
 
+  /** See `RedisConnection.rulesOutFailover`. */
+  get rulesOutFailover(): RedisConnection["rulesOutFailover"] {
+    return this.#connection?.rulesOutFailover;
+  }
+
   get warnings(): Warning[] {
     return this.#connector.failovers?.isRefused === true ? [asWarning(SENTINEL_REFUSES)] : [];
   }

@@ -29,7 +29,6 @@ const HEIR_MS = 1_000;
 /** About how much one step reads or sweeps. */
 const PAGE_ITEMS = 1_000;
 const PAGE_BYTES = 1_048_576;
-/** Leases are left out, so that a missing replica does not end them. */
 const MAP_WRITES = ["set", "delete", "compare-and-set", "begin-restore", "restore-key", "end-restore"];
 
 const HEAD = `
@@ -249,6 +248,15 @@ export function stateSpace(clusterName: string): Space {
     prefix,
     keys: ["data", "ends"],
     lua: HEAD + COMMANDS + READS + LEADER,
-    replicatedKinds: MAP_WRITES,
+    isReplicated,
   };
+}
+
+/** A lease that a new master lacks would get a second holder. A refusal and a release do no harm if they are lost. */
+function isReplicated(fields: { readonly kind?: string }, result: unknown): boolean {
+  const { kind, leader } = result as {
+    readonly kind?: string;
+    readonly leader?: { readonly isOwn: boolean };
+  };
+  return MAP_WRITES.includes(fields.kind ?? "") || kind === "leased" || leader?.isOwn === true;
 }

@@ -1,0 +1,83 @@
+/**
+ * The time that all nodes share, whatever their own clocks say. A node knows it only within bounds. To order values and
+ * deletions, it takes the later bound for a version, and waits until the earlier one has passed that. Whatever begins
+ * afterwards, on any node, gets a higher version.
+ */
+import { type Clock, sleep } from "../../lib/clock.ts";
+import { asWarning, type Warning } from "../../lib/warning.ts";
+import type { LogStore, TimeBounds } from "./store.ts";
+
+/** How long a node waits for the store's first answer, and for a time to pass, at most, in ms. */
+const TIME_WAIT_MS = 1_000;
+const POLL_MS = 5;
+/** A clock that is within so many ms of the store's is as good. Applications compare their times with `Date.now()`. */
+const SAME_MS = 100;
+/** Two clocks agree if they are at most so many ms apart. */
+export const AGREEING_MS = 5_000;
+const WARNING =
+  "the clock of this node is more than five seconds off the time of the store: synchronize the " +
+  "clocks of all hosts";
+
+export class StoreTime {
+  /** Whether anybody has asked for the time. The embedded store keeps none until then. */
+  isUsed = false;
+  readonly #store: Pick<LogStore, "timeOf">;
+  readonly #clock: Clock;
+  readonly #logOf: (subject: string) => string;
+  #known: Promise<void> | "done" | undefined;
+
+  /** Each master of a Redis Cluster has its own time. `logOf` names the log whose time counts for a subject. */
+  constructor(store: Pick<LogStore, "timeOf">, clock: Clock, logOf: (subject: string) => string = () => "") {
+    this.#store = store;
+    this.#clock = clock;
+    this.#logOf = logOf;
+  }
+
+  get warning(): Warning | undefined {
+    return Math.abs(this.#aheadMs()) > AGREEING_MS ? asWarning(WARNING) : undefined;
+  }
+
+  /** Returns what the first uses of the time must wait for, if anything. They have the node's own time if that fails. */
+  whenKnown(subject = ""): Promise<void> | undefined {
+    if (this.#known === undefined && this.#bounds(subject) === undefined) this.#known = this.#poll(subject);
+    return this.#known === "done" ? undefined : this.#known;
+  }
+
+  /** Like `Clock.wallTime()`. */
+  wallTime(): number {
+    const aheadMs = this.#aheadMs();
+    return this.#clock.wallTime() - (Math.abs(aheadMs) > SAME_MS ? aheadMs : 0);
+  }
+
+  /** Returns the time for a version, in whole milliseconds since the Unix epoch. */
+  now(subject: string): number {
+    return Math.floor(this.#bounds(subject)?.latest ?? this.#clock.wallTime());
+  }
+
+  /** Resolves when `now()` is above `time` on every node. Does not wait for a time that a wrong clock has made. */
+  async pass(subject: string, time: number): Promise<void> {
+    const deadline = this.#clock.now() + TIME_WAIT_MS;
+    for (;;) {
+      const leftMs = time + 1 - (this.#bounds(subject)?.earliest ?? Infinity);
+      if (leftMs <= 0 || this.#clock.now() + leftMs > deadline) return;
+      await sleep(this.#clock, Math.ceil(leftMs));
+    }
+  }
+
+  /** By how many ms the node's own clock is outside the bounds. Negative if it is behind. */
+  #aheadMs(): number {
+    const own = this.#clock.wallTime(), { earliest = own, latest = own } = this.#bounds("") ?? {};
+    return own - Math.min(Math.max(own, earliest), latest);
+  }
+
+  #bounds(subject: string): TimeBounds | undefined {
+    this.isUsed = true;
+    return this.#store.timeOf?.(this.#logOf(subject));
+  }
+
+  async #poll(subject: string): Promise<void> {
+    const deadline = this.#clock.now() + TIME_WAIT_MS;
+    do await sleep(this.#clock, POLL_MS); while (!this.#bounds(subject) && this.#clock.now() < deadline);
+    this.#known = "done";
+  }
+}
