@@ -151,21 +151,22 @@ describe.skipIf(withoutBrokers)("with redisReplicas", () => {
     ]);
 
     replica.server.pause();
-    const writes = [publish(), node.state.set("key", "second"), node.log("log").append("second")]
+    const writes = [publish(), node.state.set("key", "second"), node.log("log").append("second"), node.state.acquireLease("lease", { ttlMs: 10_000 })]
       .map(failureOf);
     for (const failure of await Promise.all(writes)) expect(failure).toMatch(/^timeout: .*0 of 1 replicas/);
-    expect(await (await node.state.acquireLease("lease", { ttlMs: 10_000 })).renew()).toBe(true);
     expect(await codeOf(publish())).toBe("timeout");
-    expect([node.isLeader, node.warnings.join()]).toEqual([true, expect.stringMatching(/too few replicas/)]);
+    expect(node.warnings.join()).toMatch(/too few replicas/);
+    await until("the leader's lease to end", () => !node.isLeader, FAILOVER_MS_MAX);
 
     replica.server.resume();
     await untilReplicated(master, replica);
     await publish();
     expect((await room.history()).map(({ data }) => data)).toEqual(["first", "second"]);
-    expect([textOf(await node.state.get("key")), node.warnings]).toEqual(["second", []]);
+    expect(textOf(await node.state.get("key"))).toBe("second");
+    await until("all to be well", () => node.isLeader && node.warnings.length === 0, FAILOVER_MS_MAX);
   }, FAILOVER_MS_MAX);
 
-  test("leases and reads are answered while a WAIT is not", async () => {
+  test("reads are answered while a WAIT is not", async () => {
     await using held = new AsyncDisposableStack();
     const { master } = await startPair(held), address = held.use(await startRedisAddress(master.url));
     const [node] = await held.use(new Site(address.url, { redisReplicas: 1 })).ready(1);
@@ -174,8 +175,7 @@ describe.skipIf(withoutBrokers)("with redisReplicas", () => {
     address.holds = (chunk) => chunk.includes("WAIT") && (resolve(), true);
     const writes = Promise.all([room.publish("second"), node.state.set("key", "value")]);
     await reached;
-    const lease = await node.state.acquireLease("lease", { ttlMs: 10_000 });
-    const [stored, history] = await Promise.all([node.state.get("key"), room.history(), lease.renew()]);
+    const [stored, history] = await Promise.all([node.state.get("key"), room.history()]);
     address.release();
     await writes;
     expect([textOf(stored), history.length]).toEqual(["value", 2]);
