@@ -116,9 +116,9 @@ export interface ClusterOptions {
   readonly redisTls?: BrokerTls | undefined;
   /**
    * How many replicas of Redis must have a write before it is acknowledged, with `engine` or a `logs.store` in Redis.
-   * Applies to logs, histories and the shared state, but not to leases. With too few replicas, writes reject with
-   * `timeout`; 0 never waits. Default: a write waits for one replica if the master has one, and goes on without if none
-   * answers within a second.
+   * Applies to logs, histories and the shared state, with its leases and its leader. With too few replicas, writes
+   * reject with `timeout`; 0 never waits. Default: a write waits for one replica if the master has one. If none answers
+   * within a second, it goes on without, unless the master may have been replaced.
    */
   readonly redisReplicas?: number | undefined;
   /**

@@ -18,8 +18,8 @@ import { until } from "../support/until.ts";
 import { joined, pattern } from "./fake_node.ts";
 import { RealNode } from "./real_node.ts";
 
-/** The README says "under 26 kB". If the bundle outgrows that, raise both numbers instead of contorting the code. */
-const GZIPPED_BYTES_MAX = 26_000;
+/** The README says "under 27 kB". If the bundle outgrows that, raise both numbers instead of contorting the code. */
+const GZIPPED_BYTES_MAX = 27_000;
 
 const folder = mkdtempSync(join(tmpdir(), "flotilla-client-"));
 const file = join(folder, "client.js");

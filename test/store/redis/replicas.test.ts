@@ -151,7 +151,12 @@ describe.skipIf(withoutBrokers)("with redisReplicas", () => {
     ]);
 
     replica.server.pause();
-    const writes = [publish(), node.state.set("key", "second"), node.log("log").append("second"), node.state.acquireLease("lease", { ttlMs: 10_000 })]
+    const writes = [
+      publish(),
+      node.state.set("key", "second"),
+      node.log("log").append("second"),
+      node.state.acquireLease("lease", { ttlMs: 10_000 }),
+    ]
       .map(failureOf);
     for (const failure of await Promise.all(writes)) expect(failure).toMatch(/^timeout: .*0 of 1 replicas/);
     expect(await codeOf(publish())).toBe("timeout");

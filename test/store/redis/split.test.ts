@@ -22,7 +22,8 @@ describe.skipIf(withoutBrokers)("a master without its replica", () => {
     await using held = new AsyncDisposableStack();
     const { url, replica, sentinels } = await startSentinels(held);
     // The URL names one sentinel twice. The node must find the others, and count each once.
-    const port = portOf(sentinels[0]), engine = url.replace(/\/\/[^/]+/, `//127.0.0.1:${port},localhost:${port}`);
+    const port = portOf(sentinels[0]),
+      engine = url.replace(/\/\/[^/]+/, `//127.0.0.1:${port},localhost:${port}`);
     const [node] = await held.use(new Site(engine)).ready(1);
     const publish = () => node.channel("room:1").publish("text");
     const acquire = (name) => node.state.acquireLease(name, { ttlMs: 60_000 });
@@ -46,7 +47,9 @@ describe.skipIf(withoutBrokers)("a master without its replica", () => {
   test("in a Redis Cluster, confirms writes only while most masters vouch for it", async () => {
     await using held = new AsyncDisposableStack();
     const group = held.use(await startPatientRedisCluster());
-    for (const { url } of group.servers) await askRedis(url, "CONFIG", "SET", "cluster-node-timeout", "60000");
+    for (const { url } of group.servers) {
+      await askRedis(url, "CONFIG", "SET", "cluster-node-timeout", "60000");
+    }
     const { a } = held.use(await openRedisStores(group.url, { clusterName: CLUSTER_NAME }));
     const write = () => codeOf(append(a, "log", ["text"]));
     const master = await group.masterOf(keyOf("log")), [, , [[, port]]] = await askRedis(master.url, "ROLE");
