@@ -50,7 +50,10 @@ export class CutOff {
   /** The clients that owe an answer. Each can make this node verify one signature. */
   readonly #asked = new WeakSet<LocalConnection["outbox"]>();
   #awaySince: number | undefined;
+  /** When the latest challenge with evidence was made. */
   #provenAt = -Infinity;
+  /** After many questions in vain, the node asks less often. */
+  #askAt = -Infinity;
   #batchSize = 0;
   #looks: Timer | undefined;
 
@@ -90,11 +93,16 @@ export class CutOff {
     const isServed = store.isServed();
     this.evidence.servedSince = isServed === true ? this.evidence.servedSince ?? now : undefined;
     // A node without a store of its own uses that of any peer.
-    if (isServed ?? (!links.hasMetPeer || [...links.sessions()].length > 0)) {
+    if (isServed ?? !hasLostAll(links)) {
       this.#awaySince = undefined;
       this.#provenAt = -Infinity;
       this.evidence.withdrawChallenges();
-    } else if (now - (this.#awaySince ??= now) >= this.#patienceMs) this.#ask();
+      this.#askAt = -Infinity;
+    } else if (now - (this.#awaySince ??= now) >= this.#patienceMs && now >= this.#askAt) {
+      const isLikelyOutage = this.#provenAt === -Infinity && now - this.#awaySince > 3 * this.#patienceMs;
+      this.#askAt = isLikelyOutage ? now + this.#patienceMs / 2 : now;
+      this.#ask();
+    }
     this.#judge();
     if (statuses.isCutOff) this.#letBatchGo();
   }
@@ -157,4 +165,10 @@ export class CutOff {
       outbox.close(CLOSE.leaving, turnAway(details.endpoint, ownId, outbox.sink.requestUrl) ?? "");
     }
   }
+}
+
+/** Whether this node has no peer left, and not because all have stopped in good order. */
+function hasLostAll(links: ClusterLinks): boolean {
+  const peers = links.peers().filter(({ hasLeft, incarnation }) => !hasLeft && incarnation !== null);
+  return peers.length > 0 && peers.every(({ status }) => status === "down");
 }

@@ -338,7 +338,8 @@ describe("a client that has reconnected", () => {
     client.send("last");
     socket.say(encodeGoodbye("ws://next.example/ws"));
     await clock.advance(30_000);
-    expect(node.sockets[1]?.url).toContain("next.example");
+    const [, next] = node.sockets.filter(({ url }) => !url.includes("flotilla-probe"));
+    expect(next?.url).toContain("next.example");
     client.close();
   });
 

@@ -110,6 +110,7 @@ export class FakeCluster {
       },
       endpoint: { acceptor: this.acceptor, listening: (port) => void (this.port = port) },
       statuses: { givenUrl: null },
+      cutOff: { warning: undefined },
       clock: this.clock,
       random: systemRandom,
       logger: this.logger,

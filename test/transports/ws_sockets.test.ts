@@ -151,7 +151,8 @@ describe("WsTransport over real sockets", () => {
       await until("both ends see the path", () => ends.length === 2);
       for (const { transport, peer, path } of ends) transport.confirm(peer, path);
       for (const { transport, peer, path } of ends) {
-        const sent = Array.from({ length: packets }, (_, index) => index % 256);
+        // Lower first bytes belong to the links and to detours.
+        const sent = Array.from({ length: packets }, (_, index) => 16 + index % 240);
         const buffers = new Set<ArrayBuffer | undefined>();
         for (const byte of sent) {
           const packet = path.allocate?.(length) as Bytes;

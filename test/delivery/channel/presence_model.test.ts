@@ -260,7 +260,7 @@ class World {
 
   /** Connects a tab's socket to a random node. */
   #accept(tab: Tab, socket: FakeSocket): void {
-    if (socket.readyState !== 0) return;
+    if (socket.readyState !== 0 || socket.url.includes("flotilla-probe")) return;
     const node = this.#pick<Node[]>(...this.#nodes.values());
     const latencyMs = this.#pick(0, 2, 20);
     const later = (deliver: () => unknown): void => void this.#sim.clock.timer(latencyMs, deliver);
