@@ -35,7 +35,7 @@ const TO_CLIENT: readonly (readonly [string, Bytes, ToClient])[] = [
     connectionId: "aliçe",
     nodeId: "n1",
     messageBytesMax: 9,
-    capabilities: ["move", "renew", "state", "latest", "cleared", "dropped"],
+    capabilities: ["move", "renew", "state", "latest", "cleared", "dropped", "probe"],
   }],
   ["open", encodeOpen(7, { text: true, totalBytes: 9, metadata: { name: "a.png", tags: [1, null] } }), {
     kind: "open",

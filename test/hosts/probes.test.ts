@@ -25,7 +25,8 @@ test("a client stays with a silent node that the others still see, and its probe
   await sim.heal();
   await sim.settle(reply);
   expect([closes, sim.counts.authenticated, sim.nodes.a.view().connections.total]).toEqual([[], 1, 1]);
-  expect(sim.counts.probes).toBeWithin(1, 8);
+  expect(sim.counts.probes).toBeGreaterThan(0);
+  expect(sim.counts.probes).toBeLessThan(8);
 });
 
 test("a client that only listens leaves a dead host after heartbeatTimeoutMs", async () => {

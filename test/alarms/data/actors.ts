@@ -12,7 +12,7 @@ const EXCUSED_CHECKS = 2;
 const WAKE_MS = 8_000;
 
 /** `seen` collects what happens in all instances. */
-function kindsFor({ clock }, seen) {
+function kindsFor(seen) {
   class Game extends Actor {
     onStart({ recovered }) {
       if (!recovered) seen.told.add(this.name);
@@ -29,11 +29,11 @@ function kindsFor({ clock }, seen) {
   class Timer extends Actor {
     onRequest(delayMs) {
       if (delayMs === "") return String(this.storage.get("time") !== undefined);
-      this.storage.set("time", clock.wallTime() + Number(delayMs));
+      this.storage.set("time", this.now() + Number(delayMs));
       this.setAlarm(this.storage.get("time"));
     }
     onAlarm() {
-      if (clock.wallTime() < this.storage.get("time")) seen.faults.push(`timer ${this.name} has rung early`);
+      if (this.now() < this.storage.get("time")) seen.faults.push(`timer ${this.name} has rung early`);
       seen.rung.add(this.name);
     }
   }
@@ -148,7 +148,7 @@ export function actorsAndAlarms({ site, random, signal, counts }) {
 
   return {
     equip(node) {
-      node.actors = actors(node.cluster, kindsFor(node.cluster.node, seen));
+      node.actors = actors(node.cluster, kindsFor(seen));
       return { protocols: [node.actors] };
     },
 

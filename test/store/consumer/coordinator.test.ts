@@ -53,7 +53,7 @@ test.each([1, 10, 30])(
   async (callMs) => {
     const clock = new SimClock(), store = new SlowStore(clock, callMs);
     const context = { store, views: store, clock, random: seededRandom(1), logger: silentLogger };
-    const node = { ...context, memoryShare: () => 0 };
+    const node = { ...context, time: clock, memoryShare: () => 0 };
     let coordinator;
     const roster = new Roster(context, {
       heartbeat: () => ({ nodeId: "a", holders: [], runs: [] }),
