@@ -10,7 +10,7 @@ import { AnswerWatch } from "../answer_watch.ts";
 import type { BrokerTls } from "../broker_tls.ts";
 import { type Clock, everyInStep } from "../../clock.ts";
 import { FlotillaError, reasonOf } from "../../errors.ts";
-import { firstSuccess } from "../first_success.ts";
+import { childOf, firstSuccess } from "../first_success.ts";
 import { ipNumber } from "../ip_address.ts";
 import { onAbort } from "../../on_abort.ts";
 import type { Random } from "../../random.ts";
@@ -24,8 +24,11 @@ import { hostAndPort, type RedisUrl } from "./redis_url.ts";
 /** How often a connection checks whether the master, or a master of a cluster, has changed. */
 export const FAILOVER_CHECK_MS = 2_000;
 
-/** A master that takes so many ms to open a connection may be silent, so its successor is looked for meanwhile. */
-const SLOW_OPENING_MS = 250;
+/**
+ * How often the sentinels are asked while a connection opens, because the master may be silent. Listening to them would
+ * not do: the announcement may be over before the subscription is made.
+ */
+const OPENING_CHECK_MS = 250;
 const REPLACED = "the sentinels have chosen another master";
 
 export interface RedisConnection {
@@ -98,19 +101,20 @@ export class RedisConnector {
     const addresses = sentinels === undefined
       ? [...new Set([...this.#url.addresses, ...this.#learnt])]
       : [this.failovers?.newMaster ?? await sentinels.master()];
-    let isWatching = false;
-    const watchSentinels = (): void => {
-      if (sentinels === undefined || isWatching || signal.aborted) return;
-      isWatching = true;
-      this.#watch(sentinels, addresses[0] as string, () => lost(REPLACED), signal);
+    const master = addresses[0] as string, replaced = (): void => lost(REPLACED);
+    const askSentinels = async (): Promise<void> => {
+      // The master stays in use while no sentinel answers.
+      const named = await sentinels?.master().catch(() => undefined) ?? master;
+      if (named !== master && !signal.aborted) replaced();
     };
-    const slow = this.#clock.timer(SLOW_OPENING_MS, watchSentinels);
+    const opening = childOf(signal);
+    if (sentinels !== undefined) this.#repeat(askSentinels, opening.signal, OPENING_CHECK_MS);
     const { server, clients, facts, ended } = await firstSuccess(
       addresses,
       (address, ownSignal) => openServer(this.#serverAt(address), count, ownSignal),
       this.#clock,
       signal,
-    ).finally(() => slow.cancel());
+    ).finally(() => opening.abort());
     void ended.then(lost);
     const client = clients[0] as RedisClient;
     const serverAt = (address: string): RedisServer => this.#serverAt(address);
@@ -128,19 +132,11 @@ export class RedisConnector {
     const check = (): Promise<void> => answers?.watch(ask()) ?? ask();
     if (shards !== undefined) await check();
     this.#repeat(check, signal);
-    watchSentinels();
+    this.failovers?.listen(master, replaced, signal);
+    if (sentinels !== undefined) this.#repeat(askSentinels, signal);
     const run: RedisConnection["run"] = (key, work) => shards?.run(key, work) ?? work(client);
     const voters = shards ?? sentinels, rulesOutFailover = voters?.rulesOutFailover.bind(voters);
     return { clients, server, shards, version: facts.version, run, check, rulesOutFailover };
-  }
-
-  /** Calls `replaced` when the sentinels have chosen a successor of `master`, until `signal` aborts. */
-  #watch(sentinels: RedisSentinels, master: string, replaced: () => void, signal: AbortSignal): void {
-    this.failovers?.listen(master, replaced, signal);
-    this.#repeat(async () => {
-      // The master stays in use while no sentinel answers.
-      if (await sentinels.master().catch(() => master) !== master && !signal.aborted) replaced();
-    }, signal);
   }
 
   #sentinels(signal: AbortSignal): RedisSentinels | undefined {
@@ -163,10 +159,10 @@ export class RedisConnector {
   }
 
   /** Calls `check` regularly until `signal` aborts, but not while the previous call is pending. */
-  #repeat(check: () => Promise<unknown>, signal: AbortSignal): void {
+  #repeat(check: () => Promise<unknown>, signal: AbortSignal, periodMs: number = FAILOVER_CHECK_MS): void {
     signal.throwIfAborted();
     let isPending = false;
-    const checks = everyInStep(this.#clock, FAILOVER_CHECK_MS, () => {
+    const checks = everyInStep(this.#clock, periodMs, () => {
       if (isPending) return;
       isPending = true;
       void check().finally(() => isPending = false);
