@@ -13,7 +13,7 @@ import type { ClusterLinks } from "../peers/link/links.ts";
 import { EVIDENCE_PORT } from "../peers/link/ports.ts";
 import { ChannelRequests } from "../peers/rpc/channel_requests.ts";
 import type { NodeRequestsContext } from "../peers/rpc/node_requests.ts";
-import type { Store } from "../store/contract.ts";
+import { type Store, STORE_KINDS, type StoreKind } from "../store/contract.ts";
 import { BATCH_SIZE_FIRST } from "./drain_pace.ts";
 import { Evidence } from "./evidence.ts";
 import type { NodeStatuses } from "./node_status.ts";
@@ -35,8 +35,8 @@ interface Parts {
   readonly routerOptions: NodeRequestsContext["options"];
   readonly links: ClusterLinks;
   readonly directory: Pick<Directory, "localConnections">;
-  readonly store: Pick<Store, "isServed">;
-  readonly statuses: Pick<NodeStatuses, "isCutOff">;
+  readonly store: Pick<Store, "kind" | "isServed">;
+  readonly statuses: Pick<NodeStatuses, "own" | "isCutOff">;
   /** See `Lifecycle.turnAway`. */
   turnAway(endpoint: string, ownId: string | null, requestUrl?: string): string | null;
 }
@@ -59,8 +59,10 @@ export class CutOff {
 
   /** Must run before the links start. */
   constructor(parts: Parts) {
-    const { options, routerOptions, links } = this.#parts = parts;
-    this.evidence = new Evidence(options);
+    const { options, routerOptions, links, store } = this.#parts = parts;
+    // A node without a store of its own uses that of any peer.
+    const kinds = (): StoreKind[] => STORE_KINDS.filter((kind) => kind === (store.kind() ?? kind));
+    this.evidence = new Evidence({ ...options, kinds });
     this.#patienceMs = Math.max(2 * options.peerTimeoutMs, PATIENCE_MS_MIN);
     const joined = (): Promise<undefined> => Promise.resolve(undefined);
     this.#requests = new ChannelRequests(
@@ -74,7 +76,8 @@ export class CutOff {
   }
 
   start(): void {
-    this.#looks = everyInStep(this.#parts.options.clock, LOOK_MS, () => this.#look());
+    const { options } = this.#parts;
+    if (takesClients(options)) this.#looks = everyInStep(options.clock, LOOK_MS, () => this.#look());
   }
 
   stop(): void {
@@ -90,10 +93,11 @@ export class CutOff {
 
   #look(): void {
     const { options, links, store, statuses } = this.#parts, now = options.clock.now();
-    const isServed = store.isServed();
-    this.evidence.servedSince = isServed === true ? this.evidence.servedSince ?? now : undefined;
-    // A node without a store of its own uses that of any peer.
-    if (isServed ?? !hasLostAll(links)) {
+    const hasOwnStore = store.kind() !== undefined;
+    const isServed = hasOwnStore ? store.isServed() : !hasLostAll(links);
+    const canVouch = hasOwnStore && isServed && !statuses.own.draining;
+    this.evidence.servedSince = canVouch ? this.evidence.servedSince ?? now : undefined;
+    if (isServed) {
       this.#awaySince = undefined;
       this.#provenAt = -Infinity;
       this.evidence.withdrawChallenges();
@@ -147,9 +151,7 @@ export class CutOff {
     if (isCutOff === statuses.isCutOff) return;
     statuses.isCutOff = isCutOff;
     if (isCutOff) logger.error(WARNING);
-    else if (takesClients(options)) {
-      logger.info("this node takes clients again", { hasStore: this.#awaySince === undefined });
-    }
+    else logger.info("this node takes clients again", { hasStore: this.#awaySince === undefined });
     this.#batchSize = 0;
     if (isCutOff) this.#letBatchGo();
   }

@@ -1,12 +1,13 @@
 /**
  * Evidence that the store works: a node signs another node's challenge if it has had the store for as long as the
- * challenge says. Clients carry both, so neither may be trusted without the signature.
+ * challenge says. The signature covers the kind of store, because nodes differ in that while their data move. Clients carry both, so neither may be trusted without the signature.
  */
 import { equalBytes, hex, utf8 } from "../lib/bytes.ts";
 import type { Clock } from "../lib/clock.ts";
 import { derivedNameKey } from "../lib/derived_bits.ts";
 import type { Random } from "../lib/random.ts";
 import { type Secret, secretsOf } from "../lib/secret.ts";
+import type { StoreKind } from "../store/contract.ts";
 
 /** How long the signer must have had the store, in ms, and a nonce. */
 const CHALLENGE = /^(\d{1,10})-[0-9a-f]{24}$/;
@@ -15,6 +16,8 @@ const NONCE_BYTES = 12;
 const SIGNATURE_BYTES = 16;
 
 interface Options {
+  /** The kinds of store that this node uses. It signs for the first. */
+  kinds(): readonly StoreKind[];
   readonly clock: Clock;
   readonly random: Random;
   readonly clusterName: string;
@@ -22,7 +25,7 @@ interface Options {
 }
 
 export class Evidence {
-  /** Since when this node has had the store without a break. Undefined while it lacks it. */
+  /** Since when this node has had the store without a break, and has taken clients. Undefined otherwise. */
   servedSince: number | undefined;
   readonly #options: Options;
   /** When this node made each of its open challenges, oldest first. */
@@ -62,15 +65,16 @@ export class Evidence {
     return isSigned ? this.#challenges.get(challenge) : undefined;
   }
 
-  /** Resolves with the evidence under each secret of this node, its own first. */
+  /** Resolves with the evidence under each secret and kind of store of this node, its own first. */
   async #signed(challenge: string): Promise<string[]> {
-    const { clusterName, secret } = this.#options;
+    const { clusterName, secret, kinds } = this.#options;
     this.#keys ??= Promise.all(
       secretsOf(secret).map((each) => derivedNameKey(clusterName, each, "evidence of the store")),
     );
-    return await Promise.all((await this.#keys).map(async (key) => {
-      const signature = await crypto.subtle.sign("HMAC", key, utf8(challenge));
+    const signed = async (key: CryptoKey, kind: StoreKind): Promise<string> => {
+      const signature = await crypto.subtle.sign("HMAC", key, utf8(`${kind} ${challenge}`));
       return `${challenge}.${hex(new Uint8Array(signature, 0, SIGNATURE_BYTES))}`;
-    }));
+    };
+    return await Promise.all((await this.#keys).flatMap((key) => kinds().map((kind) => signed(key, kind))));
   }
 }

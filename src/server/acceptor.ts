@@ -19,6 +19,7 @@ import { OpenSockets } from "./sockets/open_sockets.ts";
 import { hasLongHost } from "./sockets/plain_path.ts";
 import { openStandard, type ServerWebSocket } from "./sockets/standard_sockets.ts";
 import { negotiate } from "./negotiation.ts";
+import { probeOpener } from "./probe.ts";
 
 const CONNECTING = 0;
 const UNKNOWN_HOST = "http://unknown.invalid/";
@@ -117,7 +118,7 @@ export function acceptor(
       startedAt,
     };
     const wanted: WantedUpgrade = {
-      open: opener(cluster, options, admissionOf(handshake, given), arrival),
+      open: probeOpener(node, url) ?? opener(cluster, options, admissionOf(handshake, given), arrival),
       ...socketOptions(arrival),
       visit: undefined,
     };

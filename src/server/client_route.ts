@@ -22,7 +22,7 @@ import { RETRY_AFTER } from "./sockets/connection_limiter.ts";
 import type { OpenSocket, RemoteAddress, RequestContext, UpgradeOptions } from "./sockets/contract.ts";
 import { errorResponse } from "./sockets/errors.ts";
 import { negotiate } from "./negotiation.ts";
-import { probeOpener } from "./gateway/probe.ts";
+import { probeOpener } from "./probe.ts";
 import { type HttpContext, requestContext, upgrade, wantsWebSocket } from "./upgrade.ts";
 
 /**

@@ -41,6 +41,9 @@ export interface NodeLogs extends Logs {
   unreached(): Promise<Unreached>;
 }
 
+export const STORE_KINDS = ["raft", "redis", "both"] as const;
+export type StoreKind = typeof STORE_KINDS[number];
+
 export interface Store {
   readonly logs: NodeLogs;
   readonly time: StoreTime;
@@ -50,8 +53,10 @@ export interface Store {
   readonly engine: { hasLeader(): Promise<boolean> } | undefined;
   /** False while this node catches up, while the other nodes keep the shared state elsewhere, and in another cluster's Redis. */
   isReady(): boolean;
-  /** Whether Redis answers and Raft has a leader, as far as this node uses them. Undefined if it uses neither. */
-  isServed(): boolean | undefined;
+  /** Where this node's data are at present. Undefined if it uses the store of a peer. */
+  kind(): StoreKind | undefined;
+  /** Whether Redis answers and Raft has a leader, as far as `kind()` has them. */
+  isServed(): boolean;
   warnings(): (Warning | undefined)[];
   /** What an operator should know of the store. Unlike warnings, these may last in a healthy cluster. */
   notes(): readonly string[];

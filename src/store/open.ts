@@ -16,7 +16,7 @@ import { Redis } from "./redis/redis.ts";
 import { RedisLogStore } from "./redis/logs/store.ts";
 import type { RaftPart } from "../raft/contract.ts";
 import type { StoreContext, StoreOptions } from "./context.ts";
-import type { RedisUser, Store } from "./contract.ts";
+import type { RedisUser, Store, StoreKind } from "./contract.ts";
 import { ActiveStore } from "./active_store.ts";
 import { secretsForData } from "./folder_secret.ts";
 import { logRefusals } from "./in_memory.ts";
@@ -103,6 +103,8 @@ export function openStore(
 
   const logs = new StoreLogs(context, limits, engine?.archive);
   const time = new StoreTime(activeStore, clock);
+  const kind = (): StoreKind | undefined =>
+    raft === undefined ? redis && "redis" : activeStore.inner.usesRedis ? "both" : "raft";
   let looks: Timer | undefined;
   return {
     logs,
@@ -110,12 +112,13 @@ export function openStore(
     state,
     engine,
     isReady: () => state?.isCatchingUp !== true && placement?.check() !== false && redis?.isReady !== false,
-    isServed: () => (redis ?? raft) && redis?.isServed !== false && raft?.leaderId !== null,
+    kind,
+    isServed: () => (kind() === "raft" || redis?.isServed !== false) && raft?.leaderId !== null,
     warnings: () => [
       placement?.warning,
       relayedWarning(state?.warning),
       ...logs.warnings(selector?.warning),
-      redis !== undefined || time.isUsed ? time.warning : undefined,
+      time.warning,
     ],
     notes: () => redis?.masters.notes ?? [],
     secrets: () => secretsForData(options),
@@ -124,6 +127,7 @@ export function openStore(
       looks = everyInStep(clock, LOOK_MS, () => {
         placement?.check();
         logs.look();
+        if (redis !== undefined || time.isUsed) time.look();
       });
       await Promise.all([activeStore.start(), selector?.start(), state?.start()]);
     },

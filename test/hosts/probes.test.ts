@@ -83,3 +83,21 @@ test("a node that only a peer without detours reaches counts as unknown, until i
   await sim.clock.advance(100);
   expect(await outcomes()).toEqual([0, "not-found"]);
 });
+
+test("a node that drains gives no evidence, because clients could not go there", async () => {
+  await using sim = await SimHosts.start(1);
+  await sim.settle(sim.nodes.b.drain());
+  await sim.clock.advance(15_000);
+  const [own, draining, serving] = HOSTS.map((host) => sim.nodes[host].node.cutOff.evidence);
+  const challenge = own.challenge(10_000);
+  expect([await draining.give(challenge), await serving.give(challenge)]).toEqual([
+    "",
+    expect.stringContaining(challenge),
+  ]);
+});
+
+test("a witness never takes itself to be cut off", async () => {
+  await using sim = await SimHosts.start(1, { witness: "c", bootstrapExpect: 2 });
+  await sim.clock.advance(20_000);
+  expect(HOSTS.flatMap((host) => sim.nodes[host].warnings)).toEqual([]);
+});

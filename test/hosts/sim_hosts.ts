@@ -50,7 +50,8 @@ export class SimHosts extends SimBase {
 
   get isWell() {
     return Object.values(this.nodes).every((node) =>
-      node.ready && node.leaderId !== null && node.warnings.length === 0 &&
+      (node.nodeId === this.options.witness || (node.ready && node.leaderId !== null)) &&
+      node.warnings.length === 0 &&
       node.view().nodes.every(({ status }) => status === "up")
     );
   }

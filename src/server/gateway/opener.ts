@@ -10,7 +10,6 @@ import type { Admission } from "./admission.ts";
 import { Client, ClientEvents, type ClientHandlers, type ClientHooks } from "./client.ts";
 import { type Authorization, Expiry } from "./expiry.ts";
 import { Newcomer } from "./newcomer.ts";
-import { probeOpener } from "./probe.ts";
 import type { ClusterManager } from "../../node/manager.ts";
 
 /** All clients without tags share this empty object, to save memory. */
@@ -37,8 +36,6 @@ export function opener(
   arrival: Arrival,
   identifyAgain?: (request: Request) => Promise<Admission>,
 ): OpenSocket {
-  const probed = probeOpener(cluster.node, arrival.url);
-  if (probed !== undefined) return probed;
   const eventsOf = eventsFor(cluster, admission, arrival, identifyAgain);
   return (socket) => admit(cluster, options, admission, socket, arrival, eventsOf);
 }

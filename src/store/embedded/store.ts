@@ -95,6 +95,7 @@ export class EmbeddedLogStore implements LogStore {
       new LogCopy({ ...context, attach, calls, changed: (name) => watchers.changed(name) });
     this.#trusted = this.#copy;
     const time = this.#time = new EmbeddedTime({
+      nodeId: links.nodeId,
       clock,
       calls,
       keeper: () => this.#timeKeeper,

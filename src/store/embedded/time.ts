@@ -1,6 +1,6 @@
 /**
  * The time of the embedded store. The leader keeps it, and the other nodes ask for it. A new leader goes on from what it
- * has heard, so the nodes' own clocks only say where the time begins. One wrong clock among three says nothing. Nothing
+ * has heard, so the nodes' own clocks only say where the time begins. It never goes back, because it orders values. So each node also finds out how far it is from what most clocks say. Nothing
  * runs until somebody needs the time.
  */
 import type { Clock, Timer } from "../../lib/clock.ts";
@@ -9,7 +9,7 @@ import { OWN_TIME, STORE_TIME } from "../../peers/link/capabilities.ts";
 import type { Session } from "../../peers/link/contract.ts";
 import { RemoteClock } from "../log/remote_clock.ts";
 import { isHistory, type TimeBounds, timeOfVersion } from "../log/store.ts";
-import { AGREEING_MS } from "../log/store_time.ts";
+import { AGREEING_MS, SAME_MS } from "../log/store_time.ts";
 import { type Calls, NOTHING, type Topic } from "../../peers/rpc/log_calls.ts";
 import { NUMBER } from "./codecs.ts";
 import type { LogCopy } from "./copy.ts";
@@ -28,7 +28,7 @@ export const TIME: Topic<void, TimeBounds | null> = {
   number: 27,
   action: "ask for the time of the store",
   argument: NOTHING,
-  result: nullable(record<TimeBounds>({ earliest: NUMBER, latest: NUMBER })),
+  result: nullable(record<Omit<TimeBounds, "aheadMs">>({ earliest: NUMBER, latest: NUMBER })),
 };
 
 /** What a node's own clock says, in ms. */
@@ -38,8 +38,12 @@ const CLOCK: Topic<void, number> = {
   argument: NOTHING,
   result: NUMBER,
 };
-/** How long a leader waits for the clocks of the others, in ms. */
+/** How long a node waits for the clocks of the others, in ms. */
 const CLOCKS_MS = 300;
+/** How many clocks have a say. All nodes ask those with the lowest ids. */
+const CLOCKS_MAX = 5;
+/** How often a node compares the time with the clocks while its own runs steadily, in ms. */
+const COMPARE_MS = 30_000;
 
 export function answerOf(time: TimeBounds | undefined): TimeBounds | null {
   if (time === undefined) return null;
@@ -47,6 +51,7 @@ export function answerOf(time: TimeBounds | undefined): TimeBounds | null {
 }
 
 interface Context {
+  readonly nodeId: string;
   readonly clock: Clock;
   readonly calls: Calls;
   /** Returns this node's copy if it leads, and otherwise the peer to ask. */
@@ -63,6 +68,10 @@ export class EmbeddedTime {
   /** The keeper from which the estimate is. */
   #source: LogCopy | Session | undefined;
   #heardAt = -Infinity;
+  /** See `TimeBounds.aheadMs`. */
+  #aheadMs = 0;
+  /** When this node has last compared the clocks, and how far the time was then ahead of its own. */
+  #compared = { at: -Infinity, aheadMs: 0 };
   #timer: Timer | undefined;
   #isBusy = false;
   #hasStopped = false;
@@ -74,7 +83,8 @@ export class EmbeddedTime {
 
   now(): TimeBounds | undefined {
     if (this.#timer === undefined && !this.#hasStopped) this.#lookLater(0);
-    return this.#estimate.at(this.#context.clock.now());
+    const bounds = this.#estimate.at(this.#context.clock.now());
+    return bounds && this.#aheadMs !== 0 ? { ...bounds, aheadMs: this.#aheadMs } : bounds;
   }
 
   stop(): void {
@@ -86,6 +96,7 @@ export class EmbeddedTime {
     this.#timer = this.#context.clock.timer(ms, () => {
       this.#lookLater(this.#source === undefined ? LOOK_MS.first : LOOK_MS.later);
       if (!this.#isBusy) void this.#look();
+      void this.#compare();
     });
   }
 
@@ -100,6 +111,17 @@ export class EmbeddedTime {
       // The last known time counts on until the next look.
     }
     this.#isBusy = false;
+  }
+
+  async #compare(): Promise<void> {
+    const { clock } = this.#context, time = this.#estimate.at(clock.now());
+    if (time === undefined) return;
+    const aheadMs = time.latest - clock.wallTime(), { at, aheadMs: before } = this.#compared;
+    if (Math.abs(aheadMs - before) <= SAME_MS && clock.now() < at + COMPARE_MS) return;
+    const compared = this.#compared = { at: clock.now(), aheadMs };
+    const shiftMs = await this.#shiftToMajority();
+    if (shiftMs === undefined || compared !== this.#compared) return;
+    this.#aheadMs = Math.abs(aheadMs - shiftMs) > SAME_MS ? aheadMs - shiftMs : 0;
   }
 
   async #keep(copy: LogCopy): Promise<void> {
@@ -120,20 +142,22 @@ export class EmbeddedTime {
     this.#estimate.sample(time, time, now, now);
   }
 
-  /**
-   * Resolves with the ms that make this node's clock agree with most clocks, which is 0 if it does already. Undefined if
-   * there is no such majority.
-   */
+  /** Resolves with the ms from this node's clock to the middle one of a majority that agrees. Undefined if there is none. */
   async #shiftToMajority(): Promise<number | undefined> {
-    const { clock, calls, hosts } = this.#context;
-    const asked = hosts().filter(({ capabilities }) => capabilities.has(OWN_TIME));
-    const answers = await Promise.allSettled(
-      asked.map(async (peer) => await calls.call(peer, CLOCK, undefined, CLOCKS_MS) - clock.wallTime()),
-    );
-    const shifts = [0, ...answers.flatMap((answer) => answer.status === "fulfilled" ? [answer.value] : [])];
-    return shifts.find((shift) =>
-      shifts.filter((other) => Math.abs(other - shift) <= AGREEING_MS).length > (asked.length + 1) / 2
-    );
+    const { clock, calls, hosts, nodeId } = this.#context;
+    const peers = hosts().filter(({ capabilities }) => capabilities.has(OWN_TIME));
+    const voters = [nodeId, ...peers.map((peer) => peer.nodeId)].sort().slice(0, CLOCKS_MAX);
+    const answers = await Promise.allSettled(voters.map(async (voter) => {
+      const peer = peers.find((each) => each.nodeId === voter), sentAt = clock.wallTime();
+      if (peer === undefined) return 0;
+      const time = await calls.call(peer, CLOCK, undefined, CLOCKS_MS);
+      return time - Math.min(Math.max(time, sentAt), clock.wallTime());
+    }));
+    const shifts = answers.flatMap((answer) => answer.status === "fulfilled" ? [answer.value] : []);
+    const majority = shifts.sort((a, b) => a - b)
+      .map((shift) => shifts.filter((other) => Math.abs(other - shift) <= AGREEING_MS))
+      .find(({ length }) => length > voters.length / 2);
+    return majority?.[(majority.length - 1) >> 1];
   }
 
   /** After a restart of all nodes, the leader's clock may be behind the time that the cluster has had. */

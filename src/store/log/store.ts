@@ -290,6 +290,8 @@ export interface Slice {
 
 /** A time lies between these two, which are in milliseconds since the Unix epoch. */
 export interface TimeBounds {
+  /** By how many ms the store's time is ahead of what most clocks say, if that is known. */
+  readonly aheadMs?: number;
   readonly earliest: number;
   readonly latest: number;
 }

@@ -11,9 +11,11 @@ import type { LogStore, TimeBounds } from "./store.ts";
 const TIME_WAIT_MS = 1_000;
 const POLL_MS = 5;
 /** A clock that is within so many ms of the store's is as good. Applications compare their times with `Date.now()`. */
-const SAME_MS = 100;
+export const SAME_MS = 100;
 /** Two clocks agree if they are at most so many ms apart. */
 export const AGREEING_MS = 5_000;
+/** A clock that is off for so many ms is warned of. After a pause or a step, the estimate needs a moment. */
+const LASTING_MS = 10_000;
 const WARNING =
   "the clock of this node is more than five seconds off the time of the store: synchronize the " +
   "clocks of all hosts";
@@ -24,6 +26,7 @@ export class StoreTime {
   readonly #store: Pick<LogStore, "timeOf">;
   readonly #clock: Clock;
   readonly #logOf: (subject: string) => string;
+  #offSince = Infinity;
   #known: Promise<void> | "done" | undefined;
 
   /** Each master of a Redis Cluster has its own time. `logOf` names the log whose time counts for a subject. */
@@ -34,7 +37,13 @@ export class StoreTime {
   }
 
   get warning(): Warning | undefined {
-    return Math.abs(this.#aheadMs()) > AGREEING_MS ? asWarning(WARNING) : undefined;
+    return this.#clock.now() - this.#offSince >= LASTING_MS ? asWarning(WARNING) : undefined;
+  }
+
+  /** Compares the node's own clock. Must be called about every second for `warning` to work. */
+  look(): void {
+    const isOff = Math.abs(this.#aheadMs()) > AGREEING_MS;
+    this.#offSince = isOff ? Math.min(this.#offSince, this.#clock.now()) : Infinity;
   }
 
   /** Returns what the first uses of the time must wait for, if anything. They have the node's own time if that fails. */
@@ -66,8 +75,10 @@ export class StoreTime {
 
   /** By how many ms the node's own clock is outside the bounds. Negative if it is behind. */
   #aheadMs(): number {
-    const own = this.#clock.wallTime(), { earliest = own, latest = own } = this.#bounds("") ?? {};
-    return own - Math.min(Math.max(own, earliest), latest);
+    const bounds = this.#bounds("");
+    if (bounds === undefined) return 0;
+    const own = this.#clock.wallTime() + (bounds.aheadMs ?? 0);
+    return own - Math.min(Math.max(own, bounds.earliest), bounds.latest);
   }
 
   #bounds(subject: string): TimeBounds | undefined {

@@ -44,6 +44,21 @@ describe.skipIf(withoutBrokers)("a master without its replica", () => {
     expect(await acquire("second")).toBeDefined();
   }, 3 * FAILOVER_MS_MAX);
 
+  test("counts a sentinel that was removed no longer", async () => {
+    await using held = new AsyncDisposableStack();
+    const { url, replica, sentinels: [kept, ...removed] } = await startSentinels(held);
+    const { a } = held.use(await openRedisStores(url));
+    await append(a, "log", ["text"]);
+    for (const sentinel of removed) await sentinel[Symbol.asyncDispose]();
+    await askRedis(kept.url, "SENTINEL", "RESET", "main");
+    freeze(held, [replica]);
+    await until(
+      "a write",
+      async () => await codeOf(append(a, "log", ["text"])) === "resolved",
+      FAILOVER_MS_MAX,
+    );
+  }, 2 * FAILOVER_MS_MAX);
+
   test("in a Redis Cluster, confirms writes only while most masters vouch for it", async () => {
     await using held = new AsyncDisposableStack();
     const group = held.use(await startPatientRedisCluster());

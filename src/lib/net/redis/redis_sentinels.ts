@@ -40,6 +40,7 @@ interface Connection {
 }
 
 export class RedisSentinels {
+  readonly #listed: readonly string[];
   /** Those of the URL, and those that they have named. */
   readonly #addresses: Set<string>;
   readonly #sentinelAt: (address: string) => RedisServer;
@@ -47,8 +48,8 @@ export class RedisSentinels {
   readonly #clock: Clock;
   readonly #signal: AbortSignal;
   readonly #connections = new Map<string, Connection>();
-  /** How many sentinels there are, by their own count. */
-  #count = 1;
+  /** By address: how many sentinels each has counted in its latest answer. */
+  readonly #counts = new Map<string, number>();
 
   /** `signal` closes all connections. */
   constructor(
@@ -58,6 +59,7 @@ export class RedisSentinels {
     clock: Clock,
     signal: AbortSignal,
   ) {
+    this.#listed = addresses;
     this.#addresses = new Set(addresses);
     this.#sentinelAt = sentinelAt;
     this.#masterName = masterName;
@@ -91,6 +93,10 @@ export class RedisSentinels {
     return hasMajority(votes, () => this.#count, this.#clock);
   }
 
+  get #count(): number {
+    return Math.max(1, ...this.#counts.values());
+  }
+
   #askAll(): Promise<View>[] {
     return [...this.#addresses].map(async (address) => {
       const { life, client } = this.#connectionTo(address);
@@ -101,6 +107,11 @@ export class RedisSentinels {
         return await this.#ask(opened, address);
       } catch (thrown) {
         life.abort();
+        this.#counts.delete(address);
+        // The others name it again, unless it was removed.
+        if (!this.#listed.includes(address)) {
+          [this.#addresses, this.#connections].forEach((all) => all.delete(address));
+        }
         throw thrown;
       } finally {
         late?.cancel();
@@ -131,7 +142,7 @@ export class RedisSentinels {
     for (const other of others) {
       if (this.#addresses.size < SENTINELS_MAX) this.#addresses.add(addressIn(other));
     }
-    this.#count = Math.max(this.#count, others.length + 1);
+    this.#counts.set(address, others.length + 1);
     return {
       // Each sentinel lists all but itself.
       id: others.map((other) => fieldOf(other, "runid")).sort().join() || address,

@@ -1,10 +1,10 @@
 /** Answers the probes of SDK clients: see protocol/sdk/probe.ts. A probe needs no credentials, and registers nothing. */
-import { CLOSE } from "../../lib/net/close_codes.ts";
-import { NO_EVENTS } from "../../lib/net/socket.ts";
-import type { Node } from "../../node/node.ts";
-import { encodeProbeAnswer, probeIn } from "../../protocol/sdk/probe.ts";
-import { refusalOfUrl } from "./admission.ts";
-import type { OpenSocket } from "../sockets/contract.ts";
+import { CLOSE } from "../lib/net/close_codes.ts";
+import { NO_EVENTS } from "../lib/net/socket.ts";
+import type { Node } from "../node/node.ts";
+import { encodeProbeAnswer, probeIn } from "../protocol/sdk/probe.ts";
+import { refusalOfUrl } from "./gateway/admission.ts";
+import type { OpenSocket } from "./sockets/contract.ts";
 
 /** Returns undefined unless `url` is that of a probe. */
 export function probeOpener({ links, cutOff }: Node, url: string): OpenSocket | undefined {
