@@ -394,6 +394,20 @@ export const scenarios = {
     onOneRuntime: true,
     short: { "test/night/night.verify.ts": { env: { NIGHT_SECONDS: "60" } } },
   },
+  hosts: {
+    claim:
+      "Three nodes, their store and a balancer run on hosts in network namespaces. Through power losses, cuts, a zone " +
+      "split, packet loss, delay and an outage of the store, nothing confirmed is lost, no lease has two holders, and " +
+      "all heals by itself. It measures how long users wait.",
+    usage:
+      "It needs root on Linux, and names the programs that it lacks; it runs unnamed only if HOSTS_LAB is set. " +
+      "HOSTS_SETUP (direct, engine or disks) and HOSTS_FAULT (see test/hosts/lab/faults.ts) choose parts, separated " +
+      "by commas. HOSTS_TRACE=1 prints the logs.",
+    needs: "HOSTS_LAB",
+    files: ["test/hosts/hosts.verify.ts"],
+    onOneRuntime: true,
+    short: { "test/hosts/hosts.verify.ts": { env: { HOSTS_FAULT: "zone-split" } } },
+  },
   latest: {
     claim:
       "In channels with latest, every kind of client ends with the newest value, and the SDK never goes back, through " +
