@@ -73,5 +73,5 @@ obey({
 });
 await cluster.start();
 // These writes do not wait for each other, so they show at once when the store is back.
-setInterval(() => cluster.state.set(name, Date.now()).then(() => tell("wrote"), () => {}), WRITE_MS);
+setInterval(() => cluster.state.set(name, `${Date.now()}`).then(() => tell("wrote"), () => {}), WRITE_MS);
 while (true) await holdLease().catch(() => {}).then(() => sleep(LEASE.pauseMs));

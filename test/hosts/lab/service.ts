@@ -41,3 +41,9 @@ export function pausesOf(series, hit, from, to) {
   }
   return figures;
 }
+
+/** Returns how long a confirmed publication to a history has usually taken. */
+export function medianMs(events) {
+  const times = events.flatMap(({ type, ms }) => type === "published" ? ms : []).sort((a, b) => a - b);
+  return times[times.length >> 1];
+}

@@ -2,7 +2,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { until } from "../../support/until.ts";
 import { faultsInStore, faultsOfLeases } from "./audit.ts";
-import { haveFlowed, longestPauseMs, pausesOf, seconds, seriesIn } from "./service.ts";
+import { haveFlowed, longestPauseMs, medianMs, pausesOf, seconds, seriesIn } from "./service.ts";
 import { trace } from "./site.ts";
 
 /** A fault lasts longer than a node takes to find that it is cut off, and at most until all timeouts have passed. */
@@ -96,6 +96,7 @@ export async function runTrial(site, name, { hit, lastsMs, awaitsListeners, isOu
     lastedS: seconds(endedAt - begunAt),
     ...pausesOf(series, roles[hit]?.name, begunAt, endedAt),
     ...following(events, nodes.filter((node) => node !== roles[hit])),
+    publishMedianMs: medianMs(events.filter(({ at }) => at > begunAt && at < endedAt)),
     ...counts,
     ...seen,
     wellAfterS: seconds(wellAt - endedAt),

@@ -39,7 +39,11 @@ class Visit {
     for (const [at, node] of nodes.entries()) {
       const client = speakers[at], topic = topics[at], texts = this.#confirmed.rooms[topic.name] = [];
       const publish = (text) => client.channel(topic.name).publish(text).then(() => texts.push(text));
-      this.#repeat(() => topic.speak(publish).then(() => served("history", node)));
+      this.#repeat(async () => {
+        const since = Date.now();
+        await topic.speak(publish);
+        served("history", node), tell("published", { ms: Date.now() - since });
+      });
       this.#repeat(() => void client.channel(live).publish(node).catch(() => this.#counts.failedCalls++));
       await this.#play(node, tallies[at]);
     }
