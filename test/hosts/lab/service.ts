@@ -35,7 +35,8 @@ export function pausesOf(series, hit, from, to) {
   const figures = {};
   for (const [kind, all] of Map.groupBy(series, ({ kind }) => kind)) {
     figures[`${kind}PauseS`] = seconds(longestPauseMs(all, from, to));
-    if (hit === undefined || kind === "joining") continue;
+    // Those who join or call an actor may use any node.
+    if (hit === undefined || kind === "joining" || kind === "actors") continue;
     const others = all.filter(({ nodes }) => !nodes.includes(hit));
     figures[`${kind}PauseOfOthersS`] = seconds(longestPauseMs(others, from, to));
   }
