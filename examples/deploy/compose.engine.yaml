@@ -40,7 +40,11 @@ configs:
             dynamic a flotilla 8080 {
               refresh 1s
             }
+            lb_policy round_robin
             lb_try_duration 5s
+            transport http {
+              dial_timeout 2s
+            }
           }
         }
         handle {
