@@ -11,12 +11,13 @@ import { until } from "../../support/until.ts";
 import { obey, tell } from "./control.ts";
 
 const { url, nodes } = JSON.parse(process.argv[2]);
-const OPTIONS = { logger: silentLogger }, PAUSE_MS = 250;
+const OPTIONS = { logger: silentLogger }, PAUSE_MS = 250, CATCHING_UP_MS = 1_000;
 
 class Visit {
   #held = new DisposableStack();
   #loops = [];
   #readings = [];
+  #repeats = [];
   #isOver = false;
   #counts = { gaps: 0, failedCalls: 0, disconnects: 0 };
   /** For each room and each actor, the texts that it has confirmed. */
@@ -55,11 +56,12 @@ class Visit {
     const results = await Promise.allSettled(this.#readings.map((reading) => reading.settle()));
     this.#isOver = true;
     await Promise.all(this.#loops);
-    const counts = { ...this.#counts };
+    const counts = { ...this.#counts, repeats: this.#repeats.length };
     this.#held.dispose();
     // An alarm without a loss is a figure: `gaps`.
     const faults = results.flatMap(({ reason }) => reason ? `a reader ${reason.message}` : [])
       .filter((text) => !text.includes("false alarm"));
+    faults.push(...this.#repeats.filter(isUntold).map(({ text }) => `a reader got ${text} twice, untold`));
     return { faults, counts, ...this.#confirmed };
   }
 
@@ -82,10 +84,16 @@ class Visit {
 
   async #read(client, topic) {
     const reading = new Reading(topic, {}), channel = client.channel(topic.name);
-    channel.on("message", reading.got);
+    const firstAt = new Map(), alarms = [];
+    channel.on("message", (text) => {
+      if (firstAt.has(text)) this.#repeats.push({ text, from: firstAt.get(text), to: Date.now(), alarms });
+      else firstAt.set(text, Date.now()), reading.got(text);
+    });
     channel.on("subscribed", ({ recovered }) => {
-      if (reading.hasBegun && !recovered) this.#counts.gaps++, reading.told();
-      reading.begin();
+      if (!reading.hasBegun || recovered) return reading.begin();
+      this.#counts.gaps++;
+      alarms.push(Date.now());
+      reading.told();
     });
     await channel.subscribe();
     this.#readings.push(reading);
@@ -116,6 +124,14 @@ class Visit {
       for (; !this.#isOver; await sleep(PAUSE_MS)) await work()?.catch(() => this.#counts.failedCalls++);
     })());
   }
+}
+
+/**
+ * A master that is replaced may have shown a write which it has never confirmed, and which is then repeated. The reader
+ * must get an alarm with that. The SDK gives it when it has caught up, so it may follow the second copy.
+ */
+function isUntold({ from, to, alarms }) {
+  return !alarms.some((at) => at >= from && at <= to + CATCHING_UP_MS);
 }
 
 /** `nodes` are those on which the user, and her partner, have begun. */
