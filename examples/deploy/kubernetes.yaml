@@ -1,4 +1,5 @@
-# Three nodes. Let your ingress forward only /ws to the service "flotilla". First:
+# Three nodes. Let your ingress forward only /ws to the service "flotilla",
+# and try another pod if one has not accepted a connection within 2 s. First:
 #   kubectl create secret generic flotilla --from-literal FLOTILLA_SECRET=… \
 #     --from-literal FLOTILLA_API_TOKEN=… --from-literal FLOTILLA_MONITOR_TOKEN=… --from-literal FLOTILLA_JWT_SECRET=…
 #   kubectl create configmap flotilla --from-file flotilla.jsonc
