@@ -2,6 +2,7 @@
 import { expect, test } from "bun:test";
 import { once } from "node:events";
 import { createServer } from "node:net";
+import { openRedisClient } from "../../../src/lib/net/redis/redis.ts";
 import { RedisConnector } from "../../../src/lib/net/redis/redis_connector.ts";
 import { parseRedisUrl } from "../../../src/lib/net/redis/redis_url.ts";
 import { seededRandom } from "../../../src/lib/random.ts";
@@ -42,4 +43,15 @@ test("a node that has missed the announcement of a new master leaves the silent 
   await clock.advance(250);
   await until("the end of the attempt", () => reason !== undefined, 5_000);
   expect(reason).toBe("the sentinels have chosen another master");
+});
+
+test("the clients of different servers share one class, because a failover has no time to build one for each", async () => {
+  using held = new DisposableStack();
+  const life = new AbortController(), clients = [];
+  held.defer(() => life.abort());
+  for (const _ of [1, 2]) {
+    const address = `127.0.0.1:${await listen(held, () => "+OK\r\n")}`;
+    clients.push(await openRedisClient({ address, login: {}, database: 0 }, () => {}, life.signal));
+  }
+  expect(clients[0].constructor === clients[1].constructor).toBe(true);
 });

@@ -27,7 +27,23 @@ export const CONNECT_MS_MAX = 7_000;
 export const REDIS_SILENCE_MS = 3_000;
 export const REFUSED = "Redis refused the connection: it is in protected mode or has too many clients";
 
+const CLIENT_OPTIONS = {
+  RESP: 2,
+  disableOfflineQueue: true,
+  disableClientInfo: true,
+  // Each owner watches its connection. node-redis would start a timer for every command, and never cancel it.
+  commandOptions: { timeout: 0 },
+  // After a maintenance notice of Redis Cloud, node-redis would open a second connection with the same `socket`.
+  // If that failed, an unhandled rejection would end the process.
+  maintNotifications: "disabled",
+} as const;
+
 let loadingCore: Promise<RedisModule | undefined> | undefined;
+/**
+ * Never connects; all clients are duplicates of it. `createClient()` builds a class with all commands for each address,
+ * which takes tens of milliseconds on Node, and a failover needs about twenty clients.
+ */
+let template: RedisClient | undefined;
 
 /**
  * Loads node-redis. Rejects with `unsupported` if it is not installed, or older than version 5. package.json allows
@@ -94,18 +110,12 @@ export async function openRedisClient(
     signal,
     ...secure,
   };
-  const client = createClient({
+  template ??= createClient({ ...CLIENT_OPTIONS }) as unknown as RedisClient;
+  const client = template.duplicate({
+    ...CLIENT_OPTIONS,
     ...login,
     database,
     socket,
-    RESP: 2,
-    disableOfflineQueue: true,
-    disableClientInfo: true,
-    // Each owner watches its connection. node-redis would start a timer for every command, and never cancel it.
-    commandOptions: { timeout: 0 },
-    // After a maintenance notice of Redis Cloud, node-redis would open a second connection with the same `socket`.
-    // If that failed, an unhandled rejection would end the process.
-    maintNotifications: "disabled",
   }) as unknown as RedisClient;
   const { promise: opened, resolve, reject } = Promise.withResolvers<RedisClient>();
   let isOpened = false;
