@@ -15,14 +15,7 @@ import {
 import { tokenTextOf } from "./credentials.ts";
 import { Dialler, requireSocketUrl } from "./dialler.ts";
 import { requireGlobals } from "./globals.ts";
-
-/** The key under which a client has its arguments, so that the hooks can connect to an actor in the same way. */
-export const MADE_WITH: unique symbol = Symbol.for("flotilla.madeWith");
-
-export interface MadeWith {
-  readonly urls: readonly (string | URL)[];
-  readonly options: ConnectOptions;
-}
+import { MADE_WITH, type MadeWith } from "./made_with.ts";
 
 /**
  * Connects to a cluster. Resolves when a node has accepted the client. If this connection is lost later, the

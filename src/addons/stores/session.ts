@@ -1,6 +1,6 @@
 /** What a provider gives to the hooks below it. Knows no framework, and does nothing until a listener uses it. */
 import { createClient, type FlotillaClient, FlotillaError, type Unsubscribe } from "../../client/mod.ts";
-import { MADE_WITH, type MadeWith } from "../../client/connect.ts";
+import { MADE_WITH, type MadeWith } from "../../client/made_with.ts";
 import { warnOfOptions } from "../../client/mistakes.ts";
 import { USER_CHANGED } from "../../lib/net/close_codes.ts";
 import { Batch, nextFrame, nextTurn } from "./batch.ts";
