@@ -104,7 +104,7 @@ export const LIMITS = {
   "The SDK": [
     ["`connectTimeoutMs`", time(CONNECT_DEFAULTS.connectTimeoutMs), "the attempt fails"],
     ["`queueBytesMax`", bytes(CONNECT_DEFAULTS.queueBytesMax), "`send()` returns false"],
-    ["`timeoutMs` of a request", time(constant("TIMEOUT_MS_DEFAULT")), "`timeout`"],
+    ["`timeoutMs` of a request", time(constant("REPLY_TIMEOUT_MS_DEFAULT")), "`timeout`"],
     ["pending requests", count(constant("REQUESTS_MAX", "client/requests.ts")), "`backpressure`"],
     ["refused tokens in a row, with a `token` function", `${count(constant("REFUSALS_MAX", "client/client.ts"))}; ${count(constant("FIRST_REFUSALS_MAX"))} before \`connect()\` resolves`, "the client ends with 4001"],
   ],

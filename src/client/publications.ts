@@ -5,7 +5,8 @@ import type { Clock } from "../lib/clock.ts";
 import { type ErrorCode, FlotillaError } from "../lib/errors.ts";
 import { checkRequestOptions } from "./checks.ts";
 import type { RequestOptions } from "./contract.ts";
-import { type Ask, TIMEOUT_MS_DEFAULT } from "./requests.ts";
+import { REPLY_TIMEOUT_MS_DEFAULT } from "../lib/limits.ts";
+import type { Ask } from "./requests.ts";
 
 const RETRY_MS = 200;
 /** A history remembers a client's publications for five minutes, so a later retry could arrive twice. */
@@ -61,7 +62,7 @@ export class Publications {
       return JSON.parse(await this.#ask(TOPIC.publish, encodePublish(this.#name, data), options) as string);
     }
     checkRequestOptions(options);
-    const { timeoutMs = TIMEOUT_MS_DEFAULT, signal } = options,
+    const { timeoutMs = REPLY_TIMEOUT_MS_DEFAULT, signal } = options,
       sequence = this.#sequence++,
       since = this.#clock.now();
     const copy = typeof data === "string" ? data : new Uint8Array(data);

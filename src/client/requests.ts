@@ -2,12 +2,12 @@ import { encodeRequest, TOPIC } from "../protocol/sdk/frames.ts";
 import type { ReplyData } from "../protocol/values.ts";
 import type { Bytes } from "../lib/bytes.ts";
 import { type ErrorCode, FlotillaError } from "../lib/errors.ts";
+import { REPLY_TIMEOUT_MS_DEFAULT } from "../lib/limits.ts";
 import { checkRequestOptions } from "./checks.ts";
 import type { ClientSettings, RequestOptions } from "./contract.ts";
 import type { SendQueue } from "./send_queue.ts";
 import type { ServerConnection } from "./server_connection.ts";
 
-export const TIMEOUT_MS_DEFAULT = 10_000;
 /**
  * Ordinary requests are refused once this many requests are pending. `isOnce` requests are accepted until
  * twice as many are pending, so that the client can still resubscribe. Requests to unsubscribe are never
@@ -73,7 +73,7 @@ export class Requests {
   ): Promise<string | Bytes> {
     return new Promise((resolve, reject) => {
       checkRequestOptions(options);
-      const { timeoutMs = TIMEOUT_MS_DEFAULT, signal } = options;
+      const { timeoutMs = REPLY_TIMEOUT_MS_DEFAULT, signal } = options;
       const { clock, sender } = this.#settings;
       const number = this.#lastNumber = (this.#lastNumber + 1) >>> 0;
       const settle = (reply: ReplyData): void => {

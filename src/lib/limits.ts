@@ -21,3 +21,6 @@ export const JOIN_MS_MAX = 5_000;
 export const OUTAGE_MS = 30_000;
 /** The default limit for one message from or to a client, in bytes: 16 MiB. */
 export const MESSAGE_BYTES_MAX_DEFAULT = 16_777_216;
+
+/** How long the SDK waits for a reply by default, in ms. */
+export const REPLY_TIMEOUT_MS_DEFAULT = 10_000;

@@ -3,7 +3,7 @@
  * function acts through the latest session, as long as the user has stayed the same.
  */
 import { type FlotillaClient, FlotillaError } from "../../client/mod.ts";
-import { TIMEOUT_MS_DEFAULT } from "../../client/requests.ts";
+import { REPLY_TIMEOUT_MS_DEFAULT } from "../../lib/limits.ts";
 import { systemClock } from "../../lib/clock.ts";
 import { within } from "../../lib/within.ts";
 import type { Session } from "./session.ts";
@@ -57,10 +57,12 @@ async function signIn(client: FlotillaClient): Promise<void> {
   let stop = (): void => {};
   const accepted = new Promise((resolve) => stop = client.on("connect", resolve));
   const late = (): never => {
-    const why = `no node has accepted the new token within ${TIMEOUT_MS_DEFAULT} ms`;
+    const why = `no node has accepted the new token within ${REPLY_TIMEOUT_MS_DEFAULT} ms`;
     throw new FlotillaError("timeout", `cannot act for the user of an earlier render: ${why}`);
   };
-  await within(systemClock, TIMEOUT_MS_DEFAULT, Promise.race([accepted, client.closed]), late).finally(stop);
+  await within(systemClock, REPLY_TIMEOUT_MS_DEFAULT, Promise.race([accepted, client.closed]), late).finally(
+    stop,
+  );
 }
 
 function userHasLeft(): FlotillaError {
