@@ -1,6 +1,7 @@
 import { expect, test } from "bun:test";
 import { readFileSync } from "node:fs";
 import * as Y from "yjs";
+import { systemClock } from "../../../src/lib/clock.ts";
 import { until } from "../../support/until.ts";
 import { DATABASES } from "./hooks.ts";
 import { Site, textOf } from "./site.ts";
@@ -52,7 +53,10 @@ test("a stored digest still matches its row, and still gives way to another", as
 const WITH_STAMPS = new URL("./fixtures/documents-3.backup", import.meta.url);
 
 test("a stored stamp still gives its context, and stored authors still refuse their copy", async () => {
-  await using site = await Site.start(1, { cluster: { secret: "the secret of the fixture" } });
+  // The authors are kept for an hour, so the node's clock begins soon after the backup was taken.
+  const shiftMs = Date.parse("2027-01-09T01:30:00Z") - Date.now();
+  const clock = { ...systemClock, wallTime: () => Date.now() + shiftMs };
+  await using site = await Site.start(1, { cluster: { secret: "the secret of the fixture", clock } });
   const [a] = site.nodes;
   await a.cluster.restore(new Blob([readFileSync(WITH_STAMPS)]).stream());
   await a.all.edit("plan", (doc) => doc.getText("text").insert(4, "!"));
