@@ -59,7 +59,7 @@ describe("an SDK client", () => {
     expect(socket.protocol).toBe(SUBPROTOCOL);
     expect(decodeToClient(received[0] as Uint8Array<ArrayBuffer>)).toEqual({
       kind: "hello",
-      capabilities: ["move", "renew", "state", "latest", "cleared", "dropped"],
+      capabilities: ["move", "renew", "state", "latest", "cleared", "dropped", "probe"],
       userId: null,
       connectionId: "alice",
       nodeId: "fake",
