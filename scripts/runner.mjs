@@ -21,6 +21,8 @@ import { kindOf } from "./test_kinds.mjs";
 const JOBS_PER_KIND = Math.max(1, Math.floor(availableParallelism() / 2));
 /** The niceness of files in virtual time. They would otherwise take the processor from files that have deadlines. */
 const VIRTUAL_TIME_NICE = 5;
+/** On a busy machine, such a file gets about a third of another's time. So it may take this many times as long. */
+const VIRTUAL_TIME_PATIENCE = 3;
 /** Maximum number of files that one process runs. */
 const FILES_PER_PROCESS_MAX = 8;
 /**
@@ -221,7 +223,8 @@ async function runProcess({ files, runtime, kind }, { full, long, envFor, exampl
   const folder = mkdtempSync(join(tmpdir(), "flotilla-test-"));
   const groupsFolder = join(folder, "groups");
   mkdirSync(groupsFolder);
-  const limitMs = (isMixed(files[0]) ? MIXED_TIMEOUT_MS : FILE_TIMEOUT_MS)[full ? "full" : "reduced"];
+  const limitMs = (isMixed(files[0]) ? MIXED_TIMEOUT_MS : FILE_TIMEOUT_MS)[full ? "full" : "reduced"] *
+    (kind === "virtual-time" ? VIRTUAL_TIME_PATIENCE : 1);
   const startedAt = Date.now();
   const args = commandFor(runtime, files, join(folder, "junit.xml"), pattern);
   const child = spawn(runtimes[runtime].command, args, {
