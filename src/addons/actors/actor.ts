@@ -104,6 +104,7 @@ export interface Backing {
   readonly time: Pick<Clock, "wallTime">;
   readonly storage: ActorStorage;
   readonly signal: AbortSignal;
+  refresh(): void;
   readonly members: {
     list(): ActorConnection[];
     get(id: string): ActorConnection | undefined;
@@ -204,6 +205,11 @@ export abstract class Actor<Of = Events> {
   /** Sends an event of the class's `static events` to all connections, like `broadcast()`. Throws an `InvalidDataError`. */
   emit<Name extends keyof All<Of> & string>(event: Name, data: Input<All<Of>[Name]>): void {
     this.#backing.members.emit(event, data);
+  }
+
+  /** Sends the views anew. Only needed for state in fields that changes outside a handler, or before a handler ends. */
+  refresh(): void {
+    this.#backing.refresh();
   }
 
   /** Like `Date.now()`, but the same on all hosts, because it is the time of the store. `testActors()` controls it. */

@@ -158,6 +158,10 @@ export class Instance implements Backing {
     });
   }
 
+  refresh(): void {
+    this.handled();
+  }
+
   handled(): void {
     const { views } = this.members;
     if (views === undefined) return;
