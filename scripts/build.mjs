@@ -87,7 +87,6 @@ function compile() {
     const name of [
       "hono.js",
       "jose.js",
-      "json_patch.js",
       "protobuf.js",
       "socket_io_adapter.js",
       "y_awareness.js",

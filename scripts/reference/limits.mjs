@@ -216,6 +216,8 @@ export const LIMITS = {
     ["an actor's storage", bytes(constant("STORAGE_BYTES_MAX")), "`too-large`"],
     ["an actor's alarms with a name", count(constant("NAMED_ALARMS_MAX")), "`too-large`"],
     ["views that a client has not confirmed", `about ${bytes(2 * constant("VIEW_WINDOW_BYTES"))}`, "it skips views"],
+    ["an actor's message on its way to a slow client", time(constant("SLOW_CLIENT_MS")), "closed with 1013"],
+    ["lists and objects inside each other, in a value or a view", count(constant("NESTING_MAX")), "`invalid-option`; for a view, closed with 1011"],
     ["what one turn sets", bytes(constant("TURN_BYTES_MAX", "actors/state.ts")), "`too-large`"],
     ["a key", bytes(constant("STORAGE_KEY_BYTES_MAX")), "`invalid-option`"],
     ["an actor's messages that wait for a commit", bytes(constant("HELD_BYTES_MAX", "actors/sending.ts")), "`backpressure`"],

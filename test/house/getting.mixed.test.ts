@@ -137,7 +137,6 @@ describe("the npm package", () => {
       "@prometheus-io",
       "bintrees",
       "commander",
-      "fast-json-patch",
       "fastest-levenshtein",
       "flotilla",
       "hono",

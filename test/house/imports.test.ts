@@ -438,7 +438,6 @@ const ADAPTERS: readonly { readonly files: RegExp; readonly because: string }[] 
 const DOORS: readonly { readonly file: string; readonly packages: readonly string[] }[] = [
   { file: "src/lib/runtime/packages/ai.ts", packages: ["ai"] },
   { file: "src/lib/runtime/packages/prometheus.ts", packages: ["@prometheus-io/client"] },
-  { file: "src/lib/runtime/packages/json_patch.ts", packages: ["fast-json-patch"] },
   { file: "src/lib/runtime/packages/jose.ts", packages: ["jose"] },
   { file: "src/lib/runtime/packages/protobuf.ts", packages: ["@bufbuild/protobuf"] },
   { file: "src/lib/runtime/packages/amqp.ts", packages: ["@cloudamqp/amqp-client"] },

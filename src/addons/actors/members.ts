@@ -228,7 +228,7 @@ export class Members {
       (outcome) => {
         if (outcome === "failed") this.#close(member, this.#failureOf(member));
         // `onConnect` may refuse a client, which must then see nothing.
-        if (outcome === "succeeded" && this.#has(member)) this.views?.add(member);
+        if (outcome === "succeeded" && this.#has(member)) this.views?.add(member, url);
         resolve();
       },
       { holder: member.holder, bytes: 0 },
@@ -303,13 +303,18 @@ export class Members {
   }
 
   /** Resolves when a receipt's close or replies can no longer overtake the messages to its attachment. */
-  messagesBefore({ close, replies }: Receipt, id: string): Promise<void> | undefined {
+  messagesBefore({ close, replies }: Receipt, id: string): Promise<unknown> | undefined {
     const connectionId = this.#owner.state.senders.get(id)?.[0];
     if (connectionId === undefined || (close === undefined && replies === undefined)) return undefined;
-    return this.#context.cluster.node.router.afterMessages(
-      connectionId,
-      close === undefined ? "sent" : "ended",
-    );
+    const { router } = this.#context.cluster.node;
+    if (close === undefined) return router.afterMessages(connectionId, "sent");
+    return this.#beforeClose(router.afterMessages(connectionId, "ended"));
+  }
+
+  /** Messages wait long for a slow client, but it must not put off its close by not reading. */
+  #beforeClose(delivery: Promise<unknown> | undefined): Promise<unknown> | undefined {
+    const { clock, cluster } = this.#context;
+    return delivery && settlesWithin(clock, cluster.node.options.deliveryTimeoutMs, delivery);
   }
 
   /** Passes a message to `onMessage`. With `replies`, it is a call, whose reply is added to them if it comes at once. */
@@ -349,7 +354,6 @@ export class Members {
         const reply = outcome === "succeeded"
           ? result as NumberedReply[1]
           : carriedError(failureOf(key, "the call", outcome));
-        this.views?.awaitsReply(member);
         if (isAtOnce) replies.push([number, reply]);
         else this.#replyLate(member, nodeId, id, [number, reply]);
       },
@@ -423,7 +427,9 @@ export class Members {
     this.#owner.holding.leave(member.holder);
     turn.onDrop(() => this.#members.set(connection.id, member));
     state.setSender(id, [sender[0], sender[1], Math.min(number ?? Infinity, sender[2]), closing], true);
-    commits.hold(() => void Promise.resolve(member.delivery).then(() => this.#owner.poke(member.nodeId, id)));
+    commits.hold(() =>
+      void Promise.resolve(this.#beforeClose(member.delivery)).then(() => this.#owner.poke(member.nodeId, id))
+    );
     if (isAdmitted(member)) handlers.run("onClose", [connection, ...closing]);
   }
 

@@ -10,6 +10,11 @@ import { type Data, ownData } from "./peers.ts";
 /** How many bytes of an instance's messages may wait for a commit. */
 export const HELD_BYTES_MAX = 16_777_216;
 const OUTPUT_BYTES = 256;
+/**
+ * How long a message may take to a client, in ms: enough for 16 MiB at 256 kbit/s. A client that has stopped reading is
+ * closed earlier, by its heartbeat or its full outbox.
+ */
+export const SLOW_CLIENT_MS = 600_000;
 
 export interface Recipient {
   readonly connection: ActorConnection;
@@ -89,7 +94,8 @@ export class Sending {
       }
     };
     const ids = recipients.map(({ connection }) => connection.id);
-    const delivery = this.#context.cluster.deliver(ids, data, { acknowledge }).then(check, () => check());
+    const options = { acknowledge, timeoutMs: SLOW_CLIENT_MS };
+    const delivery = this.#context.cluster.deliver(ids, data, options).then(check, () => check());
     for (const each of recipients) each.delivery = delivery;
     return delivery;
   }

@@ -4,7 +4,7 @@ import { systemClock } from "../../lib/clock.ts";
 import { ACTOR_ERASED } from "../../lib/net/close_codes.ts";
 import { within } from "../../lib/within.ts";
 import { resultOf } from "../events/on_client.ts";
-import { isViewMessage, ViewReader } from "../events/views.ts";
+import { COMPACT_VIEWS, isViewMessage, ViewReader } from "../events/views.ts";
 import { decode, encode } from "../events/wire.ts";
 import type { ActorOptions, ActorState, Name, UsedActor } from "./contract.ts";
 import { followConnection } from "./follow.ts";
@@ -17,7 +17,7 @@ const CONNECTING: ActorState = { status: "connecting", view: undefined, error: n
 const CLOSED: ActorState = { ...CONNECTING, status: "closed" };
 /** Stands for the page's own host while a path is resolved. */
 const OWN_HOST = "ws://own.invalid";
-/** How long a call that has its reply waits for a view that was lost, in ms. The next connection brings it. */
+/** How long a call that has its reply waits for its view while nothing arrives, in ms. The next connection brings a lost one. */
 export const LOST_VIEW_MS = 10_000;
 
 const readers = new WeakMap<FlotillaClient, ViewReader>();
@@ -85,22 +85,21 @@ async function callActor(
 /** Resolves when the client has the view that the reply names, or will not get it soon. */
 async function viewOf(reply: unknown, client: FlotillaClient): Promise<void> {
   const reader = readers.get(client) as ViewReader;
-  if (!reader.isBehind(reply)) return;
-  const stops: (() => void)[] = [];
-  const arrival = new Promise<void>((resolve) => {
-    stops.push(client.on("close", () => resolve()));
-    stops.push(client.on("message", () => {
-      if (!reader.isBehind(reply)) resolve();
-    }));
-  });
-  await within(systemClock, LOST_VIEW_MS, arrival, () => {});
-  for (const stop of stops) stop();
+  for (let isComing = true; isComing && reader.isBehind(reply);) {
+    const stops: (() => void)[] = [];
+    const arrival = new Promise<boolean>((resolve) => {
+      stops.push(client.on("close", () => resolve(false)));
+      stops.push(client.on("message", (message) => isViewMessage(message) && resolve(true)));
+    });
+    isComing = await within(systemClock, LOST_VIEW_MS, arrival, () => false);
+    for (const stop of stops) stop();
+  }
 }
 
-/** Resolves `path` against the URL of the provider, and keeps its query, which may sign the user in. */
+/** Resolves `path` against the URL of the provider, and keeps its query, which may sign the user in. Asks for compact views. */
 function beside(url: string | URL, path: string): string {
   const base = new URL(url, OWN_HOST);
-  const { href } = new URL(path + base.search, base);
+  const { href } = new URL(`${path}${base.search}${base.search === "" ? "?" : "&"}${COMPACT_VIEWS}`, base);
   return href.startsWith(OWN_HOST) ? href.slice(OWN_HOST.length) : href;
 }
 
@@ -120,8 +119,9 @@ const followActor: Follow<ActorState> = (client, changed) => {
     client.on("close", closed),
     client.on("message", (message) => {
       if (!isViewMessage(message)) return;
+      const before = reader.view;
       reader.read(message);
-      changed();
+      if (reader.view !== before) changed();
     }),
   ];
   return {

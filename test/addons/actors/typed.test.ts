@@ -1,9 +1,7 @@
 /** Calls, events, views, named alarms, versions and the operator's tools, on two nodes with real sockets. */
 import { describe, expect, test } from "bun:test";
-import fc from "fast-check";
 import { z } from "zod";
 import { Actor } from "../../../src/addons/actors/mod.ts";
-import { patchBetween } from "../../../src/addons/actors/patches.ts";
 import { defineEvents, InvalidDataError, typed } from "../../../src/addons/events/mod.ts";
 import { isViewMessage, ViewReader } from "../../../src/addons/events/views.ts";
 import { failureOf } from "../../support/log_nodes.ts";
@@ -195,35 +193,6 @@ test("a class without events publishes neither calls nor a view", async () => {
     await failureOf(site.nodes[0].all.get("table", "1").call("vote")),
   ];
   expect([errors.map(({ code }) => code), ann.heard]).toEqual([["unsupported", "unsupported"], []]);
-});
-
-test("patches turn any view into any other, whatever its keys and their order", () => {
-  const key = fc.constantFrom("a", "b", "a/b", "~1", "", "0", "constructor", "__proto__");
-  const { value } = fc.letrec((tie) => ({
-    value: fc.oneof(
-      { maxDepth: 3 },
-      fc.constantFrom(null, 1, "x"),
-      fc.array(tie("value"), { maxLength: 3 }),
-      tie("object"),
-    ),
-    object: fc.array(fc.tuple(key, tie("value")), { maxLength: 3 }).map(Object.fromEntries),
-  }));
-  fc.assert(
-    fc.property(value, value, (one, other) => {
-      const [from, to] = [one, other].map((each) => JSON.parse(JSON.stringify({ each })));
-      const reader = new ViewReader();
-      reader.read(JSON.stringify({ view: from, at: 1 }));
-      const first = reader.view;
-      reader.read(JSON.stringify({ patch: patchBetween(from, to), from: 1, at: 2 }));
-      expect([JSON.stringify(first), JSON.stringify(reader.view)]).toEqual([
-        JSON.stringify(from),
-        JSON.stringify(to),
-      ]);
-      reader.read(JSON.stringify({ view: from, at: 3 }));
-      expect(JSON.stringify(reader.view)).toBe(JSON.stringify(from));
-    }),
-    { seed: 1, numRuns: 2_000 },
-  );
 });
 
 describe("alarms with names", () => {
