@@ -1,4 +1,4 @@
-/** Finds what has changed between two views. All values are parsed JSON. ../events/changes.ts has the format. */
+/** Finds what has changed between two views. All values are as from JSON.parse(). ../events/changes.ts has the format. */
 import {
   type Change,
   type Changes,
@@ -100,7 +100,8 @@ function equalEnds(
   return [head, tail];
 }
 
-function isEqual(one: unknown, other: unknown): boolean {
+/** The order of keys counts. */
+export function isEqual(one: unknown, other: unknown): boolean {
   if (one === other || !isContainer(one) || !isContainer(other)) return one === other;
   if (Array.isArray(one) && Array.isArray(other)) {
     return one.length === other.length && one.every((row, at) => isEqual(row, other[at]));

@@ -1,4 +1,4 @@
-/** Tells which row of a list each row of its successor has come from. All values are parsed JSON. */
+/** Tells which row of a list each row of its successor has come from. All values are as from JSON.parse(). */
 import { type Container, isContainer } from "../events/changes.ts";
 import { findCommon } from "./subsequence.ts";
 
@@ -17,6 +17,7 @@ type Marks = readonly unknown[];
  * makes a correct patch, and a good one makes it short.
  */
 export function sourcesOf(base: Rows, next: Rows, mayMove: boolean): number[] {
+  if (haveStayed(base, next)) return next.map((_, at) => at);
   const [earlier, later] = marksOf(base, next);
   const kept = keptInOrder(earlier, later);
   if (!kept.includes(NEW)) return kept;
@@ -39,6 +40,13 @@ export function sourcesOf(base: Rows, next: Rows, mayMove: boolean): number[] {
     if (free.has(source)) sources[at] = source++;
   }
   return sources;
+}
+
+/** Whether each row has a label of its own, and is where it was. That is usual, and quick to see. */
+function haveStayed(base: Rows, next: Rows): boolean {
+  if (base.length !== next.length) return false;
+  const labels = next.map(labelOf);
+  return labels.every((label, at) => label === labelOf(base[at])) && new Set(labels).size === labels.length;
 }
 
 /** Whether a value takes about as much room as a reference to it. */

@@ -1,7 +1,6 @@
 /** Computes what each client of an instance may see, and has it sent. ../events/views.ts has the format. */
 import { FlotillaError } from "../../lib/errors.ts";
 import { isPromise } from "../../lib/is_promise.ts";
-import { sizeOf } from "../../protocol/contract.ts";
 import { replyAfterView } from "../events/views.ts";
 import type { ActorConnection } from "./actor.ts";
 import type { Context } from "./context.ts";
@@ -10,7 +9,7 @@ import type { NumberedReply } from "./peers.ts";
 import { View } from "./view.ts";
 import { MESSAGE_BYTES, type Owner, Viewer } from "./viewer.ts";
 
-/** A view is kept as text, and may also be kept as objects. */
+/** A view is kept as objects, and may also be kept as text. */
 const MEMORY_PER_CHARACTER = 4;
 
 /** The application's `view()`. Without a parameter, it is the same for all clients. */
@@ -71,11 +70,11 @@ export class Views<Member extends { readonly connection: ActorConnection }> {
     this.#round++;
     const viewers = [...this.#viewers.values()];
     const failures = new Map<Member[], unknown>();
-    /** The new ones by their text, so that equal views are encoded once. An older one would let a client's `at` fall. */
-    const fresh = new Map<string, View>();
     const groups = this.#view.length === 0 && viewers.length > 0
       ? [viewers]
       : viewers.map((viewer) => [viewer]);
+    /** The new ones by their text, so that equal views are encoded once. An older one would let a client's `at` fall. */
+    const fresh = groups.length > 1 ? new Map<string, View>() : undefined;
     for (const group of groups) {
       try {
         this.#computeFor(group, fresh);
@@ -87,7 +86,7 @@ export class Views<Member extends { readonly connection: ActorConnection }> {
     this.isStale = false;
     const views = viewers.map(({ computed }) => computed);
     let length = 0;
-    for (const view of new Set(views)) length += view?.text.length ?? 0;
+    for (const view of new Set(views)) length += view?.length ?? 0;
     this.#account(MEMORY_PER_CHARACTER * length);
     for (const [members, thrown] of failures) this.#audience.failed(members, thrown);
     return () => {
@@ -96,22 +95,23 @@ export class Views<Member extends { readonly connection: ActorConnection }> {
     };
   }
 
-  #computeFor(group: readonly Viewer<Member>[], fresh: Map<string, View>): void {
+  #computeFor(group: readonly Viewer<Member>[], fresh: Map<string, View> | undefined): void {
     const [{ member, computed }] = group as [Viewer<Member>];
-    const text = this.#textOf(this.#view.length === 0 ? this.#view() : this.#view(member.connection));
-    const view = computed?.text === text ? computed : fresh.get(text) ?? new View(text, this.#round);
-    if (view !== computed) fresh.set(text, view);
+    let view = this.#viewOf(this.#view.length === 0 ? this.#view() : this.#view(member.connection));
+    if (computed?.equals(view) === true) view = computed;
+    else if (fresh?.has(view.text) === true) view = fresh.get(view.text) as View;
+    else fresh?.set(view.text, view);
     for (const viewer of group) viewer.computed = view;
   }
 
   /** A view of `undefined`, as from a key that is not set yet, is null. */
-  #textOf(value: unknown = null): string {
+  #viewOf(value: unknown = null): View {
     if (isPromise(value)) throw new FlotillaError("invalid-option", "view() must not be asynchronous");
     const problem = jsonProblemOf(value, "view");
     if (problem !== undefined) throw new FlotillaError("invalid-option", `cannot send a view: ${problem}`);
-    const text = JSON.stringify(value);
+    const view = new View(value, this.#round);
     const bytesMax = this.#context.cluster.node.options.messageBytesMax - MESSAGE_BYTES;
-    if (3 * text.length <= bytesMax || sizeOf(text) <= bytesMax) return text;
+    if (!view.isLongerThan(bytesMax)) return view;
     throw new FlotillaError(
       "too-large",
       `a view may have ${bytesMax} bytes; show less, or raise messageBytesMax`,

@@ -24,13 +24,15 @@ const runs = (count) => ({ seed: firstSeed(1), numRuns: scale(count, 20 * count)
 const lengthOf = (value) => JSON.stringify(value).length;
 
 function send(from, to, Reader, format) {
-  const [base, next] = [from, to].map((value, at) => new View(JSON.stringify(value), at + 1));
+  const [base, next] = [from, to].map((value, at) => new View(value, at + 1));
   const reader = new Reader();
   reader.read(base.messageAfter(undefined, 0, format));
   const before = reader.view, message = next.messageAfter(base, 0, format);
   reader.read(message);
   // As text, because the order of keys counts.
-  expect([JSON.stringify(before), JSON.stringify(reader.view)]).toEqual([base.text, next.text]);
+  expect([JSON.stringify(before), JSON.stringify(reader.view)]).toEqual(
+    [from, to].map((value) => JSON.stringify(value)),
+  );
   return { before, after: reader.view, message };
 }
 
