@@ -1,10 +1,12 @@
 /**
  * `npm run bench -- actors`: what a typed call costs beside a raw write and a Durable Object, and the heap of an idle
- * actor. Needs `redis-server`. The node runs on Node. Options:
+ * actor; and a game beside Colyseus, if `npm install` has run in `colyseus/`. Needs `redis-server`. The node runs on Node.
+ * Options:
+ *   --game             runs only the game, which needs no Redis, and saves its results
  *   --stores LIST      `memory`, `disk`, `engine` (default: all)
  *   --rounds N         rounds of each kind of message (default: 11)
  *   --profile FOLDER   writes CPU profiles of the nodes there, and prints them
- * A run with any option saves no results.
+ * A run with any other option saves no results.
  */
 import { loadavg } from "node:os";
 import process from "node:process";
@@ -15,21 +17,40 @@ import { versionOf } from "../support/programs.ts";
 import { provenance, ranOn, writeResults, writeSection } from "../support/results.ts";
 import { makeFolder, printProfiles } from "../support/start.ts";
 import { CROWDS, IDLE_ACTORS, MESSAGE_BYTES, PAIRS, STORES } from "./contract.ts";
+import { colyseusVersion, describeGame, gameRounds } from "./game.ts";
 import { type Round, ROUND_MS, type Trial, trial } from "./trial.ts";
 
 const NAME = "actors";
+const GAME_ROUNDS_MAX = 5;
 
 const { values } = parseArgs({
   options: {
     stores: { type: "string", default: STORES.join() },
     rounds: { type: "string", default: "11" },
     profile: { type: "string" },
+    game: { type: "boolean", default: false },
   },
 });
 const stores = namesAmong("--stores", values.stores, STORES);
 const count = wholeNumber("--rounds", values.rounds), { profile } = values;
 if (profile !== undefined) makeFolder(profile);
-const source = provenance(), [loadBefore = 0] = loadavg(), redis = versionOf("redis-server");
+const source = provenance(), redis = versionOf("redis-server"), colyseus = colyseusVersion();
+
+if (colyseus === undefined) console.log("skipping the game; run: npm install --prefix bench/actors/colyseus");
+else {
+  const [load = 0] = loadavg(), rounds = await gameRounds(Math.min(count, GAME_ROUNDS_MAX), profile);
+  const footer = `@colyseus/core ${colyseus}, ${ranOn(source, ["node"])}; load before ${load.toFixed(1)}`;
+  const report = `${describeGame(rounds)}\n\n${footer}`;
+  console.log(report);
+  if (profile !== undefined) printProfiles(profile, "game");
+  if (process.argv.slice(2).every((option) => option === "--game")) {
+    writeResults(`${NAME}_game`, { ...source, colyseus, loadBefore: load, rounds });
+    writeSection(`${NAME}_game`, report);
+  }
+}
+if (values.game) process.exit();
+
+const [loadBefore = 0] = loadavg();
 const results: Trial[] = [];
 for (const store of stores) {
   console.log(`measuring ${store} …`);
