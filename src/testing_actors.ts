@@ -2,12 +2,12 @@
 import type { ActorKind } from "./addons/actors/actor.ts";
 import type { Attachment } from "./addons/actors/attachments.ts";
 import { HOST_MS, keyOf, lost, settlesWithin } from "./addons/actors/context.ts";
-import type { ActorFinder, ActorList, InstanceOf } from "./addons/actors/handle_contract.ts";
+import type { ActorFinder, ActorList } from "./addons/actors/handle_contract.ts";
 import type { Instance } from "./addons/actors/instance.ts";
 import { Kind } from "./addons/actors/kind.ts";
 import { ActorNode } from "./addons/actors/node.ts";
 import { ownData } from "./addons/actors/peers.ts";
-import type { CallOf, EventsOf, ViewOf } from "./addons/actors/typing.ts";
+import type { CallOf, EventsOf, InstanceOf, UnderOwnKinds, ViewOf } from "./addons/actors/typing.ts";
 import type { AnyEvent, Events, Part } from "./addons/events/contract.ts";
 import { isViewMessage, ViewReader } from "./addons/events/views.ts";
 import { decode, decodeError, encode } from "./addons/events/wire.ts";
@@ -77,7 +77,7 @@ export interface TestActors<Kinds> extends ActorFinder<Kinds>, AsyncDisposable {
  * @throws FlotillaError `invalid-option`
  */
 export async function testActors<Kinds extends Readonly<Record<string, ActorKind>>>(
-  kinds: Kinds,
+  kinds: Kinds & NoInfer<UnderOwnKinds<Kinds>>,
   options: TestActorsOptions = {},
 ): Promise<TestActors<Kinds>> {
   const bench = new Bench(kinds, options);

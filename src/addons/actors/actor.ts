@@ -152,7 +152,7 @@ export function classMadeBy(make: () => AnyActor): unknown {
 export abstract class Actor<Of = Events> {
   /** @internal Only carries the type. */
   declare readonly "~events"?: Of;
-  /** The kind, such as `table`. */
+  /** The kind, such as `table`. If the class says `override readonly kind = "table"`, no other kind compiles with it. */
   readonly kind: string;
   /** The node that runs this instance. What the actor does with it does not wait for its writes. */
   readonly cluster: ClusterManager;

@@ -1,7 +1,7 @@
 /** How servers reach actors, and look after them. */
 import type { Bytes } from "../../lib/bytes.ts";
 import type { Part } from "../events/contract.ts";
-import type { CallOf, EventsOf, Typed } from "./typing.ts";
+import type { CallOf, EventsOf, InstanceOf, KindOf, Typed } from "./typing.ts";
 
 /** The options of `ActorHandle.request()` and `call()`. */
 export interface ActorRequestOptions {
@@ -90,10 +90,6 @@ export interface ActorList {
   readonly next: string | null;
 }
 
-export type InstanceOf<Kind> = Kind extends new () => infer Instance ? Instance
-  : Kind extends () => infer Instance ? Instance
-  : never;
-
 /** A kind that is only known at run time, or on a node that has no kinds, may be any text. */
 type KindIn<Kinds, Name extends string> = string extends Name ? Name
   : [keyof Kinds] extends [never] ? Name
@@ -109,7 +105,7 @@ export interface ActorFinder<Kinds = Record<never, never>> {
   ): ActorHandle<Name extends keyof Kinds ? InstanceOf<Kinds[Name]> : Typed>;
   /** For a kind whose class is only known as a type, as in `get<Table>("table", "42")`. */
   get<Instance extends Typed = never>(
-    kind: [Instance] extends [never] ? never : string,
+    kind: [Instance] extends [never] ? never : KindOf<Instance>,
     name: string,
   ): ActorHandle<Instance>;
   /** Resolves with a page of the actors that run or keep something. Starts none of them. */

@@ -38,8 +38,11 @@ export class Kind {
     return this.#statics;
   }
 
+  /** Throws `invalid-option` if the class names another kind. That is a field, so only an instance shows it. */
   create(backing: Backing): AnyActor {
-    return construct(this.#make, backing);
+    const actor = construct(this.#make, backing);
+    if (actor.kind === this.#name) return actor;
+    throw this.#invalid(`its class has the kind ${shown(actor.kind)}; use that as its key in actors()`);
   }
 
   #staticsOf(Class: unknown): Statics {

@@ -30,7 +30,7 @@ import { keyOf } from "./context.ts";
 import type { ActorFinder } from "./handle_contract.ts";
 import { ActorNode } from "./node.ts";
 import { Routes } from "./routes.ts";
-import type { EventsOf } from "./typing.ts";
+import type { EventsOf, UnderOwnKinds } from "./typing.ts";
 
 export {
   Actor,
@@ -105,7 +105,7 @@ type FunctionsFor<Of> =
  */
 export function actors<Kinds extends Readonly<Record<string, ActorKind>>>(
   cluster: ClusterManager,
-  kinds: Kinds & NoInfer<{ readonly [Name in keyof Kinds]: Complete<Kinds[Name]> }>,
+  kinds: Kinds & NoInfer<{ readonly [Name in keyof Kinds]: Complete<Kinds[Name]> } & UnderOwnKinds<Kinds>>,
   options: ActorsOptions = {},
 ): Actors<Kinds> {
   checkOptions<ActorsOptions>(options, {

@@ -9,6 +9,23 @@ export interface Typed<Of = unknown> {
 /** What an actor's class has in `static events`. */
 export type EventsOf<Instance> = Instance extends Typed<infer Of> ? Of : never;
 
+/**
+ * The kind that a class names with `readonly kind = "table"`, or else any text. It is a field, because the type of an
+ * instance, which is all that pages have, does not lead to the static members of its class.
+ */
+export type KindOf<Instance> = (Instance & { readonly kind: string })["kind"];
+
+/** Refuses a class that names another kind than its key in `Kinds`. */
+export type UnderOwnKinds<Kinds> = {
+  readonly [Name in keyof Kinds]: string extends Name ? unknown
+    : `${Name & (string | number)}` extends KindOf<InstanceOf<Kinds[Name]>> ? unknown
+    : { readonly "its key must be": KindOf<InstanceOf<Kinds[Name]>> };
+};
+
+export type InstanceOf<Kind> = Kind extends new () => infer Instance ? Instance
+  : Kind extends () => infer Instance ? Instance
+  : never;
+
 /** What the clients of an actor get from its `view()`. */
 export type ViewOf<Instance> = Instance extends { view(connection: never): infer View } ? AsJson<View>
   : undefined;

@@ -26,6 +26,7 @@ import {
   useSyncExternalStore,
 } from "react";
 import { FlotillaError } from "../../client/mod.ts";
+import type { KindOf } from "../actors/typing.ts";
 import type { Events } from "../events/contract.ts";
 import { actor } from "../stores/actor.ts";
 import type {
@@ -132,7 +133,7 @@ export function useLog(name: Name): UsedLog {
 
 /** Connects to an actor, gives its view, and makes its calls: `useActor<Table>("table", "42")`. */
 export function useActor<Instance>(
-  kind: string,
+  kind: KindOf<Instance>,
   name: Name,
   options: ActorOptions<Instance> = {},
 ): UsedActor<Instance> {

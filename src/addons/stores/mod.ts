@@ -13,6 +13,7 @@
  * @module
  */
 import type { FlotillaClient } from "../../client/mod.ts";
+import type { KindOf } from "../actors/typing.ts";
 import type { Events } from "../events/contract.ts";
 import { actor } from "./actor.ts";
 import type {
@@ -96,7 +97,7 @@ export function logStore(client: Client, name: Name): Store<UsedLog> {
  */
 export function actorStore<Instance>(
   connection: Pick<ProviderOptions, "url" | "token" | "tokenIn" | "userId" | "options" | "client"> | null,
-  kind: string,
+  kind: KindOf<Instance>,
   name: Name,
   options: ActorOptions<Instance> = {},
 ): Store<UsedActor<Instance>> {

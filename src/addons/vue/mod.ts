@@ -27,6 +27,7 @@ import {
   watch,
 } from "vue";
 import { FlotillaError, type Unsubscribe } from "../../client/mod.ts";
+import type { KindOf } from "../actors/typing.ts";
 import type { Events } from "../events/contract.ts";
 import { actor } from "../stores/actor.ts";
 import type {
@@ -126,7 +127,7 @@ export function useLog(name: MaybeRefOrGetter<Name>): Refs<UsedLog> {
 
 /** Connects to an actor, gives its view, and makes its calls: `useActor<Table>("table", "42")`. */
 export function useActor<Instance>(
-  kind: string,
+  kind: KindOf<Instance>,
   name: MaybeRefOrGetter<Name>,
   options: MaybeRefOrGetter<ActorOptions<Instance>> = {},
 ): Refs<UsedActor<Instance>> {

@@ -9,7 +9,9 @@ import { createCluster } from "flotilla";
 import { Actor, type ActorCalls, type ActorConnection, type ActorHandle, type Actors, actors } from "flotilla/actors";
 import { defineEvents } from "flotilla/events";
 import { useActor } from "flotilla/react";
+import { actorStore } from "flotilla/stores";
 import { testActors } from "flotilla/testing";
+import { useActor as useVueActor } from "flotilla/vue";
 import { z } from "zod";
 
 const table = defineEvents({
@@ -59,6 +61,31 @@ call("reserve", "ann"); // wrong
 
 const ann = await (await testActors({ table: Table })).connect("table", "1");
 ann.call("vote", ann.view.id); // wrong
+
+class Lobby extends Actor {
+  override readonly kind = "lobby";
+  override onAlarm() {
+    this.actors.get<Lobby>("lobby", "main");
+    this.actors.get<Lobby>("loby", "main"); // wrong
+    this.actors.get<Table>("any", "1");
+  }
+}
+actors(cluster, { lobby: Lobby }).get("lobby", "main");
+actors(cluster, { lobby: () => new Lobby() });
+actors(cluster, { hall: Lobby }); // wrong
+actors(cluster, { hall: () => new Lobby() }); // wrong
+actors(cluster, {} as Record<string, typeof Lobby>);
+testActors({ lobby: Lobby, table: Table });
+testActors({ hall: Lobby }); // wrong
+useActor<Lobby>("lobby", "main");
+useActor<Lobby>("table", "main"); // wrong
+useVueActor<Lobby>("lobby", "main");
+useVueActor<Lobby>("table", "main"); // wrong
+actorStore<Lobby>({}, "lobby", "main");
+actorStore<Lobby>({}, "table", "main"); // wrong
+useActor<Table>(String("any"), "1");
+useActor("any", "1");
+export const useOwn = <Instance extends Actor>(kind: string) => useActor<Instance>(kind, "1");
 `;
 
 test("wrong kinds, calls, inputs, events and views do not compile", async () => {
