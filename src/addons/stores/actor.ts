@@ -1,6 +1,7 @@
 /** Follows one actor, on a connection of its own. */
 import { type ClientClose, type FlotillaClient, FlotillaError } from "../../client/mod.ts";
 import { systemClock } from "../../lib/clock.ts";
+import { shown } from "../../lib/errors.ts";
 import { ACTOR_ERASED } from "../../lib/net/close_codes.ts";
 import { within } from "../../lib/within.ts";
 import { resultOf } from "../events/on_client.ts";
@@ -28,6 +29,11 @@ export function actor<Instance>(
   name: Name,
   { path = "parties", onEvent }: ActorOptions<Instance>,
 ): View<UsedActor<Instance>> {
+  const error = refusalOf(name);
+  if (error !== undefined) {
+    const refused: UsedActor<Instance> = { ...CLOSED, view: undefined, error, call: () => Promise.reject(error) };
+    return view(session, [], () => refused);
+  }
   const relative = `${path}/${kind}/${encodeURIComponent(name ?? "")}`;
   const sourceIn = (session: Session): Source<ActorState> => ({
     key: `actor ${relative}`,
@@ -60,6 +66,13 @@ export function actor<Instance>(
     ([state = isActive ? CONNECTING : CLOSED]) => ({ ...state, call }) as UsedActor<Instance>,
     isActive && onEvent !== undefined ? listen : undefined,
   );
+}
+
+/** A node refuses other invalid names itself. These would not reach it: a URL resolves dots, even if they are percent-encoded. */
+function refusalOf(name: Name): FlotillaError | undefined {
+  if (!/^\.\.?$|\p{Surrogate}/u.test(name ?? "")) return undefined;
+  const why = 'a URL cannot have ".", ".." or half a character in its path; choose another name';
+  return new FlotillaError("invalid-option", `cannot connect to the actor ${shown(name)}: ${why}`);
 }
 
 async function callActor(

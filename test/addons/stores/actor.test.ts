@@ -67,6 +67,31 @@ test("a store has the view through a deploy, and closes its socket after its las
   await until("the socket has closed", () => site.running[0].cluster.view().connections.total === 0);
 });
 
+test.each([[".", "."], ["..", ".."], ["half an emoji", "😀"[0]]])(
+  "a store says that no URL can have the name %s",
+  async (_, name) => {
+    await using site = await startSite();
+    const store = actorStore(propsFor(site), "counter", name, { onEvent() {} });
+    const stop = store.subscribe(() => {});
+    const { status, error, call } = store.get();
+    stop();
+    expect([status, error?.code]).toEqual(["closed", "invalid-option"]);
+    expect(error.message).toContain("choose another name");
+    expect(await failureOf(call("add", 1))).toBe(error);
+  },
+);
+
+test("a store reaches actors whose names only resemble parts of a path", async () => {
+  await using site = await startSite();
+  for (const name of ["...", "../1", "%2e%2e", ".. ", "\\..", "?#", "😀"]) {
+    const store = actorStore(propsFor(site), "counter", name);
+    const stop = store.subscribe(() => {});
+    await store.get().call("add", 1);
+    expect(store.get().view.who.name).toBe(name);
+    stop();
+  }
+});
+
 test("a store drops the view of an actor that is erased", async () => {
   await using site = await startSite();
   const store = actorStore(propsFor(site), "counter", "1");
