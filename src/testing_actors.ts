@@ -1,33 +1,41 @@
 /** Runs actors in a unit test: the real host on one node in memory, without a port. */
 import type { ActorKind } from "./addons/actors/actor.ts";
 import type { Attachment } from "./addons/actors/attachments.ts";
-import { HOST_MS, keyOf, lost, settlesWithin } from "./addons/actors/context.ts";
-import type { ActorFinder, ActorList } from "./addons/actors/handle_contract.ts";
+import { ACTOR_IDLE_MS_DEFAULT, HOST_MS, keyOf, lost, settlesWithin } from "./addons/actors/context.ts";
+import type { ActorFinder } from "./addons/actors/handle_contract.ts";
 import type { Instance } from "./addons/actors/instance.ts";
 import { Kind } from "./addons/actors/kind.ts";
+import { ONLY_EXISTING } from "./addons/actors/locator.ts";
 import { ActorNode } from "./addons/actors/node.ts";
 import { ownData } from "./addons/actors/peers.ts";
 import type { CallOf, EventsOf, InstanceOf, UnderOwnKinds, ViewOf } from "./addons/actors/typing.ts";
+import { HORIZON_MS, PREFIX as WAKE_UPS, timeOf } from "./addons/actors/wake_ups.ts";
 import type { AnyEvent, Events, Part } from "./addons/events/contract.ts";
 import { isViewMessage, ViewReader } from "./addons/events/views.ts";
 import { decode, decodeError, encode } from "./addons/events/wire.ts";
 import { createNode, type ServableCluster } from "./create.ts";
 import type { Bytes } from "./lib/bytes.ts";
 import { sleep, systemClock } from "./lib/clock.ts";
-import { FlotillaError, shown } from "./lib/errors.ts";
+import { FlotillaError, hasCode, shown } from "./lib/errors.ts";
 import { TIMER_MS_MAX } from "./lib/limits.ts";
 import { USER_BYTES_PER_HOUR_DEFAULT } from "./lib/load/growth.ts";
 import { CLOSE } from "./lib/net/close_codes.ts";
+import { checkOptions, whole } from "./lib/option_rules.ts";
 import { systemRandom } from "./lib/random.ts";
 import type { ClusterOptions } from "./node/options.ts";
 import { MemoryHub } from "../transports/memory.ts";
 
 /** How long `advance()` waits for the asynchronous part of an `onAlarm`, in real ms. It may be a job that never ends. */
 const HANDLER_WAIT_MS = 1_000;
+const WAKE_UPS_PAGE = 100;
+/** Each start reads the whole journal, and a year can have thousands of starts. So journals stay shorter than on a node. */
+const JOURNAL_SLACK_BYTES = 2_048;
 
 export interface TestActorsOptions extends Pick<ClusterOptions, "channels" | "users" | "logger"> {
   /** The time at which the fake clock starts, in milliseconds since the Unix epoch. Default: now. */
   readonly now?: number | undefined;
+  /** The option `idleMs` of `actors()`, in milliseconds of the fake clock. Default 30,000. */
+  readonly idleMs?: number | undefined;
 }
 
 /** Who a client of `testActors()` is, as `authenticate` and `authorize` would say. */
@@ -62,9 +70,12 @@ export interface TestActors<Kinds> extends ActorFinder<Kinds>, AsyncDisposable {
   ): Promise<TestClient<InstanceOf<Kinds[Name]>>>;
   /** The time of the fake clock, which actors read as `this.now()`. */
   now(): number;
-  /** Moves the fake clock on, and rings each alarm at its time. Timers such as `setTimeout()` stay real. */
+  /**
+   * Moves the fake clock on, and rings each alarm at its time. As on a node, an idle actor sleeps, and starts again shortly
+   * before its alarm. Timers such as `setTimeout()` stay real.
+   */
   advance(ms: number): Promise<void>;
-  /** Hands all actors over to new instances, as a deploy does. `kinds` replaces classes, to test a migration. */
+  /** Hands the running actors over to new instances, as a deploy does. `kinds` replaces classes, to test a migration. */
   restart(kinds?: { readonly [Name in keyof Kinds]?: ActorKind }): Promise<void>;
   /** Discards all instances without `onStop`, and starts new ones. The clients stay connected. */
   crash(): Promise<void>;
@@ -85,15 +96,47 @@ export async function testActors<Kinds extends Readonly<Record<string, ActorKind
   return bench as unknown as TestActors<Kinds>;
 }
 
+interface WakeUp {
+  readonly log: string;
+  readonly wakeUp: string;
+  readonly key: string;
+  /** From when on a node starts the actor. */
+  readonly time: number;
+}
+
+function wakeUpIn(log: string): WakeUp {
+  const end = log.indexOf("/", WAKE_UPS.length);
+  const wakeUp = log.slice(WAKE_UPS.length, end);
+  return { log, wakeUp, key: log.slice(end + 1), time: timeOf(wakeUp) - HORIZON_MS };
+}
+
+function isBusy({ isRunning, members, handlers, alarms }: Instance): boolean {
+  return !isRunning || members.size > 0 || handlers.count > 0 || alarms.isNear;
+}
+
+function putToSleep(instance: Instance): Promise<void> {
+  const { journal, state, commits } = instance;
+  if (journal.bytes > 2 * state.snapshotBytes + JOURNAL_SLACK_BYTES) commits.snapshot();
+  return instance.stop();
+}
+
 class Bench {
   readonly cluster: ServableCluster;
   readonly #node: ActorNode;
   /** How many handlers of an instance `advance()` has given up waiting for. */
   readonly #endless = new WeakMap<Instance, number>();
+  /** The latest use of each instance: its own `usedAt`, and the time of the fake clock. */
+  readonly #uses = new WeakMap<Instance, { readonly usedAt: number; readonly time: number }>();
+  readonly #clients = new Set<Client>();
+  readonly #idleMs: number;
   #time: number;
-  #clients = 0;
+  #connects = 0;
 
-  constructor(kinds: Readonly<Record<string, ActorKind>>, { now, ...options }: TestActorsOptions) {
+  constructor(kinds: Readonly<Record<string, ActorKind>>, { now, idleMs, ...options }: TestActorsOptions) {
+    checkOptions<Pick<TestActorsOptions, "idleMs">>({ idleMs }, {
+      idleMs: [whole(1, TIMER_MS_MAX), "whole milliseconds above 0"],
+    });
+    this.#idleMs = idleMs ?? ACTOR_IDLE_MS_DEFAULT;
     const transportType = new MemoryHub({ clock: systemClock, random: systemRandom }).transport("test");
     this.#time = now ?? systemClock.wallTime();
     this.cluster = createNode({ ...options, nodeId: "test", transportType, dev: true });
@@ -115,7 +158,8 @@ class Bench {
     const handle = this.#node.finder.get(kind, name);
     const repair: typeof handle.repair = async (changes) => {
       await handle.repair(changes);
-      await this.#wakeAll();
+      await this.#wakeForClients();
+      await this.#serveWakeUps();
     };
     const calls = Object.entries({ ...handle, repair }) as [
       string,
@@ -132,10 +176,11 @@ class Bench {
       this.cluster,
       this.#node,
       key,
-      `client-${++this.#clients}`,
+      `client-${++this.#connects}`,
       identity,
       this.#settled,
     );
+    this.#clients.add(client);
     await this.#settled(client.admitted());
     return client;
   };
@@ -148,13 +193,14 @@ class Bench {
       );
     }
     const end = this.#time + ms;
-    await this.#wakeAll();
-    await this.#settled(this.#ring());
-    for (let due = this.#nextDue; due <= end; due = this.#nextDue) {
-      this.#time = Math.max(this.#time, due);
-      await this.#settled(this.#ring());
+    await this.#settled(this.#wakeForClients());
+    for (let next = await this.#step(); next <= end; next = await this.#step()) {
+      this.#time = Math.max(this.#time, next);
     }
+    await this.#settled(Promise.resolve());
+    this.#noteUses();
     this.#time = end;
+    this.#noteUses();
   };
 
   readonly restart = (kinds: Readonly<Record<string, ActorKind>> = {}): Promise<void> =>
@@ -181,8 +227,8 @@ class Bench {
     return [...this.#node.instances.all.values()];
   }
 
-  get #nextDue(): number {
-    return Math.min(...this.#instances.map(({ alarms }) => alarms.nextDue));
+  #hasWork(instance: Instance): boolean {
+    return instance.alarms.nextDue <= this.#time || instance.handlers.count > 0;
   }
 
   async #ring(): Promise<void> {
@@ -195,14 +241,70 @@ class Bench {
     }));
   }
 
-  /** Only running instances ring on the fake clock. An actor whose `onStart` fails stays asleep. */
-  async #wakeAll(): Promise<void> {
-    for (let after: string | null = ""; after !== null;) {
-      const { actors, next }: ActorList = await this.list({ after });
-      const asleep = actors.filter(({ nodeId }) => nodeId === null);
-      await Promise.allSettled(asleep.map(({ kind, name }) => this.#wake(keyOf(kind, name))));
-      after = next;
+  /** Does what a node would do at this time of the fake clock. Resolves with the time of the next such step. */
+  async #step(): Promise<number> {
+    this.#noteUses();
+    await this.#serveWakeUps();
+    if (this.#instances.some((instance) => this.#hasWork(instance))) {
+      await this.#settled(this.#ring());
+      // A wake-up counts as a use. So those that have done their work go now, and not when their actors sleep.
+      await this.#serveWakeUps();
     }
+    this.#noteUses();
+    const idle = this.#instances.filter((instance) => this.#sleepTimeOf(instance) <= this.#time);
+    await Promise.all(idle.map(putToSleep));
+    const wakeTimes = (await this.#wakeUps()).map(({ time }) => time).filter((time) => time > this.#time);
+    this.#noteUses();
+    return this.#instances.reduce(
+      (next, instance) => Math.min(next, instance.alarms.nextDue, this.#sleepTimeOf(instance)),
+      wakeTimes[0] ?? Infinity,
+    );
+  }
+
+  /** An instance notes its uses in real time. The fake clock has stood still since the previous look. */
+  #noteUses(): void {
+    for (const instance of this.#instances) {
+      const { usedAt } = instance;
+      if (isBusy(instance) || this.#uses.get(instance)?.usedAt !== usedAt) {
+        this.#uses.set(instance, { usedAt, time: this.#time });
+      }
+    }
+  }
+
+  #sleepTimeOf(instance: Instance): number {
+    return isBusy(instance) ? Infinity : (this.#uses.get(instance)?.time ?? this.#time) + this.#idleMs;
+  }
+
+  /** An actor whose `onStart` fails stays asleep, and keeps its wake-up for the next step. */
+  async #serveWakeUps(): Promise<void> {
+    const due = (await this.#wakeUps()).filter(({ key, time }) =>
+      time <= this.#time && this.#node.instances.all.get(key)?.alarms.isNear !== true
+    );
+    await Promise.allSettled(due.map(async ({ log, key, wakeUp }) => {
+      const isOver = await this.#node.call("wake", { key, wakeUp }, HOST_MS, undefined, ONLY_EXISTING)
+        .catch((thrown: unknown) => hasCode(thrown, "closed"));
+      if (isOver) await this.cluster.node.logs.store.write(log, { kind: "delete" });
+    }));
+  }
+
+  /** Resolves with the filed wake-ups in their order, up to the first that is not due, or further. */
+  async #wakeUps(): Promise<WakeUp[]> {
+    const found: WakeUp[] = [];
+    for (;;) {
+      const after = found.at(-1)?.log ?? "";
+      const page = await this.cluster.node.logs.store.list({ prefix: WAKE_UPS, after, limit: WAKE_UPS_PAGE });
+      found.push(...page.map(wakeUpIn));
+      if (page.length < WAKE_UPS_PAGE || (found.at(-1) as WakeUp).time > this.#time) return found;
+    }
+  }
+
+  /** Clients start their actor again by themselves, as after a repair. This waits for that. */
+  async #wakeForClients(): Promise<void> {
+    for (const client of this.#clients) if (client.closed !== undefined) this.#clients.delete(client);
+    const keys = new Set(Array.from(this.#clients, ({ key }) => key));
+    await Promise.allSettled(
+      [...keys].filter((key) => !this.#node.instances.all.get(key)?.isRunning).map((key) => this.#wake(key)),
+    );
   }
 
   async #replaceInstances(end: () => Promise<void> | void): Promise<void> {
@@ -227,6 +329,7 @@ class Bench {
 }
 
 class Client {
+  readonly key: string;
   readonly events: unknown[] = [];
   readonly messages: (string | Bytes)[] = [];
   closed: { readonly code: number; readonly reason: string } | undefined;
@@ -243,6 +346,7 @@ class Client {
     { userId, info }: TestIdentity,
     settled: <Result>(work: Promise<Result>) => Promise<Result>,
   ) {
+    this.key = key;
     this.#cluster = cluster;
     this.#settled = settled;
     const sink = {

@@ -16,6 +16,7 @@ import type { Peers } from "./peers.ts";
 export const HOST_MS = 30_000;
 
 export const ACTOR_NAME_BYTES_MAX = 256;
+export const ACTOR_IDLE_MS_DEFAULT = 30_000;
 
 /** An actor's _key_ is its kind, a slash and its name. */
 export interface Context {

@@ -147,6 +147,11 @@ export class Instance implements Backing {
     return this.members.size > 0 || this.alarms.isNear || isRecent;
   }
 
+  /** By `Clock.now()`. */
+  get usedAt(): number {
+    return this.#usedAt;
+  }
+
   wrote(): void {
     const { clock, cluster: { node: { logger } } } = this.#context;
     this.#usedAt = clock.now();

@@ -26,7 +26,7 @@ import { USER_BYTES_PER_HOUR_DEFAULT } from "../../lib/load/growth.ts";
 import type { ServedProtocol } from "../../server/protocols.ts";
 import { PLAIN_PATH } from "../../server/routes.ts";
 import type { ActorCalls, ActorKind, ActorServerCalls } from "./actor.ts";
-import { keyOf } from "./context.ts";
+import { ACTOR_IDLE_MS_DEFAULT, keyOf } from "./context.ts";
 import type { ActorFinder } from "./handle_contract.ts";
 import { ActorNode } from "./node.ts";
 import { Routes } from "./routes.ts";
@@ -57,7 +57,6 @@ export type {
 } from "./handle_contract.ts";
 export type { EventsOf, ViewOf } from "./typing.ts";
 
-const ACTOR_IDLE_MS_DEFAULT = 30_000;
 const NEW_ACTORS_PER_HOUR_DEFAULT = 1_000;
 
 const served = new WeakSet<ClusterManager>();

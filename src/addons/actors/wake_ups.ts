@@ -30,7 +30,7 @@ const ID_BYTES = 6;
 const PAGE = 1_000;
 const WORKERS = 64;
 
-const timeOf = (wakeUp: string): number => Number(wakeUp.slice(0, TIME_DIGITS));
+export const timeOf = (wakeUp: string): number => Number(wakeUp.slice(0, TIME_DIGITS));
 
 function newWakeUp({ cluster }: Context, time: number): string {
   // The id keeps a late deletion from hitting a new wake-up with the same time.

@@ -31,7 +31,12 @@ export function actor<Instance>(
 ): View<UsedActor<Instance>> {
   const error = refusalOf(name);
   if (error !== undefined) {
-    const refused: UsedActor<Instance> = { ...CLOSED, view: undefined, error, call: () => Promise.reject(error) };
+    const refused: UsedActor<Instance> = {
+      ...CLOSED,
+      view: undefined,
+      error,
+      call: () => Promise.reject(error),
+    };
     return view(session, [], () => refused);
   }
   const relative = `${path}/${kind}/${encodeURIComponent(name ?? "")}`;
