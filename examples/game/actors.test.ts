@@ -5,7 +5,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { testActors } from "flotilla/testing";
 import { Coach, type Model } from "./coach.ts";
 import { Game } from "./game.ts";
-import { Lobby } from "./lobby.ts";
+import { CHECK_MS, Lobby } from "./lobby.ts";
 import { PAUSE_MS, TURN_MS } from "./rules.ts";
 
 async function tableFor(...names: string[]) {
@@ -30,6 +30,34 @@ test("players move in turn, and a new round follows a win", async () => {
   assert.deepEqual([site.bob.view.board.flat(), site.bob.view.turn], [[], 1]);
 });
 
+test("a lone player waits for an opponent, and then has a whole turn", async () => {
+  await using site = await tableFor("Ann");
+  await assert.rejects(site.ann.call("drop", 0), /Wait for an opponent/);
+  await site.advance(3 * TURN_MS - 1_000);
+  await site.join("Bob");
+  await site.advance(TURN_MS - 1_000);
+  await site.ann.call("drop", 0);
+  assert.deepEqual(site.ann.view.board[0], [0]);
+});
+
+test("a player whose opponents have all left waits at an empty board", async () => {
+  await using site = await tableFor("Ann", "Bob");
+  await site.ann.call("drop", 0);
+  await site.bob.close();
+  await site.advance(TURN_MS);
+  assert.deepEqual([site.ann.view.players, site.ann.view.board.flat()], [["Ann", null, null, null], []]);
+});
+
+test("an erased table leaves the lobby", async () => {
+  await using site = await tableFor("Ann", "Bob");
+  const lobby = await site.connect("lobby", "main");
+  await site.advance(CHECK_MS);
+  assert.deepEqual(lobby.view, [{ table: "harbour", players: 2 }]);
+  await site.get("game", "harbour").erase();
+  await site.advance(CHECK_MS);
+  assert.deepEqual(lobby.view, []);
+});
+
 test("a second Bob gets a seat of his own, and a fifth visitor watches", async () => {
   await using site = await tableFor("Bob", "Bob", "Cy", "Di", "Ed");
   assert.deepEqual([site.ann.view.ownSeat, site.bob.view.ownSeat, site.last.view.ownSeat], [0, 1, null]);
@@ -44,19 +72,17 @@ test("a move still counts if the host has crashed in the last second of the turn
   assert.deepEqual(site.bob.view.board[4], [0]);
 });
 
-test("a newcomer does not inherit the discs of a player who has left, and the lobby counts both", async () => {
-  await using site = await tableFor("Ann", "Bob");
+test("a newcomer does not inherit the discs of a player who has left, and the lobby counts them", async () => {
+  await using site = await tableFor("Ann", "Bob", "Cy");
   const lobby = await site.connect("lobby", "main");
   await site.ann.call("drop", 0);
   await site.ann.close();
-  await site.advance(2 * TURN_MS);
-  assert.deepEqual(lobby.view, [{ table: "harbour", players: 1 }]);
-  const cy = await site.join("Cy");
+  await site.advance(3 * TURN_MS);
+  assert.deepEqual(lobby.view, [{ table: "harbour", players: 2 }]);
+  const di = await site.join("Di");
   await site.advance(0);
-  assert.deepEqual([cy.view.players, lobby.view], [[null, "Bob", "Cy", null], [{
-    table: "harbour",
-    players: 2,
-  }]]);
+  assert.deepEqual(di.view.players, [null, "Bob", "Cy", "Di"]);
+  assert.deepEqual(lobby.view, [{ table: "harbour", players: 3 }]);
 });
 
 /** Says two words, and then waits for its signal. A second call ends the answer. */

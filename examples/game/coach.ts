@@ -17,6 +17,7 @@ const events = defineEvents({ calls: { ask: { input: z.string().min(1).max(200) 
 
 export class Coach extends Actor<typeof events> {
   static events = events;
+  override readonly kind = "coach";
   readonly #model: Model;
 
   constructor(model: Model) {

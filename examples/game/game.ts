@@ -1,9 +1,20 @@
-/** One table. It keeps nothing in fields, so any node can go on from its storage and its alarms. */
+/** One table. Any node can go on from its storage and its alarms. */
 import { Actor, type ActorCalls, type ActorConnection, type AlarmContext } from "flotilla/actors";
 import { defineEvents, InvalidDataError } from "flotilla/events";
 import { z } from "zod";
 import type { Lobby } from "./lobby.ts";
-import { type Board, COLUMNS, isOver, newBoard, nextSeat, PAUSE_MS, ROWS, SEATS, TURN_MS } from "./rules.ts";
+import {
+  type Board,
+  COLUMNS,
+  countPlayers,
+  isOver,
+  newBoard,
+  nextSeat,
+  PAUSE_MS,
+  ROWS,
+  SEATS,
+  TURN_MS,
+} from "./rules.ts";
 
 /** A move that was made in time may have waited for a new host. It gets this long to arrive. */
 const GRACE_MS = 3_000;
@@ -20,11 +31,14 @@ interface Table {
 
 export class Game extends Actor<typeof events> {
   static events = events;
+  override readonly kind = "game";
+  readonly #graceEndsAt = this.now() + GRACE_MS;
 
   calls: ActorCalls<typeof events> = {
     drop: (column, { userId }) => {
       const table = this.#load();
       const discs = table.board[column] ?? [];
+      if (countPlayers(table.seats) < 2) throw new InvalidDataError("Wait for an opponent.");
       if (table.seats[table.turn]?.userId !== userId || isOver(table.board)) {
         throw new InvalidDataError("It is not your turn.");
       }
@@ -50,27 +64,27 @@ export class Game extends Actor<typeof events> {
     };
   }
 
-  override onStart(): void {
-    const endsAt = this.getAlarm({ name: "turn" });
-    if (endsAt !== null) this.setAlarm(Math.max(endsAt, this.now() + GRACE_MS), { name: "turn" });
-  }
-
   override onConnect(): void {
     const table = this.#load();
+    const earlier = countPlayers(table.seats);
     this.#seatVisitors(table);
-    if (this.getAlarm({ name: "turn" }) === null) this.#nextTurn(table);
+    if (earlier === 0) this.#nextTurn(table);
+    // A lone player's alarm only looks whether she is still there. Her turn begins when an opponent comes.
+    if (earlier === 1) this.setAlarm(this.now() + TURN_MS, { name: "turn" });
     this.storage.set("table", table);
   }
 
   override async onAlarm({ name }: AlarmContext): Promise<void> {
     if (name === "turn") return this.#timeIsUp();
     // An alarm rings until it has succeeded, so the lobby hears of the players in spite of a crash.
-    const players = this.#load().seats.filter((player) => player !== null).length;
+    const players = countPlayers(this.#load().seats);
+    await this.storage.sync(); // the lobby drops a table that has nothing stored
     await this.actors.get<Lobby>("lobby", "main").call("report", { table: this.name, players });
   }
 
   /** The turn has run out, or the pause after a round. */
   #timeIsUp(): void {
+    if (this.now() < this.#graceEndsAt) return this.setAlarm(this.#graceEndsAt, { name: "turn" });
     const table = this.#load();
     const present = this.getConnections().map(({ userId }) => userId);
     const player = table.seats[table.turn];
@@ -78,10 +92,10 @@ export class Game extends Actor<typeof events> {
       table.seats[table.turn] = null;
       this.setAlarm(this.now(), { name: "report" });
     }
-    if (isOver(table.board) || nextSeat(table.seats, table.turn) === undefined) table.board = newBoard();
+    if (isOver(table.board) || countPlayers(table.seats) < 2) table.board = newBoard();
     this.#seatVisitors(table);
     this.#nextTurn(table);
-    if (table.seats.some((seat) => seat !== null)) this.storage.set("table", table);
+    if (countPlayers(table.seats) > 0) this.storage.set("table", table);
     else this.storage.delete("table");
   }
 

@@ -4,14 +4,18 @@ export const ROWS = 6;
 export const SEATS = 4;
 export const TURN_MS = 15_000;
 export const PAUSE_MS = 6_000;
-/** What the name of a table or a player may be. */
-export const NAME = /^\S(.{0,22}\S)?$/u;
+/** What the name of a table or a player may be. No URL can have "." or ".." as a part of its path. */
+export const NAME = /^(?!\.+$)\S(.{0,22}\S)?$/u;
 
 /** The seat of each disc, by column, from the bottom. */
 export type Board = number[][];
 
 export function newBoard(): Board {
   return Array.from({ length: COLUMNS }, () => []);
+}
+
+export function countPlayers(seats: readonly unknown[]): number {
+  return seats.filter((seat) => seat !== null).length;
 }
 
 /** Returns the next seat after `turn` that is taken, or undefined if all are free. */

@@ -9,7 +9,7 @@ import { Lobby } from "./lobby.ts";
 import { model } from "./model.ts";
 import { NAME } from "./rules.ts";
 
-const { PORT = "", PORTS = "", PAGE = "", SECRET = "", DATA_DIR = "" } = process.env;
+const { PORT = "", PORTS = "", PAGE = "", SECRET = "", DATA_DIR = "", API_TOKEN } = process.env;
 
 const cluster = createCluster({
   nodeId: `node-${PORT}`,
@@ -23,6 +23,7 @@ await serve(cluster, {
   port: Number(PORT),
   hostname: "127.0.0.1",
   origins: [PAGE],
+  apiToken: API_TOKEN,
   protocols: [actors(cluster, { game: Game, lobby: Lobby, coach: () => new Coach(model) })],
   // Check the user's token here. In this example, each tab makes up a userId, and anybody may take any name.
   authenticate(request) {

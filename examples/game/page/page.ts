@@ -10,14 +10,17 @@ import { connection, find, linkTo, name, tableName } from "./user.ts";
 function showForm(id: string, given: string | undefined): void {
   find(id).hidden = false;
   find(`${id} input[required]`).focus();
-  if (given !== undefined) find(`${id} [role=alert]`).textContent = "A name has 1 to 24 characters.";
+  if (given !== undefined) {
+    find(`${id} [role=alert]`).textContent = "A name has 1 to 24 characters, and not only dots.";
+  }
 }
 
 function showLobby(): void {
   showForm("#lobby", tableName);
   find<HTMLInputElement>("#lobby [name=name]").value = name ?? "";
-  actorStore<Lobby>(connection, "lobby", "main").subscribe(({ view = [] }) => {
-    find("#lobby ul").replaceChildren(...view.map(({ table, players }) => {
+  actorStore<Lobby>(connection, "lobby", "main").subscribe(({ view }) => {
+    find("#empty").hidden = view?.length !== 0;
+    find("#lobby ul").replaceChildren(...(view ?? []).map(({ table, players }) => {
       const item = document.createElement("li");
       const link = Object.assign(document.createElement("a"), { href: linkTo(table), textContent: table });
       item.append(link, ` · ${players} of ${SEATS}`);

@@ -1,8 +1,8 @@
 /** Shows the view of a game, and makes the player's moves. */
 import { actorStore } from "flotilla/stores";
 import type { Game } from "../game.ts";
-import { COLUMNS, isOver, PAUSE_MS, ROWS, TURN_MS, winningLine } from "../rules.ts";
-import { connection, find } from "./user.ts";
+import { COLUMNS, countPlayers, isOver, PAUSE_MS, ROWS, TURN_MS, winningLine } from "../rules.ts";
+import { connection, find, linkTo } from "./user.ts";
 
 /** Returns a function that tells which node runs the game. */
 export function showTable(table: string): () => string | undefined {
@@ -29,9 +29,9 @@ export function showTable(table: string): () => string | undefined {
   });
 
   function statusText(): string {
-    const { view, status, error } = game.get();
-    if (status === "closed") return `Closed: ${error?.message}`;
+    const { view, status } = game.get();
     if (status !== "connected" || view === undefined) return "Connecting …";
+    if (countPlayers(view.players) < 2) return "Waiting for an opponent …";
     const isOwn = view.ownSeat === view.turn;
     const player = view.players[view.turn];
     if (winningLine(view.board)) return isOwn ? "You win!" : `${player} wins!`;
@@ -40,15 +40,37 @@ export function showTable(table: string): () => string | undefined {
     return isSending ? "Sending your move …" : "Your turn";
   }
 
+  function noteText(): string {
+    const { view } = game.get();
+    if (view?.ownSeat === null) return "You are watching, and get the next free seat.";
+    return countPlayers(view?.players ?? []) < 2
+      ? "To play both sides, join this table in a new tab."
+      : refusal;
+  }
+
+  /** The store does not connect again after an erasure or a refusal. */
+  function showClosed(): void {
+    const { error } = game.get();
+    find("section").hidden = true;
+    find("#seats").replaceChildren();
+    find("#closed").hidden = false;
+    find("#closed h2").textContent = error?.code === "closed"
+      ? "This table was closed"
+      : "You cannot join this table";
+    find<HTMLAnchorElement>("#closed a").href = linkTo();
+  }
+
   function show(): void {
     const { view, status } = game.get();
+    if (status === "closed") return showClosed();
     find("[role=status]").textContent = statusText();
     if (view === undefined) return;
     const { players, ownSeat, board, turn } = view;
     const line = winningLine(board);
-    const canMove = ownSeat === turn && !isOver(board) && !isSending && status === "connected";
+    const isOn = countPlayers(players) > 1;
+    const canMove = isOn && ownSeat === turn && !isOver(board) && !isSending && status === "connected";
     find("section").className = `seat-${turn}`;
-    find("#note").textContent = ownSeat === null ? "You are watching, and get the next free seat." : refusal;
+    find("#note").textContent = noteText();
     find("#seats").replaceChildren(...players.flatMap((player, seat) => {
       if (player === null) return [];
       const item = document.createElement("li");
@@ -71,9 +93,11 @@ export function showTable(table: string): () => string | undefined {
   setInterval(() => {
     const { view } = game.get();
     if (view === undefined) return;
-    const leftMs = Math.max((view.endsAt ?? 0) - Date.now(), 0);
+    const isOn = countPlayers(view.players) > 1;
+    const leftMs = isOn ? Math.max((view.endsAt ?? 0) - Date.now(), 0) : 0;
     const isPause = isOver(view.board);
     find<HTMLProgressElement>("progress").value = leftMs / (isPause ? PAUSE_MS : TURN_MS);
+    find("[role=timer]").hidden = !isOn;
     find("[role=timer]").textContent = `${isPause ? "next round in " : ""}${Math.ceil(leftMs / 1_000)} s`;
   }, 100);
 

@@ -14,32 +14,47 @@ test("the unit tests of examples/game pass", async () => {
   expect(code === 0 || output).toBe(true);
 }, PATIENCE_MS);
 
+const API_TOKEN = "a-token-for-the-operator-of-the-game";
+
+const sees = ({ page }, text) => page.getByRole("status").getByText(text).waitFor({ timeout: PATIENCE_MS });
+const move = ({ page }, column) => page.getByRole("button", { name: `Column ${column}` }).click();
+const host = ({ page }) =>
+  page.getByRole("list", { name: "Nodes" }).getByRole("listitem").filter({ hasText: "host" });
+
+async function enter({ page }, label, text) {
+  await page.getByLabel(label).fill(text);
+  await page.keyboard.press("Enter");
+}
+
+/** Starts the example, and opens its page twice. */
+async function startGame() {
+  await using stack = new AsyncDisposableStack();
+  const example = stack.use(startChild(
+    ...commandFor("node", `${ROOT}/examples/game/start.ts`, [`${await freePort()}`]),
+    // Without CI, Vite exits at the end of its standard input.
+    { env: { CI: "true", API_TOKEN } },
+  ));
+  // Lets the example delete its folder.
+  stack.defer(() => (example.signal("SIGTERM"), example.ended()));
+  const browser = stack.use(await openBrowser());
+  const [, url] = await example.waitFor(/Open ([^,]+)/, PATIENCE_MS);
+  const [ann, bob] = await Promise.all([browser.open(url), browser.open(url)]);
+  const ports = (await (await fetch(`${url}/platform`)).json()).map(([port]) => port);
+  return Object.assign(stack.move(), { url, ports, ann, bob });
+}
+
 describe.skipIf(withoutBrowser)("examples/game", () => {
   test(
     "the board and the timer of a turn and the coach's answer outlast the host, and names stay text",
     async () => {
-      await using example = startChild(
-        ...commandFor("node", `${ROOT}/examples/game/start.ts`, [`${await freePort()}`]),
-        // Without CI, Vite exits at the end of its standard input.
-        { env: { CI: "true" } },
-      );
-      await using browser = await openBrowser();
-      const [, url] = await example.waitFor(/Open ([^,]+)/, PATIENCE_MS);
-      const sees = ({ page }, text) =>
-        page.getByRole("status").getByText(text).waitFor({ timeout: PATIENCE_MS });
-      const move = ({ page }, column) => page.getByRole("button", { name: `Column ${column}` }).click();
-      const host = ({ page }) =>
-        page.getByRole("list", { name: "Nodes" }).getByRole("listitem").filter({ hasText: "host" });
-      const [ann, bob] = await Promise.all([browser.open(url), browser.open(url)]);
-      const enter = async ({ page }, label, text) => {
-        await page.getByLabel(label).fill(text);
-        await page.keyboard.press("Enter");
-      };
+      await using game = await startGame();
+      const { ann, bob } = game;
       await enter(ann, "Your name", "  ");
-      await ann.page.getByText("A name has 1 to 24 characters.").waitFor();
+      await ann.page.getByText("A name has 1 to 24 characters").waitFor();
       await enter(ann, "Your name", "<b>Ann</b>");
       await enter(ann, "A new table", "<i>Hafen/1");
-      await sees(ann, "Your turn");
+      await sees(ann, "Waiting for an opponent");
+      expect(await ann.page.getByRole("button", { name: "Column 1" }).isDisabled()).toBe(true);
       await enter(bob, "Your name", "Bob");
       await bob.page.getByRole("link", { name: "<i>Hafen/1" }).click();
       await sees(bob, "<b>Ann</b>’s turn");
@@ -61,10 +76,32 @@ describe.skipIf(withoutBrowser)("examples/game", () => {
       expect(await bob.page.locator(".disc").count()).toBe(6);
       const answer = ann.page.getByRole("complementary").getByText("holes for later.");
       expect((await answer.textContent({ timeout: PATIENCE_MS })).trim().split(" ").length).toBe(88);
-      // Lets the example delete its folder.
-      example.signal("SIGTERM");
-      await example.ended();
     },
     170_000,
   );
+
+  test("an erased table leaves the lobby, to which its players find back", async () => {
+    await using game = await startGame();
+    const { ann, bob, ports } = game;
+    const emptyLobby = ({ page }) =>
+      page.getByText("Nobody is playing yet.").waitFor({ timeout: PATIENCE_MS });
+    await enter(ann, "Your name", "Ann");
+    await emptyLobby(ann);
+    await enter(ann, "A new table", "..");
+    await ann.page.getByText("not only dots").waitFor();
+    await enter(ann, "A new table", "harbour");
+    await enter(bob, "Your name", "Bob");
+    await bob.page.getByRole("link", { name: "harbour" }).waitFor();
+
+    const { ok } = await fetch(`http://127.0.0.1:${ports[0]}/api/actors/game%2Fharbour`, {
+      method: "DELETE",
+      headers: { authorization: `Bearer ${API_TOKEN}` },
+    });
+    expect(ok).toBe(true);
+    await emptyLobby(bob);
+    await ann.page.getByText("This table was closed").waitFor();
+    await ann.page.getByRole("link", { name: "Back to the lobby" }).click();
+    await emptyLobby(ann);
+    expect([ann.complaints, bob.complaints]).toEqual([[], []]);
+  }, 170_000);
 });
