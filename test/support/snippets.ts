@@ -69,6 +69,7 @@ declare global {
   const model: import("ai").LanguageModel;
   const readable: ReadableStream<Uint8Array<ArrayBuffer>>;
   function askModel(question: string, signal: AbortSignal): Promise<AsyncIterable<{ text: string }>>;
+  function charge(account: string, options: { idempotencyKey: string }): Promise<void>;
   const token: string;
   function mayEdit(userId: string, name: string): Promise<boolean>;
   function removeFromWorkspace(userId: string, workspace: string): Promise<void>;
