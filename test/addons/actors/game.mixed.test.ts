@@ -43,6 +43,26 @@ async function startGame() {
   return Object.assign(stack.move(), { url, ports, ann, bob });
 }
 
+/** Runs in the page. `table` has the socket of the game and its node's port, and can lose what it sends or gets. */
+function tapSockets() {
+  globalThis.WebSocket = class extends WebSocket {
+    loses = undefined;
+    constructor(url, protocols) {
+      super(url, protocols);
+      if (!String(url).includes("/parties/game/")) return;
+      this.addEventListener("message", (event) => {
+        const text = typeof event.data === "string" ? event.data : new TextDecoder().decode(event.data);
+        const port = /"nodeId":"node-(\d+)"/.exec(text)?.[1];
+        if (port !== undefined) globalThis.table = Object.assign(this, { port: Number(port) });
+        if (this.loses === "replies") event.stopImmediatePropagation();
+      });
+    }
+    send(data) {
+      if (this.loses !== "calls") super.send(data);
+    }
+  };
+}
+
 describe.skipIf(withoutBrowser)("examples/game", () => {
   test(
     "the board and the timer of a turn and the coach's answer outlast the host, and names stay text",
@@ -76,6 +96,32 @@ describe.skipIf(withoutBrowser)("examples/game", () => {
       expect(await bob.page.locator(".disc").count()).toBe(6);
       const answer = ann.page.getByRole("complementary").getByText("holes for later.");
       expect((await answer.textContent({ timeout: PATIENCE_MS })).trim().split(" ").length).toBe(88);
+    },
+    170_000,
+  );
+
+  test.each([["before", "calls"], ["after", "replies"]])(
+    "a move counts once if the player's own node dies %s it has passed the move on",
+    async (_, loses) => {
+      await using game = await startGame();
+      const { ann, bob, url, ports } = game;
+      await ann.page.addInitScript(tapSockets);
+      await ann.page.goto(`${url}/?name=Ann&table=harbour`);
+      await sees(ann, "Waiting for an opponent");
+      await bob.page.goto(`${url}/?name=Bob&table=harbour`);
+      await sees(ann, "Your turn");
+      const port = await ann.page.evaluate((loses) => Object.assign(globalThis.table, { loses }).port, loses);
+      await move(ann, 1);
+      await (loses === "calls" ? sees(ann, "Sending your move") : sees(bob, "Your turn"));
+      await fetch(`${url}/platform/${ports.indexOf(port) + 1}`, { method: "PATCH" });
+
+      await Promise.all([sees(ann, "Bob’s turn"), sees(bob, "Your turn")]);
+      // A second effect would be refused, because it is no longer her turn.
+      expect(await ann.page.locator("#note").textContent()).toBe("");
+      expect([await ann.page.locator(".disc").count(), await bob.page.locator(".disc").count()]).toEqual([
+        1,
+        1,
+      ]);
     },
     170_000,
   );
