@@ -26,9 +26,8 @@ import {
   useSyncExternalStore,
 } from "react";
 import { FlotillaError } from "../../client/mod.ts";
-import type { KindOf } from "../actors/typing.ts";
 import type { Events } from "../events/contract.ts";
-import { actor } from "../stores/actor.ts";
+import { actor, type KindOf } from "../stores/actor.ts";
 import type {
   ActorOptions,
   ChannelOptions,

@@ -14,6 +14,8 @@ import type { Follow, Session, Source } from "./session.ts";
 import { asSameUser } from "./succession.ts";
 import { type View, view } from "./views.ts";
 
+export type { KindOf } from "../actors/typing.ts";
+
 const CONNECTING: ActorState = { status: "connecting", view: undefined, error: null };
 const CLOSED: ActorState = { ...CONNECTING, status: "closed" };
 /** Stands for the page's own host while a path is resolved. */

@@ -13,9 +13,8 @@
  * @module
  */
 import type { FlotillaClient } from "../../client/mod.ts";
-import type { KindOf } from "../actors/typing.ts";
 import type { Events } from "../events/contract.ts";
-import { actor } from "./actor.ts";
+import { actor, type KindOf } from "./actor.ts";
 import type {
   ActorOptions,
   ChannelOptions,

@@ -27,9 +27,8 @@ import {
   watch,
 } from "vue";
 import { FlotillaError, type Unsubscribe } from "../../client/mod.ts";
-import type { KindOf } from "../actors/typing.ts";
 import type { Events } from "../events/contract.ts";
-import { actor } from "../stores/actor.ts";
+import { actor, type KindOf } from "../stores/actor.ts";
 import type {
   ActorOptions,
   ChannelOptions,
