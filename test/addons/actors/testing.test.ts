@@ -199,3 +199,19 @@ test("advance() goes on past the alarm of an actor that cannot start", async () 
   await site.advance(DAY_MS);
   expect((await site.get("sleeper", "1").inspect()).alarms).toMatchObject([{ time: 600_000 }]);
 });
+
+test("a daily job that onStart sets runs on each day, although its actor sleeps", async () => {
+  let runs = 0;
+  class Reporter extends Actor {
+    onStart = () => this.setAlarm(this.now() + DAY_MS);
+    onRequest() {}
+    onAlarm() {
+      runs++;
+      this.setAlarm(this.now() + DAY_MS);
+    }
+  }
+  await using site = await testActors({ reporter: Reporter });
+  await site.get("reporter", "1").request("");
+  await site.advance(5 * DAY_MS);
+  expect(runs).toBe(5);
+});
