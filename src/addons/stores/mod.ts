@@ -14,7 +14,7 @@
  */
 import type { FlotillaClient } from "../../client/mod.ts";
 import type { Events } from "../events/contract.ts";
-import { actor } from "./actor.ts";
+import { actor, type KindOf } from "./actor.ts";
 import type {
   ActorOptions,
   ChannelOptions,
@@ -96,7 +96,7 @@ export function logStore(client: Client, name: Name): Store<UsedLog> {
  */
 export function actorStore<Instance>(
   connection: Pick<ProviderOptions, "url" | "token" | "tokenIn" | "userId" | "options" | "client"> | null,
-  kind: string,
+  kind: KindOf<Instance>,
   name: Name,
   options: ActorOptions<Instance> = {},
 ): Store<UsedActor<Instance>> {
