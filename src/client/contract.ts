@@ -165,7 +165,7 @@ export type NewConnection = Pick<FlotillaClient, "connectionId" | "nodeId" | "re
 };
 
 export interface RequestOptions {
-  /** How long to wait for the reply, in milliseconds. Default 10,000. */
+  /** How long to wait for the reply, in milliseconds. Default 10,000, and 30,000 once connected to an actor. */
   readonly timeoutMs?: number | undefined;
   /** Aborting this signal ends the wait for the reply. */
   readonly signal?: AbortSignal | undefined;
@@ -273,7 +273,7 @@ export interface FlotillaClient extends AsyncDisposable {
    *
    * Rejects with a FlotillaError:
    * - `node-lost`: the client has moved to another node or has ended, or the node has restarted or has forgotten
-   *   the request. In each case, the request may have been handled.
+   *   the request. In each case, the request may have been handled. A request to an actor is repeated on any node.
    * - `timeout`, `aborted`: there was no reply in time. The request may have been handled.
    * - `handler-failed`: the server's handler threw an error, which only the server logs
    * - `too-large`: either the request exceeds the node's size limit, or the node handled the request but

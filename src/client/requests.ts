@@ -2,7 +2,7 @@ import { encodeRequest, TOPIC } from "../protocol/sdk/frames.ts";
 import type { ReplyData } from "../protocol/values.ts";
 import type { Bytes } from "../lib/bytes.ts";
 import { type ErrorCode, FlotillaError } from "../lib/errors.ts";
-import { REPLY_TIMEOUT_MS_DEFAULT } from "../lib/limits.ts";
+import { ACTOR_TIMEOUT_MS_DEFAULT, REPLY_TIMEOUT_MS_DEFAULT } from "../lib/limits.ts";
 import { checkRequestOptions } from "./checks.ts";
 import type { ClientSettings, RequestOptions } from "./contract.ts";
 import type { SendQueue } from "./send_queue.ts";
@@ -42,6 +42,7 @@ interface Pending {
   connection: ServerConnection | undefined;
   /** Whether the request must not be repeated on another connection. */
   readonly isOnce: boolean;
+  readonly topic: number;
   /** Set if `answered()` waits for the request. `onEnd` resolves `ended`. */
   ended?: Promise<void>;
   onEnd?: () => void;
@@ -53,6 +54,7 @@ export class Requests {
   readonly #unsent: SendQueue;
   readonly #pending = new Map<number, Pending>();
   #lastNumber = 0;
+  #timeoutMs = REPLY_TIMEOUT_MS_DEFAULT;
 
   constructor(settings: ClientSettings, unsent: SendQueue) {
     this.#settings = settings;
@@ -73,7 +75,7 @@ export class Requests {
   ): Promise<string | Bytes> {
     return new Promise((resolve, reject) => {
       checkRequestOptions(options);
-      const { timeoutMs = REPLY_TIMEOUT_MS_DEFAULT, signal } = options;
+      const { timeoutMs = this.#timeoutMs, signal } = options;
       const { clock, sender } = this.#settings;
       const number = this.#lastNumber = (this.#lastNumber + 1) >>> 0;
       const settle = (reply: ReplyData): void => {
@@ -96,6 +98,7 @@ export class Requests {
       const pending: Pending = {
         settle,
         isOnce,
+        topic,
         connection: undefined,
         send: (connection) => {
           const refusal = connection.refusal(data);
@@ -148,12 +151,16 @@ export class Requests {
 
   /**
    * Must be called for each new connection. Resends unanswered requests if the client is back on the same
-   * node. Otherwise rejects them, because a different node cannot tell whether they were already handled.
+   * node, or if they go to an actor. Otherwise rejects them, because a different node cannot tell whether they were
+   * already handled.
    */
   repeat(connection: ServerConnection): void {
-    for (const { connection: earlier, isOnce, send, settle } of [...this.#pending.values()]) {
+    if (connection.knowsRepeats) this.#timeoutMs = ACTOR_TIMEOUT_MS_DEFAULT;
+    for (const { connection: earlier, isOnce, topic, send, settle } of [...this.#pending.values()]) {
       if (earlier === undefined || isOnce) continue;
-      if (earlier.nodeId === connection.nodeId) send(connection);
+      const isForActor = topic === TOPIC.application && earlier.knowsRepeats && connection.knowsRepeats &&
+        earlier.userId === connection.userId;
+      if (isForActor || earlier.nodeId === connection.nodeId) send(connection);
       else settle(failure("node-lost", `the connection to node ${earlier.nodeId} was lost`));
     }
   }

@@ -14,6 +14,7 @@ import {
   MOVE,
   PROBE,
   RENEWAL_BYTES_MAX,
+  REPEAT,
   type ToClient,
 } from "../protocol/sdk/frames.ts";
 import { malformed } from "../protocol/fields.ts";
@@ -79,6 +80,8 @@ export class ServerConnection implements StreamFeedback {
   /** After a move, the client replaces the id of the `hello` with that of its old connection. */
   connectionId: string;
   readonly hasHistory: boolean;
+  /** See `REPEAT`. */
+  readonly knowsRepeats: boolean;
   /** Undefined if the node does not say. */
   readonly userId: string | null | undefined;
   readonly nodeId: string;
@@ -137,6 +140,7 @@ export class ServerConnection implements StreamFeedback {
     this.#messageBytesMax = hello.messageBytesMax;
     this.#socket = socket;
     this.hasHistory = hello.capabilities.includes(HISTORY);
+    this.knowsRepeats = hello.capabilities.includes(REPEAT);
     // A client that does not reconnect ends when its node leaves.
     const capabilities = hello.capabilities.filter((name) => name !== MOVE || settings.reconnect);
     if (capabilities.length > 0) socket.send(encodeCapabilities(capabilities));

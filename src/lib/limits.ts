@@ -24,3 +24,5 @@ export const MESSAGE_BYTES_MAX_DEFAULT = 16_777_216;
 
 /** How long the SDK waits for a reply by default, in ms. */
 export const REPLY_TIMEOUT_MS_DEFAULT = 10_000;
+/** The same for an actor, whose reply may have to wait until the cluster has missed a crashed host. */
+export const ACTOR_TIMEOUT_MS_DEFAULT = 30_000;

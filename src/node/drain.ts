@@ -51,6 +51,7 @@ export interface PendingWork {
   /** How many messages of clients are still being handled, and how many sockets are closing. */
   unhandled: number;
   readonly handOvers: (() => Promise<unknown>)[];
+  readonly lateHandOvers: (() => Promise<unknown>)[];
   readonly flushes: (() => Promise<unknown>)[];
 }
 
@@ -122,6 +123,11 @@ export class Drain {
    */
   get isGivingNotice(): boolean {
     return this.#isGivingNotice;
+  }
+
+  /** The end of the drain, in `Clock.now()` milliseconds. Infinity if none runs. */
+  get deadline(): number {
+    return this.#deadline;
   }
 
   /** Skips all remaining waits, as if the deadline had passed. */
@@ -214,6 +220,7 @@ export class Drain {
       } else break;
     }
     await this.#awaitOthers();
+    if (this.#work.lateHandOvers.length > 0) await this.#awaitAll(this.#work.lateHandOvers);
     if (this.#isShutdown && this.#work.flushes.length > 0) await this.#awaitAll(this.#work.flushes);
     unsubscribe();
     this.#unfollows = undefined;

@@ -62,7 +62,7 @@ export class Lifecycle {
   readonly #joining: Joining;
   readonly #admittance: Admittance;
   readonly #rebalance: Rebalance | undefined;
-  readonly #work: PendingWork = { unhandled: 0, handOvers: [], flushes: [] };
+  readonly #work: PendingWork = { unhandled: 0, handOvers: [], lateHandOvers: [], flushes: [] };
   /** The drain in progress, or an idle instance ready for the next drain. */
   #drain: Drain;
   #state: "new" | "running" | "leaving" | "stopped" = "new";
@@ -160,6 +160,16 @@ export class Lifecycle {
   /** Makes each drain and shutdown call `handOver` before it moves the clients, and wait for the result until its deadline. */
   beforeDrain(handOver: () => Promise<unknown>): void {
     this.#work.handOvers.push(handOver);
+  }
+
+  /** Like `beforeDrain()`, after the clients have left. */
+  afterDrain(handOver: () => Promise<unknown>): void {
+    this.#work.lateHandOvers.push(handOver);
+  }
+
+  /** See `Drain.deadline`. */
+  get deadline(): number {
+    return this.#drain.deadline;
   }
 
   /** Makes a shutdown call `flush` once, after the clients have left, and wait for the result until its deadline. */

@@ -69,6 +69,8 @@ export interface Welcome {
   readonly messageBytesMax: number;
   /** Whether the node has any history or inbox. */
   readonly hasHistory: boolean;
+  /** Whether the client may repeat its requests on another node. */
+  readonly knowsRepeats: boolean;
 }
 
 /** For a client whose handshake says that its token follows in the first frame. */

@@ -15,6 +15,15 @@ export interface ActorConnection<Of = Events> {
   readonly userId: string | null;
   /** The `info` with which `authorize` has admitted the client, such as a name or a role. Null if there is none. */
   readonly info: unknown;
+  /** The client's IP address, as the limits see it: behind a proxy, set `trustProxy`. Null if the server does not tell it. */
+  readonly address: string | null;
+  /** A copy of what `setState()` was given. Null until then. */
+  readonly state: unknown;
+  /**
+   * Keeps a JSON value of up to 2 KiB for as long as the connection lasts, like a write. No client sees it. Throws
+   * `invalid-option` or `too-large`.
+   */
+  setState(state: unknown): void;
   /** Sends a message once all earlier writes are kept. Throws `invalid-option`, `too-large` or `backpressure`. */
   send(data: string | Uint8Array): void;
   /** Sends an event of the class's `static events` to this client, like `send()`. */
@@ -54,7 +63,10 @@ export interface AlarmContext<Data = unknown> {
   /** Null for the alarm without a name. */
   readonly name: string | null;
   readonly data: Data;
-  /** Fires when the alarm is cancelled, and when a handover begins. After a handover, the alarm rings again. */
+  /**
+   * Fires when the alarm is cancelled, and when a handover can wait no longer. Its `reason` is a `FlotillaError` with the code
+   * `aborted` or `node-lost`. After a handover, the alarm rings again.
+   */
   readonly signal: AbortSignal;
 }
 
@@ -84,7 +96,8 @@ export interface ActorStorage {
   get<Value = unknown>(key: string): Value | undefined;
   /**
    * Stores a copy of a JSON value or a Uint8Array. Throws `too-large`, `store-full`, or `invalid-option` for a value that would not come
-   * back equal, such as a Date. A handler that fails with that error is undone, and a new instance starts.
+   * back equal, such as a Date. A handler that fails with that error is undone, and a new instance starts. While no handler
+   * runs, as in a timer, it does not throw: the refusal is logged, the turn is undone, and a new instance starts.
    */
   set(key: string, value: unknown): void;
   /** Returns false if there was no such key. The value is in no backup that begins a minute later. */
@@ -143,7 +156,7 @@ export function classMadeBy(make: () => AnyActor): unknown {
 
 /**
  * A named object with storage and clients, which one node at a time runs. Extend it with the handlers that you need. A
- * handler may be asynchronous; others then run while it waits.
+ * handler may be asynchronous; others then run while it waits. One that throws before its first `await` changes nothing.
  *
  * A class with `static events`, from `defineEvents()`, may also have the fields `calls` and `serverCalls`, and a method
  * `view(connection)` that returns what one client may see. `Of` is the type of those events. `static version` is a whole
@@ -232,11 +245,11 @@ export abstract class Actor<Of = Events> {
 
   /** Called first in each instance. All other handlers wait for it. If it fails, the start is repeated later. */
   onStart?(context: StartContext): unknown;
-  /** Called for a new connection, and in a new instance for each earlier one. Its messages wait for the result. */
+  /** Called for a new connection, and in a new instance for each earlier one. Its messages wait for the result, and so do broadcasts to it. */
   onConnect?(connection: ActorConnection<Of>, context: ConnectContext): unknown;
   /** Called for each message, in the client's order. If it fails, the connection closes with 1011. */
   onMessage?(connection: ActorConnection<Of>, data: string | Bytes): unknown;
-  /** Called when a connection has ended. */
+  /** Follows each `onConnect` when the connection has ended: in a later instance, if this one has ended first. */
   onClose?(connection: ActorConnection<Of>, code: number, reason: string): unknown;
   /** Answers `request()` of a server with text or bytes. Clients cannot call it. */
   onRequest?(data: string | Bytes): unknown;

@@ -7,7 +7,7 @@ export class AlarmOrder {
   readonly #sorted: NamedAlarm[];
 
   constructor(alarms: Iterable<NamedAlarm>) {
-    this.#sorted = [...alarms].sort(([, [one]], [, [other]]) => one - other);
+    this.#sorted = [...alarms].sort(([, one], [, other]) => one.time - other.time);
   }
 
   /** Earliest first. Changes with each call of `replace()`. */
@@ -17,11 +17,11 @@ export class AlarmOrder {
 
   replace(name: string, before: PendingAlarm | undefined, alarm: PendingAlarm | null): void {
     if (before !== undefined) {
-      let at = this.#placeAfter(before[0]) - 1;
+      let at = this.#placeAfter(before.time) - 1;
       while (at > 0 && this.#sorted[at]?.[0] !== name) at--;
       this.#sorted.splice(at, 1);
     }
-    if (alarm !== null) this.#sorted.splice(this.#placeAfter(alarm[0]), 0, [name, alarm]);
+    if (alarm !== null) this.#sorted.splice(this.#placeAfter(alarm.time), 0, [name, alarm]);
   }
 
   #placeAfter(time: number): number {
@@ -29,8 +29,8 @@ export class AlarmOrder {
     let high = this.#sorted.length;
     while (low < high) {
       const middle = (low + high) >> 1;
-      const [, [timeThere]] = this.#sorted[middle] as NamedAlarm;
-      if (timeThere <= time) low = middle + 1;
+      const [, there] = this.#sorted[middle] as NamedAlarm;
+      if (there.time <= time) low = middle + 1;
       else high = middle;
     }
     return low;

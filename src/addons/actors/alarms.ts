@@ -5,9 +5,10 @@ import { isName } from "../../lib/ids.ts";
 import { TIMER_MS_MAX } from "../../lib/limits.ts";
 import { isPlainObject } from "../../lib/plain_object.ts";
 import type { AlarmOptions } from "./actor.ts";
-import { type PendingAlarm, UNNAMED } from "./contents.ts";
-import { ACTOR_NAME_BYTES_MAX, type Context, demandUpgradedPeers } from "./context.ts";
-import { type Handlers, isInterruption } from "./handlers.ts";
+import { type PendingAlarm, put, UNNAMED } from "./contents.ts";
+import { ACTOR_NAME_BYTES_MAX, type Context } from "./context.ts";
+import type { Handlers } from "./handlers.ts";
+import type { Life } from "./life.ts";
 import type { State } from "./state.ts";
 import type { Turn } from "./turn.ts";
 import { HORIZON_MS } from "./wake_ups.ts";
@@ -19,18 +20,17 @@ export const NAMED_ALARMS_MAX = 1_000;
 const PUT_OFF_MS = 10_000;
 /** An alarm that rings more than this many ms after its time counts as late. */
 const LATE_MS = 1_000;
+/** By how many ms the clock of the node that wakes an actor may be ahead. */
+const WAKING_MS = 1_000;
 /** The latest time that a `Date` can have. */
 const TIME_MAX = 8.64e15;
 
-/** The instance, as its alarms see it. */
-interface Owner {
+interface Parts {
   readonly key: string;
-  readonly state: State;
-  readonly handlers: Handlers;
+  readonly life: Life;
   readonly turn: Turn;
-  readonly isRunning: boolean;
-  /** Whether the actor has taken `this.signal`. */
-  readonly hasSignal: boolean;
+  readonly handlers: Handlers;
+  readonly state: State;
 }
 
 /** One call of `onAlarm`. */
@@ -40,6 +40,8 @@ interface Job {
   isReplaced: boolean;
   /** Whether the handler has taken its signal. */
   hasSignal: boolean;
+  /** Made when somebody waits for the job. */
+  end?: PromiseWithResolvers<void>;
 }
 
 interface Retry {
@@ -50,41 +52,93 @@ interface Retry {
 /** Rings the alarms of an instance. The state keeps each until its `onAlarm` has succeeded. All maps are by name. */
 export class Alarms {
   readonly #context: Context;
-  readonly #owner: Owner;
+  readonly #parts: Parts;
   readonly #jobs = new Map<string, Job>();
   readonly #retries = new Map<string, Retry>();
+  /** While `onStart` runs: the alarms that it cannot put off. */
+  #overdue: Set<PendingAlarm> | undefined;
+  /** What `onStart` has set in their place. Each follows when its predecessor has rung. */
+  #successors: Map<string, PendingAlarm> | undefined;
   #timer: Timer | undefined;
 
-  constructor(context: Context, owner: Owner) {
+  constructor(context: Context, parts: Parts) {
     this.#context = context;
-    this.#owner = owner;
+    this.#parts = parts;
+  }
+
+  get hasJobs(): boolean {
+    return this.#jobs.size > 0;
+  }
+
+  /** Resolves when the jobs that run now have ended. */
+  jobsEnded(): Promise<unknown> {
+    return Promise.all(
+      Array.from(this.#jobs.values(), (job) => (job.end ??= Promise.withResolvers()).promise),
+    );
+  }
+
+  /**
+   * Must be called before the actor is made. A periodic job that `onStart` sets would otherwise be put off by each start,
+   * and never ring. The cluster starts an actor ahead of its alarm.
+   */
+  starting(isForAlarm: boolean): void {
+    const until = this.#context.time.wallTime() + (isForAlarm ? HORIZON_MS + WAKING_MS : 0);
+    this.#overdue = new Set(this.#parts.state.alarms.values().filter(({ time }) => time <= until));
+  }
+
+  started(): void {
+    this.#overdue = undefined;
   }
 
   /** Whether no wake-up would start the actor in time. */
   get isNear(): boolean {
-    return (this.#owner.state.nextAlarm ?? Infinity) <= this.#context.time.wallTime() + HORIZON_MS;
+    return (this.#parts.state.nextAlarm ?? Infinity) <= this.#context.time.wallTime() + HORIZON_MS;
   }
 
   get(options: Pick<AlarmOptions, "name"> | undefined): number | null {
     const name = this.#nameIn(options);
     const isRinging = this.#jobs.get(name)?.isReplaced === false;
-    return isRinging ? null : this.#owner.state.alarms.get(name)?.[0] ?? null;
+    return isRinging ? null : this.#parts.state.alarms.get(name)?.time ?? null;
   }
 
   set(given: number | Date | null, options: AlarmOptions | undefined): void {
     const name = this.#nameIn(options);
     const time = given instanceof Date ? given.getTime() : given;
-    if (time === null) {
-      this.#owner.state.deleteAlarm(name);
-    } else {
-      this.#check(name, time, options?.data);
-      this.#owner.state.setAlarm(name, Math.ceil(time), options?.data);
+    const { state, turn } = this.#parts;
+    if (time !== null) this.#check(name, time, options?.data);
+    const alarm = time === null ? null : state.newAlarm(name, Math.ceil(time), options?.data);
+    if (alarm === undefined) return;
+    if (alarm !== null && this.#wouldPutOffOverdue(name, alarm)) {
+      return void (this.#successors ??= new Map()).set(name, alarm);
     }
-    this.#retries.delete(name);
     const job = this.#jobs.get(name);
-    if (job !== undefined) job.isReplaced = true;
-    if (time === null) job?.ending.abort(new FlotillaError("aborted", "the alarm was cancelled"));
+    const isReplaced = job?.isReplaced === true;
+    const retry = this.#retries.get(name) ?? null;
+    let isUndone = false;
+    state.demandWritable();
+    turn.onUndo(() => {
+      isUndone = true;
+      put(this.#retries, name, retry);
+      if (job !== undefined) job.isReplaced = isReplaced;
+      this.arm();
+    });
+    state.setAlarm(name, alarm);
+    this.#retries.delete(name);
+    this.#successors?.delete(name);
     this.arm();
+    if (job === undefined) return;
+    job.isReplaced = true;
+    if (alarm !== null) return;
+    // A signal cannot be taken back, so it waits until the handler that cancels can no longer be undone.
+    turn.later(() => {
+      if (!isUndone) job.ending.abort(new FlotillaError("aborted", "the alarm was cancelled"));
+    });
+  }
+
+  #wouldPutOffOverdue(name: string, { time }: PendingAlarm): boolean {
+    const earlier = this.#parts.state.alarms.get(name);
+    if (earlier === undefined || this.#overdue?.has(earlier) !== true) return false;
+    return time > Math.max(earlier.time, this.#context.time.wallTime());
   }
 
   #nameIn(options: AlarmOptions = {}): string {
@@ -110,10 +164,7 @@ export class Alarms {
       }
       return;
     }
-    const { state, key } = this.#owner;
-    if (!state.isFormat2) {
-      demandUpgradedPeers(this.#context, `set an alarm with a name in the actor ${shown(key)}`);
-    }
+    const { state } = this.#parts;
     if (!state.alarms.has(name) && state.namedAlarms >= NAMED_ALARMS_MAX) {
       throw this.#refusal(
         "too-large",
@@ -123,14 +174,14 @@ export class Alarms {
   }
 
   #refusal(code: FlotillaError["code"], why: string): FlotillaError {
-    return new FlotillaError(code, `cannot set the alarm of the actor ${shown(this.#owner.key)}: ${why}`);
+    return new FlotillaError(code, `cannot set the alarm of the actor ${shown(this.#parts.key)}: ${why}`);
   }
 
   /** When the next alarm must ring. Infinity if none must. */
   get nextDue(): number {
-    const { state, isRunning } = this.#owner;
+    const { state, life } = this.#parts;
     let next = Infinity;
-    for (const [name, [time]] of isRunning ? state.alarmsByTime : []) {
+    for (const [name, { time }] of life.isRunning ? state.alarmsByTime : []) {
       if (time >= next) break;
       next = Math.min(next, this.#dueTime(name));
     }
@@ -156,27 +207,30 @@ export class Alarms {
 
   /** An alarm waits for the earlier job of its name, so that the two cannot overlap. */
   #dueTime(name: string): number {
-    const alarm = this.#owner.state.alarms.get(name);
+    const alarm = this.#parts.state.alarms.get(name);
     if (alarm === undefined || this.#jobs.has(name)) return Infinity;
-    return Math.max(alarm[0], this.#retries.get(name)?.time ?? 0);
+    return Math.max(alarm.time, this.#retries.get(name)?.time ?? 0);
   }
 
   ringDue(): void {
-    const { state } = this.#owner;
+    const { state, life, turn } = this.#parts;
     const now = this.#context.time.wallTime();
     const { alarmsByTime } = state;
-    const firstLater = alarmsByTime.findIndex(([, [time]]) => time > now);
+    const firstLater = alarmsByTime.findIndex(([, { time }]) => time > now);
     const reached = firstLater < 0 ? alarmsByTime : alarmsByTime.slice(0, firstLater);
     for (const [name, alarm] of reached.filter(([name]) => this.#dueTime(name) <= now)) {
-      // An earlier handler may have changed this alarm, or ended the instance.
-      if (this.#owner.isRunning && state.alarms.get(name) === alarm) this.#ring(name, alarm);
+      void turn.next(() => {
+        // An earlier handler may have changed this alarm, or ended the instance.
+        const isDue = life.isRunning && state.alarms.get(name) === alarm && this.#dueTime(name) <= now;
+        if (isDue) this.#ring(name, alarm);
+      });
     }
     this.arm();
   }
 
   #ring(name: string, alarm: PendingAlarm): void {
     const { cluster: { node: { tally } } } = this.#context;
-    const [time, data] = alarm;
+    const { time, data } = alarm;
     if (!this.#retries.has(name) && this.#context.time.wallTime() > time + LATE_MS) tally.actors.lateAlarms++;
     const job: Job = { ending: new AbortController(), isReplaced: false, hasSignal: false };
     const { signal } = job.ending;
@@ -189,33 +243,35 @@ export class Alarms {
       },
     };
     this.#jobs.set(name, job);
-    this.#owner.handlers.invoke({
+    this.#parts.handlers.invoke({
       name: "onAlarm",
       call: (actor) => actor.onAlarm?.(rung),
-      isInterruption: (thrown) => isInterruption(signal, thrown),
+      signal,
       ended: (outcome) => {
         this.#jobs.delete(name);
         this.#settle(name, alarm, job, outcome === "succeeded");
         this.arm();
+        job.end?.resolve();
       },
     });
   }
 
   #settle(name: string, alarm: PendingAlarm, job: Job, hasSucceeded: boolean): void {
     const { cluster: { node: { random } } } = this.#context;
-    const { state, turn } = this.#owner;
+    const { state, turn, life } = this.#parts;
     if (turn.isDropped) {
       if (!hasSucceeded && state.alarms.get(name) === alarm) {
-        state.putOffAlarm(name, this.#context.time.wallTime() + PUT_OFF_MS);
+        state.setAlarm(name, { ...alarm, time: Math.ceil(this.#context.time.wallTime()) + PUT_OFF_MS });
       }
       return;
     }
     // A handler that knows of the handover may resolve although it has not finished.
-    const isFinished = hasSucceeded && !job.hasSignal && !this.#owner.hasSignal;
+    const isFinished = hasSucceeded && !job.hasSignal && !life.hasSignal;
     if (job.isReplaced || (job.ending.signal.aborted && !isFinished)) return;
     if (hasSucceeded) {
       this.#retries.delete(name);
-      state.deleteAlarm(name);
+      state.setAlarm(name, this.#successors?.get(name) ?? null);
+      this.#successors?.delete(name);
       return;
     }
     const pauses = this.#retries.get(name)?.pauses ??
@@ -225,7 +281,7 @@ export class Alarms {
 
   /** Returns whether a wake-up that is due can be deleted, once the next record is kept. */
   outlives(wakeUp: string): boolean {
-    const { state } = this.#owner;
+    const { state } = this.#parts;
     if (state.wakeUp !== wakeUp) return true;
     if (this.isNear) return false;
     state.wakeUp = null;

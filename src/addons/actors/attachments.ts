@@ -3,14 +3,14 @@ import { NOT_HANDLED } from "../../server/gateway/client.ts";
 import { Backoff } from "../../lib/backoff.ts";
 import { hex } from "../../lib/bytes.ts";
 import { sleep } from "../../lib/clock.ts";
-import { hasCode, reasonOf, shown } from "../../lib/errors.ts";
+import { FlotillaError, hasCode, reasonOf, shown } from "../../lib/errors.ts";
 import { ACTOR_ERASED, CLOSE } from "../../lib/net/close_codes.ts";
 import { errorOf } from "../../peers/rpc/errors.ts";
 import { isForeignStore } from "../../store/log/refusals.ts";
 import { HOLDS_TOO_MUCH } from "./budget.ts";
-import { type Context, demandUpgradedPeers, HOST_MS, isTooOld, lost } from "./context.ts";
+import { type Context, HOST_MS, isTooOld, knowsRepeats, laterVersion, lost } from "./context.ts";
 import type { Caller, Locator } from "./locator.ts";
-import type { Batch, Closing, Data, Hello, NumberedReply, Receipt } from "./peers.ts";
+import type { Batch, Closing, Data, Hello, NumberedReply, Origin, Receipt } from "./peers.ts";
 
 /** How many messages of a client are at the host at once, and about how many bytes. */
 export const AT_HOST_MAX = 256;
@@ -29,14 +29,18 @@ const FOREIGN_STORE: Closing = [CLOSE.tryAgainLater, "the store of this node bel
 
 /** A client of an actor that has connected to this node. */
 export interface Arrival
-  extends Caller, Pick<Hello, "connectionId" | "userId" | "info" | "url" | "headers" | "hasMoved"> {
+  extends
+    Caller,
+    Pick<Hello, "connectionId" | "userId" | "address" | "info" | "url" | "headers" | "hasMoved"> {
   readonly key: string;
   readonly sink: Pick<ClientSink, "close" | "standing" | "isClosing">;
 }
 
 interface Waiting {
-  readonly data: Data;
-  readonly isCall: boolean;
+  data: Data;
+  /** An `awaited` message is done when its handler has ended, and any other when it is taken. */
+  readonly kind: "message" | "awaited" | "call";
+  origin?: Origin | undefined;
   resolve(): void;
   reject(thrown: unknown): void;
 }
@@ -52,7 +56,7 @@ export class Attachment {
   readonly #over: () => void;
   readonly #caller: Caller;
   readonly #waiting: Waiting[] = [];
-  /** The calls without a reply, by their number. */
+  /** The calls and the awaited messages without a reply, by their number. */
   #calls: Map<number, PromiseWithResolvers<string>> | undefined;
   /** The number of the first waiting message. */
   #first = 1;
@@ -89,13 +93,14 @@ export class Attachment {
 
   /** Undefined while this node has no heartbeat. */
   get hello(): Hello | undefined {
-    const { connectionId, userId, holder, info, url, headers, hasMoved } = this.arrival,
-      run = this.#context.cluster.node.leases.own;
+    const { connectionId, userId, address, holder, info, url, headers, hasMoved } = this.arrival;
+    const run = this.#context.cluster.node.leases.own;
     if (run === undefined) return undefined;
     return {
       id: this.id,
       connectionId,
       userId,
+      address,
       holder,
       info,
       run,
@@ -110,21 +115,29 @@ export class Attachment {
   send(data: Data): Promise<void> {
     if (this.#state === "over") return Promise.reject(NOT_HANDLED);
     return new Promise((resolve, reject) => {
-      this.#waiting.push({ data, isCall: false, resolve, reject });
+      this.#waiting.push({ data, kind: "message", resolve, reject });
       this.#call();
     });
   }
 
+  /** Resolves when `onMessage` has ended, and its writes are kept. Rejects with a `FlotillaError`. */
+  sendAwaited(data: Data): Promise<string> {
+    return this.#ask(data, "awaited", undefined);
+  }
+
   /** Resolves with the reply to a call, once its writes are kept. Rejects with a `FlotillaError`. */
-  async call(data: Data): Promise<string> {
-    if (this.#state === "over") throw NOT_HANDLED;
-    demandUpgradedPeers(this.#context, "call an actor");
+  call(data: Data, origin?: Origin): Promise<string> {
+    return this.#ask(data, "call", origin);
+  }
+
+  #ask(data: Data, kind: "awaited" | "call", origin: Origin | undefined): Promise<string> {
+    if (this.#state === "over") return Promise.reject(NOT_HANDLED);
     const reply = Promise.withResolvers<string>();
     this.#calls ??= new Map();
     this.#calls.set(this.#first + this.#waiting.length, reply);
-    this.#waiting.push({ data, isCall: true, resolve: () => {}, reject: reply.reject });
+    this.#waiting.push({ data, kind, origin, resolve: () => {}, reject: reply.reject });
     this.#call();
-    return await reply.promise;
+    return reply.promise;
   }
 
   replied([number, reply]: NumberedReply): void {
@@ -243,15 +256,47 @@ export class Attachment {
       bytes += data.length;
       messages.push(data);
     }
-    const calls = this.#calls &&
-      messages.flatMap((_, at) => this.#waiting[at]?.isCall === true ? first + at : []);
-    return { key, id, hello, first, messages, calls };
+    const batch = { key, id, hello, first, messages };
+    return this.#calls === undefined ? batch : this.#withCalls(batch, host);
   }
 
-  #take({ handled, replies = [], pending, needsHello, close, isFinal }: Receipt, { end }: Batch): void {
+  #withCalls(batch: Batch, host: string): Batch {
+    const { key, id, hello, first } = batch;
+    const sent = this.#waiting.slice(0, batch.messages.length);
+    const numbersOf = (kind: Waiting["kind"]): number[] | undefined => {
+      const numbers = sent.flatMap((each, at) => each.kind === kind ? first + at : []);
+      return numbers.length > 0 ? numbers : undefined;
+    };
+    for (const [at, each] of sent.entries()) {
+      if (each.origin?.[2] === undefined || knowsRepeats(this.#context, host)) continue;
+      // That host would run the call again. An empty one keeps its number.
+      this.#failCalls((number) => number === first + at);
+      each.data = "";
+      each.origin = undefined;
+    }
+    return {
+      key,
+      id,
+      hello,
+      first,
+      messages: sent.map(({ data }) => data),
+      calls: numbersOf("call"),
+      origins: sent.map(({ origin }) => origin ?? null),
+      awaited: numbersOf("awaited"),
+      version: laterVersion(this.#context, key),
+    };
+  }
+
+  #take(
+    { handled, replies = [], pending, needsHello, close, isFinal }: Receipt,
+    { end, awaited = [] }: Batch,
+  ): void {
     if (this.#state === "over") return;
     this.#wasAdmitted = true;
     for (const reply of replies) this.replied(reply);
+    for (const number of awaited) {
+      if (number <= handled && pending?.includes(number) !== true) this.replied([number, ""]);
+    }
     for (const { resolve } of this.#waiting.splice(0, Math.max(handled + 1 - this.#first, 0))) resolve();
     this.#first = Math.max(this.#first, handled + 1);
     // `handled` may be lower than before, because a call that has written nothing yet is in no record.
@@ -323,6 +368,12 @@ export class Attachments {
 
   /** See `Calls.fetch`. */
   fetch(key: string, host: string): Hello[] {
+    if (this.#context.cluster.node.leases.own === undefined && this.#byActor.has(key)) {
+      throw new FlotillaError(
+        "unavailable",
+        "cannot name the clients: this node has lost touch with the store",
+      );
+    }
     const attachments = [...this.#byActor.get(key)?.values() ?? []];
     return attachments.flatMap((attachment) => attachment.helloFor(host) ?? []);
   }

@@ -1,12 +1,15 @@
 /** The typed calls and events of an actor, in the wire format of ../events/wire.ts. */
 import { FlotillaError, shown } from "../../lib/errors.ts";
 import { isPromise } from "../../lib/is_promise.ts";
+import { isPlainObject } from "../../lib/plain_object.ts";
+import { type CarriedError, carriedError } from "../../peers/rpc/errors.ts";
 import { check, type Checked, checkEvent } from "../events/check.ts";
 import type { Events, Schema } from "../events/contract.ts";
 import { decode, decodeError, encode, encodeError, InvalidDataError } from "../events/wire.ts";
 import type { ActorConnection, AnyActor } from "./actor.ts";
 import { lost } from "./context.ts";
 import type { Outcome } from "./handlers.ts";
+import type { Turn } from "./turn.ts";
 
 export type Table = "calls" | "serverCalls";
 type Functions = Readonly<Record<string, (input: unknown, connection?: ActorConnection) => unknown>>;
@@ -38,35 +41,82 @@ function functionsOf(actor: AnyActor, table: Table): Functions {
   return (actor as unknown as Partial<Record<Table, Functions>>)[table] ?? {};
 }
 
-/**
- * Checks a call, runs its function, and returns the reply. That is synchronous if the schemas and the function are, so
- * that the call's number and its writes go into one record. Throws what the function throws, except a refusal.
- */
-export function answer(
-  actor: AnyActor,
-  events: Events,
+/** A call whose input has been through its schema. */
+export interface CheckedCall {
+  /** Whether a later class might understand it better: this one lacks its name, or has dropped a key of its input. */
+  readonly isStrange: boolean;
+  /** The reply to a call that reaches no function. */
+  readonly refusal?: string | CarriedError;
+  /**
+   * Runs the function, and returns the reply: at once if the function and the schema of its output are synchronous, so that
+   * the reply and the writes go into one record. Throws what the function throws, except a refusal.
+   */
+  run(actor: AnyActor, turn: Turn, connection?: ActorConnection): string | CarriedError | Promise<string>;
+}
+
+export function refusedCall(refusal: string | CarriedError, isStrange = false): CheckedCall {
+  return { isStrange, refusal, run: () => refusal };
+}
+
+/** Returns a promise only for an asynchronous schema. Never fails: what a schema throws, `run()` throws. */
+export function checkCall(
+  key: string,
+  events: Events | undefined,
   table: Table,
   request: unknown,
-  connection?: ActorConnection,
-): string | Promise<string> {
+): CheckedCall | Promise<CheckedCall> {
   const { call: name, data } = decode(request);
-  const calls = events[table] ?? {};
+  const calls = events?.[table] ?? {};
   if (typeof name !== "string" || !Object.hasOwn(calls, name)) {
-    return encodeError(new InvalidDataError(`the actor has no call ${shown(name)}`));
+    const why = events === undefined ? "its class has no static events" : `it has no call ${shown(name)}`;
+    const error = new FlotillaError("unsupported", `cannot call the actor ${shown(key)}: ${why}`);
+    return refusedCall(carriedError(error), typeof name === "string");
   }
   const { input, output } = calls[name] ?? {};
-  const run = (checked: Checked): string | Promise<string> => {
-    if (checked instanceof InvalidDataError) return encodeError(checked);
+  const callWith = (checked: Checked): CheckedCall => {
+    if (checked instanceof InvalidDataError) return refusedCall(encodeError(checked));
     const finish = (result: unknown): string | Promise<string> => replyWith(output, result, name);
-    let result: unknown;
-    try {
-      result = functionsOf(actor, table)[name]?.call(actor, checked.value, connection);
-    } catch (thrown) {
-      return refusalFor(thrown);
-    }
-    return isPromise(result) ? Promise.resolve(result).then(finish, refusalFor) : finish(result);
+    const run: CheckedCall["run"] = (actor, turn, connection) => {
+      let result: unknown;
+      try {
+        result = turn.attempt(() => functionsOf(actor, table)[name]?.call(actor, checked.value, connection));
+      } catch (thrown) {
+        return refusalFor(thrown);
+      }
+      return isPromise(result) ? Promise.resolve(result).then(finish, refusalFor) : finish(result);
+    };
+    const isDropped = input === undefined && data !== undefined && data !== null;
+    return { isStrange: isDropped || losesKey(data, checked.value), run };
   };
-  return then(check(input, data, () => `the input of the call ${shown(name)}`), run);
+  try {
+    const checked = check(input, data, () => `the input of the call ${shown(name)}`);
+    return isPromise(checked)
+      ? Promise.resolve(checked).then(callWith, failingCall)
+      : callWith(checked as Checked);
+  } catch (thrown) {
+    return failingCall(thrown);
+  }
+}
+
+function failingCall(thrown: unknown): CheckedCall {
+  return {
+    isStrange: false,
+    run: () => {
+      throw thrown;
+    },
+  };
+}
+
+/** Whether a schema's output lacks a key of its input, at any depth at which both are objects or lists. */
+function losesKey(given: unknown, checked: unknown): boolean {
+  if (given === checked) return false;
+  if (Array.isArray(given)) {
+    return Array.isArray(checked) && given.some((item, at) => losesKey(item, checked[at]));
+  }
+  if (!isPlainObject(given) || !isPlainObject(checked)) return false;
+  return Object.entries(given).some(([key, item]) =>
+    !(key in checked) || losesKey(item, Reflect.get(checked, key))
+  );
 }
 
 function replyWith(output: Schema | undefined, result: unknown, name: string): string | Promise<string> {
@@ -110,11 +160,4 @@ export function failureOf(
   if (outcome === "interrupted") return lost(key, `a handover has interrupted ${handler}`);
   const why = `${handler} has failed; its host's log says why`;
   return new FlotillaError("handler-failed", `cannot get a reply from the actor ${shown(key)}: ${why}`);
-}
-
-export function withoutCalls(key: string): FlotillaError {
-  return new FlotillaError(
-    "unsupported",
-    `cannot call the actor ${shown(key)}: its class has no static events`,
-  );
 }

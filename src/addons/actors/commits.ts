@@ -10,15 +10,18 @@ export const SLACK_BYTES = 65_536;
 /** Is called with the reason if the instance ends first, or drops the turn. */
 type Output = (failure?: unknown) => void;
 
-/** The instance, as its commits see it. */
-interface Owner {
+interface Parts {
   readonly key: string;
   readonly state: State;
   readonly journal: Journal;
   readonly turn: Turn;
-  /** Returns the output that sends the views, if they may have changed. */
+}
+
+interface CommitEvents {
+  /** Called before a record is cut. Returns the output that sends the views, if they may have changed. */
   computeViews(): (() => void) | undefined;
-  end(failure: unknown): void;
+  /** Called when a record cannot be kept. */
+  failed(failure: unknown): void;
 }
 
 /** Commits the changes of an instance, one record at a time, and holds each output back until all before it is kept. */
@@ -26,7 +29,8 @@ export class Commits {
   /** Set once no further change is committed. */
   refusal: unknown;
   readonly #context: Context;
-  readonly #owner: Owner;
+  readonly #parts: Parts;
+  readonly #events: CommitEvents;
   #held: Output[] = [];
   #isScheduled = false;
   /** The outputs that wait for the record under way. */
@@ -39,17 +43,18 @@ export class Commits {
   #purgeFiledAt: number | undefined;
   #failure: unknown;
 
-  constructor(context: Context, owner: Owner) {
+  constructor(context: Context, parts: Parts, events: CommitEvents) {
     this.#context = context;
-    this.#owner = owner;
+    this.#parts = parts;
+    this.#events = events;
   }
 
   get isIdle(): boolean {
-    return !this.#isScheduled && this.#behind === undefined;
+    return !this.#isScheduled && this.#behind === undefined && this.#parts.turn.isFree;
   }
 
   get isOutgrown(): boolean {
-    const { journal, state } = this.#owner;
+    const { journal, state } = this.#parts;
     return journal.bytes > 2 * state.snapshotBytes + SLACK_BYTES;
   }
 
@@ -62,12 +67,12 @@ export class Commits {
   hold(output: Output): void {
     if (this.refusal !== undefined) return output(this.refusal);
     this.#held.push(output);
-    this.#owner.turn.onDrop(this.#dropLatest);
+    this.#parts.turn.onDrop(this.#dropLatest);
     this.schedule();
   }
 
   readonly #dropLatest = (): void =>
-    this.#held.pop()?.(lost(this.#owner.key, "a handler has failed, so it starts again from its storage"));
+    this.#held.pop()?.(lost(this.#parts.key, "a handler has failed, so it starts again from its storage"));
 
   /** Until `resume()`, nothing is committed and no output leaves, so that all changes meanwhile go into one record. */
   pause(): void {
@@ -92,12 +97,12 @@ export class Commits {
 
   /** Replaces the journal with a snapshot if it has deleted values. */
   purge(): void {
-    if (this.#owner.state.hasDeleted) this.snapshot();
+    if (this.#parts.state.hasDeleted) this.snapshot();
   }
 
   snapshot(): void {
     this.#needsSnapshot = true;
-    this.#owner.state.changed();
+    this.#parts.state.changed();
   }
 
   schedule(): void {
@@ -105,15 +110,15 @@ export class Commits {
     this.#isScheduled = true;
     queueMicrotask(() => {
       this.#isScheduled = false;
-      this.#owner.turn.bytes = 0;
       this.#step();
     });
   }
 
   #step(): void {
-    const { state, turn } = this.#owner;
+    const { state, turn } = this.#parts;
+    if (!turn.isFree) return;
     turn.keep();
-    if (this.#behind !== undefined || this.refusal !== undefined || turn.isInDoubt || this.#isPaused) return;
+    if (this.#behind !== undefined || this.refusal !== undefined || this.#isPaused) return;
     this.#holdViews();
     const outputs = this.#held;
     this.#held = [];
@@ -125,12 +130,12 @@ export class Commits {
       this.#behind = undefined;
       this.#release(kept);
       this.#step();
-    }, (thrown: unknown) => this.#owner.end(thrown));
+    }, (thrown: unknown) => this.#events.failed(thrown));
   }
 
   /** The views go first, so that a client has its new one when it gets an event or a reply. */
   #holdViews(): void {
-    const send = this.#owner.computeViews();
+    const send = this.#events.computeViews();
     if (send === undefined) return;
     this.#held.unshift((failure) => {
       if (failure === undefined) send();
@@ -139,14 +144,14 @@ export class Commits {
 
   /** Takes the changes so far. Returns the function that commits them. */
   #cut(): () => Promise<void> {
-    const { key, state, journal } = this.#owner;
+    const { key, state, journal } = this.#parts;
     const { isEmpty } = state;
     const isSnapshot = this.#needsSnapshot || this.isOutgrown;
     const leavesDeleted = state.hasDeleted && !isSnapshot;
     const wakeUps = wakeUpsFor(this.#context, state, leavesDeleted && this.#purgeFiledAt === undefined);
     const mayOverfill = state.addsNothing(isSnapshot);
     const body = state.cut(isSnapshot);
-    const version = state.isFormat2 ? state.version : undefined;
+    const { version } = state;
     this.#purgeFiledAt = leavesDeleted ? this.#purgeFiledAt ?? this.#context.clock.now() : undefined;
     this.#needsSnapshot = false;
     return async () => {
@@ -156,10 +161,10 @@ export class Commits {
   }
 
   #release(outputs: readonly Output[]): void {
-    const { key, journal } = this.#owner;
+    const { key, journal } = this.#parts;
     // Without a write, nothing else would stop a host that another one has replaced.
     if (this.#context.cluster.node.leases.own !== journal.run) {
-      this.#owner.end(lost(key, "its host has lost touch with the store"));
+      this.#events.failed(lost(key, "its host has lost touch with the store"));
     }
     for (const output of outputs) output(this.#failure);
   }
@@ -168,7 +173,7 @@ export class Commits {
   async close(refusal: unknown): Promise<void> {
     this.#holdViews();
     this.refusal = refusal;
-    const commit = this.#owner.state.isDirty ? this.#cut() : undefined;
+    const commit = this.#parts.state.isDirty ? this.#cut() : undefined;
     await this.#underWay;
     if (this.#failure === undefined) await commit?.();
     this.#release(this.#held.splice(0));

@@ -4,12 +4,11 @@ import type { Clock } from "../../lib/clock.ts";
 import { FlotillaError, hasCode, reasonOf, shown } from "../../lib/errors.ts";
 import { isName } from "../../lib/ids.ts";
 import { within } from "../../lib/within.ts";
-import { ACTORS_2 } from "../../peers/link/capabilities.ts";
-import type { Session } from "../../peers/link/contract.ts";
+import { ACTORS_3 } from "../../peers/link/capabilities.ts";
 import type { StoreTime } from "../../store/log/store_time.ts";
 import type { Budget } from "./budget.ts";
 import type { ActorFinder } from "./handle_contract.ts";
-import type { Kind } from "./kind.ts";
+import { FIRST_VERSION, type Kind } from "./kind.ts";
 import type { Peers } from "./peers.ts";
 
 /** How long a client or a request waits for a host, in ms. */
@@ -56,15 +55,19 @@ export function nameOf(key: string): string {
   return key.slice(key.indexOf("/") + 1);
 }
 
-/** Throws `unsupported` while a node of release 0.5 runs, which could become the host. `action` completes "cannot …". */
-export function demandUpgradedPeers({ cluster }: Context, action: string): void {
-  // A peer that has only just connected has named no capabilities yet, and counts as not there.
-  const isOld = ({ capabilities }: Session): boolean => capabilities.size > 0 && !capabilities.has(ACTORS_2);
-  if (![...cluster.node.links.sessions()].some(isOld)) return;
-  throw new FlotillaError(
-    "unsupported",
-    `cannot ${action}: a node of release 0.5 still runs; upgrade all nodes first`,
-  );
+/**
+ * False for a host that would not know a call that it has taken before, if that comes from another node or connection. A
+ * peer that has only just connected has named no capabilities yet.
+ */
+export function knowsRepeats({ cluster }: Context, host: string): boolean {
+  const capabilities = cluster.node.links.session(host)?.capabilities;
+  return capabilities === undefined || capabilities.size === 0 || capabilities.has(ACTORS_3);
+}
+
+/** Returns the version of this node's class, if that may be later than the host's. */
+export function laterVersion({ kinds }: Context, key: string): number | undefined {
+  const version = kinds.get(kindOf(key))?.statics.version ?? FIRST_VERSION;
+  return version > FIRST_VERSION ? version : undefined;
 }
 
 export function tooOld(key: string, stored: number, own: number): FlotillaError {

@@ -9,6 +9,11 @@ export interface ActorRequestOptions {
   readonly timeoutMs?: number | undefined;
   /** Ends the wait, but not the handler. */
   readonly signal?: AbortSignal | undefined;
+  /**
+   * Lets any node repeat the call for five minutes, as after `timeout` or `node-lost`. The handler runs once, and each repeat
+   * gets its result or its error. Choose one for each piece of work, such as the id of a payment.
+   */
+  readonly id?: string | undefined;
 }
 
 /** What `ActorHandle.repair()` changes. */

@@ -2,6 +2,7 @@ import { describeThrown, shown } from "../../lib/errors.ts";
 import { isPromise } from "../../lib/is_promise.ts";
 import type { AnyActor } from "./actor.ts";
 import type { Context } from "./context.ts";
+import type { Life } from "./life.ts";
 import type { Turn } from "./turn.ts";
 
 /** While so many handlers of an instance have not ended, its messages and requests wait. */
@@ -16,14 +17,12 @@ export type Outcome = "succeeded" | "failed" | "interrupted";
 type Ended = (outcome: Outcome, result?: unknown) => void;
 
 /** The client that has caused a call, and the size of its message. */
-interface Cause {
+export interface Cause {
   readonly holder: string | undefined;
   readonly bytes: number;
-  /** Its changes are dropped together with those of the handler. */
-  readonly begin?: () => void;
 }
 
-interface Invocation {
+export interface Invocation {
   /** For the log. */
   readonly name: string;
   readonly call: (actor: AnyActor) => unknown;
@@ -31,7 +30,7 @@ interface Invocation {
   readonly ended?: Ended | undefined;
   readonly cause?: Cause | undefined;
   /** For a handler that has a signal of its own. */
-  readonly isInterruption?: (thrown: unknown) => boolean;
+  readonly signal?: AbortSignal;
 }
 
 interface Call {
@@ -41,35 +40,40 @@ interface Call {
   isLogged?: boolean;
 }
 
-/** The instance, as its handlers see it. */
-interface Owner {
+interface Parts {
   readonly key: string;
+  readonly life: Life;
   readonly turn: Turn;
-  readonly signal: AbortSignal;
+}
+
+interface HandlerEvents {
   /** Called when a handler has run, and may have changed the actor's fields. */
   handled(): void;
-  /** Commits what is left after a dropped turn, and ends. */
-  restart(): void;
+  /** Called when a handler has failed for a refused write, and its turn is dropped. */
+  dropped(): void;
 }
 
 /** Calls the handlers of one instance, logs their failures, and knows which have not ended. */
 export class Handlers {
+  /** Undefined before the start, and once no further handler may be called. */
   actor: AnyActor | undefined;
   readonly #context: Context;
   readonly #key: string;
-  readonly #owner: Owner;
-  /** Whether the synchronous part of a handler runs. */
-  #isInside = false;
-  /** That of the outermost handler whose synchronous part runs. */
+  readonly #life: Life;
+  readonly #turn: Turn;
+  readonly #events: HandlerEvents;
+  /** That of the handler whose synchronous part runs. */
   #cause: Cause | undefined;
   /** Oldest first. */
   #running: Set<Call> | undefined;
   #nextEnd: PromiseWithResolvers<void> | undefined;
 
-  constructor(context: Context, owner: Owner) {
+  constructor(context: Context, { key, life, turn }: Parts, events: HandlerEvents) {
     this.#context = context;
-    this.#key = owner.key;
-    this.#owner = owner;
+    this.#key = key;
+    this.#life = life;
+    this.#turn = turn;
+    this.#events = events;
   }
 
   get count(): number {
@@ -81,7 +85,7 @@ export class Handlers {
    * sender of the longest message that is being handled, unless the application itself has a call running.
    */
   get author(): string | undefined {
-    if (this.#isInside) return this.#cause?.holder;
+    if (this.#turn.isInside) return this.#cause?.holder;
     let longest: Cause | undefined;
     for (const { cause } of this.#running ?? []) {
       if (cause === undefined) return undefined;
@@ -90,6 +94,7 @@ export class Handlers {
     return longest?.holder;
   }
 
+  /** Like `invoke()`, for a method of the actor. */
   run<Name extends HandlerName>(
     name: Name,
     args: Parameters<NonNullable<AnyActor[Name]>>,
@@ -101,32 +106,23 @@ export class Handlers {
     this.invoke({ name, call, ended, cause });
   }
 
+  /** Must be called within `Turn.next()` or `Turn.later()`. */
   invoke(invocation: Invocation): void {
     const { name, ended, cause } = invocation;
-    const { turn } = this.#owner;
-    // `connection.close()` calls `onClose` within the turn of another handler.
-    const isNested = this.#isInside;
+    const { actor } = this;
     let result: unknown;
-    if (!isNested) turn.keep();
-    turn.bytes = 0;
-    cause?.begin?.();
-    if (!isNested) this.#cause = cause;
-    this.#owner.handled();
-    this.#isInside = true;
+    this.#cause = cause;
+    this.#events.handled();
     try {
-      result = this.actor && invocation.call(this.actor);
+      result = actor && this.#turn.attempt(() => invocation.call(actor));
     } catch (thrown) {
-      this.#isInside = isNested;
-      if (isNested && turn.explains(thrown)) throw thrown;
       return this.#threw(invocation, thrown);
     }
-    this.#isInside = isNested;
-    if (!isNested) turn.keep();
     if (!isPromise(result)) return ended?.("succeeded", result);
     const call: Call = { name, cause, since: this.#context.clock.now() };
     (this.#running ??= new Set()).add(call);
     const succeeded = (value: unknown): void => {
-      this.#owner.handled();
+      this.#events.handled();
       ended?.("succeeded", value);
     };
     void result.then(succeeded, (thrown) => this.#threw(invocation, thrown)).finally(() => {
@@ -135,22 +131,22 @@ export class Handlers {
     });
   }
 
-  #threw(invocation: Invocation, thrown: unknown): void {
-    const { name, ended } = invocation;
-    const { turn, signal } = this.#owner;
-    const isRefused = this.actor !== undefined && turn.explains(thrown);
-    this.#owner.handled();
-    if (!isRefused && (isInterruption(signal, thrown) || invocation.isInterruption?.(thrown) === true)) {
-      return ended?.("interrupted");
-    }
+  #threw({ name, ended, signal }: Invocation, thrown: unknown): void {
+    const isRefused = this.actor !== undefined && this.#turn.explains(thrown);
+    const isInterrupted = isInterruption(this.#life.interruption, thrown) ||
+      isInterruption(signal?.reason, thrown);
+    this.#events.handled();
+    if (isInterrupted && !isRefused) return ended?.("interrupted");
     this.failed(name, thrown);
-    if (isRefused) {
-      turn.drop();
-      // Its fields may still have what was dropped.
-      this.actor = undefined;
-    }
+    if (isRefused) this.drop();
     ended?.("failed");
-    if (isRefused && name !== "onStart") this.#owner.restart();
+    if (isRefused && name !== "onStart") this.#events.dropped();
+  }
+
+  /** Drops the turn. No handler is called afterwards, because the actor's fields may still have what was dropped. */
+  drop(): void {
+    this.#turn.drop();
+    this.actor = undefined;
   }
 
   failed(name: string, thrown: unknown): void {
@@ -200,9 +196,9 @@ export class Handlers {
   }
 }
 
-/** Whether `thrown` is how `fetch()` and its like report that `signal` has fired. */
-export function isInterruption(signal: AbortSignal, thrown: unknown): boolean {
-  if (!signal.aborted) return false;
+/** Whether `thrown` is how `fetch()` and its like report that a signal has fired for `reason`. */
+function isInterruption(reason: unknown, thrown: unknown): boolean {
+  if (reason === undefined) return false;
   const { name, cause, code } = Object(thrown);
-  return thrown === signal.reason || cause === signal.reason || name === "AbortError" || code === "aborted";
+  return thrown === reason || cause === reason || name === "AbortError" || code === "aborted";
 }

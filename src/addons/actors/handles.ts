@@ -1,13 +1,14 @@
 /** Checks what servers ask of actors, and passes it on. */
 import { isBytes } from "../../lib/bytes.ts";
 import { FlotillaError, shown } from "../../lib/errors.ts";
+import { isName } from "../../lib/ids.ts";
 import { TIMER_MS_MAX } from "../../lib/limits.ts";
 import { checkOptions, whole } from "../../lib/option_rules.ts";
 import { isPlainObject } from "../../lib/plain_object.ts";
 import { decode, encode } from "../events/wire.ts";
 import { refusalIn } from "./calls.ts";
 import { UNNAMED } from "./contents.ts";
-import { HOST_MS, keyOf } from "./context.ts";
+import { ACTOR_NAME_BYTES_MAX, HOST_MS, keyOf } from "./context.ts";
 import type {
   ActorFinder,
   ActorHandle,
@@ -16,7 +17,7 @@ import type {
   ActorRequestOptions,
 } from "./handle_contract.ts";
 import { FIRST_VERSION } from "./kind.ts";
-import { type Change, type Data, ownData } from "./peers.ts";
+import { type Asking, type Change, type Data, ownData } from "./peers.ts";
 import { problemOfValue, storedFormOf } from "./state.ts";
 import type { Upkeep } from "./upkeep.ts";
 
@@ -25,12 +26,8 @@ export const LIST_LIMIT = { default: 100, max: 1_000 } as const;
 /** This node's part in all actors, as handles see it. */
 interface Parts {
   readonly upkeep: Upkeep;
-  call(
-    name: "request" | "call",
-    call: { key: string; data: Data },
-    timeoutMs: number,
-    signal?: AbortSignal,
-  ): Promise<Data>;
+  call(name: "request" | "call", asking: Asking, timeoutMs: number, signal?: AbortSignal): Promise<Data>;
+  laterVersion(key: string): number | undefined;
 }
 
 const isText = (value: unknown): boolean => typeof value === "string";
@@ -55,14 +52,19 @@ function handleOf(parts: Parts, key: string): ActorHandle {
     name: "request" | "call",
     data: Data,
     options: ActorRequestOptions | undefined,
+    call = "",
   ): Promise<Data> => {
     if (options !== undefined) {
       checkOptions<ActorRequestOptions>(options, {
         timeoutMs: [whole(1, TIMER_MS_MAX), "whole milliseconds above 0"],
         signal: [(value) => value instanceof AbortSignal, "an AbortSignal"],
+        id: [(value) => isName(value, ACTOR_NAME_BYTES_MAX), `text of 1 to ${ACTOR_NAME_BYTES_MAX} bytes`],
       });
     }
-    return parts.call(name, { key, data }, options?.timeoutMs ?? HOST_MS, options?.signal);
+    // Different calls may have the same id, such as that of an order.
+    const id = options?.id === undefined ? undefined : `${call}\n${options.id}`;
+    const version = name === "call" ? parts.laterVersion(key) : undefined;
+    return parts.call(name, { key, data, id, version }, options?.timeoutMs ?? HOST_MS, options?.signal);
   };
   return {
     async request(data, options) {
@@ -73,7 +75,7 @@ function handleOf(parts: Parts, key: string): ActorHandle {
       return ownData(await ask("request", ownData(data), options));
     },
     async call(call: string, data?: unknown, options?: ActorRequestOptions) {
-      const reply = await ask("call", encode({ call, data }), options);
+      const reply = await ask("call", encode({ call, data }), options, call);
       const fields = decode(reply);
       if ("error" in fields) throw refusalIn(reply);
       return fields.data as never;

@@ -10,6 +10,8 @@ export interface Need {
   readonly bytes: number;
   /** The nodeId of the peer that has asked for the acquisition, and may have waiting clients. */
   readonly askedBy?: string | undefined;
+  /** Set if no client and no server asks for the actor: the cluster starts it ahead of its alarm, or hands it over. */
+  readonly isForAlarm?: boolean | undefined;
 }
 
 /** What an instance takes of its node's memory. The holders of its connections hold it, or else the last of them. */

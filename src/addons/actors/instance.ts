@@ -1,22 +1,25 @@
-import { isBytes } from "../../lib/bytes.ts";
 import { FlotillaError, hasCode, reasonOf, shown } from "../../lib/errors.ts";
 import { Scheduler } from "../../lib/load/scheduler.ts";
 import type { ClusterManager } from "../../node/manager.ts";
-import type { Events } from "../events/contract.ts";
-import type { ActorStorage, AnyActor, Backing } from "./actor.ts";
+import type { ActorStorage, Backing } from "./actor.ts";
 import { Alarms } from "./alarms.ts";
-import { answer, failureOf, withoutCalls } from "./calls.ts";
+import { Answers } from "./answers.ts";
 import { Commits } from "./commits.ts";
 import { Contents } from "./contents.ts";
 import { type Context, kindOf, lost, nameOf, settlesWithin } from "./context.ts";
 import type { ActorFinder } from "./handle_contract.ts";
 import { Handlers, RUNNING_MAX } from "./handlers.ts";
 import { Holding, type Need } from "./holding.ts";
+import { Intake } from "./intake.ts";
 import { Journal, type Latest } from "./journal.ts";
-import type { Kind } from "./kind.ts";
+import { FIRST_VERSION, type Kind } from "./kind.ts";
+import { Life } from "./life.ts";
 import { Members } from "./members.ts";
-import { type Batch, type Change, type Data, ownData, type Receipt } from "./peers.ts";
-import { type Found, rollCall } from "./roll_call.ts";
+import type { Asking, Batch, Change, Data, Receipt } from "./peers.ts";
+import { Requests } from "./requests.ts";
+import { type RollCall, rollCall } from "./roll_call.ts";
+import { Screening, type Upgrade } from "./screening.ts";
+import { Sending } from "./sending.ts";
 import { startActor } from "./start.ts";
 import { State } from "./state.ts";
 import { Turn } from "./turn.ts";
@@ -34,6 +37,8 @@ const BATCH_STEPS = 30;
 /** The node, as its instances see it. */
 export interface Host {
   poke(nodeId: string, id: string): void;
+  /** See `Placement.upgrade()`. */
+  upgrade(instance: Instance, isUrgent: boolean): Upgrade | Promise<Upgrade>;
   /** `fault` is set if a new instance would probably fail, too. */
   ended(instance: Instance, fault: FlotillaError | undefined): void;
 }
@@ -42,34 +47,32 @@ function lossesOf({ cluster }: Context): number {
   return cluster.node.logs.boundaries?.lossy ?? 0;
 }
 
-/** One tenure of an actor on this node: from its acquisition until it sleeps, is handed over, or is discarded. */
+/**
+ * One tenure of an actor on this node: from its acquisition until it sleeps, is handed over, or is discarded. Each of its
+ * parts only calls those that are listed before it. Whatever must go the other way is an event that is wired here.
+ */
 export class Instance implements Backing {
   readonly key: string;
+  readonly life: Life;
   readonly journal: Journal;
   readonly holding: Holding;
   readonly turn: Turn;
+  readonly handlers: Handlers;
   readonly state: State;
   readonly commits: Commits;
-  readonly handlers: Handlers;
+  readonly sending: Sending;
+  readonly answers: Answers;
+  readonly screening: Screening;
   readonly members: Members;
   readonly alarms: Alarms;
   /** Resolves with whether this node has acquired the actor. */
   readonly acquired: Promise<boolean>;
-  /** The `static events` of the actor's class. */
-  events: Events | undefined;
+  readonly #intake: Intake;
+  readonly #requests: Requests;
   readonly #context: Context;
   readonly #host: Host;
-  #phase: "starting" | "running" | "stopping" | "ended" = "starting";
-  #nextPhase: PromiseWithResolvers<void> | undefined;
-  #ending: AbortController | undefined;
-  /** Why the signal has fired. */
-  #interruption: FlotillaError | undefined;
-  /** False for an instance that was only acquired for a `change()`. */
-  readonly #runsActor: boolean;
   #failure: FlotillaError | undefined;
   #fault: FlotillaError | undefined;
-  /** Rejects the requests whose handlers run. */
-  #requests: Set<(failure: unknown) => void> | undefined;
   #usedAt: number;
   /** How many losses of the store this node had seen when the instance last checked its journal. */
   #losses: number;
@@ -78,20 +81,38 @@ export class Instance implements Backing {
   /** Acquires the actor after `latest`. Without a `need`, it only loads it, and waits for `change()`. */
   constructor(context: Context, host: Host, key: string, latest: Latest | undefined, need: Need | undefined) {
     const tenure = { epoch: (latest?.epoch ?? -1) + 1, run: context.cluster.node.leases.own as string };
-    this.#runsActor = need !== undefined;
+    const wrote = (): void => this.#wrote();
+    const changed = (): void => this.commits.schedule();
     this.#context = context;
     this.#host = host;
     this.key = key;
     this.#usedAt = context.clock.now();
-    this.journal = new Journal(context, key, tenure, latest?.version);
     this.#losses = lossesOf(context);
-    this.turn = new Turn(context.clock, () => this.changed());
+    this.life = new Life(need !== undefined);
+    this.journal = new Journal(context, key, tenure, latest?.version ?? FIRST_VERSION);
     this.holding = new Holding(context.budget, key, need ?? { holder: undefined, bytes: 0 });
-    this.state = new State(this, context.budget);
-    this.commits = new Commits(context, this);
-    this.handlers = new Handlers(context, this);
-    this.members = new Members(context, this);
+    this.turn = new Turn(context.clock, { freed: changed, entangled: () => this.#dropAndRestart() });
+    this.handlers = new Handlers(context, this, {
+      handled: () => this.refresh(),
+      dropped: () => this.#restart(),
+    });
+    this.state = new State(context, this, {
+      wrote,
+      changed,
+      refused: (refusal) => this.#refusedOutsideHandlers(refusal),
+      sync: () => this.commits.sync(),
+    });
+    this.commits = new Commits(context, this, {
+      computeViews: () => this.#computeViews(),
+      failed: (failure) => this.end(failure),
+    });
+    this.sending = new Sending(context, this, (nodeId, id) => host.poke(nodeId, id));
+    this.answers = new Answers(context, this);
+    this.screening = new Screening(key, (isUrgent) => host.upgrade(this, isUrgent));
+    this.members = new Members(context, this, { wrote });
     this.alarms = new Alarms(context, this);
+    this.#intake = new Intake(context, this);
+    this.#requests = new Requests(this);
     this.acquired = this.journal.acquire().catch((thrown: unknown) => {
       this.end(thrown);
       return false;
@@ -99,7 +120,7 @@ export class Instance implements Backing {
     // Without a release, clients have had the time to gather on any node.
     const askers = need?.askedBy === undefined ? [] : [need.askedBy];
     const waitingOn = latest?.isReleased === false ? "all" : askers;
-    this.#start(waitingOn).catch((thrown: unknown) => this.end(thrown));
+    this.#start(waitingOn, need?.isForAlarm === true).catch((thrown: unknown) => this.end(thrown));
   }
 
   get kind(): string {
@@ -127,22 +148,16 @@ export class Instance implements Backing {
   }
 
   get signal(): AbortSignal {
-    this.#ending ??= new AbortController();
-    if (this.#interruption !== undefined) this.#ending.abort(this.#interruption);
-    return this.#ending.signal;
-  }
-
-  get hasSignal(): boolean {
-    return this.#ending !== undefined;
+    return this.life.signal;
   }
 
   get isRunning(): boolean {
-    return this.#phase === "running" && this.#runsActor;
+    return this.life.isRunning;
   }
 
   /** Whether a handover must start the actor on its next host. */
   get isInUse(): boolean {
-    if (!this.#runsActor) return false;
+    if (!this.life.runsActor) return false;
     const isRecent = this.#context.clock.now() < this.#usedAt + IN_USE_MS;
     return this.members.size > 0 || this.alarms.isNear || isRecent;
   }
@@ -152,47 +167,55 @@ export class Instance implements Backing {
     return this.#usedAt;
   }
 
-  wrote(): void {
-    const { clock, cluster: { node: { logger } } } = this.#context;
-    this.#usedAt = clock.now();
-    this.handled();
-    if (this.commits.refusal === undefined || this.#hasWrittenLate) return;
-    this.#hasWrittenLate = true;
-    logger.warn("a write of an actor's ended instance is lost; end its work when this.signal fires", {
-      actor: shown(this.key),
-    });
-  }
-
   refresh(): void {
-    this.handled();
-  }
-
-  handled(): void {
     const { views } = this.members;
     if (views === undefined) return;
     views.isStale = true;
     this.commits.schedule();
   }
 
-  computeViews(): (() => void) | undefined {
+  // --- Events of the parts ---
+
+  #wrote(): void {
+    const { clock, cluster: { node: { logger } } } = this.#context;
+    this.#usedAt = clock.now();
+    this.refresh();
+    if (this.commits.refusal === undefined || this.turn.isDropped || this.#hasWrittenLate) return;
+    this.#hasWrittenLate = true;
+    logger.warn("a write of an actor's ended instance is lost; end its work when this.signal fires", {
+      actor: shown(this.key),
+    });
+  }
+
+  #computeViews(): (() => void) | undefined {
     const { views } = this.members;
     return views?.isStale === true && this.handlers.actor !== undefined ? views.compute() : undefined;
   }
 
-  changed(): void {
-    this.commits.schedule();
+  #refusedOutsideHandlers(refusal: FlotillaError): void {
+    if (this.commits.refusal !== undefined) return this.#wrote();
+    this.#context.cluster.node.logger.error(
+      "an actor's write outside its handlers was refused, so it starts again from its storage",
+      { actor: shown(this.key), reason: refusal.message },
+    );
+    // A migration is kept whole, or not at all.
+    if (this.life.is("starting")) this.end(refusal);
+    else this.#dropAndRestart();
   }
 
-  sync(): Promise<void> {
-    return this.commits.sync();
+  #dropAndRestart(): void {
+    this.handlers.drop();
+    this.#restart();
   }
 
-  poke(nodeId: string, id: string): void {
-    this.#host.poke(nodeId, id);
+  #restart(): void {
+    void this.#finish(lost(this.key, "a handler has failed, so it starts again from its storage"));
   }
 
-  async #start(waitingOn: readonly string[] | "all"): Promise<void> {
-    const { key, journal, state, members } = this;
+  // --- Starting ---
+
+  async #start(waitingOn: readonly string[] | "all", isForAlarm: boolean): Promise<void> {
+    const { key, life, journal, state, members } = this;
     if (!await this.acquired) throw lost(key, "another node has acquired it");
     const known = this.#context.time.whenKnown();
     if (known !== undefined) await known;
@@ -203,25 +226,29 @@ export class Instance implements Backing {
     state.load(contents);
     this.holding.loaded();
     if (!recovered) members.closeAfterLoss();
-    if (!this.#runsActor) return this.#enter("running");
+    if (!life.runsActor) return life.enter("running");
     const kind = this.#context.kinds.get(this.kind) as Kind;
     if (state.version > kind.statics.version) {
       // Its earlier host was still writing. The release tells all nodes the version.
       await journal.release();
       throw lost(key, "a class of a higher version has run it");
     }
-    const findClients = async (): Promise<Found[]> => {
-      const found = await rollCall(this.#context, key, state.senders, waitingOn);
+    const findClients = async (): Promise<RollCall> => {
+      const result = await rollCall(this.#context, key, state.senders, waitingOn);
       this.#goOn();
-      return found;
+      return result;
     };
-    const expected = await findClients();
-    members.expect(expected);
-    const hasWaited = await startActor(this.#context, this, kind, recovered);
+    const { found, gone } = await findClients();
+    members.expect(found);
+    const hasWaited = await startActor(this.#context, this, kind, { recovered, isForAlarm });
     this.#goOn();
-    await members.meet(hasWaited ? [...expected, ...await findClients()] : expected);
-    if (this.#phase !== "starting") return;
-    this.#enter("running");
+    const everybody = hasWaited ? [...found, ...(await findClients()).found] : found;
+    // A user who is back on a new connection must not lose her seat to the end of her old one.
+    members.endEarlierVisits(gone, everybody);
+    await members.meet(everybody);
+    await this.turn.next(() => {});
+    if (!life.is("starting")) return;
+    life.enter("running");
     this.alarms.arm();
     void this.dropEndedRuns();
   }
@@ -230,120 +257,70 @@ export class Instance implements Backing {
     if (this.#failure !== undefined) throw this.#failure;
   }
 
-  #enter(phase: "running" | "stopping" | "ended"): void {
-    this.#phase = phase;
-    this.#nextPhase?.resolve();
-    this.#nextPhase = undefined;
+  /** Resolves with false if this instance takes no more calls, once the next one may be acquired. */
+  async isPresent(): Promise<boolean> {
+    if (!await this.acquired) return false;
+    await this.life.after("stopping");
+    return !this.life.is("ended");
   }
 
-  #phaseChange(): Promise<void> {
-    return (this.#nextPhase ??= Promise.withResolvers()).promise;
+  /** Resolves when the instance runs, or has ended. */
+  started(): Promise<void> {
+    return this.life.after("starting");
   }
 
   // --- Calls ---
 
-  /** Resolves with false if this instance takes no more calls, once the next one may be acquired. */
-  async isPresent(): Promise<boolean> {
-    if (!await this.acquired) return false;
-    while (this.#phase === "stopping") await this.#phaseChange();
-    return this.#phase !== "ended";
-  }
-
-  /** Resolves when the instance runs, or has ended. */
-  async started(): Promise<void> {
-    while (this.#phase === "starting") await this.#phaseChange();
-  }
-
-  /** Calls `handle` as soon as the instance runs and has room. Resolves with null if it ends first. */
+  /**
+   * Calls `handle` as soon as the instance runs and has room, and again if that answers null. Resolves with null if the
+   * instance ends first.
+   */
   async #when<Result>(handle: () => Promise<Result | null>): Promise<Result | null> {
-    while (!this.isRunning || this.handlers.count >= RUNNING_MAX) {
+    const { life, handlers } = this;
+    while (!life.isRunning || handlers.count >= RUNNING_MAX) {
       if (this.#fault !== undefined) throw this.#fault;
-      if (this.#phase === "ended") return null;
-      await (this.isRunning ? this.handlers.below(RUNNING_MAX - 1) : this.#phaseChange());
+      if (life.is("ended")) return null;
+      await (life.isRunning ? handlers.below(RUNNING_MAX - 1) : life.nextPhase());
     }
     this.#usedAt = this.#context.clock.now();
-    return await handle();
+    return await handle() ?? await this.#when(handle);
   }
 
   batch(batch: Batch, nodeId: string): Promise<Receipt | null> {
+    let { hello } = batch;
     return this.#when(async () => {
-      const greeting = batch.hello && this.members.meet([[nodeId, batch.hello]]);
-      if (greeting !== undefined) {
-        return await greeting.then(() => this.batch({ ...batch, hello: undefined }, nodeId));
+      const greeting = hello && this.members.meet([[nodeId, hello]]);
+      hello = undefined;
+      if (greeting !== undefined) return await greeting.then(() => null);
+      if (batch.messages.length > 0 && this.#intake.isBusy(batch.id)) {
+        return await this.handlers.below(this.handlers.count - 1).then(() => null);
       }
-      if (batch.messages.length > 0 && this.members.isBusy(batch.id)) {
-        await this.handlers.below(this.handlers.count - 1);
-        return await this.batch({ ...batch, hello: undefined }, nodeId);
-      }
-      const take = (): { result: Receipt | undefined; steps: number } => ({
-        result: this.isRunning ? this.members.take(batch) : undefined,
+      return await Scheduler.of(this.#context.clock).call("request", this, () => ({
+        result: this.isRunning ? this.#intake.take(batch, nodeId) : null,
         steps: BATCH_STEPS,
-      });
-      const receipt = await Scheduler.of(this.#context.clock).call("request", this, take);
-      if (receipt === undefined) return await this.batch(batch, nodeId);
-      await this.commits.sync();
-      const named = this.members.withViews(receipt, batch.id);
-      const earlier = this.members.messagesBefore(receipt, batch.id);
-      if (earlier !== undefined) await earlier;
-      return named;
+      }));
     });
   }
 
-  request(data: Data): Promise<Data | null> {
-    return this.#when(async () => {
-      const refusal = (code: FlotillaError["code"], why: string): FlotillaError =>
-        new FlotillaError(code, `cannot get a reply from the actor ${shown(this.key)}: ${why}`);
-      if (this.handlers.actor?.onRequest === undefined) {
-        throw refusal("unsupported", "its class has no onRequest");
-      }
-      const reply = await this.#ask("onRequest", (actor) => actor.onRequest?.(ownData(data)));
-      if (typeof reply === "string" || isBytes(reply)) return reply as Data;
-      throw refusal("handler-failed", `onRequest must return text or a Uint8Array, not ${shown(reply)}`);
-    });
+  request(asking: Asking): Promise<Data | null> {
+    return this.#when(() => this.#requests.request(asking));
   }
 
-  call(data: Data): Promise<Data | null> {
-    return this.#when(() => {
-      const { events } = this;
-      if (events === undefined) throw withoutCalls(this.key);
-      return this.#ask("a server call", (actor) => answer(actor, events, "serverCalls", data)) as Promise<
-        string
-      >;
-    });
-  }
-
-  /** Resolves with a handler's result once its writes are kept. */
-  #ask(name: string, call: (actor: AnyActor) => unknown): Promise<unknown> {
-    return new Promise((resolve, reject) => {
-      (this.#requests ??= new Set()).add(reject);
-      this.handlers.invoke({
-        name,
-        call,
-        ended: (outcome, result = "") => {
-          // The handler may reuse its array while the reply is held.
-          const reply = isBytes(result) ? ownData(result) : result;
-          this.#requests?.delete(reject);
-          this.commits.hold((failure) => {
-            if (failure !== undefined) reject(failure);
-            else if (outcome === "succeeded") resolve(reply);
-            else reject(failureOf(this.key, name, outcome));
-          });
-        },
-      });
-    });
+  call(asking: Asking): Promise<Data | null> {
+    return this.#when(() => this.#requests.call(asking));
   }
 
   /** Stops the actor, makes the change, and ends. Resolves with whether the actor has existed, or with null if this instance ends first. */
   async change(change: Change): Promise<boolean | null> {
-    while (this.#phase === "starting" || this.#phase === "stopping") await this.#phaseChange();
-    if (this.#phase === "ended") return null;
-    const { state, commits, key } = this;
+    const { life, state, commits, key } = this;
+    while (life.is("starting") || life.is("stopping")) await life.nextPhase();
+    if (life.is("ended")) return null;
     const failure = lost(key, "its instance has stopped");
     await this.#stopHandlers(failure);
     if (change.kind === "erase") await this.#dismissClients();
     if (commits.refusal !== undefined) return null;
     const { wakeUp } = state;
-    const hasExisted = this.#runsActor || !state.isEmpty || state.isFormat2;
+    const hasExisted = life.runsActor || !state.isEmpty || state.version > FIRST_VERSION;
     // What the actor still does must not undo the change, and its views would no longer match its fields.
     this.handlers.actor = undefined;
     this.journal.isErased = change.kind === "erase";
@@ -383,7 +360,7 @@ export class Instance implements Backing {
   /** Ends the connections whose nodes have left the lease table. */
   async dropEndedRuns(): Promise<void> {
     const runs = this.#context.cluster.node.leases;
-    for (const run of new Set(Array.from(this.state.senders.values(), (sender) => sender[1]))) {
+    for (const run of new Set(Array.from(this.state.senders.values(), ({ run }) => run))) {
       const hasEnded = !runs.listed.has(run) && await runs.nodeOf(run).catch(() => run) === undefined;
       if (hasEnded && this.isRunning) this.members.dropRun(run);
     }
@@ -398,6 +375,7 @@ export class Instance implements Backing {
     // The store refuses this record if it has lost an earlier one. The next instance then tells the clients.
     if (losses !== this.#losses) this.state.changed();
     this.#losses = losses;
+    this.state.forgetOldCalls();
     if (this.commits.isPurgeOverdue) this.commits.purge();
     if (this.members.size > 0 || handlers.count > 0 || this.alarms.isNear || !this.commits.isIdle) {
       this.#usedAt = now;
@@ -409,43 +387,43 @@ export class Instance implements Backing {
   /** Takes no more calls, lets the handlers finish, and commits. Never rejects. */
   async stop(): Promise<void> {
     const { clock } = this.#context;
-    if (this.#phase === "starting" && !await settlesWithin(clock, STOP_HANDLERS_MS, this.#phaseChange())) {
+    const { life } = this;
+    if (life.is("starting") && !await settlesWithin(clock, STOP_HANDLERS_MS, life.nextPhase())) {
       return this.end(lost(this.key, "its host is leaving"));
     }
-    if (this.#phase === "running") {
+    if (life.is("running")) {
       const failure = lost(this.key, "its instance has stopped");
       await this.#stopHandlers(failure);
       void this.#finish(failure);
     }
-    while (this.#phase !== "ended") await this.#phaseChange();
+    await life.after("running", "stopping");
   }
 
+  /** Afterwards, no handler can be undone any more. */
   async #stopHandlers(reason: FlotillaError): Promise<void> {
     const { clock } = this.#context;
-    const { handlers } = this;
-    this.#enter("stopping");
+    const { handlers, turn } = this;
+    this.life.enter("stopping");
     this.#interrupt(reason);
+    await turn.next(() => {});
     if (handlers.count > 0) await settlesWithin(clock, STOP_HANDLERS_MS, handlers.below(0));
-    const stopped = new Promise((resolve) => handlers.run("onStop", [], resolve));
+    const { promise: stopped, resolve } = Promise.withResolvers();
+    await turn.next(() => handlers.run("onStop", [], resolve));
     if (handlers.count > 0) await settlesWithin(clock, STOP_HANDLERS_MS, stopped);
+    while (!turn.isFree) await turn.next(() => {});
   }
 
   /** Fires the signals of the instance and of its alarms. */
   #interrupt(reason: FlotillaError): void {
-    this.#interruption ??= reason;
-    this.alarms.interrupt(this.#interruption);
-    this.#ending?.abort(this.#interruption);
-  }
-
-  restart(): void {
-    void this.#finish(lost(this.key, "a handler has failed, so it starts again from its storage"));
+    this.alarms.interrupt(this.life.interruption ?? reason);
+    this.life.interrupt(reason);
   }
 
   /** Commits for the last time, releases the actor, and ends. Never rejects. */
   async #finish(failure: FlotillaError): Promise<void> {
     const { clock } = this.#context;
     if (this.commits.refusal !== undefined) return;
-    this.#enter("stopping");
+    this.life.enter("stopping");
     const closed = this.commits.close(failure).catch((thrown: unknown) => this.end(thrown));
     this.#interrupt(failure);
     await closed;
@@ -458,7 +436,7 @@ export class Instance implements Backing {
 
   /** Discards the instance at once, with all that is not kept. */
   end(thrown: unknown): void {
-    if (this.#phase === "ended") return;
+    if (this.life.is("ended")) return;
     const { cluster: { node: { logger } } } = this.#context;
     const isLost = (["node-lost", "not-running", "timeout", "no-leader", "unavailable"] as const).some((
       code,
@@ -474,10 +452,10 @@ export class Instance implements Backing {
         reason: failure.message,
       });
     }
-    this.#enter("ended");
+    this.life.enter("ended");
     this.commits.end(this.#failure);
-    for (const reject of this.#requests ?? []) reject(this.#failure);
-    for (const part of [this.holding, this.handlers, this.members]) part.end();
+    this.#requests.end(this.#failure);
+    for (const part of [this.holding, this.handlers, this.members, this.#intake]) part.end();
     this.#host.ended(this, this.#fault);
     this.#interrupt(this.#failure);
   }

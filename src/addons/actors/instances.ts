@@ -24,6 +24,7 @@ interface Failure {
 export class Instances implements Host {
   /** By key. */
   readonly all: Map<string, Instance> = new Map();
+  readonly upgrade: Host["upgrade"];
   readonly #context: Context;
   /** By key. Meanwhile, this node stays the host, so that the actor does not fail on one node after the other. */
   readonly #failures = new Map<string, Failure>();
@@ -34,7 +35,8 @@ export class Instances implements Host {
   #review: Timer | undefined;
   #isClosed = false;
 
-  constructor(context: Context) {
+  constructor(context: Context, upgrade: Host["upgrade"]) {
+    this.upgrade = upgrade;
     this.#context = context;
   }
 

@@ -27,6 +27,7 @@ import { offsetOfAppend } from "../../store/log/refusals.ts";
 import type { Append, LogSettings, Query, Slice, Written } from "../../store/log/store.ts";
 import { Contents } from "./contents.ts";
 import { type Context, lost } from "./context.ts";
+import { FIRST_VERSION } from "./kind.ts";
 
 export const PREFIX: string = ACTORS_PREFIX;
 const FORMAT_1 = "application/x-flotilla-actor.1";
@@ -59,8 +60,7 @@ export interface Tenure {
 /** What the end of a journal says. */
 export interface Latest extends Tenure {
   readonly bytes: number;
-  /** Undefined in format 1. */
-  readonly version: number | undefined;
+  readonly version: number;
   readonly isReleased: boolean;
   /** Whether the actor has neither storage nor an alarm. */
   readonly isEmpty: boolean;
@@ -78,8 +78,7 @@ export interface Terms {
   readonly isSnapshot: boolean;
   /** Whether the actor has neither storage nor an alarm. */
   readonly isEmpty: boolean;
-  /** Undefined for a record in format 1. */
-  readonly version: number | undefined;
+  readonly version: number;
   /** Whether a full store must take the record, because the actor could otherwise not delete anything. */
   readonly mayOverfill: boolean;
 }
@@ -121,12 +120,12 @@ async function read({ cluster }: Context, key: string, query: Query): Promise<Sl
 }
 
 /** The stores encode the same object only once. */
-const settingsByVersion = new Map<number | undefined, { lasting: LogSettings; expiring: LogSettings }>();
+const settingsByVersion = new Map<number, { lasting: LogSettings; expiring: LogSettings }>();
 
-function settingsFor(version: number | undefined, expires: boolean): LogSettings {
+function settingsFor(version: number, expires: boolean): LogSettings {
   let settings = settingsByVersion.get(version);
   if (settings === undefined) {
-    const contentType = version === undefined ? FORMAT_1 : `${FORMAT_2}${version}`;
+    const contentType = `${FORMAT_2}${version}`;
     settings = { lasting: { contentType }, expiring: { contentType, ttlMs: EMPTY_MS } };
     settingsByVersion.set(version, settings);
   }
@@ -141,7 +140,7 @@ export async function latestTenure(context: Context, key: string): Promise<Lates
     ? { epoch: context.clock.wallTime(), run: NOBODY }
     : decodeEntry(last.bytes);
   const { bytes, contentType, ttlMs } = info;
-  const version = contentType === FORMAT_1 ? undefined : Number(contentType.slice(FORMAT_2.length));
+  const version = contentType === FORMAT_1 ? FIRST_VERSION : Number(contentType.slice(FORMAT_2.length));
   const isEmpty = ttlMs !== undefined;
   return { epoch, run, bytes, version, isReleased: isRelease(run), isEmpty, isErased: run === ERASED };
 }
@@ -175,7 +174,9 @@ async function replay(
       }
       if (kind !== KINDS.acquisition || isRelease(entry.run)) wholeTo = end;
       const body = joiner.add(piece);
-      if (body !== undefined && kind !== KINDS.acquisition) contents.apply(body, kind === KINDS.snapshot);
+      if (body !== undefined && kind !== KINDS.acquisition) {
+        contents.apply(body, kind === KINDS.snapshot, time);
+      }
     }
   }
 }
@@ -214,10 +215,10 @@ export class Journal implements Tenure {
   readonly #checksum: number;
   readonly #keepLog: KeepAlive;
   #sequence = 0;
-  /** See `Latest.version`. */
-  #version: number | undefined;
+  /** That of the latest record. */
+  #version: number;
 
-  constructor(context: Context, key: string, { epoch, run }: Tenure, version: number | undefined) {
+  constructor(context: Context, key: string, { epoch, run }: Tenure, version: number) {
     this.#version = version;
     this.#context = context;
     this.#key = key;
@@ -254,7 +255,7 @@ export class Journal implements Tenure {
     const { stop, bytes, mayLack } = await replay(this.#context, this.#key, this, contents);
     if (stop !== "acquisition") throw this.#fenced();
     this.bytes += bytes;
-    this.#version = contents.isFormat2 ? contents.version : undefined;
+    this.#version = contents.version;
     return mayLack !== true;
   }
 

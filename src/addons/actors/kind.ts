@@ -3,7 +3,7 @@ import { isPlainObject } from "../../lib/plain_object.ts";
 import type { Events } from "../events/contract.ts";
 import { Actor, type ActorKind, type AnyActor, type Backing, classMadeBy, construct } from "./actor.ts";
 
-/** The version of a class without `static version`, and of all actors of release 0.5. */
+/** The version of a class without `static version`. */
 export const FIRST_VERSION = 1;
 
 interface Statics {

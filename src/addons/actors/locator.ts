@@ -22,10 +22,12 @@ export interface Caller {
   readonly beforeCreating?: (() => void) | undefined;
   /** Whether the caller may create an erased actor again. By default it may. */
   readonly mayRevive?: (() => boolean) | undefined;
+  /** See `Need.isForAlarm`. */
+  readonly isForAlarm?: boolean | undefined;
 }
 
 /** For what the cluster does by itself, such as ringing an alarm. */
-export const ONLY_EXISTING: Caller = { mayRevive: () => false };
+export const ONLY_EXISTING: Caller = { mayRevive: () => false, isForAlarm: true };
 
 interface Search {
   readonly holder: string | undefined;
@@ -89,12 +91,12 @@ export class Locator {
   }
 
   /** See `Calls.place`. It does not share a search, which might be waiting for the caller. */
-  async place({ key, holder, mayRevive = true }: Placing, from: string): Promise<string | boolean> {
+  async place({ key, holder, mayRevive, isForAlarm }: Placing, from: string): Promise<string | boolean> {
     const { cluster, kinds, clock } = this.#context;
     if (!cluster.ready || !this.#instances.canHost(key)) {
       return kinds.has(kindOf(key)) && !cluster.node.leases.isGuest;
     }
-    const caller = { holder, mayRevive: () => mayRevive };
+    const caller = { holder, mayRevive: () => mayRevive, isForAlarm };
     const host = await this.#attempt(key, clock.now() + HOST_MS, from, caller).catch((thrown: unknown) => {
       if (!hasCode(thrown, "closed")) throw thrown;
     });
@@ -102,10 +104,10 @@ export class Locator {
   }
 
   /** See `Calls.adopt`. */
-  async adopt({ key, holder }: Placing, from: string): Promise<boolean> {
+  async adopt({ key, holder }: Pick<Placing, "key" | "holder">, from: string): Promise<boolean> {
     if (!this.#context.cluster.ready || !this.#instances.canHost(key)) return false;
     this.forget(key);
-    await this.place({ key, holder, mayRevive: false }, from);
+    await this.place({ key, holder, mayRevive: false, isForAlarm: true }, from);
     await this.#instances.all.get(key)?.started();
     return true;
   }
@@ -115,7 +117,7 @@ export class Locator {
     return latestTenure(this.#context, key).then((latest) => latest !== undefined, () => true);
   }
 
-  async #search(key: string, { holder, beforeCreating, mayRevive }: Caller): Promise<string> {
+  async #search(key: string, { holder, beforeCreating, mayRevive, isForAlarm }: Caller): Promise<string> {
     const { clock, cluster: { nodeId, node } } = this.#context;
     const deadline = clock.now() + HOST_MS;
     const pauses = new Backoff(node.random, PAUSE_MS.first, PAUSE_MS.max);
@@ -125,7 +127,7 @@ export class Locator {
       mayCreate?.();
       mayCreate = undefined;
     };
-    const caller = { holder, beforeCreating: once, mayRevive };
+    const caller = { holder, beforeCreating: once, mayRevive, isForAlarm };
     for (; clock.now() < deadline; await sleep(clock, pauses.next())) {
       const host = await this.#attempt(key, deadline, undefined, caller).catch((thrown: unknown) => {
         if (!isPassing(thrown) || isForeignStore(thrown)) throw thrown;
@@ -143,7 +145,7 @@ export class Locator {
     key: string,
     deadline: number,
     askedBy: string | undefined,
-    { holder, beforeCreating, mayRevive }: Caller,
+    { holder, beforeCreating, mayRevive, isForAlarm }: Caller,
   ): Promise<string | undefined> {
     const { cluster, budget } = this.#context;
     const instances = this.#instances;
@@ -162,7 +164,7 @@ export class Locator {
     }
     if (tenure === undefined || isErased) beforeCreating?.();
     const bytes = Math.min(tenure?.bytes ?? 0, STORAGE_BYTES_MAX);
-    const placing = { key, holder, mayRevive: isErased };
+    const placing = { key, holder, mayRevive: isErased, isForAlarm };
     const outdated = this.#outdatedFor(key, tenure);
     if (outdated !== undefined) {
       if (askedBy !== undefined) throw outdated;
@@ -174,7 +176,7 @@ export class Locator {
     budget.demandLoad(key, holder, bytes);
     // A leaving node is the last resort.
     if (!instances.canHost(key)) return undefined;
-    const isHost = await instances.acquire(key, tenure, { holder, bytes, askedBy });
+    const isHost = await instances.acquire(key, tenure, { holder, bytes, askedBy, isForAlarm });
     return isHost ? cluster.nodeId : undefined;
   }
 

@@ -1,90 +1,73 @@
 import { ABNORMAL, CLOSE } from "../../lib/net/close_codes.ts";
-import { checkClose } from "../../delivery/router/checks.ts";
-import { carriedError } from "../../peers/rpc/errors.ts";
-import type { Events } from "../events/contract.ts";
-import type { ActorConnection, AnyActor } from "./actor.ts";
-import { answer, eventText, failureOf, withoutCalls } from "./calls.ts";
+import type { ActorConnection } from "./actor.ts";
+import { eventText } from "./calls.ts";
 import type { Commits } from "./commits.ts";
-import type { Sender } from "./contents.ts";
+import type { Sender, Visit } from "./contents.ts";
 import { type Context, settlesWithin } from "./context.ts";
 import type { Handlers } from "./handlers.ts";
 import type { Holding } from "./holding.ts";
-import {
-  type Batch,
-  type Closing,
-  type Data,
-  type Hello,
-  type NumberedReply,
-  ownData,
-  type Receipt,
-} from "./peers.ts";
-import { LateReplies } from "./replies.ts";
+import type { Life } from "./life.ts";
+import { Member, type MemberActions } from "./member.ts";
+import type { Closing, Hello } from "./peers.ts";
 import type { Found } from "./roll_call.ts";
-import { type Recipient, Sending } from "./sending.ts";
+import type { Screening } from "./screening.ts";
+import type { Message, Sending } from "./sending.ts";
 import type { State } from "./state.ts";
 import type { Turn } from "./turn.ts";
 import { type ViewFunction, Views } from "./views.ts";
 
 /** How long a connection's messages wait for `onConnect`, in ms. */
 export const GREETING_MS = 10_000;
-/** While so many handlers of one connection's messages run, or while these messages have so many bytes, its next ones wait. */
-export const OWN_RUNNING_MAX = 64;
-const OWN_RUNNING_BYTES = 1_048_576;
-/** After so many ms, the rest of a batch waits, so that the scheduler can give others a turn. */
-const SLICE_MS = 5;
 const FAILED: Closing = [CLOSE.internal, "a handler failed"];
 const NO_VIEW: Closing = [CLOSE.internal, "the view of the actor failed"];
-const MISSED: Closing = [CLOSE.tryAgainLater, "a message of the actor did not arrive"];
-const FORGOTTEN: Closing = [CLOSE.tryAgainLater, "the actor has lost this connection"];
 const AFTER_LOSS: Closing = [CLOSE.tryAgainLater, "the store may have lost writes of the actor"];
+const GONE: Closing = [ABNORMAL, "its node has gone"];
+const NOWHERE = { id: "", nodeId: "", run: "" };
 
-/** The instance, as its members see it. */
-interface Owner {
-  readonly key: string;
-  readonly state: State;
-  readonly commits: Commits;
-  readonly handlers: Handlers;
+interface Parts {
+  readonly life: Life;
   readonly turn: Turn;
   readonly holding: Holding;
-  /** The `static events` of the actor's class. */
-  readonly events: Events | undefined;
-  /** Makes an attachment call its host. */
-  poke(nodeId: string, id: string): void;
+  readonly handlers: Handlers;
+  readonly state: State;
+  readonly commits: Commits;
+  readonly sending: Sending;
+  readonly screening: Pick<Screening, "events">;
 }
 
-interface Member extends Recipient {
-  readonly holder: string | undefined;
-  /** The run of the node to which it has first connected. */
-  readonly run: string;
-  /** Whether an earlier instance has had it. */
-  readonly isResumed: boolean;
-  /** Whether this instance has called `onConnect`. */
-  isGreeted: boolean;
-  /** Set while `onConnect` runs. */
-  greeting: Promise<unknown> | undefined;
-  /** Its messages whose handlers have not ended, and their size. */
-  running: number;
-  runningBytes: number;
+interface MemberEvents {
+  /** Called when the application has changed the state of a connection. */
+  wrote(): void;
 }
 
-/** The connections of an instance. The state has their numbers, also of those that this instance has not met. */
+/**
+ * The connections of an instance, from `onConnect` to `onClose`. The state has their numbers and their visits, also of
+ * those that this instance has not met.
+ */
 export class Members {
   /** Undefined unless the actor has a view. */
   views: Views<Member> | undefined;
   readonly #context: Context;
-  readonly #owner: Owner;
-  /** By connectionId. */
+  readonly #parts: Parts;
+  readonly #events: MemberEvents;
+  /** Those that are not closed, by connectionId. */
   readonly #members = new Map<string, Member>();
-  readonly #sending: Sending;
-  #lateReplies: LateReplies | undefined;
-  #runningBytes = 0;
-  #hasEnded = false;
+  readonly #actions: MemberActions = {
+    send: (member, data) => this.#sendTo(member, data),
+    emit: (member, event, data) => this.#sendTo(member, eventText(this.#parts.screening.events, event, data)),
+    close: (member, closing) => this.#closeForActor(member, closing),
+    setState: (member, state) => this.#setState(member, state),
+  };
+  /** The member whose `onConnect` is in its synchronous part. */
+  #greeted: Member | undefined;
+  /** The members without admission that the running code has looked up, with what it has sent them since. */
+  #lookedUp: Map<Member, Message[]> | undefined;
   #isAfterLoss = false;
 
-  constructor(context: Context, owner: Owner) {
+  constructor(context: Context, parts: Parts, events: MemberEvents) {
     this.#context = context;
-    this.#owner = owner;
-    this.#sending = new Sending(context, owner);
+    this.#parts = parts;
+    this.#events = events;
   }
 
   get size(): number {
@@ -92,14 +75,18 @@ export class Members {
   }
 
   list(): ActorConnection[] {
-    return [...this.#members.values()].filter(({ hasMissed }) => !hasMissed).map(({ connection }) =>
-      connection
-    );
+    const members = [...this.#members.values()].filter(({ hasMissed }) => !hasMissed);
+    return members.map((member) => this.#lookUp(member));
   }
 
   get(id: string): ActorConnection | undefined {
     const member = this.#members.get(id);
-    return member?.hasMissed === false ? member.connection : undefined;
+    return member?.hasMissed === false ? this.#lookUp(member) : undefined;
+  }
+
+  /** Returns the member of an attachment. */
+  of(id: string): Member | undefined {
+    return this.#members.get(this.#parts.state.senders.get(id)?.connectionId ?? "");
   }
 
   /** Must be called before the first connection is met. */
@@ -107,10 +94,10 @@ export class Members {
     this.views = new Views<Member>(
       this.#context,
       {
-        deliver: (members, text, mustConfirm) => this.#sending.deliver(members, text, mustConfirm),
+        deliver: (members, text, mustConfirm) => this.#parts.sending.deliver(members, text, mustConfirm),
         failed: (members, thrown) => {
-          this.#owner.handlers.failed("view", thrown);
-          for (const member of members) this.#close(member, NO_VIEW);
+          this.#parts.handlers.failed("view", thrown);
+          for (const member of members) this.close(member, NO_VIEW);
         },
       },
       view,
@@ -118,14 +105,14 @@ export class Members {
     );
   }
 
-  // --- From clients ---
+  // --- Arriving ---
 
   /** Closes all connections of earlier instances, because what these have acknowledged may be gone. */
   closeAfterLoss(): void {
-    const { state } = this.#owner;
+    const { state } = this.#parts;
     this.#isAfterLoss = true;
-    for (const [id, [connectionId, run, number, close]] of state.senders) {
-      if (close === null) state.setSender(id, [connectionId, run, number, AFTER_LOSS], false);
+    for (const [id, sender] of state.senders) {
+      if (sender.closing === null) state.setSender(id, { ...sender, closing: AFTER_LOSS }, false);
     }
   }
 
@@ -139,298 +126,159 @@ export class Members {
   /** Takes in several attachments, and then calls `onConnect` for the new ones. Returns a promise while one of those runs. */
   meet(found: readonly Found[]): Promise<unknown> | undefined {
     const entered = found.map(([nodeId, hello]) => ({ member: this.#enter(nodeId, hello), hello }));
-    const greetings = entered.flatMap(({ member, hello }) => {
-      // An earlier `onConnect` may have closed it.
-      if (member === undefined || !this.#has(member)) return [];
-      return (member.isGreeted ? member.greeting : this.#greet(member, hello)) ?? [];
-    });
+    const greetings = entered.flatMap(({ member, hello }) => (member && this.#greeting(member, hello)) ?? []);
     return greetings.length === 0 ? undefined : Promise.all(greetings);
-  }
-
-  #has(member: Member): boolean {
-    return this.#members.get(member.connection.id) === member;
   }
 
   /** Returns the id under which the state lists a connection. After a move, that is the id of its earlier attachment. */
   #listedAs({ id, connectionId, hasMoved }: Hello): string | undefined {
-    const { senders } = this.#owner.state;
+    const { senders } = this.#parts.state;
     if (senders.has(id)) return id;
-    return hasMoved ? senders.entries().find(([, sender]) => sender[0] === connectionId)?.[0] : undefined;
+    return hasMoved
+      ? senders.keys().find((each) => senders.get(each)?.connectionId === connectionId)
+      : undefined;
   }
 
   /** Returns null if the connection is open. */
   #closingOf(hello: Hello): Closing | null {
     const id = this.#listedAs(hello);
-    if (id !== undefined) return (this.#owner.state.senders.get(id) as Sender)[3];
+    if (id !== undefined) return (this.#parts.state.senders.get(id) as Sender).closing;
     return hello.hasMoved && this.#isAfterLoss ? AFTER_LOSS : null;
   }
 
   #enter(nodeId: string, hello: Hello): Member | undefined {
-    const { state } = this.#owner;
+    const { state } = this.#parts;
     const { id, connectionId, run } = hello;
     const known = state.senders.get(id);
     if (known === undefined && hello.wasAdmitted) return undefined;
     const listedAs = this.#listedAs(hello);
-    const close = this.#closingOf(hello);
-    const member = close === null
+    const closing = this.#closingOf(hello);
+    const member = closing === null
       ? this.#members.get(connectionId) ?? this.#newMember(hello, nodeId)
       : undefined;
     if (listedAs !== undefined && listedAs !== id) state.setSender(listedAs, null, true);
-    if (known?.[1] !== run) state.setSender(id, [connectionId, run, known?.[2] ?? 0, close], true);
+    if (known?.run !== run) {
+      state.setSender(id, { connectionId, run, handled: known?.handled ?? 0, closing }, true);
+    }
     if (member === undefined) return undefined;
     member.id = id;
     member.nodeId = nodeId;
     return member;
   }
 
-  #newMember(
-    { id, connectionId, userId, holder, run, hasMoved, info = "null" }: Hello,
-    nodeId: string,
-  ): Member {
-    const connection: ActorConnection = {
-      id: connectionId,
-      userId,
-      info: JSON.parse(info),
-      send: (data) => this.#sending.send(this.#has(member) && isAdmitted(member) ? [member] : [], data),
-      emit: (event, data) => connection.send(eventText(this.#owner.events, event, data)),
-      close: (code = CLOSE.normal, reason = "") => {
-        checkClose(code, reason);
-        this.#close(member, [code, reason]);
-      },
-    };
-    const member: Member = {
-      connection,
-      holder,
-      id,
-      nodeId,
-      run,
-      isResumed: hasMoved || this.#owner.state.senders.has(id),
-      isGreeted: false,
-      greeting: undefined,
-      hasMissed: false,
-      delivery: undefined,
-      running: 0,
-      runningBytes: 0,
-    };
+  #newMember(hello: Hello, nodeId: string): Member {
+    const { id, connectionId, userId, address = null, holder, run, hasMoved, info = "null" } = hello;
+    const { state, holding } = this.#parts;
+    const earlier = state.visits.get(connectionId);
+    const isAdmitted = earlier?.isAdmitted ?? (hasMoved || state.senders.has(id));
+    const visit: Visit = { isAdmitted, userId, address, info, state: earlier?.state ?? "null" };
+    const member = new Member(connectionId, visit, { id, nodeId, run, holder }, this.#actions);
     this.#members.set(connectionId, member);
-    this.#owner.holding.join(holder);
+    holding.join(holder);
     return member;
   }
 
-  #greet(member: Member, { url, headers }: Hello): Promise<unknown> | undefined {
-    const { promise, resolve } = Promise.withResolvers<void>();
-    const { handlers } = this.#owner;
-    const { count } = handlers;
-    member.isGreeted = true;
+  /** Has `onConnect` called once. Returns a promise until that has ended, or has taken too long. */
+  #greeting(member: Member, hello: Hello): Promise<void> | undefined {
+    if (member.phase === "expected" && member.greeting === undefined) {
+      const { promise, resolve } = Promise.withResolvers<void>();
+      member.greeting = promise;
+      void this.#parts.turn.next(() =>
+        this.#greet(member, hello, () => {
+          member.greeting = undefined;
+          resolve();
+        })
+      );
+    }
+    if (member.greeting === undefined || member.phase === "closed") return undefined;
+    return settlesWithin(this.#context.clock, GREETING_MS, member.greeting).then((hasEnded) => {
+      if (!hasEnded) this.close(member, FAILED);
+    });
+  }
+
+  #greet(member: Member, { url, headers }: Hello, ended: () => void): void {
+    const { life, handlers } = this.#parts;
+    // An earlier `onConnect` may have closed it, or ended the instance.
+    if (member.phase !== "expected" || life.is("stopping") || handlers.actor === undefined) return ended();
+    member.phase = "greeting";
+    this.#noteVisit(member);
+    this.#greeted = member;
     handlers.run(
       "onConnect",
       [member.connection, { request: new Request(url, { headers }), resumed: member.isResumed }],
       (outcome) => {
-        if (outcome === "failed") this.#close(member, this.#failureOf(member));
-        // `onConnect` may refuse a client, which must then see nothing.
-        if (outcome === "succeeded" && this.#has(member)) this.views?.add(member, url);
-        resolve();
+        if (outcome === "failed") this.closeAsFailed(member);
+        if (outcome === "succeeded" && member.phase === "greeting") this.#admit(member, url);
+        ended();
       },
       { holder: member.holder, bytes: 0 },
     );
-    if (handlers.count === count) return undefined;
-    return member.greeting = settlesWithin(this.#context.clock, GREETING_MS, promise).then((hasEnded) => {
-      member.greeting = undefined;
-      if (!hasEnded) this.#close(member, FAILED);
-    });
+    this.#greeted = undefined;
   }
 
-  #failureOf({ holder }: Member): Closing {
-    const { isDropped, closingFor } = this.#owner.turn;
-    return isDropped && closingFor !== undefined ? closingFor(holder) : FAILED;
+  #admit(member: Member, url: string): void {
+    member.phase = "admitted";
+    member.visit = { ...member.visit, isAdmitted: true };
+    this.#noteVisit(member);
+    this.views?.add(member, url);
+    this.#parts.sending.admit(member);
   }
 
-  /** Whether an attachment's messages must wait until a handler ends. */
-  isBusy(id: string): boolean {
-    const { state, handlers } = this.#owner;
-    if (handlers.count === 0) return false;
-    const member = this.#members.get(state.senders.get(id)?.[0] ?? "");
-    return member !== undefined &&
-      (member.running >= OWN_RUNNING_MAX || member.runningBytes >= OWN_RUNNING_BYTES ||
-        !this.#context.memory.fits(0));
+  /** Only a later `onClose` needs to know who the client was, so nothing of that is stored for a class without one. */
+  #noteVisit({ phase, visit, connection: { id } }: Member): void {
+    const { state, handlers } = this.#parts;
+    const earlier = state.visits.get(id);
+    if (phase === "closed" || (phase === "expected" && earlier === undefined)) return;
+    const noted = handlers.actor?.onClose === undefined
+      ? { ...visit, userId: null, address: null, info: "null" }
+      : visit;
+    if (JSON.stringify(noted) !== JSON.stringify(earlier)) state.setVisit(id, noted);
   }
 
-  /** Handles new messages of a batch, as many as there is time and room for. The receipt must wait for the next commit. */
-  take({ id, first, messages, calls, end }: Batch): Receipt {
-    const { state, turn } = this.#owner;
-    const { clock, budget } = this.#context;
-    const sender = state.senders.get(id);
-    if (sender === undefined) return { handled: 0, close: FORGOTTEN, isFinal: true };
-    const member = this.#members.get(sender[0]);
-    if (end !== undefined) {
-      this.#leave(id, sender, end);
-      return { handled: sender[2] };
-    }
-    // A repeated batch gets the same replies.
-    const replies = sender[4]?.filter(([number]) => number >= first) ?? [];
-    const until = clock.now() + SLICE_MS;
-    let latest = sender;
-    for (let at = Math.max(sender[2] + 1 - first, 0); member !== undefined && at < messages.length; at++) {
-      const isOutOfTime = latest !== sender && clock.now() > until;
-      if (turn.isDropped || latest[3] !== null || this.isBusy(id) || isOutOfTime) break;
-      const data = ownData(messages[at] as Data);
-      const number = first + at;
-      const closing = budget.closingBefore(member.holder, data.length);
-      if (closing === undefined) {
-        this.#handle(member, id, number, data, calls?.includes(number) ? replies : undefined);
-      } else this.#close(member, closing);
-      latest = state.senders.get(id) as Sender;
-    }
-    const [connectionId, run, handled, close] = latest;
-    if (replies.length > 0) state.setSender(id, [connectionId, run, handled, close, replies], false);
-    const receipt = {
-      handled,
-      replies: replies.length > 0 ? replies : undefined,
-      pending: this.#lateReplies?.pendingOf(id),
+  #setState(member: Member, text: string): void {
+    const { state, turn } = this.#parts;
+    const put = (json: string): void => {
+      member.visit = { ...member.visit, state: json };
+      this.#noteVisit(member);
     };
-    if (close !== null) return { ...receipt, close, isFinal: true };
-    if (member === undefined) return { ...receipt, needsHello: true };
-    return member.hasMissed ? { ...receipt, close: MISSED } : receipt;
+    const before = member.visit.state;
+    state.demandWritable();
+    turn.onUndo(() => put(before), `connection ${member.connection.id}`);
+    put(text);
+    this.#events.wrote();
   }
 
-  /** Returns the receipt with replies that name their view. Its writes must be kept. */
-  withViews(receipt: Receipt, id: string): Receipt {
-    const { views } = this;
-    if (views === undefined || receipt.replies === undefined) return receipt;
-    const member = this.#members.get(this.#owner.state.senders.get(id)?.[0] ?? "");
-    if (member === undefined) return receipt;
-    return { ...receipt, replies: receipt.replies.map((reply) => views.nameIn(member, reply)) };
-  }
-
-  /** Resolves when a receipt's close or replies can no longer overtake the messages to its attachment. */
-  messagesBefore({ close, replies }: Receipt, id: string): Promise<unknown> | undefined {
-    const connectionId = this.#owner.state.senders.get(id)?.[0];
-    if (connectionId === undefined || (close === undefined && replies === undefined)) return undefined;
-    const { router } = this.#context.cluster.node;
-    if (close === undefined) return router.afterMessages(connectionId, "sent");
-    return this.#beforeClose(router.afterMessages(connectionId, "ended"));
-  }
-
-  /** Messages wait long for a slow client, but it must not put off its close by not reading. */
-  #beforeClose(delivery: Promise<unknown> | undefined): Promise<unknown> | undefined {
-    const { clock, cluster } = this.#context;
-    return delivery && settlesWithin(clock, cluster.node.options.deliveryTimeoutMs, delivery);
-  }
-
-  /** Passes a message to `onMessage`. With `replies`, it is a call, whose reply is added to them if it comes at once. */
-  #handle(
-    member: Member,
-    id: string,
-    number: number,
-    data: Data,
-    replies: NumberedReply[] | undefined,
-  ): void {
-    const { state, handlers, turn, events, key } = this.#owner;
-    const { connection, holder, nodeId } = member;
-    const [connectionId, run, before] = state.senders.get(id) as Sender;
-    const bytes = data.length;
-    const isCall = replies !== undefined;
-    const call = (actor: AnyActor): unknown => {
-      if (!isCall) return actor.onMessage?.(connection, data);
-      return events === undefined
-        ? carriedError(withoutCalls(key))
-        : answer(actor, events, "calls", data, connection);
-    };
-    let phase = "running" as "running" | "waiting" | "ended";
-    this.#countRunning(member, 1, bytes);
-    handlers.invoke({
-      name: isCall ? "a call" : "onMessage",
-      call,
-      cause: { holder, bytes, begin: () => state.setSender(id, [connectionId, run, number, null], false) },
-      ended: (outcome, result) => {
-        const isAtOnce = phase === "running";
-        phase = "ended";
-        this.#countRunning(member, -1, -bytes);
-        // A message whose handler has failed at once is not confirmed.
-        if (outcome === "failed" && (!isCall || turn.isDropped)) {
-          this.#close(member, this.#failureOf(member), isAtOnce ? before : undefined);
-        }
-        if (!isCall) return;
-        const reply = outcome === "succeeded"
-          ? result as NumberedReply[1]
-          : carriedError(failureOf(key, "the call", outcome));
-        if (isAtOnce) replies.push([number, reply]);
-        else this.#replyLate(member, nodeId, id, [number, reply]);
-      },
-    });
-    if (phase === "ended") return;
-    phase = "waiting";
-    if (!isCall) return;
-    this.#lateReplies ??= new LateReplies(
-      this.#context,
-      (to, attachment) => this.#owner.poke(to, attachment),
-    );
-    this.#lateReplies.expect(id, number);
-  }
-
-  #replyLate(member: Member, nodeId: string, id: string, reply: NumberedReply): void {
-    this.#owner.commits.hold((failure) => {
-      if (failure !== undefined) return this.#owner.poke(nodeId, id);
-      const named = this.views?.nameIn(member, reply) ?? reply;
-      const send = (): unknown => this.#lateReplies?.send(nodeId, id, named);
-      const earlier = this.#context.cluster.node.router.afterMessages(member.connection.id, "sent");
-      member.delivery = Promise.all([member.delivery, earlier?.then(send) ?? send()]);
-    });
-  }
-
-  #countRunning(member: Member, messages: number, bytes: number): void {
-    member.running += messages;
-    member.runningBytes += bytes;
-    if (this.#hasEnded) return;
-    this.#runningBytes += bytes;
-    this.#context.memory.add(bytes);
-  }
-
-  #leave(id: string, [connectionId]: Sender, [code, reason]: Closing): void {
-    const member = this.#members.get(connectionId);
-    this.#owner.state.setSender(id, null, true);
-    if (member?.id !== id) return;
-    this.#members.delete(connectionId);
-    this.views?.remove(member);
-    this.#owner.holding.leave(member.holder);
-    this.#owner.handlers.run("onClose", [member.connection, code, reason]);
-  }
-
-  /** Ends the connections of a node whose run has ended. */
-  dropRun(run: string): void {
-    for (const [id, sender] of this.#owner.state.senders) {
-      if (sender[1] === run) this.#leave(id, sender, [ABNORMAL, "its node has gone"]);
-    }
-  }
-
-  // --- To clients ---
+  // --- Sending ---
 
   broadcast(data: string | Uint8Array, without: readonly string[]): void {
     const members = [...this.#members.values()].filter((member) =>
-      isAdmitted(member) && !without.includes(member.connection.id)
+      isAddressed(member) && !without.includes(member.connection.id)
     );
-    this.#sending.send(members, data);
+    this.#parts.sending.send(members, data);
   }
 
   emit(event: string, data: unknown): void {
-    this.broadcast(eventText(this.#owner.events, event, data), []);
+    this.broadcast(eventText(this.#parts.screening.events, event, data), []);
   }
 
-  #close(member: Member, closing: Closing, number?: number): void {
-    const { state, commits, handlers, turn } = this.#owner;
-    const { connection, id } = member;
-    if (!this.#has(member)) return;
-    // One that is only expected has no sender yet.
-    const sender = state.senders.get(id) ?? [connection.id, member.run, 0, null];
-    this.#members.delete(connection.id);
-    this.views?.remove(member);
-    this.#owner.holding.leave(member.holder);
-    turn.onDrop(() => this.#members.set(connection.id, member));
-    state.setSender(id, [sender[0], sender[1], Math.min(number ?? Infinity, sender[2]), closing], true);
-    commits.hold(() =>
-      void Promise.resolve(this.#beforeClose(member.delivery)).then(() => this.#owner.poke(member.nodeId, id))
-    );
-    if (isAdmitted(member)) handlers.run("onClose", [connection, ...closing]);
+  /**
+   * Before its admission, a client only gets what its own `onConnect` sends it. After an `await`, nothing tells which
+   * handler sends. It then counts as another one if it has just looked the connection up.
+   */
+  #sendTo(member: Member, data: string | Uint8Array): void {
+    const { sending, turn } = this.#parts;
+    const message = sending.send(isAddressed(member) ? [member] : [], data);
+    if (message === undefined || member.phase === "admitted") return;
+    const sentSinceLookUp = turn.isInside ? undefined : this.#lookedUp?.get(member);
+    message.isGreeting = turn.isInside ? this.#greeted === member : sentSinceLookUp === undefined;
+    sentSinceLookUp?.push(message);
+  }
+
+  #lookUp(member: Member): ActorConnection {
+    if (member.phase === "admitted" || this.#lookedUp?.has(member) === true) return member.connection;
+    if (this.#lookedUp === undefined) queueMicrotask(() => this.#lookedUp = undefined);
+    (this.#lookedUp ??= new Map()).set(member, []);
+    return member.connection;
   }
 
   /** Settles when the messages to the members have arrived, or have failed to. */
@@ -438,17 +286,117 @@ export class Members {
     return Promise.all(Array.from(this.#members.values(), ({ delivery }) => delivery));
   }
 
+  // --- Leaving ---
+
+  /** What is sent together with a refusal explains it, as in a room that `onConnect` has counted and found full. */
+  #closeForActor(member: Member, closing: Closing): void {
+    for (const message of this.#lookedUp?.get(member) ?? []) message.isGreeting = true;
+    this.close(member, closing);
+  }
+
+  /** For `handled`, see `close()`. */
+  closeAsFailed(member: Member, handled?: number): void {
+    const { isDropped, closingFor } = this.#parts.turn;
+    this.close(member, isDropped && closingFor !== undefined ? closingFor(member.holder) : FAILED, handled);
+  }
+
+  /** With `handled`, the later messages count as not taken. A close stays even if the handler that has asked for it fails. */
+  close(member: Member, closing: Closing, handled: number = Infinity): void {
+    const { state, commits, sending } = this.#parts;
+    const { connection, id, run } = member;
+    if (member.phase === "closed") return;
+    // One that is only expected has no sender yet.
+    const sender = state.senders.get(id) ?? { connectionId: connection.id, run, handled: 0 };
+    state.setSender(id, { ...sender, handled: Math.min(handled, sender.handled), closing }, true);
+    this.#remove(member, closing);
+    commits.hold(() => sending.pokeAfterMessages(member));
+  }
+
+  /** Forgets an attachment that has ended. */
+  leave(id: string, closing: Closing): void {
+    const { state } = this.#parts;
+    const sender = state.senders.get(id);
+    if (sender === undefined) return;
+    const member = this.#members.get(sender.connectionId);
+    state.setSender(id, null, true);
+    if (member?.id === id) this.#remove(member, closing);
+    else if (member === undefined && sender.closing === null) {
+      this.#endEarlierVisit(sender.connectionId, closing);
+    }
+  }
+
+  /** Ends the connections of a node whose run has ended. */
+  dropRun(run: string): void {
+    for (const [id, sender] of this.#parts.state.senders) if (sender.run === run) this.leave(id, GONE);
+  }
+
+  /** Has `onClose` called for what earlier instances have closed without it, and for the attachments that are `gone`. */
+  endEarlierVisits(gone: readonly string[], found: readonly Found[]): void {
+    const { senders, visits } = this.#parts.state;
+    const closings = new Map(senders.values().map(({ connectionId, closing }) => [connectionId, closing]));
+    for (const connectionId of visits.keys()) {
+      const closing = closings.get(connectionId);
+      if (closing !== null && !this.#members.has(connectionId)) {
+        this.#endEarlierVisit(connectionId, closing ?? GONE);
+      }
+    }
+    const here = new Set(found.map(([, { connectionId }]) => connectionId));
+    for (const id of gone) if (!here.has(senders.get(id)?.connectionId ?? "")) this.leave(id, GONE);
+  }
+
+  #endEarlierVisit(connectionId: string, closing: Closing): void {
+    const { turn, state } = this.#parts;
+    turn.later(() => {
+      const visit = state.visits.get(connectionId);
+      if (visit === undefined) return;
+      const member = new Member(connectionId, visit, NOWHERE, this.#actions);
+      member.phase = "closed";
+      this.#endVisit(member, closing);
+    });
+  }
+
+  #remove(member: Member, closing: Closing): void {
+    const { turn, state, holding, sending } = this.#parts;
+    const { connection, phase, greeting } = member;
+    member.phase = "closed";
+    this.#members.delete(connection.id);
+    this.views?.remove(member);
+    holding.leave(member.holder);
+    sending.refuse(member);
+    // The end of the instance must still tell it to look for the next one.
+    turn.onDrop(() => {
+      member.phase = phase;
+      this.#members.set(connection.id, member);
+    });
+    if (phase === "expected" && !member.isResumed && !state.visits.has(connection.id)) return;
+    const endVisit = (): void => turn.later(() => this.#endVisit(member, closing));
+    if (greeting === undefined) endVisit();
+    else void greeting.then(endVisit);
+  }
+
+  /** Calls `onClose`, unless this instance keeps no more writes. The visit then stays for the next one. */
+  #endVisit({ connection }: Member, closing: Closing): void {
+    const { state, commits, handlers, turn } = this.#parts;
+    if (handlers.actor === undefined || commits.refusal !== undefined) return;
+    state.setVisit(connection.id, null);
+    handlers.run("onClose", [connection, ...closing], () => {
+      // The next instance would only fail in the same way.
+      if (turn.isDropped) state.setVisit(connection.id, null);
+    });
+  }
+
   /** Makes the members look for the next host. */
   end(): void {
-    for (const { nodeId, id } of this.#members.values()) this.#owner.poke(nodeId, id);
+    for (const member of this.#members.values()) {
+      member.phase = "closed";
+      this.#parts.sending.poke(member);
+    }
     this.#members.clear();
     this.views?.end();
-    this.#hasEnded = true;
-    this.#context.memory.give(this.#runningBytes);
   }
 }
 
-/** A new client gets nothing before its `onConnect`, which may refuse it. */
-function isAdmitted({ isGreeted, isResumed }: Member): boolean {
-  return isGreeted || isResumed;
+/** A new client gets nothing from before its `onConnect`. */
+function isAddressed({ phase, isResumed }: Member): boolean {
+  return phase === "expected" ? isResumed : phase !== "closed";
 }

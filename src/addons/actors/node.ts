@@ -5,7 +5,7 @@ import { onAbort } from "../../lib/on_abort.ts";
 import type { ActorKind } from "./actor.ts";
 import { Attachments } from "./attachments.ts";
 import { Budget, type Limits } from "./budget.ts";
-import { type Context, demandUpgradedPeers } from "./context.ts";
+import { type Context, knowsRepeats, laterVersion } from "./context.ts";
 import type { ActorFinder } from "./handle_contract.ts";
 import { finderOf } from "./handles.ts";
 import { Instances } from "./instances.ts";
@@ -50,8 +50,8 @@ export class ActorNode {
     const peers = new Peers(cluster, {
       probe: async ({ key }) => await instances.get(key)?.isPresent() || null,
       batch: (batch, from) => instances.serve(batch.key, (instance) => instance.batch(batch, from)),
-      request: ({ key, data }) => instances.serve(key, (instance) => instance.request(data)),
-      call: ({ key, data }) => instances.serve(key, (instance) => instance.call(data)),
+      request: (asking) => instances.serve(asking.key, (instance) => instance.request(asking)),
+      call: (asking) => instances.serve(asking.key, (instance) => instance.call(asking)),
       change: ({ key, change }) => this.upkeep.changeHere(key, change),
       wake: ({ key, wakeUp }) => instances.serve(key, (instance) => instance.wake(wakeUp)),
       place: (placing, from) => locator.place(placing, from),
@@ -82,7 +82,10 @@ export class ActorNode {
       memory: budget.memory,
       budget,
     };
-    const instances: Instances = this.instances = new Instances(context);
+    const instances: Instances = this.instances = new Instances(
+      context,
+      (instance, isUrgent) => placement.upgrade(instance, isUrgent),
+    );
     const locator: Locator = this.#locator = new Locator(context, instances);
     this.attachments = new Attachments(context, locator);
     this.upkeep = new Upkeep(context, instances, locator);
@@ -106,7 +109,10 @@ export class ActorNode {
     node.lifecycle.beforeDrain(async () => {
       if (peers.list().some(({ draining }) => !draining)) await placement.leave();
     });
-    node.lifecycle.beforeStop(() => instances.stop(true));
+    node.lifecycle.afterDrain(() => placement.awaitStays());
+    // Until then, a job can still start the actors that it calls.
+    node.lifecycle.beforeStop(() => placement.awaitAllJobs().then(() => instances.stop(true)));
+    cluster.on("nodeup", () => placement.forgetSearches());
     cluster.on("nodedown", ({ nodeId, reason }) => {
       if (reason === "stopping") return;
       locator.forgetNode(nodeId);
@@ -125,7 +131,6 @@ export class ActorNode {
     const { clock, peers } = this.#context;
     const { key } = call;
     const deadline = clock.now() + timeoutMs;
-    if (name === "call") demandUpgradedPeers(this.#context, `call the actor ${shown(key)}`);
     const { promise, resolve, reject } = Promise.withResolvers<NonNullable<HostCalls[Name][1]>>();
     let isOver = false;
     const giveUp = (code: "timeout" | "aborted", why: string): void => {
@@ -133,21 +138,45 @@ export class ActorNode {
       reject(new FlotillaError(code, `cannot get a reply from the actor ${shown(key)}: ${why}`));
     };
     const abort = (): void => giveUp("aborted", "the caller's signal has fired");
-    if (signal?.aborted === true) return abort(), promise;
+    if (signal?.aborted === true) {
+      abort();
+      return promise;
+    }
     const timer = clock.timer(timeoutMs, () => giveUp("timeout", `none has come within ${timeoutMs} ms`));
     const stopListening = onAbort(signal, abort);
     const follow = async (): Promise<void> => {
       for (let pauseMs = 0; !isOver; pauseMs = FOLLOW_MS) {
         const found = this.#locator.hostOf(key, caller);
         const host = typeof found === "string" ? found : await found;
+        if ("id" in call && call.id !== undefined && !knowsRepeats(this.#context, host)) {
+          const why = "its host has release 0.6, which would not know a repeat; upgrade that node";
+          const refusal = new FlotillaError(
+            "unsupported",
+            `cannot call the actor ${shown(key)} with an id: ${why}`,
+          );
+          if (await peers.ask(host, "probe", { key })) throw refusal;
+          this.#locator.forget(key);
+          continue;
+        }
         const answer = isOver ? null : await peers.ask(host, name, call as never, deadline - clock.now());
         if (answer !== null) return resolve(answer as NonNullable<HostCalls[Name][1]>);
         this.#locator.forget(key);
         if (pauseMs > 0) await sleep(clock, pauseMs);
       }
     };
-    follow().catch((thrown: unknown) => (this.#locator.forget(key), reject(thrown)));
-    return promise.finally(() => (timer.cancel(), stopListening()));
+    follow().catch((thrown: unknown) => {
+      this.#locator.forget(key);
+      reject(thrown);
+    });
+    return promise.finally(() => {
+      timer.cancel();
+      stopListening();
+    });
+  }
+
+  /** See `Asking.version`. */
+  laterVersion(key: string): number | undefined {
+    return laterVersion(this.#context, key);
   }
 
   #review(): void {

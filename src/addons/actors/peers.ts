@@ -1,4 +1,4 @@
-/** What nodes ask each other about actors, in node requests. A node of an older release has no handler, and so never hosts. */
+/** What nodes ask each other about actors, in node requests. */
 import type { ClusterManager } from "../../node/manager.ts";
 import type { Bytes } from "../../lib/bytes.ts";
 import { decodeCbor, encodeCbor } from "../../lib/codec/cbor.ts";
@@ -9,8 +9,26 @@ const TOPIC = "flotilla.actors.1";
 export type Data = string | Bytes;
 export type Closing = readonly [code: number, reason: string];
 
-/** The reply to the call in a client's message with this number. */
+export type Reply = Data | CarriedError;
+
+/** The reply to a client's message with this number. */
 export type NumberedReply = readonly [number: number, reply: string | CarriedError];
+
+/**
+ * Names a call, whichever way it takes: by the SDK client and the number of its request. A repeated one also says when it
+ * was first sent, by the time of the store.
+ */
+export type Origin = readonly [caller: string, number: number, sentAt?: number];
+
+/** What a server asks of an actor. */
+export interface Asking {
+  readonly key: string;
+  readonly data: Data;
+  /** Set if the server may repeat it. */
+  readonly id?: string | undefined;
+  /** That of the actor's class on the asking node, if it is above 1. */
+  readonly version?: number | undefined;
+}
 
 /** What `repair()` and `erase()` do. A value of null deletes its key, and `alarms` are cancelled. */
 export type Change =
@@ -29,6 +47,7 @@ export interface Hello {
   readonly userId: string | null;
   /** Who is charged for what the connection adds: see ../../lib/load/growth.ts. */
   readonly holder?: string | undefined;
+  readonly address?: string | undefined;
   /** As JSON. */
   readonly info?: string | undefined;
   /** That of the attachment's node. */
@@ -49,13 +68,22 @@ export interface Batch {
   readonly messages: readonly Data[];
   /** The numbers of the messages that are calls. */
   readonly calls?: readonly number[] | undefined;
+  /** Beside `messages`. A call without one is named by the attachment and its own number. */
+  readonly origins?: readonly (Origin | null)[] | undefined;
+  /** The numbers of the messages whose clients wait for the end of `onMessage`. */
+  readonly awaited?: readonly number[] | undefined;
+  /** That of the actor's class on the attachment's node, if it is above 1. */
+  readonly version?: number | undefined;
   readonly end?: Closing | undefined;
 }
 
 export interface Receipt {
   /** The number of the latest message that the actor has taken. */
   readonly handled: number;
-  /** A call that the actor has taken is in one of these, unless its reply is lost. */
+  /**
+   * A call that the actor has taken is in one of these, unless its reply is lost. So is an awaited message, unless its
+   * handler has ended at once.
+   */
   readonly replies?: readonly NumberedReply[] | undefined;
   readonly pending?: readonly number[] | undefined;
   readonly needsHello?: boolean;
@@ -68,9 +96,9 @@ export interface Receipt {
 export interface HostCalls {
   probe: [{ readonly key: string }, true | null];
   batch: [Batch, Receipt | null];
-  request: [{ readonly key: string; readonly data: Data }, Data | null];
+  request: [Asking, Data | null];
   /** One of the `serverCalls`. */
-  call: [{ readonly key: string; readonly data: Data }, Data | null];
+  call: [Asking, Data | null];
   /** Answers whether the actor has existed. A node also takes it for an actor that has no host. */
   change: [{ readonly key: string; readonly change: Change }, boolean | null];
   /** Answers whether the wake-up can be deleted. */
@@ -86,19 +114,21 @@ export interface Load {
 export interface Placing {
   readonly key: string;
   readonly holder?: string | undefined;
-  /** Whether an erased actor may be created again. Release 0.5 does not say. */
-  readonly mayRevive?: boolean | undefined;
+  /** Whether an erased actor may be created again. */
+  readonly mayRevive: boolean;
+  /** See `Need.isForAlarm`. */
+  readonly isForAlarm?: boolean | undefined;
 }
 
 export interface Calls extends HostCalls {
   /** Asks a node to find or to become the host. It answers with the host, or says whether it could do that later. */
   place: [Placing, string | boolean];
   /** Asks a node to start an actor that has been handed over. It answers then, or at once with false if it takes none. */
-  adopt: [Placing, boolean];
+  adopt: [Pick<Placing, "key" | "holder">, boolean];
   /** Answers null if the node takes no actors. */
   load: [{ readonly kinds: readonly string[] }, Load | null];
-  /** Asks for the connections of an actor. Release 0.5 answers only with those that are named. */
-  fetch: [{ readonly key: string; readonly connectionIds: readonly string[] }, Hello[]];
+  /** Asks for the connections of an actor. Rejects with `unavailable` while the node has no heartbeat. */
+  fetch: [{ readonly key: string }, Hello[]];
   /** Gives an attachment the reply to a call that was `pending`. */
   reply: [{ readonly id: string; readonly reply: NumberedReply }, true];
   /** Closes all clients of an actor that is being erased. */

@@ -1,10 +1,13 @@
-/** Hands this node's actors to the nodes that have the fewest: all when it leaves, and some when it has too many. */
+/**
+ * Hands this node's actors to the nodes that have the fewest: all when it leaves, some when it has too many, and each that
+ * a later class must run.
+ */
 import { sleep } from "../../lib/clock.ts";
-import { ACTORS_2 } from "../../peers/link/capabilities.ts";
 import { type Context, settlesWithin } from "./context.ts";
 import type { Instance } from "./instance.ts";
 import type { Instances } from "./instances.ts";
 import type { Load } from "./peers.ts";
+import type { Upgrade } from "./screening.ts";
 
 /** How long a node waits for a peer's load, and for a peer to start an actor, in ms. */
 const LOAD_MS = 1_000;
@@ -23,6 +26,12 @@ const SURPLUS_FACTOR = 1.2;
 const SURPLUS_MIN = 5;
 /** The pause between two handovers of a node that has too many actors, in ms. */
 const REBALANCE_PAUSE_MS = 20;
+/** A job may hold its actor on a leaving node until the deadline is this close, in ms. A stop can need that long. */
+export const JOB_RESERVE_MS = 12_000;
+/** How often such a node looks at the deadline, in ms, because a later call can bring that forward. */
+const DEADLINE_CHECK_MS = 100;
+/** How long a node believes that no other has a later class, in ms. */
+const NO_LATER_CLASS_MS = 1_000;
 
 interface Target {
   readonly nodeId: string;
@@ -34,6 +43,10 @@ interface Target {
 export class Placement {
   readonly #context: Context;
   readonly #instances: Instances;
+  /** The handovers that wait for jobs. */
+  readonly #stays = new Set<Promise<void>>();
+  /** By kind: the search for nodes with a later class, or until when the latest one that has found none holds. */
+  readonly #searches = new Map<string, Promise<Set<Target>> | number>();
   #isRebalancing = false;
   /** By `Clock.now()`. */
   #comparedAt: number;
@@ -60,7 +73,10 @@ export class Placement {
     return [...this.#instances.all.values()].filter(({ isInUse }) => isInUse);
   }
 
-  /** Stops all instances, a few at a time so that each pauses only briefly. Ends early if the drain is cancelled. */
+  /**
+   * Stops all instances, a few at a time so that each pauses only briefly. Those with a job follow later, so that the
+   * clients of this node can move meanwhile. Ends early if the drain is cancelled.
+   */
   async leave(): Promise<void> {
     const { clock, cluster } = this.#context;
     let targets = await this.#targetsFor(this.#inUse());
@@ -76,6 +92,11 @@ export class Placement {
     const work = async (): Promise<void> => {
       for (const instance of rest) {
         if (cluster.ready) return;
+        if (instance.alarms.hasJobs) {
+          const stay = this.#leaveAfterJobs(instance).finally(() => this.#stays.delete(stay));
+          this.#stays.add(stay);
+          continue;
+        }
         if (clock.now() >= askAt) void askAgain();
         const handover = this.#handOver(instance, instance.isInUse ? targets : new Set());
         handovers.push(handover);
@@ -85,6 +106,67 @@ export class Placement {
     const workers = Math.max(LEAVING_AT_ONCE, Math.ceil(all.size / LEAVING_ROUNDS));
     await Promise.all(Array.from({ length: workers }, work));
     await Promise.all(handovers);
+  }
+
+  async #leaveAfterJobs(instance: Instance): Promise<void> {
+    await this.#awaitJobs(instance);
+    if (this.#context.cluster.ready) return;
+    // It stops at once, or its next alarm would begin a job that is only cut short.
+    const { isInUse } = instance;
+    const stopped = instance.stop();
+    if (!isInUse) return await stopped;
+    const move = this.#targetsFor([instance]).then((targets) => this.#offer(instance, targets));
+    await this.#instances.handingOver(instance.key, move);
+  }
+
+  /** Resolves when the instances that have stayed for their jobs have left. */
+  async awaitStays(): Promise<void> {
+    await Promise.all(this.#stays);
+  }
+
+  /** Lets the jobs of all instances end, for a node that no other one relieves. */
+  async awaitAllJobs(): Promise<void> {
+    const busy = [...this.#instances.all.values()].filter(({ alarms }) => alarms.hasJobs);
+    await Promise.all(busy.map((instance) => this.#awaitJobs(instance).then(() => instance.stop())));
+  }
+
+  /** Waits for the jobs that run now, and not for those that begin meanwhile. */
+  async #awaitJobs({ alarms, life }: Instance): Promise<void> {
+    const { clock, cluster } = this.#context;
+    const ended = alarms.jobsEnded();
+    const mayStay = (): boolean =>
+      life.isRunning && !cluster.ready && clock.now() < cluster.node.lifecycle.deadline - JOB_RESERVE_MS;
+    while (mayStay()) if (await settlesWithin(clock, DEADLINE_CHECK_MS, ended)) return;
+  }
+
+  /** Hands an actor to a node that has a later version of its class, if one is ready and no job runs. See `Upgrading`. */
+  upgrade(instance: Instance, isUrgent: boolean): Upgrade | Promise<Upgrade> {
+    const known = this.#searches.get(instance.kind) ?? -Infinity;
+    if (typeof known === "number" && !isUrgent && this.#context.clock.now() < known) return "none";
+    const search = typeof known === "number" ? this.#searchLater(instance) : known;
+    this.#searches.set(instance.kind, search);
+    return search.then((targets) => {
+      if (!instance.isRunning) return "leaving";
+      if (targets.size === 0) return "none";
+      if (instance.alarms.hasJobs) return "job";
+      void this.#handOver(instance, targets);
+      return "leaving";
+    });
+  }
+
+  /** Must be called when a node comes up. */
+  forgetSearches(): void {
+    for (const [kind, known] of this.#searches) if (typeof known === "number") this.#searches.delete(kind);
+  }
+
+  /** Resolves with the nodes that have the latest class, if that is later than this node's. */
+  async #searchLater(instance: Instance): Promise<Set<Target>> {
+    const { kind, screening: { version: own } } = instance;
+    const versionOf = ({ versions }: Target): number => versions.get(kind) ?? 0;
+    const later = [...await this.#targetsFor([instance])].filter((target) => versionOf(target) > own);
+    const latest = Math.max(...later.map(versionOf));
+    this.#searches.set(kind, later.length > 0 ? -Infinity : this.#context.clock.now() + NO_LATER_CLASS_MS);
+    return new Set(later.filter((target) => versionOf(target) === latest));
   }
 
   /** Must be called regularly, unless the application has turned rebalancing off. */
@@ -107,27 +189,25 @@ export class Placement {
     if (own.length < share * SURPLUS_FACTOR + SURPLUS_MIN) return;
     const until = clock.now() + REBALANCE_MS;
     let left = own.length;
-    // A handover interrupts the running handlers, and a job begins again.
-    const hasJob = ({ handlers }: Instance): number => Number(handlers.count > 0);
-    for (const instance of own.sort((one, other) => hasJob(one) - hasJob(other))) {
+    for (const instance of own) {
       if (left <= Math.ceil(share) || clock.now() > until || !cluster.ready) return;
       const target = emptiest(targets, instance);
-      if (!instance.isRunning || target === undefined || target.actors + 1 >= left) continue;
+      // A handover would interrupt the running handlers, and a job would begin again.
+      const isIdle = instance.isRunning && instance.handlers.count === 0;
+      if (!isIdle || target === undefined || target.actors + 1 >= left) continue;
       left--;
       await this.#handOver(instance, targets);
       await sleep(clock, REBALANCE_PAUSE_MS);
     }
   }
 
-  /** Resolves with the nodes that would take some of these actors. A node of release 0.5 cannot tell its load. */
+  /** Resolves with the nodes that would take some of these actors. */
   async #targetsFor(instances: readonly Instance[]): Promise<Set<Target>> {
-    const { peers, cluster: { node: { links } } } = this.#context;
+    const { peers } = this.#context;
     const kinds = [...new Set(instances.map(({ kind }) => kind))];
     const targets = new Set<Target>();
     if (kinds.length === 0) return targets;
-    const asked = peers.list().filter(({ nodeId, draining }) =>
-      !draining && links.session(nodeId)?.capabilities.has(ACTORS_2) === true
-    );
+    const asked = peers.list().filter(({ draining }) => !draining);
     await Promise.all(asked.map(async ({ nodeId }) => {
       const load = await peers.ask(nodeId, "load", { kinds }, LOAD_MS).catch(() => null);
       if (load === null || load.versions.length === 0) return;
@@ -138,19 +218,21 @@ export class Placement {
 
   /** Never rejects. If no target takes the actor, its next caller or its wake-up finds a host. */
   #handOver(instance: Instance, targets: Set<Target>): Promise<void> {
-    const { key } = instance;
-    const [holder] = instance.holding.holders;
+    if (emptiest(targets, instance) === undefined) return instance.stop();
+    return this.#instances.handingOver(instance.key, this.#offer(instance, targets));
+  }
+
+  /** Stops an instance, and asks the emptiest target to adopt its actor. */
+  async #offer(instance: Instance, targets: Set<Target>): Promise<void> {
+    const { key, holding: { holders: [holder] } } = instance;
     const target = emptiest(targets, instance);
-    if (target === undefined) return instance.stop();
+    if (target === undefined) return await instance.stop();
     target.actors++;
-    const move = async (): Promise<void> => {
-      await instance.stop();
-      const { peers } = this.#context;
-      const isTaken = await peers.ask(target.nodeId, "adopt", { key, holder }, ADOPT_MS).catch(() => false);
-      // Until it tells its load again.
-      if (!isTaken) targets.delete(target);
-    };
-    return this.#instances.handingOver(key, move());
+    await instance.stop();
+    const { peers } = this.#context;
+    const isTaken = await peers.ask(target.nodeId, "adopt", { key, holder }, ADOPT_MS).catch(() => false);
+    // Until it tells its load again.
+    if (!isTaken) targets.delete(target);
   }
 }
 

@@ -1,22 +1,27 @@
 import type { Context } from "./context.ts";
 import type { NumberedReply } from "./peers.ts";
+import type { Sending } from "./sending.ts";
 
-/** The calls of an instance's clients whose functions are asynchronous. Their replies come too late for a receipt. */
+/** The calls and awaited messages of an instance's clients whose handlers are asynchronous. Their replies come too late for a receipt. */
 export class LateReplies {
   readonly #context: Context;
-  readonly #poke: (nodeId: string, id: string) => void;
+  readonly #sending: Pick<Sending, "poke">;
   /** The numbers of the calls, by the id of their attachment. */
   readonly #pending = new Map<string, Set<number>>();
 
-  constructor(context: Context, poke: (nodeId: string, id: string) => void) {
+  constructor(context: Context, sending: Pick<Sending, "poke">) {
     this.#context = context;
-    this.#poke = poke;
+    this.#sending = sending;
   }
 
   /** Returns the numbers of the calls whose replies the attachment may still expect. */
   pendingOf(id: string): number[] | undefined {
     const numbers = this.#pending.get(id);
     return numbers && [...numbers];
+  }
+
+  isPending(id: string, number: number): boolean {
+    return this.#pending.get(id)?.has(number) === true;
   }
 
   expect(id: string, number: number): void {
@@ -29,6 +34,6 @@ export class LateReplies {
     const numbers = this.#pending.get(id);
     numbers?.delete(reply[0]);
     if (numbers?.size === 0) this.#pending.delete(id);
-    if (!hasArrived) this.#poke(nodeId, id);
+    if (!hasArrived) this.#sending.poke({ nodeId, id });
   }
 }

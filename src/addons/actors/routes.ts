@@ -1,5 +1,5 @@
 import type { Admission } from "../../server/gateway/admission.ts";
-import type { ClientHooks } from "../../server/gateway/client.ts";
+import type { ClientHooks, Repeatable } from "../../server/gateway/client.ts";
 import { withConnectionId } from "../../server/gateway/client_rights.ts";
 import { permissionFor } from "../../server/gateway/permission.ts";
 import type { ClusterManager } from "../../node/manager.ts";
@@ -19,6 +19,7 @@ import { decoded } from "../../server/sockets/plain_path.ts";
 import type { Attachment } from "./attachments.ts";
 import { ACTOR_NAME_BYTES_MAX, isKind, keyOf } from "./context.ts";
 import type { ActorNode } from "./node.ts";
+import type { Hello, Origin } from "./peers.ts";
 
 const HOUR_MS = 3_600_000;
 /** Of so many users and addresses, a node counts the new actors. Beyond that, it begins anew. */
@@ -74,8 +75,9 @@ export class Routes {
       if (problem !== undefined) {
         return await clientRoute(this.#cluster, { ...options, ...refusing(problem) })(c);
       }
-      const network = requestContext(c)?.network();
-      const hooks = this.#hooks(keyOf(kind, name), options, url, [...headers], network);
+      const context = requestContext(c);
+      const handshake = { url, headers: [...headers], address: context?.remote.address };
+      const hooks = this.#hooks(keyOf(kind, name), options, handshake, context?.network());
       return await clientRoute(this.#cluster, { ...options, ...hooks })(c);
     });
     return app;
@@ -84,8 +86,7 @@ export class Routes {
   #hooks(
     key: string,
     { authorize }: RouteOptions,
-    url: string,
-    headers: [string, string][],
+    handshake: Pick<Hello, "url" | "headers" | "address">,
     network: string | undefined,
   ): ClientHooks & Pick<RouteOptions, "onMessage" | "concurrency"> {
     let attachment: Attachment | undefined, info: string | undefined;
@@ -110,18 +111,25 @@ export class Routes {
           userId,
           holder,
           info,
-          url,
-          headers,
+          ...handshake,
           hasMoved,
           sink,
           beforeCreating,
         });
       },
       onMessage: (_connectionId, data) => attachment?.send(data),
-      onCall: (data) => (attachment as Attachment).call(data),
+      onAwaitedMessage: (data) => (attachment as Attachment).sendAwaited(data),
+      onCall: (data, request) => (attachment as Attachment).call(data, this.#originOf(request)),
       onMovedAway: () => attachment?.movedAway(),
       onClose: (code, reason) => attachment?.closed([code, reason]),
     };
+  }
+
+  #originOf({ sender, number, ageMs = 0 }: Repeatable): Origin {
+    const caller = hex(sender);
+    return ageMs === 0
+      ? [caller, number]
+      : [caller, number, this.#cluster.node.store.time.wallTime() - ageMs];
   }
 
   /** Asks `authorize`. The connection gets a random id, so that a user's other connections stay, and get nothing of this actor. */

@@ -4,10 +4,11 @@ import { arrived, type Outcome } from "../../lib/outcome.ts";
 import { sizeOf } from "../../protocol/contract.ts";
 import type { ActorConnection } from "./actor.ts";
 import type { Commits } from "./commits.ts";
-import type { Context } from "./context.ts";
+import { type Context, settlesWithin } from "./context.ts";
 import { type Data, ownData } from "./peers.ts";
+import type { Turn } from "./turn.ts";
 
-/** How many bytes of an instance's messages may wait for a commit. */
+/** How many bytes of an instance's messages may wait for a commit, and how many for the end of one `onConnect`. */
 export const HELD_BYTES_MAX = 16_777_216;
 const OUTPUT_BYTES = 256;
 /**
@@ -16,36 +17,50 @@ const OUTPUT_BYTES = 256;
  */
 export const SLOW_CLIENT_MS = 600_000;
 
+export interface Message {
+  readonly data: Data;
+  /** Whether it comes from the `onConnect` of its one recipient, who gets it even if that refuses her. */
+  isGreeting: boolean;
+}
+
 export interface Recipient {
   readonly connection: ActorConnection;
+  readonly phase: "expected" | "greeting" | "admitted" | "closed";
   /** Its present attachment. */
   id: string;
   nodeId: string;
+  /** The messages that wait for its admission, and their size. Undefined once it is admitted. */
+  backlog: Message[] | undefined;
+  backlogBytes: number;
   /** It gets no more messages, but the actor still takes those that it has sent. */
   hasMissed: boolean;
   delivery: Promise<unknown> | undefined;
 }
 
-/** The instance, as its messages see it. */
-interface Owner {
+/** Makes an attachment call its host. */
+export type Poke = (nodeId: string, id: string) => void;
+
+interface Parts {
   readonly key: string;
+  readonly turn: Turn;
   readonly commits: Commits;
-  poke(nodeId: string, id: string): void;
 }
 
 /** Takes the messages of an instance to its clients. */
 export class Sending {
   readonly #context: Context;
-  readonly #owner: Owner;
+  readonly #parts: Parts;
+  readonly #poke: Poke;
   #heldBytes = 0;
 
-  constructor(context: Context, owner: Owner) {
+  constructor(context: Context, parts: Parts, poke: Poke) {
     this.#context = context;
-    this.#owner = owner;
+    this.#parts = parts;
+    this.#poke = poke;
   }
 
-  /** Delivers a message once all earlier writes are kept. */
-  send(recipients: readonly Recipient[], given: string | Uint8Array): void {
+  /** Delivers a message once all earlier writes are kept. Returns undefined if it has no recipients. */
+  send(recipients: readonly Recipient[], given: string | Uint8Array): Message | undefined {
     const { cluster, memory } = this.#context;
     const { messageBytesMax } = cluster.node.options;
     if (typeof given !== "string" && !isBytes(given)) {
@@ -57,21 +72,70 @@ export class Sending {
     if (3 * data.length > messageBytesMax && sizeOf(data) > messageBytesMax) {
       throw this.#refusal("too-large", `a message may have ${messageBytesMax} bytes (messageBytesMax)`);
     }
-    if (recipients.length === 0) return;
+    if (recipients.length === 0) return undefined;
     if (this.#heldBytes > HELD_BYTES_MAX) {
       throw this.#refusal("backpressure", "too many messages wait; await storage.sync()");
     }
     this.#heldBytes += bytes;
     memory.add(bytes);
-    this.#owner.commits.hold((failure) => {
+    const message: Message = { data, isGreeting: false };
+    let isUndone = false;
+    this.#parts.turn.onUndo(() => isUndone = true);
+    this.#parts.commits.hold((failure) => {
       this.#heldBytes -= bytes;
       memory.give(bytes);
-      if (failure === undefined) void this.deliver(recipients, data, false);
+      if (failure !== undefined || isUndone) return;
+      void this.deliver(recipients.filter((each) => !this.#holdsBack(each, message)), data, false);
     });
+    return message;
+  }
+
+  /** A greeting only waits behind other messages, so that a client gets all in their order. */
+  #holdsBack(recipient: Recipient, message: Message): boolean {
+    const { backlog, phase } = recipient;
+    if (backlog === undefined || (message.isGreeting && backlog.length === 0)) return false;
+    if (phase === "closed" || recipient.hasMissed) return true;
+    backlog.push(message);
+    recipient.backlogBytes += message.data.length + OUTPUT_BYTES;
+    if (recipient.backlogBytes > HELD_BYTES_MAX) this.#miss(recipient);
+    return true;
+  }
+
+  /** Delivers what has waited for a client's admission. */
+  admit(recipient: Recipient): void {
+    for (const { data } of recipient.backlog ?? []) void this.deliver([recipient], data, false);
+    recipient.backlog = undefined;
+  }
+
+  /** Of what has waited for a client that will not be admitted, only delivers the greetings. */
+  refuse(recipient: Recipient): void {
+    for (const { data, isGreeting } of recipient.backlog?.splice(0) ?? []) {
+      if (isGreeting) void this.deliver([recipient], data, false);
+    }
+  }
+
+  #miss(recipient: Recipient): void {
+    recipient.hasMissed = true;
+    this.poke(recipient);
+  }
+
+  poke({ nodeId, id }: Pick<Recipient, "nodeId" | "id">): void {
+    this.#poke(nodeId, id);
+  }
+
+  /** Makes an attachment fetch its close. */
+  pokeAfterMessages(recipient: Recipient): void {
+    void Promise.resolve(this.beforeClose(recipient.delivery)).then(() => this.poke(recipient));
+  }
+
+  /** Messages wait long for a slow client, but it must not put off its close by not reading. */
+  beforeClose(delivery: Promise<unknown> | undefined): Promise<unknown> | undefined {
+    const { clock, cluster } = this.#context;
+    return delivery && settlesWithin(clock, cluster.node.options.deliveryTimeoutMs, delivery);
   }
 
   #refusal(code: FlotillaError["code"], why: string): FlotillaError {
-    return new FlotillaError(code, `cannot send from the actor ${shown(this.#owner.key)}: ${why}`);
+    return new FlotillaError(code, `cannot send from the actor ${shown(this.#parts.key)}: ${why}`);
   }
 
   /** Delivers a message at once. Never rejects. */
@@ -89,8 +153,7 @@ export class Sending {
     const check = (outcomes?: ReadonlyMap<string, Outcome>): void => {
       for (const each of recipients) {
         if (each.hasMissed || arrived(outcomes?.get(each.connection.id) ?? "not-found")) continue;
-        each.hasMissed = true;
-        this.#owner.poke(each.nodeId, each.id);
+        this.#miss(each);
       }
     };
     const ids = recipients.map(({ connection }) => connection.id);

@@ -1,47 +1,59 @@
 /** All that an actor's journal keeps, in memory. */
 import { type Bytes, isBytes } from "../../lib/bytes.ts";
-import { encodeCbor } from "../../lib/codec/cbor.ts";
 import { utf8Length } from "../../lib/codec/utf8_length.ts";
 import { OrderedKeys } from "../../lib/collections/ordered_keys.ts";
 import { FlotillaError, shown } from "../../lib/errors.ts";
 import { CLOSE } from "../../lib/net/close_codes.ts";
 import type { ActorStorage } from "./actor.ts";
 import { AlarmOrder, type NamedAlarm } from "./alarm_order.ts";
-import type { Budget, Shortage } from "./budget.ts";
-import { Contents, type PendingAlarm, put, type Sender, type Stored, UNNAMED, valueOf } from "./contents.ts";
+import type { Shortage } from "./budget.ts";
+import type { CallMemory } from "./call_memory.ts";
+import {
+  Contents,
+  isPersonal,
+  type PendingAlarm,
+  put,
+  type Sender,
+  UNNAMED,
+  valueOf,
+  type Visit,
+} from "./contents.ts";
+import type { Context } from "./context.ts";
+import type { Handlers } from "./handlers.ts";
 import type { Holding } from "./holding.ts";
 import { jsonProblemOf } from "./json.ts";
-import { FIRST_VERSION } from "./kind.ts";
+import type { Life } from "./life.ts";
 import type { Change, Closing, Data } from "./peers.ts";
 import type { Turn } from "./turn.ts";
 
 export const STORAGE_BYTES_MAX = 16_777_216;
-export const TURN_BYTES_MAX = 1_048_576;
 export const STORAGE_KEY_BYTES_MAX = 2_048;
-/** What a key takes in memory besides its text and its value, and about what a sender takes in a record. */
+/** What a key takes in memory besides its text and its value, and about what a sender or a visit takes in a record. */
 const ITEM_BYTES = 64;
 
 const OUTGROWN_WHY = `its storage may have ${STORAGE_BYTES_MAX} bytes; delete keys`;
-/** A longer reply is not stored. After a crash, its caller then only learns that the call may have taken effect. */
-const STORED_REPLY_LENGTH_MAX = 1_024;
-
 const OUTGROWN: Closing = [CLOSE.internal, `a handler failed: an actor may store ${STORAGE_BYTES_MAX} bytes`];
-const TOO_MUCH_AT_ONCE: Closing = [
-  CLOSE.internal,
-  `a handler failed: one turn may store ${TURN_BYTES_MAX} bytes`,
-];
 
-/** The instance, as its state sees it. */
-export interface Owner {
+type Refusal = Partial<Pick<Shortage, "closingFor">> & {
+  readonly code: FlotillaError["code"];
+  readonly why: string;
+};
+
+interface Parts {
   readonly key: string;
+  readonly life: Life;
   readonly turn: Turn;
   readonly holding: Holding;
-  readonly handlers: { readonly author: string | undefined };
-  readonly isRunning: boolean;
-  /** Called when the application has changed the storage or the alarm. */
+  readonly handlers: Pick<Handlers, "author" | "count">;
+}
+
+interface StateEvents {
+  /** Called when the application has changed something. */
   wrote(): void;
   /** Called when there is something to commit. */
   changed(): void;
+  /** Called in place of throwing a refusal that no handler would catch. */
+  refused(refusal: FlotillaError): void;
   sync(): Promise<void>;
 }
 
@@ -49,24 +61,29 @@ export class State implements ActorStorage {
   isDirty = false;
   /** Set while `view()` runs. A write would have it run again and again. */
   isReadOnly = false;
-  readonly #owner: Owner;
-  readonly #budget: Budget;
+  readonly #context: Context;
+  readonly #parts: Parts;
+  readonly #events: StateEvents;
   #contents = new Contents();
   /** Made by the first call of `keys()`. */
   #order: OrderedKeys | undefined;
+  /** The size of the values and the alarms. */
   #bytes = 0;
+  #visitBytes = 0;
   /** The size at the latest record. */
   #recordedBytes = 0;
   #changedKeys: Set<string> | undefined;
   #deletedKeys: Set<string> | undefined;
   #changedSenders: Set<string> | undefined;
+  #changedVisits: Set<string> | undefined;
   #changedAlarms: Set<string> | undefined;
   /** Made when an actor with alarms first needs it. */
   #alarmOrder: AlarmOrder | undefined;
 
-  constructor(owner: Owner, budget: Budget) {
-    this.#owner = owner;
-    this.#budget = budget;
+  constructor(context: Context, parts: Parts, events: StateEvents) {
+    this.#context = context;
+    this.#parts = parts;
+    this.#events = events;
   }
 
   /** Takes over what a journal has, or with new contents forgets everything. */
@@ -77,13 +94,28 @@ export class State implements ActorStorage {
     this.#bytes = 0;
     for (const [key, value] of contents.values) this.#bytes += sizeOf(key, value);
     for (const [name, alarm] of contents.alarms) this.#bytes += sizeOfAlarm(name, alarm);
+    this.#visitBytes = contents.visits.values().reduce((sum, visit) => sum + sizeOfVisit(visit), 0);
     this.#recordedBytes = this.#bytes;
-    this.#owner.holding.resize(this.#bytes);
+    this.forgetOldCalls();
   }
 
   /** By the id of the attachment. */
   get senders(): ReadonlyMap<string, Sender> {
     return this.#contents.senders;
+  }
+
+  /** By connectionId. */
+  get visits(): ReadonlyMap<string, Visit> {
+    return this.#contents.visits;
+  }
+
+  /** What is added to these goes along with the next record. */
+  get clientCalls(): CallMemory {
+    return this.#contents.clientCalls;
+  }
+
+  get serverCalls(): CallMemory {
+    return this.#contents.serverCalls;
   }
 
   /** By name. */
@@ -104,7 +136,7 @@ export class State implements ActorStorage {
 
   /** The time of the earliest alarm. */
   get nextAlarm(): number | null {
-    return this.alarmsByTime[0]?.[1][0] ?? null;
+    return this.alarmsByTime[0]?.[1].time ?? null;
   }
 
   get wakeUp(): string | null {
@@ -119,11 +151,6 @@ export class State implements ActorStorage {
     return this.#contents.version;
   }
 
-  /** Whether the latest record has format 2. Only actors that need it get it, so that release 0.5 can run the others. */
-  get isFormat2(): boolean {
-    return this.#contents.isFormat2;
-  }
-
   /** Whether something was deleted since the latest snapshot. The journal still has it then. */
   get hasDeleted(): boolean {
     return this.#contents.hasDeleted;
@@ -131,7 +158,13 @@ export class State implements ActorStorage {
 
   /** About the size of a snapshot. */
   get snapshotBytes(): number {
-    return this.#bytes + ITEM_BYTES * (this.senders.size - this.#values.size) + 4 * this.#values.size;
+    let bytes = this.#bytes - (ITEM_BYTES - 4) * this.#values.size;
+    bytes += ITEM_BYTES * this.senders.size + this.#visitBytes;
+    return bytes + this.#callBytes;
+  }
+
+  get #callBytes(): number {
+    return this.clientCalls.bytes + this.serverCalls.bytes;
   }
 
   get isEmpty(): boolean {
@@ -143,64 +176,66 @@ export class State implements ActorStorage {
   }
 
   get<Value = unknown>(key: string): Value | undefined {
+    this.#parts.turn.uses(key);
     const value = this.#values.get(key);
     return value === undefined ? undefined : valueOf(value) as Value;
   }
 
   set(key: string, value: unknown): void {
     const problem = problemOfValue(key, value);
-    if (problem !== undefined) this.#refuse(key, "invalid-option", problem);
+    if (problem !== undefined) return this.#refuse(key, { code: "invalid-option", why: problem });
     const stored = storedFormOf(value);
-    this.#makeRoom(key, sizeOf(key, stored), sizeOf(key, this.#values.get(key)));
+    const shortage = this.#shortageFor(sizeOf(key, stored) - sizeOf(key, this.#values.get(key)));
+    if (shortage !== undefined) return this.#refuse(key, shortage);
     this.#change(key, stored);
   }
 
-  /** Throws unless `bytes` may take the place of `replacedBytes`. */
-  #makeRoom(key: string, bytes: number, replacedBytes: number): void {
-    const { turn } = this.#owner;
-    const total = this.#bytes + bytes - replacedBytes;
-    if (turn.bytes + bytes > TURN_BYTES_MAX) {
-      const why =
-        `one turn may set ${TURN_BYTES_MAX} bytes; split the value, and await storage.sync() between`;
-      this.#refuse(key, "too-large", why, () => TOO_MUCH_AT_ONCE);
+  #shortageFor(growth: number): Shortage | undefined {
+    const { life, holding, handlers } = this.#parts;
+    const total = this.#bytes + growth;
+    if (total > STORAGE_BYTES_MAX) {
+      return {
+        code: "too-large",
+        why: OUTGROWN_WHY,
+        closingFor: () => OUTGROWN,
+      };
     }
-    if (total > STORAGE_BYTES_MAX) this.#refuse(key, "too-large", OUTGROWN_WHY, () => OUTGROWN);
-    const shortage = this.#shortageAt(total);
-    if (shortage !== undefined) this.#refuse(key, shortage.code, shortage.why, shortage.closingFor);
-    turn.bytes += bytes;
+    // An actor must be able to start, in order to delete, and to save its fields when it stops.
+    if (!life.isRunning || total <= Math.max(this.#bytes, this.#recordedBytes)) return undefined;
+    return this.#context.budget.shortageOf(holding, growth, handlers.author);
   }
 
-  #refuse(key: string, code: FlotillaError["code"], why: string, closingFor?: Shortage["closingFor"]): never {
+  /** Throws only into a handler. From a timer, the error would end the process. */
+  #refuse(key: string, { code, why, closingFor }: Refusal): void {
+    const { turn, handlers, key: actor } = this.#parts;
     const refusal = new FlotillaError(
       code,
-      `cannot store ${shown(key)} in the actor ${shown(this.#owner.key)}: ${why}`,
+      `cannot store ${shown(key)} in the actor ${shown(actor)}: ${why}`,
     );
-    this.#owner.turn.refused(refusal, closingFor);
+    this.demandWritable();
+    if (!turn.isInside && (handlers.count === 0 || turn.isDropped)) return this.#events.refused(refusal);
+    turn.refused(refusal, closingFor);
     throw refusal;
   }
 
-  #demandWritable(): void {
+  /** Throws `invalid-option` while `view()` runs. */
+  demandWritable(): void {
     if (!this.isReadOnly) return;
     throw new FlotillaError(
       "invalid-option",
-      `cannot change the actor ${shown(this.#owner.key)} in view(): only read there`,
+      `cannot change the actor ${shown(this.#parts.key)} in view(): only read there`,
     );
   }
 
-  #shortageAt(total: number): Shortage | undefined {
-    const { holding, handlers, isRunning } = this.#owner;
-    // An actor must be able to start, in order to delete, and to save its fields when it stops.
-    if (!isRunning || total <= Math.max(this.#bytes, this.#recordedBytes)) return undefined;
-    return this.#budget.shortageOf(holding, total - this.#bytes, handlers.author);
-  }
-
   delete(key: string): boolean {
+    this.#parts.turn.uses(key);
     if (!this.#values.has(key)) return false;
     this.#change(key, null);
     return true;
   }
 
   keys(prefix: string = ""): string[] {
+    this.#parts.turn.uses();
     this.#order ??= new OrderedKeys();
     const keys = this.#order.page(this.#values, prefix, "", Infinity);
     // A page leaves out the key that it follows.
@@ -208,57 +243,51 @@ export class State implements ActorStorage {
   }
 
   sync(): Promise<void> {
-    return this.#owner.sync();
+    return this.#events.sync();
   }
 
   #change(key: string, value: Data | null): void {
-    this.#demandWritable();
+    this.demandWritable();
     const before = this.#values.get(key) ?? null;
-    this.#owner.turn.onDrop(() => this.#put(key, before));
+    this.#parts.turn.onUndo(() => this.#put(key, before), key);
     this.#charge(this.#put(key, value));
     (this.#changedKeys ??= new Set()).add(key);
     if (value === null) {
       (this.#deletedKeys ??= new Set()).add(key);
       this.#contents.hasDeleted = true;
     }
-    this.#owner.wrote();
+    this.#events.wrote();
     this.changed();
   }
 
   #charge(bytes: number): void {
-    const { quotas } = this.#budget;
-    const holder = bytes === 0 ? undefined : this.#owner.handlers.author;
+    const { quotas } = this.#context.budget;
+    const holder = bytes === 0 ? undefined : this.#parts.handlers.author;
     if (holder === undefined) return;
     quotas.charge(holder, bytes);
-    this.#owner.turn.onDrop(() => quotas.charge(holder, -bytes));
+    this.#parts.turn.onUndo(() => quotas.charge(holder, -bytes));
   }
 
-  setAlarm(name: string, time: number, data: unknown): void {
+  /** Returns undefined if the alarm is refused without an error. */
+  newAlarm(name: string, time: number, data: unknown): PendingAlarm | undefined {
     const problem = data === undefined ? undefined : jsonProblemOf(data);
-    if (problem !== undefined) this.#refuse(name, "invalid-option", problem);
-    const alarm: PendingAlarm = [time, JSON.stringify(data) ?? null];
-    if (name !== UNNAMED) {
-      this.#makeRoom(name, sizeOfAlarm(name, alarm), sizeOfAlarm(name, this.alarms.get(name)));
-    }
-    this.#changeAlarm(name, alarm);
+    if (problem !== undefined) return void this.#refuse(name, { code: "invalid-option", why: problem });
+    const alarm: PendingAlarm = { time, data: JSON.stringify(data) ?? null };
+    if (name === UNNAMED) return alarm;
+    const shortage = this.#shortageFor(sizeOfAlarm(name, alarm) - sizeOfAlarm(name, this.alarms.get(name)));
+    return shortage === undefined ? alarm : void this.#refuse(name, shortage);
   }
 
-  putOffAlarm(name: string, time: number): void {
-    this.#changeAlarm(name, [Math.ceil(time), this.alarms.get(name)?.[1] ?? null]);
-  }
-
-  deleteAlarm(name: string): void {
-    if (this.alarms.has(name)) this.#changeAlarm(name, null);
-  }
-
-  #changeAlarm(name: string, alarm: PendingAlarm | null): void {
-    this.#demandWritable();
+  /** Null deletes. */
+  setAlarm(name: string, alarm: PendingAlarm | null): void {
     const before = this.alarms.get(name) ?? null;
-    this.#owner.turn.onDrop(() => this.#putAlarm(name, before));
+    if (alarm === before) return;
+    this.demandWritable();
+    this.#parts.turn.onUndo(() => this.#putAlarm(name, before), `alarm ${name}`);
     this.#charge(this.#putAlarm(name, alarm));
     if (name !== UNNAMED) (this.#changedAlarms ??= new Set()).add(name);
-    if (typeof before?.[1] === "string") this.#contents.hasDeleted = true;
-    this.#owner.wrote();
+    if (typeof before?.data === "string") this.#contents.hasDeleted = true;
+    this.#events.wrote();
     this.changed();
   }
 
@@ -281,8 +310,16 @@ export class State implements ActorStorage {
 
   #grow(bytes: number): number {
     this.#bytes += bytes;
-    this.#owner.holding.resize(this.#bytes);
+    this.#parts.holding.resize(this.#bytes + this.#callBytes);
     return bytes;
+  }
+
+  /** Must be called regularly. */
+  forgetOldCalls(): void {
+    const now = this.#context.time.wallTime();
+    this.clientCalls.forgetOld(now);
+    this.serverCalls.forgetOld(now);
+    this.#grow(0);
   }
 
   setVersion(version: number): void {
@@ -294,6 +331,7 @@ export class State implements ActorStorage {
   apply(change: Change): void {
     if (change.kind === "erase") {
       this.load(new Contents());
+      this.clientCalls.forgottenAt = this.#context.time.wallTime();
       return this.changed();
     }
     const values = new Map(change.values);
@@ -304,7 +342,7 @@ export class State implements ActorStorage {
     if (total > STORAGE_BYTES_MAX) {
       throw new FlotillaError(
         "too-large",
-        `cannot repair the actor ${shown(this.#owner.key)}: ${OUTGROWN_WHY}`,
+        `cannot repair the actor ${shown(this.#parts.key)}: ${OUTGROWN_WHY}`,
       );
     }
     for (const [key, value] of values) this.#put(key, value);
@@ -315,15 +353,30 @@ export class State implements ActorStorage {
   /** A new number alone is worth no commit, since its message has changed nothing. It goes along with the next one. */
   setSender(id: string, sender: Sender | null, needsCommit: boolean): void {
     const before = this.senders.get(id) ?? null;
-    this.#owner.turn.onDrop(() => put(this.#contents.senders, id, before));
+    this.#parts.turn.onDrop(() => put(this.#contents.senders, id, before));
     put(this.#contents.senders, id, sender);
     (this.#changedSenders ??= new Set()).add(id);
     if (needsCommit) this.changed();
   }
 
+  /** Null deletes. */
+  setVisit(connectionId: string, visit: Visit | null): void {
+    const before = this.visits.get(connectionId) ?? null;
+    this.#parts.turn.onDrop(() => this.#putVisit(connectionId, before));
+    this.#putVisit(connectionId, visit);
+    this.#contents.hasDeleted ||= visit === null && isPersonal(before ?? undefined);
+    (this.#changedVisits ??= new Set()).add(connectionId);
+    this.changed();
+  }
+
+  #putVisit(connectionId: string, visit: Visit | null): void {
+    this.#visitBytes += sizeOfVisit(visit ?? undefined) - sizeOfVisit(this.visits.get(connectionId));
+    put(this.#contents.visits, connectionId, visit);
+  }
+
   changed(): void {
     this.isDirty = true;
-    this.#owner.changed();
+    this.#events.changed();
   }
 
   /** Whether the next record shrinks the storage, leaves it alone, or replaces the journal without having grown. */
@@ -334,40 +387,23 @@ export class State implements ActorStorage {
 
   /** Returns the body of the next record. */
   cut(isSnapshot: boolean): Bytes {
-    const contents = this.#contents;
-    const { values, senders, alarms, version } = contents;
-    const changes: Stored[0] = [];
-    for (const key of isSnapshot ? values.keys() : this.#changedKeys ?? []) {
-      const value = values.get(key) ?? null;
-      // The next host must learn of a deletion even if the key has a new value.
-      if (!isSnapshot && value !== null && this.#deletedKeys?.has(key) === true) changes.push([key, null]);
-      changes.push([key, value]);
-    }
-    const ids = isSnapshot ? senders.keys() : this.#changedSenders ?? [];
-    const stored: Stored = [
-      changes,
-      Array.from(ids, (id) => [id, withShortReplies(senders.get(id) ?? null)]),
-      alarms.get(UNNAMED)?.[0] ?? null,
-      contents.wakeUp,
-    ];
-    contents.isFormat2 = version > FIRST_VERSION || this.namedAlarms > 0 ||
-      (contents.isFormat2 && !isSnapshot);
-    if (contents.isFormat2) {
-      const names = [...isSnapshot ? alarms.keys() : this.#changedAlarms ?? []].filter((name) =>
-        name !== UNNAMED
-      );
-      stored[4] = names.map((name) => [name, alarms.get(name) ?? null]);
-      stored[5] = version;
-    }
-    this.#changedKeys =
-      this.#deletedKeys =
-      this.#changedSenders =
-      this.#changedAlarms =
-        undefined;
-    if (isSnapshot) contents.hasDeleted = false;
+    const changes = isSnapshot ? undefined : {
+      keys: this.#changedKeys ?? [],
+      deletedKeys: this.#deletedKeys,
+      senders: this.#changedSenders ?? [],
+      alarms: this.#changedAlarms ?? [],
+      visits: this.#changedVisits ?? [],
+    };
+    const body = this.#contents.encode(changes, this.#context.time.wallTime());
+    this.#changedKeys = undefined;
+    this.#deletedKeys = undefined;
+    this.#changedSenders = undefined;
+    this.#changedAlarms = undefined;
+    this.#changedVisits = undefined;
+    if (isSnapshot) this.#contents.hasDeleted = false;
     this.isDirty = false;
     this.#recordedBytes = this.#bytes;
-    return encodeCbor(stored);
+    return body;
   }
 }
 
@@ -383,18 +419,13 @@ export function storedFormOf(value: unknown): Data {
   return isBytes(value) ? new Uint8Array(value) : JSON.stringify(value);
 }
 
-function withShortReplies(sender: Sender | null): Sender | null {
-  if (sender?.[4] === undefined) return sender;
-  const [connectionId, run, number, close, replies] = sender;
-  const short = replies.filter(([, reply]) =>
-    typeof reply !== "string" || reply.length <= STORED_REPLY_LENGTH_MAX
-  );
-  return [connectionId, run, number, close, short];
+function sizeOfVisit(visit: Visit | undefined): number {
+  return visit === undefined ? 0 : ITEM_BYTES + visit.info.length + visit.state.length;
 }
 
 /** The alarm without a name takes no room, so that an actor can set it in a full store. */
 function sizeOfAlarm(name: string, alarm: PendingAlarm | undefined): number {
-  return alarm === undefined || name === UNNAMED ? 0 : sizeOf(name, alarm[1] ?? "");
+  return alarm === undefined || name === UNNAMED ? 0 : sizeOf(name, alarm.data ?? "");
 }
 
 function sizeOf(key: string, value: Data | undefined): number {

@@ -3,11 +3,10 @@ import { sleep } from "../../lib/clock.ts";
 import { FlotillaError, hasCode, shown } from "../../lib/errors.ts";
 import { isPassing } from "../../store/log/refusals.ts";
 import { UNNAMED, valueOf } from "./contents.ts";
-import { type Context, demandUpgradedPeers, HOST_MS, kindOf, nameOf } from "./context.ts";
+import { type Context, HOST_MS, kindOf, nameOf } from "./context.ts";
 import type { ActorList, ListedActor, StoredActor } from "./handle_contract.ts";
 import type { Instances } from "./instances.ts";
 import { type Latest, latestTenure, PREFIX, readContents } from "./journal.ts";
-import { FIRST_VERSION } from "./kind.ts";
 import { type Locator, ONLY_EXISTING } from "./locator.ts";
 import type { Change } from "./peers.ts";
 
@@ -52,7 +51,7 @@ export class Upkeep {
     if (latest === undefined) return undefined;
     const nodeId = await this.#nodeOf(latest) ?? null;
     if (latest.isEmpty && nodeId === null) return undefined;
-    const { bytes, version = FIRST_VERSION } = latest;
+    const { bytes, version } = latest;
     return { kind: kindOf(key), name: nameOf(key), nodeId, bytes, version };
   }
 
@@ -69,7 +68,7 @@ export class Upkeep {
     return {
       version,
       storage: Object.fromEntries(sorted.map(([name, value]) => [name, valueOf(value)])),
-      alarms: Array.from(alarms, ([name, [time, data]]) => ({
+      alarms: Array.from(alarms, ([name, { time, data }]) => ({
         name: name === UNNAMED ? null : name,
         time,
         data: data === null ? undefined : valueOf(data),
@@ -82,7 +81,6 @@ export class Upkeep {
     const { clock, peers } = this.#context;
     const action = `${change.kind} the actor ${shown(key)}`;
     const deadline = clock.now() + HOST_MS;
-    demandUpgradedPeers(this.#context, action);
     // An attempt whose answer is lost may have erased it.
     let isErasing = false;
     for (; clock.now() < deadline; await sleep(clock, FOLLOW_MS)) {

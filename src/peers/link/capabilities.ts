@@ -28,6 +28,8 @@ export const REAUTHORIZE = "reauthorize";
 export const DOCUMENT_DIGESTS = "document-digests";
 /** Knows format 2 of actors, and their calls and changes. */
 export const ACTORS_2 = "actors-2";
+/** Knows format 3 of actors, and so the calls that are repeated. */
+export const ACTORS_3 = "actors-3";
 export const SAVE_VALUES = "save-values";
 export const LULL = "lull";
 export const LAST_WRITES = "last-writes";
@@ -74,6 +76,7 @@ export const CAPABILITIES: readonly string[] = [
   DETOURS,
   EVIDENCE,
   OWN_TIME,
+  ACTORS_3,
   ...PREFERS_CHACHA ? [CHACHA] : [],
 ];
 

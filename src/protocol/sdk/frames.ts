@@ -131,6 +131,11 @@ export const CLEARED = "cleared";
 export const DROPPED = "dropped";
 /** The capability for the frame `probe`. Such a node also answers probes. */
 export const PROBE = "probe";
+/**
+ * The requests of the topic `application` may be repeated on any socket that has this capability, even of another node.
+ * Only the socket of an actor has it.
+ */
+export const REPEAT = "repeat";
 const TICKET_BYTES_MAX = 512;
 
 /** The first byte of a binary message. */
@@ -185,6 +190,7 @@ export const CAPABILITIES: readonly string[] = [
   CLEARED,
   DROPPED,
   PROBE,
+  REPEAT,
 ];
 const CAPABILITIES_BYTES_MAX = 1_024;
 
@@ -365,8 +371,11 @@ export function encodeHello(
   messageBytesMax?: number,
   hasHistory = false,
   userId?: string | null,
+  knowsRepeats = false,
 ): Bytes {
-  const capabilities = CAPABILITIES.filter((name) => hasHistory || ![HISTORY, DELETED, START].includes(name));
+  const capabilities = CAPABILITIES.filter((name) =>
+    name === REPEAT ? knowsRepeats : hasHistory || ![HISTORY, DELETED, START].includes(name)
+  );
   return withText(
     headed(KIND.hello),
     JSON.stringify({ connectionId, userId, nodeId, messageBytesMax, capabilities }),

@@ -60,8 +60,8 @@ const PROBE_TOPIC = 255;
 const SESSION: SessionFrames = {
   withCapabilities: sdkProtocol,
   frameBytesMax: sdkMessageBytesMax,
-  hello: ({ connectionId, userId, nodeId, messageBytesMax, hasHistory }) =>
-    encodeHello(connectionId, nodeId, messageBytesMax, hasHistory, userId),
+  hello: ({ connectionId, userId, nodeId, messageBytesMax, hasHistory, knowsRepeats }) =>
+    encodeHello(connectionId, nodeId, messageBytesMax, hasHistory, userId, knowsRepeats),
   probe: encodeRequest({ number: 0, ageMs: 0, sender: NO_SENDER, topic: PROBE_TOPIC, data: "" }),
   heartbeat: encodePong(),
   renew: encodeRenew(),

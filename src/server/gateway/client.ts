@@ -32,6 +32,9 @@ const REMEMBERED: readonly Call["kind"][] = ["message", "application", "publish"
 const UNGUARDED: readonly Call["kind"][] = ["invalid", "fence", "message", "application"];
 const CLOSE_TO_RENEW: Close = { code: CLOSE.unauthorized, reason: EXPIRED };
 
+/** What tells a request from all others. */
+export type Repeatable = Pick<Request, "sender" | "number"> & Partial<Pick<Request, "ageMs">>;
+
 /** How another part of the library takes charge of the clients of its route. */
 export interface ClientHooks {
   /** See `ConnectionSink.takes`. */
@@ -39,8 +42,13 @@ export interface ClientHooks {
   /** May refuse or change what `authenticate` has admitted, also in a renewal and after `reauthorize()`. */
   readonly screen?: (admission: Admission) => Promise<Admission>;
   readonly onOpen?: (client: Client, hasMoved: boolean) => void;
-  /** Takes the place of `onRequest`. The client gets the `FlotillaError` with which it rejects. */
-  readonly onCall?: (data: string | Bytes) => Promise<string>;
+  /**
+   * Takes the place of `onRequest`. The client gets the `FlotillaError` with which it rejects. It must know a repeated
+   * request, on whichever node that arrives.
+   */
+  readonly onCall?: (data: string | Bytes, request: Repeatable) => Promise<string>;
+  /** Takes the place of `onMessage` for a message with `acknowledge`, and rejects like `onCall`. */
+  readonly onAwaitedMessage?: (data: string | Bytes) => Promise<unknown>;
   readonly onMovedAway?: () => void;
   readonly onClose?: (code: number, reason: string) => void;
 }
@@ -308,6 +316,11 @@ export class Client implements ConnectionSink {
     if (result.status === "rejected") throw result.reason;
   }
 
+  /** It takes a turn, so that a `fence` waits for it. */
+  #awaited(handle: () => Promise<unknown>): Promise<Result> {
+    return new Promise((resolve) => void this.#inTurn(() => handle().then(() => DONE, failed).then(resolve)));
+  }
+
   #passOn(data: string | Bytes): unknown {
     if (this.standing?.isBanned === true) throw NOT_HANDLED;
     return this.#options.onMessage?.(
@@ -344,14 +357,15 @@ export class Client implements ConnectionSink {
       { call } = request,
       { kind } = call,
       frames = this.protocol.requests as RequestFrames;
+    const isHooked = kind === "application" && this.#options.onCall !== undefined;
     // A client that repeats a request for a list or a page after a reconnect needs the current one.
-    const frame = !REMEMBERED.includes(kind) || (call.kind === "publish" && call.isEphemeral)
+    const frame = isHooked || !REMEMBERED.includes(kind) || (call.kind === "publish" && call.isEphemeral)
       ? replyFrame(frames, request.number, this.answer(request))
       : node.replies.to(request, this.#connectedAt, frames, () => this.answer(request));
     // A shutdown must wait for the handler even if the client disconnects before the reply.
     node.lifecycle.handling(frame);
     // These replies can share a write with what their request has sent to the client.
-    const isFollowing = kind === "publish" || (kind === "application" && this.#options.onCall !== undefined);
+    const isFollowing = kind === "publish" || isHooked;
     // The node spreads member lists over several turns, which must not count as slowness of the client.
     const pace = isFollowing ? "offered" : kind === "members" ? "delayed" : "burst";
     return this.connection.reply(frame, pace);
@@ -360,7 +374,7 @@ export class Client implements ConnectionSink {
   /** Never rejects. A protocol that sends its replies itself calls this after `accepts()`. */
   answer(request: Omit<Request, "kind" | "ageMs">): Promise<Result> {
     const { call, payload } = request;
-    const { onMessage, onRequest, onCall } = this.#options;
+    const { onMessage, onAwaitedMessage, onRequest, onCall } = this.#options;
     const decision = this.standing?.decision;
     if (decision !== undefined && !UNGUARDED.includes(call.kind)) return this.#answerAfter(decision, request);
     switch (call.kind) {
@@ -370,10 +384,13 @@ export class Client implements ConnectionSink {
         return Promise.resolve(this.#turns?.fence()).then(() => DONE);
       case "message":
         this.#trace("received", call.data);
+        if (onAwaitedMessage !== undefined) return this.#awaited(() => onAwaitedMessage(call.data));
         return this.#ask(onMessage && (() => this.#confirmed(call.data)));
       case "application":
         this.#trace("received", call.data, "as a request");
-        if (onCall !== undefined) return onCall(call.data).then((data) => ({ kind: "data", data }), failed);
+        if (onCall !== undefined) {
+          return onCall(call.data, request).then((data) => ({ kind: "data", data }), failed);
+        }
         return this.#ask(
           onRequest &&
             (() =>

@@ -131,7 +131,9 @@ function admit(
   // The `hello` frame must reach the client first, so it is sent before the client is registered.
   if (session !== undefined) {
     const hasHistory = hasChannels && cluster.node.channels.histories.rules.hasAny;
-    socket.send(session.hello({ connectionId, userId, nodeId: cluster.nodeId, messageBytesMax, hasHistory }));
+    const knowsRepeats = options.onCall !== undefined;
+    const { nodeId } = cluster;
+    socket.send(session.hello({ connectionId, userId, nodeId, messageBytesMax, hasHistory, knowsRepeats }));
   }
   const confirmation = arrival.token === "frame" ? protocol.signIn.confirmation?.(userId) : undefined;
   if (confirmation !== undefined) socket.send(confirmation);

@@ -37,8 +37,8 @@ test("an actor of the second format has its version, its named alarms and its re
   class Box extends Actor {
     static version = 4;
     async onStart({ storedVersion }) {
-      const { senders } = await readContents(this, "box/2");
-      log.push(storedVersion, Array.from(senders.values(), (sender) => sender[4]));
+      const { senders, clientCalls } = await readContents(this, "box/2");
+      log.push(storedVersion, Array.from(senders.keys(), (id) => clientCalls.find(id, 2).reply));
     }
     onAlarm({ name, data }) {
       log.push([name, data]);
@@ -48,13 +48,42 @@ test("an actor of the second format has its version, its named alarms and its re
   const [{ cluster, all }] = site.nodes;
   await cluster.restore(new Blob([readFileSync(BACKUP_2)]).stream());
   await until("the alarm", () => log.length === 3);
-  expect(log).toEqual([3, [[[2, '{"data":"kept second"}']]], ["due", { a: [1, "ü"] }]]);
+  expect(log).toEqual([3, ['{"data":"kept second"}'], ["due", { a: [1, "ü"] }]]);
   await until("its end", async () => (await all.get("box", "2").inspect()).alarms.length === 2);
   expect(await all.get("box", "2").inspect()).toEqual({
     version: 4,
     storage: { text: "second" },
     alarms: [{ name: null, time: 7e15, data: undefined }, { name: "far", time: 8e15, data: undefined }],
   });
+}, 60_000);
+
+/** The actor `box/3` has a connection with a state on a node that is gone, a call of that, and a server's call with an id. */
+const BACKUP_3 = new URL("./fixtures/actors-3.backup", import.meta.url);
+
+test("an actor of the third format has its connections for onClose, and its calls", async () => {
+  const closed = [];
+  class Box extends Actor {
+    onClose({ userId, info, address, state }) {
+      closed.push({ userId, info, address, state });
+    }
+    onRequest() {
+      return this.storage.get("text");
+    }
+  }
+  await using site = await Site.start(1, { box: Box });
+  const [{ cluster, all }] = site.nodes;
+  await cluster.restore(new Blob([readFileSync(BACKUP_3)]).stream());
+  const { clientCalls, serverCalls } = await readContents({ cluster }, "box/3");
+  const replies = [clientCalls, serverCalls].flatMap((calls) => calls.cut(true, 0).map(({ reply }) => reply));
+  expect(replies).toEqual(['{"data":"kept first"}', '{"data":"kept second"}']);
+  expect(serverCalls.find("put\norder 1", 0).reply).toBe(replies[1]);
+  expect(await all.get("box", "3").request("")).toBe("second");
+  expect(closed).toEqual([{
+    userId: "ann",
+    info: { role: "host" },
+    address: "127.0.0.1",
+    state: { seat: "ü" },
+  }]);
 }, 60_000);
 
 test("an actor of a later format stays as it is, and the error names the remedy", async () => {

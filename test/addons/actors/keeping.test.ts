@@ -218,7 +218,7 @@ describe("a handler", () => {
     expect(
       await run(site.nodes[0], "1", async (box) => {
         const { storage } = box, part = new Uint8Array(MIB - 100);
-        const codes = [undefined, new Map(), { bytes: part }, 1n, new Uint8Array(MIB)].map((value) =>
+        const codes = [undefined, new Map(), { bytes: part }, 1n, new Uint8Array(16 * MIB)].map((value) =>
           codeOf(() => storage.set("x", value))
         );
         for (let at = 0; at < 16; at++) storage.set(`part ${at}`, part), await storage.sync();

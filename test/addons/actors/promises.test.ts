@@ -5,7 +5,7 @@ import { failureOf } from "../../support/log_nodes.ts";
 import { until } from "../../support/until.ts";
 import { Site } from "./site.ts";
 
-const TOO_LONG = "x".repeat(2_000_000);
+const TOO_LONG = "x".repeat(17_000_000);
 
 describe("a handler that fails because storage has refused a write", () => {
   /** A room that shows each change before it stores its whole state. */
@@ -56,12 +56,12 @@ describe("a handler that fails because storage has refused a write", () => {
     expect((await referee.closed)[0]).toBe(1011);
     expect((await failureOf(room.request("long"))).code).toBe("handler-failed");
     await room.request("two");
-    await screen.hears(5);
-    expect(screen.heard).toEqual(["has 0", "round 1", "has 1", "has 1", "round 2"]);
+    await screen.hears(6);
+    expect(screen.heard).toEqual(["has 0", "round 1", "left at 1", "has 1", "has 1", "round 2"]);
     expect(JSON.parse(await room.request(""))).toEqual([["one", "two"], 2, null]);
   });
 
-  test.each(HANDLERS.slice(0, 2))("does not acknowledge its message: %s", async (_, wrap) => {
+  test.each(HANDLERS)("does not acknowledge its message: %s", async (_, wrap) => {
     await using site = await Site.start(1, rooms(wrap));
     const { client } = await site.sdk(site.nodes[0], "room/1", { reconnect: false });
     const outcomes = ["one", "long", "late"].map((text) => client.send(text, { acknowledge: true }));

@@ -5,6 +5,7 @@ import { sleep } from "../../../src/lib/clock.ts";
 import { FlotillaError } from "../../../src/lib/errors.ts";
 import { randomBelow, seededRandom } from "../../../src/lib/random.ts";
 import { Site } from "../../operations/site.ts";
+import { Banks } from "./simulation_banks.ts";
 import { Tables } from "./simulation_tables.ts";
 
 const NAMES = ["busy", "calm", "asleep"];
@@ -112,6 +113,9 @@ export class Simulation extends Site {
   /** The machines whose clients the present step may close. */
   mayClose = [];
   tables = new Tables(this);
+  banks = new Banks(this);
+  /** How many of the steps so far were not graceful. */
+  upsets = 0;
   #random;
   #requests = 0;
   #isPlaying = false;
@@ -119,12 +123,13 @@ export class Simulation extends Site {
   constructor(seed) {
     super(seed);
     this.#random = seededRandom(seed);
+    this.hasLargeTurns = seed % 8 === 2;
     // Heartbeats are most of the cost of a seed.
     this.options = {
       bootstrapExpect: 3,
       heartbeatMs: 300,
       electionTimeoutMs: 900,
-      logs: { appendBytesMax: 4_096 },
+      logs: { appendBytesMax: this.hasLargeTurns ? 400_000 : 4_096 },
     };
   }
 
@@ -156,6 +161,7 @@ export class Simulation extends Site {
     const kinds = [
       ["game", gameFor(this, run.clock)],
       ...this.tables.kindsFor(run.clock, machine.version ?? 1),
+      ...this.banks.kindsFor(run.clock, machine.version ?? 1),
     ];
     run.node = new ActorNode(run.cluster, new Map(kinds), 1_000, { userBytesPerHour: 1e9 });
     store.write = async (name, given) => {
@@ -181,6 +187,7 @@ export class Simulation extends Site {
       client = this.oneOf(open),
       dice = this.below(100);
     this.tables.play(ready);
+    this.banks.play(ready);
     if (open.length < 5 && ready.length > 0) {
       new Client(this, this.oneOf(ready), this.oneOf(["busy", "busy", "calm"]));
     }
@@ -255,6 +262,7 @@ export class Simulation extends Site {
     this.steps.push(`${name}: ${machine.nodeId} ${ms} at ${Math.round(this.clock.now())}`);
     this.trace?.(this.steps.at(-1));
     this.isGraceful = ["deploy", "upgrade", "crowd", "drain"].includes(name);
+    this.upsets += Number(!this.isGraceful);
     this.mayClose = ["cut", "one link"].includes(name)
       ? this.machines
       : ["outage", "lost answers", "crowd"].includes(name)
@@ -278,6 +286,7 @@ export class Simulation extends Site {
       () => this.#open.every(({ isBehind, count }) => !isBehind && count !== undefined),
     );
     await this.tables.settled();
+    await this.banks.settled();
     await this.clock.advance(6_000);
     this.#isPlaying = true;
   }
@@ -298,7 +307,7 @@ export class Simulation extends Site {
         await this.clock.advance(1_000).then(() => this.#step());
       }
       timer.cancel();
-      for (const client of [...this.#open, ...this.tables.open]) client.leave();
+      for (const client of [...this.#open, ...this.tables.open, ...this.banks.pages]) client.leave();
       // Long enough for each alarm. The histories then come from the journals, after a start of all nodes.
       await this.clock.advance(45_000);
       const endedAt = this.clock.wallTime();
@@ -307,6 +316,7 @@ export class Simulation extends Site {
       await this.until("the cluster is whole", () => this.isWhole);
       for (const name of NAMES) await this.#judge(name, endedAt);
       await this.tables.judge(this.machines[0]);
+      await this.banks.judge(this.machines[0]);
     } catch (thrown) {
       this.fault(thrown.message);
     }

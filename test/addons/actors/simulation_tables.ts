@@ -198,7 +198,8 @@ class Player {
       if (mustHaveView && !(this.reader.view?.count >= count)) world.fault(`${move} has overtaken its view`);
     };
     const failed = (thrown) => {
-      const mayFail = !this.isOpen || name === "slowMove";
+      const waitsForJob = thrown.code === "unavailable" && this.machine.version === 2 && world.mayLackVersion;
+      const mayFail = !this.isOpen || name === "slowMove" || waitsForJob;
       if (!mayFail && this.trait !== "cursed") world.fault(`${move} has failed: ${thrown.message}`);
     };
     this.pending++;

@@ -84,7 +84,9 @@ describe("a class with events", () => {
       expect(error.message).not.toContain("secret");
     }
     expect(failures).toEqual([
-      ...Array(4).fill([true, "malformed"]),
+      [true, "malformed"],
+      ...Array(2).fill([false, "unsupported"]),
+      [true, "malformed"],
       ...Array(2).fill([false, "handler-failed"]),
     ]);
     await ann.call("ring", null);
@@ -278,7 +280,7 @@ describe("versions", () => {
       await handle.repair({ set: { cents: 5 }, version: 1 });
       expect([await handle.call("get", "cents"), (await site.journal("table/1")).contentType]).toEqual([
         5,
-        "application/x-flotilla-actor.1",
+        "application/x-flotilla-actor.2;version=1",
       ]);
     },
     30_000,

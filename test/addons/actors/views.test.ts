@@ -9,7 +9,6 @@ import { defineEvents, typed } from "../../../src/addons/events/mod.ts";
 import { ViewReader } from "../../../src/addons/events/views.ts";
 import { actorStore } from "../../../src/addons/stores/mod.ts";
 import { removeFolders } from "../../raft/storage/folders.ts";
-import { failureOf } from "../../support/log_nodes.ts";
 import { releaseFolder } from "../../support/release.ts";
 import { until } from "../../support/until.ts";
 import { Site } from "./site.ts";
@@ -140,9 +139,16 @@ describe("what JSON would change", () => {
       await until("the view", () => JSON.stringify(page.get().view) === JSON.stringify(nested(depth)));
     }
     for (const depth of [257, 100_000]) {
-      const { code, message } = await failureOf(
-        (async () => site.board.storage.set("deep", nested(depth)))(),
-      );
+      let refusal;
+      site.board.onRequest = () => {
+        try {
+          site.board.storage.set("deep", nested(depth));
+        } catch (thrown) {
+          refusal = thrown;
+        }
+      };
+      await site.nodes[0].all.get("board", "1").request("");
+      const { code, message } = refusal;
       expect([code, message.includes("256 levels"), message.length < 300]).toEqual([
         "invalid-option",
         true,
