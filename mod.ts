@@ -23,7 +23,7 @@
  */
 export { createCluster } from "./src/create_reloadable.ts";
 export type { ClusterOptions } from "./src/node/options.ts";
-export type { ServableCluster, ServableCluster as ServedCluster } from "./src/create.ts";
+export type { ServableCluster } from "./src/create.ts";
 export type * from "./src/node/contract.ts";
 export type { RankWeights } from "./src/node/rank_targets.ts";
 export type {
@@ -118,7 +118,7 @@ export type {
 } from "./src/client/contract.ts";
 
 export { CLOSE } from "./src/lib/net/close_codes.ts";
-export { type ErrorCode, FlotillaError } from "./src/lib/errors.ts";
+export { type ErrorCode, type ErrorReason, FlotillaError } from "./src/lib/errors.ts";
 export type { Clock, Timer } from "./src/lib/clock.ts";
 export type { Unsubscribe } from "./src/lib/events.ts";
 export { type LogFields, type Logger, silentLogger } from "./src/lib/logger.ts";

@@ -81,7 +81,7 @@ export class Api {
       );
     }
     if (error?.message === undefined) throw this.#notANode();
-    if (error.message.startsWith("the API has no ")) {
+    if (error.reason === "unknown-route") {
       throw new Failure(
         EXIT.failed,
         `The node at ${this.url} runs an older version of Flotilla, which cannot do this.`,
@@ -101,7 +101,9 @@ export class Api {
   }
 }
 
-function parsed(text: string): { readonly error?: { readonly message?: string }; readonly outcome?: string } {
+function parsed(
+  text: string,
+): { readonly error?: { readonly message?: string; readonly reason?: string }; readonly outcome?: string } {
   try {
     return Object(JSON.parse(text));
   } catch {

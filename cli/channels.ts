@@ -80,7 +80,7 @@ export async function close(
   );
   const count = Number(answer.closed);
   const rest = answer.unknown
-    ? ` ${notReached(answer.unknown)}. From release 0.5 on, a node closes the rest when it returns.`
+    ? ` ${notReached(answer.unknown)}. A node closes the rest when it returns.`
     : "";
   await report(options, answer, `Closed ${count} connection${count === 1 ? "" : "s"}.${rest}`);
 }

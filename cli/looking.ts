@@ -19,7 +19,7 @@ import { notReached } from "./channels.ts";
 const PAGE_MAX = 1_000;
 const CLEAR_SCREEN = "\x1b[H\x1b[2J";
 
-function crashesIn({ crashed = [] }: Overview): string[] {
+function crashesIn({ crashed }: Overview): string[] {
   return crashed.map(({ nodeId, time }) => `${nodeId}: ${crashText(new Date(time).toISOString())}`);
 }
 

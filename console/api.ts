@@ -68,7 +68,7 @@ async function answerOf<Answer>(response: Response): Promise<Answer> {
   const message: string = answer.error?.message ?? `The answer has the status ${response.status}.`;
   throw new ApiError(
     response.status,
-    message.startsWith("the API has no ") ? "This node runs an older version of Flotilla." : message,
+    answer.error?.reason === "unknown-route" ? "This node runs an older version of Flotilla." : message,
   );
 }
 

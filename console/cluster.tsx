@@ -122,7 +122,7 @@ export function ClusterView(
         />
       )),
   ]);
-  const crashes = (overview.crashed ?? []).map(
+  const crashes = overview.crashed.map(
     ({ nodeId, time }): [string, string[]] => [crashText(dateText(time)), [nodeId]],
   );
   return (

@@ -411,8 +411,8 @@ export const scenarios = {
   latest: {
     claim:
       "In channels with latest, every kind of client ends with the newest value, and the SDK never goes back, through " +
-      "stalls, deploys and crashes, also beside a node and an SDK of release 0.5.0.",
-    files: ["test/delivery/latest/sequences.test.ts", "test/delivery/latest/releases.verify.ts"],
+      "stalls, deploys and crashes.",
+    files: ["test/delivery/latest/sequences.test.ts"],
     onOneRuntime: true,
   },
   crowding: {
@@ -454,7 +454,7 @@ export const scenarios = {
   },
   upgrade: {
     claim:
-      "The nodes of a cluster of release 0.5.0 are replaced one by one under traffic. SDKs of both releases stay connected, and no acknowledged write is lost. " +
+      "The nodes of a cluster of release 0.6.0 are replaced one by one under traffic. SDKs of both releases stay connected, and no acknowledged write is lost. " +
       "Histories in each store stay whole, and reach each client once and in order. " +
       "A cluster of 0.5.0 keeps its data in Redis. Needs the git history.",
     files: [

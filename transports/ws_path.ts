@@ -10,6 +10,7 @@ import type { Socket, SocketEvents } from "../src/lib/net/socket.ts";
 import type { Path, RemoteEnd } from "../src/peers/transport.ts";
 import { decodeHello, type Hello, HELLO_LENGTH_MAX } from "./ws_hello.ts";
 import { FREE_BUFFERS_MAX, type PacketPool } from "./ws_packet_pool.ts";
+import { closeTag } from "./ws_refusals.ts";
 
 /** The time limit for the link layer to verify a new socket's peer. */
 const PROOF_TIMEOUT_MS = 10_000;
@@ -223,7 +224,7 @@ export class WsPath implements Path {
   }
 
   #onClose(code: number, reason: string): void {
-    this.#leave(`the peer closed the socket: ${code} ${reason}`.trim());
+    this.#leave(`the peer closed the socket: ${closeTag(code)} ${reason}`.trim());
     queueMicrotask(() => this.#handlers.closed(this));
   }
 

@@ -6,13 +6,18 @@ import { CLOSE } from "../src/lib/net/close_codes.ts";
 /** A refusal is forgotten after this many ms. That is longer than the pause between two attempts to dial. */
 const REMEMBERED_MS = 20_000;
 
+/** Names a close code within the reason for a failed dial, in which a bare number could be a port. */
+export function closeTag(code: number): string {
+  return `code ${code}`;
+}
+
 /**
  * The remedy for each kind of refusal, by the text with which a dial failed. The runtimes report no codes. A status
  * such as 503 is no refusal, because a load balancer sends it to the first node.
  */
 const REMEDIES: readonly (readonly [RegExp, string])[] = [
   [
-    new RegExp(`socket: ${CLOSE.unauthorized}\\b|: 40[13]$`),
+    new RegExp(`${closeTag(CLOSE.unauthorized)}\\b|: 40[13]$`),
     "set the option secret to the same text on all nodes (--secret)",
   ],
   [/wrong-cluster/, "set the option clusterName to the same text on all nodes (--cluster-name)"],

@@ -146,7 +146,7 @@ export class Client implements FlotillaClient {
       // listeners.
       this.#settings.clock.timer(SUBSCRIBE_MS, () => this.#start(connection));
     } catch (thrown) {
-      this.#stop();
+      this.#stop({ code: ABNORMAL, reason: reasonOf(thrown) });
       throw thrown;
     }
   }
@@ -302,7 +302,7 @@ export class Client implements FlotillaClient {
     // remaining listeners have run.
     if (this.#connection === undefined) queueMicrotask(() => this.#end({ code, reason }));
     else this.#connection.close(code, reason);
-    this.#stop();
+    this.#stop({ code, reason });
   }
 
   reconnect(): void {
@@ -421,7 +421,7 @@ export class Client implements FlotillaClient {
   #onConnectFailed(connection: ServerConnection): FlotillaError | undefined {
     const { end, url } = connection;
     connection.close(CLOSE.normal, "onConnect failed");
-    this.#requests.end(connection);
+    this.#requests.lost(connection);
     if (end === undefined || this.#ended) return;
     if (!this.#isFinal(end, url)) return void this.#followRedirect(connection.heldRedirect() ?? end, url);
     this.#end(end);
@@ -537,7 +537,7 @@ export class Client implements FlotillaClient {
     if (this.#move?.isRunning === true && close.code === CLOSE.replaced) this.#dialler.abandoned();
     this.#move?.abort();
     this.#move = undefined;
-    this.#requests.end(connection);
+    this.#requests.lost(connection);
     for (const channel of this.#channels.values()) channel.disconnected();
     const isReplacing = this.#isReplacing;
     this.#isReplacing = false;
@@ -714,14 +714,14 @@ export class Client implements FlotillaClient {
 
   // --- The end ---
 
-  #stop(): void {
+  #stop(close: ClientClose): void {
     this.#ended = true;
     this.#unsubscribe();
     this.#stopTrying();
     this.#unsent.clear();
     this.#move?.abort();
     for (const former of this.#former) former.close(CLOSE.normal, "");
-    this.#requests.end();
+    this.#requests.end(close);
     this.#logs.ended();
     for (const channel of this.#channels.values()) channel.ended();
   }
@@ -734,7 +734,7 @@ export class Client implements FlotillaClient {
   }
 
   #end(close: ClientClose): void {
-    this.#stop();
+    this.#stop(close);
     this.#resolve(close);
     this.#events.emit("close", close);
   }

@@ -279,7 +279,9 @@ export interface FlotillaClient extends AsyncDisposable {
    * - `too-large`: either the request exceeds the node's size limit, or the node handled the request but
    *   dropped a long reply because its queue for this client was full
    * - `unsupported`: the server has no `onRequest`
-   * - `backpressure`: the request was not sent, because too much data is waiting or the client has ended
+   * - `backpressure`: the request was not sent, because too much data is waiting
+   * - `unauthorized`: a node has ended the client with 4001, as `user().close()` does. Its `reason` is `client-ended`.
+   * - `closed`: the request was not sent, because the client has ended otherwise
    */
   request(data: string | Uint8Array, options?: RequestOptions): Promise<string | Bytes>;
   /**

@@ -2,7 +2,6 @@ import {
   decodeFeedFrame,
   encodeLogRequest,
   type FeedFrame,
-  FORWARD,
   LOG_TOPIC,
   type LogRequest,
   type ReceivedEntry,
@@ -44,13 +43,12 @@ export async function pageOf(
   },
   options: RequestOptions = {},
 ): Promise<Page> {
-  const { name, count, offset = "", number = 0 } = request;
+  const { name, count, offset = "" } = request;
   checkNumber("read a page of entries", "their number", count, 1);
   const frame = decodeFeedFrame(await ask(topic, encodeLogRequest({ ...request, offset }), options) as Bytes);
   if (frame?.kind === "over") throw new CompactedError(name, offset, frame.offset);
-  // An older node has read backward, and names no era.
-  if (frame?.kind === "entries" && (frame.to !== "" || (number & FORWARD) === 0)) return frame;
-  throw new FlotillaError("unsupported", "after needs a node of release 0.6 or later");
+  if (frame?.kind === "entries") return frame;
+  throw new FlotillaError("malformed", "cannot read a page of entries: the node has sent something else");
 }
 
 /** A client's logs. Their readers outlive its connections. */

@@ -45,6 +45,6 @@ export type {
   Published,
 } from "../protocol/values.ts";
 export { CompactedError } from "../lib/compacted.ts";
-export { type ErrorCode, FlotillaError } from "../lib/errors.ts";
+export { type ErrorCode, type ErrorReason, FlotillaError } from "../lib/errors.ts";
 export type { Unsubscribe } from "../lib/events.ts";
 export type { LogFields, Logger } from "../lib/logger.ts";

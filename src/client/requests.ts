@@ -2,9 +2,10 @@ import { encodeRequest, TOPIC } from "../protocol/sdk/frames.ts";
 import type { ReplyData } from "../protocol/values.ts";
 import type { Bytes } from "../lib/bytes.ts";
 import { type ErrorCode, FlotillaError } from "../lib/errors.ts";
+import { CLOSE } from "../lib/net/close_codes.ts";
 import { ACTOR_TIMEOUT_MS_DEFAULT, REPLY_TIMEOUT_MS_DEFAULT } from "../lib/limits.ts";
 import { checkRequestOptions } from "./checks.ts";
-import type { ClientSettings, RequestOptions } from "./contract.ts";
+import type { ClientClose, ClientSettings, RequestOptions } from "./contract.ts";
 import type { SendQueue } from "./send_queue.ts";
 import type { ServerConnection } from "./server_connection.ts";
 
@@ -54,6 +55,8 @@ export class Requests {
   readonly #unsent: SendQueue;
   readonly #pending = new Map<number, Pending>();
   #lastNumber = 0;
+  /** Set once the client has ended. */
+  #close: ClientClose | undefined;
   #timeoutMs = REPLY_TIMEOUT_MS_DEFAULT;
 
   constructor(settings: ClientSettings, unsent: SendQueue) {
@@ -119,13 +122,14 @@ export class Requests {
       };
       this.#pending.set(number, pending);
       if (signal?.aborted === true) abort();
+      else if (this.#close !== undefined) settle(endedBy(this.#close, false));
       else if (topic !== TOPIC.unsubscribe && this.#pending.size > REQUESTS_MAX * (isOnce ? 2 : 1)) {
         settle(failure("backpressure", `${this.#pending.size - 1} requests are waiting`));
       } else if (!post(pending.send)) {
         settle(
           isOnce
             ? failure("node-lost", "there is no connection")
-            : failure("backpressure", "too much is waiting, or the client has ended"),
+            : failure("backpressure", "too much is waiting for a connection"),
         );
       }
     });
@@ -165,17 +169,31 @@ export class Requests {
     }
   }
 
-  /**
-   * Rejects the requests that were meant for `connection` and must not be retried (`isOnce`). If `connection`
-   * is omitted, rejects all pending requests.
-   */
-  end(connection?: ServerConnection): void {
+  /** Rejects the requests that were meant for `connection` and must not be retried (`isOnce`). */
+  lost(connection: ServerConnection): void {
     for (const { isOnce, connection: own, settle } of [...this.#pending.values()]) {
-      if (connection === undefined || (isOnce && (own ?? connection) === connection)) {
+      if (isOnce && (own ?? connection) === connection) {
         settle(failure("node-lost", "the connection has ended"));
       }
     }
   }
+
+  /** Rejects all requests, also later ones. */
+  end(close: ClientClose): void {
+    this.#close ??= close;
+    for (const { connection, settle } of [...this.#pending.values()]) {
+      settle(endedBy(this.#close, connection !== undefined));
+    }
+  }
+}
+
+function endedBy({ code, reason }: ClientClose, wasSent: boolean): FlotillaError {
+  const caveat = wasSent ? "; the request may have been handled" : "";
+  return new FlotillaError(
+    code === CLOSE.unauthorized ? "unauthorized" : wasSent ? "node-lost" : "closed",
+    `cannot get a reply: the client has ended with ${`${code} ${reason}`.trim()}${caveat}`,
+    { reason: "client-ended" },
+  );
 }
 
 function failure(code: ErrorCode, problem: string): FlotillaError {

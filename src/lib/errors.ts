@@ -80,14 +80,50 @@ export function knownErrorCode(code: string): ErrorCode {
   return Object.keys(ERROR_CODES).includes(code) ? code as ErrorCode : "node-lost";
 }
 
+/** Tells some errors with the same code apart. Most errors have none, and a later release may add more. */
+export type ErrorReason =
+  /** `unauthorized`: the credentials have expired, and new ones may be accepted. */
+  | "expired"
+  /** The SDK's client has ended, and sends nothing more. The message has the code and the reason of its close. */
+  | "client-ended"
+  /** `not-found`: the node's HTTP API has no such route. */
+  | "unknown-route"
+  /** `unsupported`: the other side has no handler for the request. */
+  | "no-handler"
+  /** `unsupported`: a node of an earlier release cannot do this. */
+  | "older-node"
+  /** `unsupported`: no class of the actor has this call. */
+  | "unknown-call"
+  /** `unsupported`: a class with a higher `version` has run the actor, and no node has one. */
+  | "older-class"
+  /** `unavailable`: the call needs a class with a higher `version`, to which the actor cannot change yet. */
+  | "awaiting-upgrade"
+  /** `too-large`: the storage of the actor would exceed its limit. */
+  | "storage-limit"
+  /** `too-large`: the actors of the node would exceed `memoryBytesMax`. */
+  | "memory-limit"
+  /** `unavailable`: a backup is being restored. */
+  | "restoring"
+  /** `unavailable`: the logs have moved to Redis, and this node does not have its URL. */
+  | "moved"
+  /** `unavailable`: the data in Redis belong to a cluster with another secret. */
+  | "foreign-store";
+
 /** The class of all errors that the library throws or rejects with on purpose. */
 export class FlotillaError extends Error {
   override readonly name = "FlotillaError";
   readonly code: ErrorCode;
+  /** Like `code`, it stays the same between nodes, and in the HTTP API. */
+  declare readonly reason?: ErrorReason;
 
-  constructor(code: ErrorCode, message: string, options?: { cause?: unknown }) {
+  constructor(
+    code: ErrorCode,
+    message: string,
+    options?: { cause?: unknown; reason?: ErrorReason | undefined },
+  ) {
     super(message, options);
     this.code = code;
+    if (options?.reason !== undefined) this.reason = options.reason;
   }
 }
 shareAcrossBundles(FlotillaError, "FlotillaError");
@@ -117,27 +153,18 @@ export function notRunning(action: string, isNew: boolean): FlotillaError {
   return new FlotillaError("not-running", `cannot ${action}: ${whyNotRunning(isNew)}`);
 }
 
-/** Why a store refuses all calls. The caller must not just try another copy of it. */
-export type StoreCondition = "moved" | "restoring";
-
-/** An error of a store, with fields for the library's own decisions. It is not exported to applications. */
+/** An error of a store. It is not exported to applications. */
 export class StoreError extends FlotillaError {
   /** The part of the message that says why the call failed. */
-  readonly reason: string;
-  readonly condition: StoreCondition | undefined;
+  readonly why: string;
 
-  constructor(code: ErrorCode, message: string, reason: string, condition?: StoreCondition) {
-    super(code, message);
-    this.reason = reason;
-    this.condition = condition;
+  constructor(code: ErrorCode, message: string, why: string, reason?: ErrorReason) {
+    super(code, message, { reason });
+    this.why = why;
   }
 }
 
-export function hasCondition(thrown: unknown, condition: StoreCondition): boolean {
-  return thrown instanceof StoreError && thrown.condition === condition;
-}
-
-/** These two texts are a wire format and must not change: see `peerError` in ../peers/rpc/log_calls.ts. */
+/** Nodes of 0.6.0 know these two errors by the end of their message, so the texts must not change. */
 export const RESTORING = "a backup is being restored; if the restore was interrupted, repeat it";
 export const MOVED =
   "the logs have moved to Redis; give this node its URL in logs.store (--logs) or engine (--engine)";
@@ -208,4 +235,8 @@ function withoutCredentials(text: string): string {
 
 export function hasCode(thrown: unknown, code: ErrorCode): boolean {
   return thrown instanceof FlotillaError && thrown.code === code;
+}
+
+export function hasReason(thrown: unknown, reason: ErrorReason): boolean {
+  return thrown instanceof FlotillaError && thrown.reason === reason;
 }

@@ -1,5 +1,5 @@
 import type { Bans } from "../delivery/bans/bans.ts";
-import type { ChannelRequests } from "../peers/rpc/channel_requests.ts";
+import type { PortService } from "../peers/rpc/service.ts";
 import type { Channels } from "../delivery/channel/channels.ts";
 import type { CarriedConnection, RedeemedConnection } from "../delivery/channel/transfers.ts";
 import type { LocalConnection } from "../delivery/connection/local_connection.ts";
@@ -13,7 +13,7 @@ import type { OwnConnections } from "./own_connections.ts";
 import { type Bearer, HANDOVER_MS_MAX, issuerOf, type Redemption } from "./tickets.ts";
 
 /** Calls `Departures.redeem` and `Departures.release` of other nodes. */
-export type MoveRequests = ChannelRequests<{
+export type MoveRequests = PortService<{
   readonly redeem: (redemption: Redemption) => CarriedConnection;
   readonly release: (ticket: string) => Promise<void>;
 }>;

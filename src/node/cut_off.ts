@@ -11,7 +11,7 @@ import { asWarning, type Warning } from "../lib/warning.ts";
 import { EVIDENCE } from "../peers/link/capabilities.ts";
 import type { ClusterLinks } from "../peers/link/links.ts";
 import { EVIDENCE_PORT } from "../peers/link/ports.ts";
-import { ChannelRequests } from "../peers/rpc/channel_requests.ts";
+import { PortService } from "../peers/rpc/service.ts";
 import type { NodeRequestsContext } from "../peers/rpc/node_requests.ts";
 import { type Store, STORE_KINDS, type StoreKind } from "../store/contract.ts";
 import { BATCH_SIZE_FIRST } from "./drain_pace.ts";
@@ -44,7 +44,7 @@ interface Parts {
 export class CutOff {
   readonly evidence: Evidence;
   readonly #parts: Parts;
-  readonly #requests: ChannelRequests<{ give: Evidence["give"] }>;
+  readonly #requests: PortService<{ give: Evidence["give"] }>;
   /** How long this node must lack the store, and how long evidence counts, in ms. */
   readonly #patienceMs: number;
   /** The clients that owe an answer. Each can make this node verify one signature. */
@@ -65,7 +65,7 @@ export class CutOff {
     this.evidence = new Evidence({ ...options, kinds });
     this.#patienceMs = Math.max(2 * options.peerTimeoutMs, PATIENCE_MS_MIN);
     const joined = (): Promise<undefined> => Promise.resolve(undefined);
-    this.#requests = new ChannelRequests(
+    this.#requests = new PortService(
       { ...options, links, port: EVIDENCE_PORT, options: routerOptions, joined },
       { give: (challenge) => this.evidence.give(challenge) },
     );

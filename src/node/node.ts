@@ -2,7 +2,7 @@
 import { Bans } from "../delivery/bans/bans.ts";
 import { BanList } from "../delivery/bans/ban_list.ts";
 import { BanTimes } from "../delivery/bans/ban_times.ts";
-import { ChannelRequests } from "../peers/rpc/channel_requests.ts";
+import { PortService } from "../peers/rpc/service.ts";
 import { Channels } from "../delivery/channel/channels.ts";
 import { describeChannels } from "../delivery/channel/contract.ts";
 import { QuietRetention } from "../delivery/channel/history/retention.ts";
@@ -207,7 +207,7 @@ export function wireNode(parts: ClusterParts, isDiscovering: () => boolean): Nod
     turnAway: (...client) => lifecycle.turnAway(...client),
   });
   const connections = new OwnConnections({ ...parts, channels, bans, streams, departures, cutOff, events });
-  const moves: MoveRequests = new ChannelRequests({
+  const moves: MoveRequests = new PortService({
     ...common,
     port: MOVES_PORT,
     options: routerOptions,

@@ -141,7 +141,9 @@ export function personOf({ connectionId, userId }: Member): string {
 export type ReplyData = string | Bytes | FlotillaError;
 
 export function noHandler(): FlotillaError {
-  return new FlotillaError("unsupported", "cannot get a reply: the other side does not answer requests");
+  return new FlotillaError("unsupported", "cannot get a reply: the other side does not answer requests", {
+    reason: "no-handler",
+  });
 }
 
 /**

@@ -16,7 +16,7 @@ import { apiRoutes } from "./api/routes.ts";
 import { clientRoute } from "./client_route.ts";
 import type { ClientOptions, ServerBindings } from "./sockets/contract.ts";
 import { refuseOtherMachines } from "./dev.ts";
-import { errorResponse, thrownResponse } from "./sockets/errors.ts";
+import { errorBody, thrownResponse } from "./sockets/errors.ts";
 import { hosting, hostingProblem } from "./hosting.ts";
 import { httpClientRoutes } from "./http_clients/routes.ts";
 import { CLIENT_RULES } from "./sockets/listen.ts";
@@ -178,10 +178,13 @@ export function httpRoutes(cluster: ClusterManager, options: HostedOptions): Hon
   const app = new Hono<ServerBindings>();
   app.onError((thrown) => thrownResponse(thrown, logger));
   // If these routes are mounted in a parent app, the parent answers unknown paths and this handler never
-  // runs. The command knows an older node by the words "the API has no".
+  // runs.
   app.notFound(({ req }) => {
-    const start = req.path.startsWith(`${apiPath || ""}/api/`) ? "the API has no" : "there is no";
-    return errorResponse(404, "not-found", `${start} ${req.method} ${req.path}`);
+    const isOfApi = req.path.startsWith(`${apiPath || ""}/api/`);
+    const message = `${isOfApi ? "the API has no" : "there is no"} ${req.method} ${req.path}`;
+    return Response.json(errorBody("not-found", message, isOfApi ? "unknown-route" : undefined), {
+      status: 404,
+    });
   });
   const host = hosting(cluster, options);
   for (const each of new Set([path, acceptor?.channelName ?? path, ...pathsOfProtocols(options)])) {

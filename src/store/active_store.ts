@@ -6,7 +6,7 @@
 import type { Clock } from "../lib/clock.ts";
 import { Deque } from "../lib/collections/deque.ts";
 import { OrderedNameMap } from "../lib/collections/name_map.ts";
-import { FlotillaError, hasCondition, notRunning } from "../lib/errors.ts";
+import { FlotillaError, hasReason, notRunning } from "../lib/errors.ts";
 import type { Unsubscribe } from "../lib/events.ts";
 import type { Fence } from "../lib/fence.ts";
 import type { Logger } from "../lib/logger.ts";
@@ -210,7 +210,7 @@ export class ActiveStore implements LogStore {
       return value;
     };
     return run(store).then(ended, (thrown: unknown) => {
-      if (!hasCondition(thrown, "moved")) throw ended(thrown);
+      if (!hasReason(thrown, "moved")) throw ended(thrown);
       this.#isFrozen = true;
       return ended(this.#wait(this.#refused, run, write));
     });

@@ -19,7 +19,6 @@ import {
   flotillaRoutes,
   type ServableCluster,
   serve,
-  type ServedCluster,
   type ServeOptions,
   type ServerBindings,
   silentLogger,
@@ -218,7 +217,7 @@ async function expectEcho(cluster: ServableCluster, url: string): Promise<void> 
 }
 
 const echoing = {
-  onMessage: (connectionId: string, data: unknown, cluster: ServedCluster) =>
+  onMessage: (connectionId: string, data: unknown, cluster: ServableCluster) =>
     cluster.routeText(connectionId, `echo ${data}`),
 };
 

@@ -578,8 +578,8 @@ describe("stored data", () => {
     expect(filesWith(/instanceof (EmbeddedLogStore|RedisLogStore|RedisState|RaftNode)\b/)).toEqual([]);
   });
 
-  test("only the decoder of a peer's error reads a condition from a message", () => {
-    expect(filesWith(/endsWith\((MOVED|RESTORING)\)/)).toEqual(["src/peers/rpc/log_calls.ts"]);
+  test("only the decoder of a peer's error reads a reason from a message", () => {
+    expect(filesWith(/endsWith\((MOVED|RESTORING)\)/)).toEqual(["src/peers/rpc/errors.ts"]);
   });
 });
 

@@ -4,8 +4,8 @@ import { join } from "node:path";
 import { emptyFolder } from "../raft/storage/folders.ts";
 import { ROOT } from "./runtimes.ts";
 
-/** The commit of release 0.5.0, whose nodes and SDK must work beside today's. */
-export const LAST_RELEASE = "0149e3c1";
+/** The commit of release 0.6.0, whose nodes and SDK must work beside today's. */
+export const LAST_RELEASE = "9d44aa3a";
 
 /** Returns a folder with the library of a release from the git history. Call `removeFolders()` afterwards. */
 export function releaseFolder(commit: string): string {

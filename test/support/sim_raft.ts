@@ -5,7 +5,7 @@
 import { FlotillaError } from "../../src/lib/errors.ts";
 import type { Logger } from "../../src/lib/logger.ts";
 import { type Random, seededRandom } from "../../src/lib/random.ts";
-import { ORDERS } from "../../src/peers/link/capabilities.ts";
+import { REAUTHORIZE } from "../../src/peers/link/capabilities.ts";
 import { ClusterLinks } from "../../src/peers/link/links.ts";
 import type { ReplicatedMap } from "../../src/raft/contract.ts";
 import type { Expectation } from "../../src/raft/peers/identity.ts";
@@ -158,7 +158,9 @@ export class SimRaftNode {
     const { nodes = [], disk = false, redis, witness, isDiscovering, capabilities, ...options } =
       this.options;
     if (capabilities !== undefined) links.greeting.capabilities.clear();
-    for (const capability of [ORDERS, ...capabilities ?? []]) links.greeting.capabilities.add(capability);
+    for (const capability of [REAUTHORIZE, ...capabilities ?? []]) {
+      links.greeting.capabilities.add(capability);
+    }
     const listed = [this.nodeId, ...nodes].filter((nodeId) => nodeId !== witness).sort();
     const common = {
       links,

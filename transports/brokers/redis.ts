@@ -95,7 +95,7 @@ function overHttp([url, ...others]: readonly [URL, ...URL[]]): Broker {
 }
 
 function httpRemedy(reason: string): string | undefined {
-  if (/the answer was 40[13]|WRONGPASS|NOPERM|Unauthorized/.test(reason)) {
+  if (/HTTP 40[13]|WRONGPASS|NOPERM|Unauthorized/.test(reason)) {
     return `check the token in ${OPTION}, which must allow writing`;
   }
   return runtimeTlsRemedy(reason);

@@ -114,7 +114,7 @@ async function subscribe(
       ? `content type ${shown(type)}`
       : (await response.text()).slice(0, REASON_LENGTH_MAX);
     if (response.ok) await response.body?.cancel();
-    return `could not subscribe: the answer was ${response.status} ${answer}`;
+    return `could not subscribe: the answer was HTTP ${response.status} ${answer}`;
   }
   const message = `message,${channel},`;
   const whole = await readEvents(response.body, (data) => {

@@ -93,5 +93,9 @@ export function lostReply(key: string): CarriedError {
 export function busyReply(key: string): CarriedError {
   const why =
     "the call needs a later version of its class, which must wait for a running job, or for a node that is ready; try again";
-  return carriedError(new FlotillaError("unavailable", `cannot call the actor ${shown(key)}: ${why}`));
+  return carriedError(
+    new FlotillaError("unavailable", `cannot call the actor ${shown(key)}: ${why}`, {
+      reason: "awaiting-upgrade",
+    }),
+  );
 }

@@ -3,12 +3,12 @@ import { NOT_HANDLED } from "../../server/gateway/client.ts";
 import { Backoff } from "../../lib/backoff.ts";
 import { hex } from "../../lib/bytes.ts";
 import { sleep } from "../../lib/clock.ts";
-import { FlotillaError, hasCode, reasonOf, shown } from "../../lib/errors.ts";
+import { FlotillaError, hasCode, hasReason, reasonOf, shown } from "../../lib/errors.ts";
 import { ACTOR_ERASED, CLOSE } from "../../lib/net/close_codes.ts";
 import { errorOf } from "../../peers/rpc/errors.ts";
 import { isForeignStore } from "../../store/log/refusals.ts";
 import { HOLDS_TOO_MUCH } from "./budget.ts";
-import { type Context, HOST_MS, isTooOld, knowsRepeats, laterVersion, lost } from "./context.ts";
+import { type Context, HOST_MS, knowsRepeats, laterVersion, lost } from "./context.ts";
 import type { Caller, Locator } from "./locator.ts";
 import type { Batch, Closing, Data, Hello, NumberedReply, Origin, Receipt } from "./peers.ts";
 
@@ -234,7 +234,7 @@ export class Attachment {
     if (hasCode(thrown, "too-large")) return HOLDS_TOO_MUCH;
     if (hasCode(thrown, "not-running")) return [CLOSE.leaving, "the node has stopped"];
     if (isForeignStore(thrown)) return FOREIGN_STORE;
-    if (!isTooOld(thrown)) return undefined;
+    if (!hasReason(thrown, "older-class")) return undefined;
     this.#context.cluster.node.logger.warn("closing a client whose actor has no host", {
       actor: shown(key),
       reason,

@@ -1,7 +1,7 @@
 /** Shares a node's memory and the store among actors and their holders: see ../../lib/load/growth.ts. */
 import type { Node } from "../../node/node.ts";
 import type { ByteBudget } from "../../lib/byte_budget.ts";
-import { FlotillaError, shown } from "../../lib/errors.ts";
+import { type ErrorReason, FlotillaError, shown } from "../../lib/errors.ts";
 import { leavesReserve, Quotas, RESERVE_SHARE, storeHasRoomFor } from "../../lib/load/growth.ts";
 import { openAccount } from "../../lib/load/ledger.ts";
 import { CLOSE } from "../../lib/net/close_codes.ts";
@@ -40,6 +40,7 @@ export interface Held {
 /** Why an actor may not grow. */
 export interface Shortage {
   readonly code: "too-large" | "store-full";
+  readonly reason?: ErrorReason;
   readonly why: string;
   /** What the client of the failed handler is told. */
   closingFor(holder: string | undefined): Closing;
@@ -88,7 +89,9 @@ export class Budget {
   demandLoad(key: string, holder: string | undefined, bytes: number): void {
     if (this.mayLoad(holder, bytes)) return;
     const why = this.#refused(key, holder, this.#heldBy(holder) + bytes);
-    throw new FlotillaError("too-large", `cannot start the actor ${shown(key)}: ${why}`);
+    throw new FlotillaError("too-large", `cannot start the actor ${shown(key)}: ${why}`, {
+      reason: "memory-limit",
+    });
   }
 
   /** Without `holder`, the actor grows for the one of its holders who has the least. */
@@ -104,6 +107,7 @@ export class Budget {
     if (leavesReserve(this.memory, bytes, heldBytes)) return undefined;
     return {
       code: "too-large",
+      reason: "memory-limit",
       why: this.#refused(own.key, holder, heldBytes() + bytes),
       closingFor: (each) => this.#isGreedy(each, own) ? HOLDS_TOO_MUCH : NO_MEMORY,
     };

@@ -69,7 +69,9 @@ export function checkCall(
   const calls = events?.[table] ?? {};
   if (typeof name !== "string" || !Object.hasOwn(calls, name)) {
     const why = events === undefined ? "its class has no static events" : `it has no call ${shown(name)}`;
-    const error = new FlotillaError("unsupported", `cannot call the actor ${shown(key)}: ${why}`);
+    const error = new FlotillaError("unsupported", `cannot call the actor ${shown(key)}: ${why}`, {
+      reason: "unknown-call",
+    });
     return refusedCall(carriedError(error), typeof name === "string");
   }
   const { input, output } = calls[name] ?? {};

@@ -1,10 +1,11 @@
 import type { ClusterManager } from "../../node/manager.ts";
 import type { ByteBudget } from "../../lib/byte_budget.ts";
 import type { Clock } from "../../lib/clock.ts";
-import { FlotillaError, hasCode, reasonOf, shown } from "../../lib/errors.ts";
+import { FlotillaError, shown } from "../../lib/errors.ts";
 import { isName } from "../../lib/ids.ts";
 import { within } from "../../lib/within.ts";
 import { ACTORS_3 } from "../../peers/link/capabilities.ts";
+import { OLDER_CLASS } from "../../peers/rpc/errors.ts";
 import type { StoreTime } from "../../store/log/store_time.ts";
 import type { Budget } from "./budget.ts";
 import type { ActorFinder } from "./handle_contract.ts";
@@ -71,14 +72,11 @@ export function laterVersion({ kinds }: Context, key: string): number | undefine
 }
 
 export function tooOld(key: string, stored: number, own: number): FlotillaError {
-  const why = `a class of version ${stored} has run it, and the class here has version ${own}`;
+  const why = `${OLDER_CLASS} ${stored} has run it, and the class here has version ${own}`;
   const remedy = "deploy the newer class, or lower the version with repair()";
-  return new FlotillaError("unsupported", `cannot load the actor ${shown(key)}: ${why}; ${remedy}`);
-}
-
-/** The error may have come from another node, which keeps only its code and message. */
-export function isTooOld(thrown: unknown): boolean {
-  return hasCode(thrown, "unsupported") && reasonOf(thrown).includes("a class of version");
+  return new FlotillaError("unsupported", `cannot load the actor ${shown(key)}: ${why}; ${remedy}`, {
+    reason: "older-class",
+  });
 }
 
 export function lost(key: string, why: string): FlotillaError {

@@ -2,10 +2,10 @@ import { Backoff } from "../../lib/backoff.ts";
 import { sleep } from "../../lib/clock.ts";
 import { BoundedMap } from "../../lib/collections/bounded_map.ts";
 import { OrderedNameMap } from "../../lib/collections/name_map.ts";
-import { FlotillaError, hasCode, reasonOf, shown } from "../../lib/errors.ts";
+import { FlotillaError, hasCode, hasReason, reasonOf, shown } from "../../lib/errors.ts";
 import { randomBelow } from "../../lib/random.ts";
 import { isForeignStore, isPassing } from "../../store/log/refusals.ts";
-import { type Context, HOST_MS, isTooOld, kindOf, tooOld } from "./context.ts";
+import { type Context, HOST_MS, kindOf, tooOld } from "./context.ts";
 import type { Instances } from "./instances.ts";
 import { type Latest, latestTenure } from "./journal.ts";
 import type { Placing } from "./peers.ts";
@@ -219,7 +219,7 @@ export class Locator {
       const answer = await peers.ask(nodeId, "place", placing).catch((thrown: unknown) => {
         if (hasCode(thrown, "handler-failed")) throw thrown;
         if (hasCode(thrown, "too-large")) refusal = thrown;
-        if (isTooOld(thrown)) tooOldHere ??= thrown;
+        if (hasReason(thrown, "older-class")) tooOldHere ??= thrown;
         return !hasCode(thrown, "unsupported");
       });
       if (typeof answer === "string") return answer;

@@ -153,6 +153,7 @@ export class ActorNode {
           const refusal = new FlotillaError(
             "unsupported",
             `cannot call the actor ${shown(key)} with an id: ${why}`,
+            { reason: "older-node" },
           );
           if (await peers.ask(host, "probe", { key })) throw refusal;
           this.#locator.forget(key);

@@ -2,7 +2,8 @@
 import type { ClusterManager } from "../../node/manager.ts";
 import type { Bytes } from "../../lib/bytes.ts";
 import { decodeCbor, encodeCbor } from "../../lib/codec/cbor.ts";
-import { type CarriedError, carriedError, errorOf } from "../../peers/rpc/errors.ts";
+import type { CarriedError } from "../../peers/rpc/errors.ts";
+import { type Encoding, Service } from "../../peers/rpc/service.ts";
 
 const TOPIC = "flotilla.actors.1";
 
@@ -144,23 +145,24 @@ export type Handlers = {
   ) => Calls[Name][1] | Promise<Calls[Name][1]>;
 };
 
-type Answer = { readonly result: unknown } | CarriedError;
+const CBOR_CALLS: Encoding = {
+  topicOf: () => TOPIC,
+  writeCall: (name, args) => encodeCbor([name, args]),
+  readCall: (data) => decodeCbor(data as Bytes) as [string, unknown],
+  writeAnswer: (answer) => encodeCbor("error" in answer ? answer.error : { result: answer.value }),
+  readAnswer(data) {
+    const answer = decodeCbor(data as Bytes) as { readonly result: unknown } | CarriedError;
+    return "result" in answer ? { value: answer.result } : { error: answer };
+  },
+};
 
 export class Peers {
   readonly #cluster: ClusterManager;
-  readonly #handlers: Handlers;
+  readonly #service: Service<Handlers>;
 
   constructor(cluster: ClusterManager, handlers: Handlers) {
     this.#cluster = cluster;
-    this.#handlers = handlers;
-    cluster.onNodeRequest(TOPIC, async (data, { nodeId }) => {
-      const [name, call] = decodeCbor(data as Bytes) as [keyof Calls, never];
-      try {
-        return encodeCbor({ result: await handlers[name](call, nodeId) } satisfies Answer);
-      } catch (thrown) {
-        return encodeCbor(carriedError(thrown) satisfies Answer);
-      }
-    });
+    this.#service = new Service(cluster, CBOR_CALLS, handlers);
   }
 
   /** The other nodes that are connected, and those of them that take clients. */
@@ -169,18 +171,14 @@ export class Peers {
   }
 
   /** `nodeId` may be this node, to which `timeoutMs` does not apply. Rejects like `requestNode()`, or as the handler does. */
-  async ask<Name extends keyof Calls>(
+  ask<Name extends keyof Calls>(
     nodeId: string,
     name: Name,
     call: Calls[Name][0],
     timeoutMs?: number,
   ): Promise<Calls[Name][1]> {
-    if (nodeId === this.#cluster.nodeId) return await this.#handlers[name](call, nodeId);
     const options = timeoutMs === undefined ? {} : { timeoutMs: Math.max(Math.ceil(timeoutMs), 1) };
-    const reply = await this.#cluster.requestNode(nodeId, TOPIC, encodeCbor([name, call]), options);
-    const answer = decodeCbor(reply as Bytes) as Answer;
-    if ("result" in answer) return answer.result as Calls[Name][1];
-    throw errorOf(answer);
+    return this.#service.call(nodeId, name, call as never, options) as Promise<Calls[Name][1]>;
   }
 }
 

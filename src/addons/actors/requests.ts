@@ -1,5 +1,5 @@
 import { isBytes } from "../../lib/bytes.ts";
-import { FlotillaError, shown } from "../../lib/errors.ts";
+import { type ErrorReason, FlotillaError, shown } from "../../lib/errors.ts";
 import { isPromise } from "../../lib/is_promise.ts";
 import { carriedError, errorOf } from "../../peers/rpc/errors.ts";
 import type { AnyActor } from "./actor.ts";
@@ -36,7 +36,7 @@ export class Requests {
 
   request({ data, id }: Asking): Promise<Data | null> {
     if (this.#parts.handlers.actor?.onRequest === undefined) {
-      throw this.#refusal("unsupported", "its class has no onRequest");
+      throw this.#refusal("unsupported", "its class has no onRequest", "no-handler");
     }
     const call = (actor: AnyActor): unknown => actor.onRequest?.(ownData(data));
     return this.#ask({ name: "onRequest", call }, id, (result = "") => {
@@ -100,8 +100,10 @@ export class Requests {
     return this.#refusal("backpressure", `${why}; try again later`);
   }
 
-  #refusal(code: FlotillaError["code"], why: string): FlotillaError {
-    return new FlotillaError(code, `cannot get a reply from the actor ${shown(this.#parts.key)}: ${why}`);
+  #refusal(code: FlotillaError["code"], why: string, reason?: ErrorReason): FlotillaError {
+    return new FlotillaError(code, `cannot get a reply from the actor ${shown(this.#parts.key)}: ${why}`, {
+      reason,
+    });
   }
 
   end(failure: FlotillaError): void {

@@ -34,7 +34,7 @@ const ITEM_BYTES = 64;
 const OUTGROWN_WHY = `its storage may have ${STORAGE_BYTES_MAX} bytes; delete keys`;
 const OUTGROWN: Closing = [CLOSE.internal, `a handler failed: an actor may store ${STORAGE_BYTES_MAX} bytes`];
 
-type Refusal = Partial<Pick<Shortage, "closingFor">> & {
+type Refusal = Partial<Pick<Shortage, "reason" | "closingFor">> & {
   readonly code: FlotillaError["code"];
   readonly why: string;
 };
@@ -196,6 +196,7 @@ export class State implements ActorStorage {
     if (total > STORAGE_BYTES_MAX) {
       return {
         code: "too-large",
+        reason: "storage-limit",
         why: OUTGROWN_WHY,
         closingFor: () => OUTGROWN,
       };
@@ -206,11 +207,12 @@ export class State implements ActorStorage {
   }
 
   /** Throws only into a handler. From a timer, the error would end the process. */
-  #refuse(key: string, { code, why, closingFor }: Refusal): void {
+  #refuse(key: string, { code, reason, why, closingFor }: Refusal): void {
     const { turn, handlers, key: actor } = this.#parts;
     const refusal = new FlotillaError(
       code,
       `cannot store ${shown(key)} in the actor ${shown(actor)}: ${why}`,
+      { reason },
     );
     this.demandWritable();
     if (!turn.isInside && (handlers.count === 0 || turn.isDropped)) return this.#events.refused(refusal);
@@ -343,6 +345,7 @@ export class State implements ActorStorage {
       throw new FlotillaError(
         "too-large",
         `cannot repair the actor ${shown(this.#parts.key)}: ${OUTGROWN_WHY}`,
+        { reason: "storage-limit" },
       );
     }
     for (const [key, value] of values) this.#put(key, value);

@@ -159,8 +159,8 @@ export class RemoteTexts implements KeptTexts {
 
 function errorOf(action: string, { status, body }: Answer): FlotillaError {
   try {
-    const { error: { code, message } } = JSON.parse(new TextDecoder().decode(body));
-    return new FlotillaError(knownErrorCode(code), `${action}: ${message}`);
+    const { error: { code, message, reason } } = JSON.parse(new TextDecoder().decode(body));
+    return new FlotillaError(knownErrorCode(code), `${action}: ${message}`, { reason });
   } catch {
     const isRefused = status === 401 || status === 403;
     const why = isRefused ? "the token may not do this" : `the answer has the status ${status}`;

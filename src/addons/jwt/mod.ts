@@ -24,7 +24,6 @@ import {
   type OptionRules,
   text,
 } from "../../lib/option_rules.ts";
-import { EXPIRED } from "../../lib/net/close_codes.ts";
 import { authorize, identityOf, type JwtIdentity, problemOf } from "./claims.ts";
 import { type Keys, publicKey, refuse, secretKey, serverKeys } from "./keys.ts";
 import { signedClaims } from "./signature.ts";
@@ -120,7 +119,7 @@ export function jwt(options: JwtOptions): JwtHandlers {
   // The server passes this error on as the reason for its refusal. The SDK then fetches a new token.
   const expired = (): never => {
     log("expired", "it has expired");
-    throw new FlotillaError("unauthorized", EXPIRED);
+    throw new FlotillaError("unauthorized", "the token has expired", { reason: "expired" });
   };
   return {
     authorize,

@@ -40,7 +40,7 @@ export type Addressee =
   | { readonly document: string }
   | { readonly userId: string; readonly except?: readonly string[] };
 
-/** Travels as JSON. That for a user has the `time` which the store keeps for it, unless it is from a node of 0.5.0. */
+/** Travels as JSON. That for a user has the `time` which the store keeps for it. */
 export type Ban = Addressee & Effect & { readonly time?: number };
 
 /** A ban that this node knows. */

@@ -4,19 +4,16 @@ import { FlotillaError, hasCode, shown } from "../../lib/errors.ts";
 import type { Fence } from "../../lib/fence.ts";
 import { nextMoment } from "../../lib/moment.ts";
 import type { Random } from "../../lib/random.ts";
-import { REAUTHORIZE } from "../../peers/link/capabilities.ts";
 import type { Links, Session } from "../../peers/link/contract.ts";
-import { BANS_PORT, CLOSE_REQUESTS_PORT } from "../../peers/link/ports.ts";
-import { CLOSE, EXPIRED } from "../../lib/net/close_codes.ts";
+import { BANS_PORT } from "../../peers/link/ports.ts";
 import type { NodeRequestsContext } from "../../peers/rpc/node_requests.ts";
 import { type Audiences, userAudience } from "../channel/audiences.ts";
-import { ChannelRequests } from "../../peers/rpc/channel_requests.ts";
+import { PortService } from "../../peers/rpc/service.ts";
 import type { BanList } from "./ban_list.ts";
 import {
   ANSWER_WAIT_MS,
   type Ban,
   type BanResult,
-  type Close,
   type Hosts,
   HOUR_MS,
   type KnownBan,
@@ -42,15 +39,10 @@ interface SentBatch {
     readonly (Pick<KnownBan, "id" | "missed"> & { readonly order: Ban; readonly ageMs: number })[];
 }
 
-type BanRequests = ChannelRequests<{
+type BanRequests = PortService<{
   readonly pass: (batch: SentBatch) => Promise<Receipt>;
   /** See `KnownBan.undecided`. */
   readonly decided: (id: string) => Promise<void> | undefined;
-}>;
-
-/** A node of 0.5.0 closes users this way until it has got this node's greeting. */
-type CloseRequests = ChannelRequests<{
-  readonly close: (closes: readonly (Close & { readonly userId: string })[]) => number[];
 }>;
 
 export interface ExchangeContext extends Omit<NodeRequestsContext, "port"> {
@@ -73,7 +65,6 @@ export class BanExchange {
   readonly #audiences: Pick<Audiences, "allNodesOf">;
   readonly #ages: Ages;
   readonly #requests: BanRequests;
-  readonly #closeRequests: CloseRequests;
   readonly #senders = new WeakMap<Session, Sender>();
   /** The bans that a node may lack, and that no peer has got. */
   readonly #unshared = new WeakSet<KnownBan>();
@@ -94,12 +85,9 @@ export class BanExchange {
     this.#ages = new Ages(context.links, context.clock);
     // The senders limit what is in flight.
     const options = { ...context.options, waitingBytesMax: Infinity };
-    this.#requests = new ChannelRequests({ ...context, options, port: BANS_PORT }, {
+    this.#requests = new PortService({ ...context, options, port: BANS_PORT }, {
       pass: (batch: SentBatch) => this.#receive(batch),
       decided: (id: string) => list.get(id)?.undecided,
-    });
-    this.#closeRequests = new ChannelRequests({ ...context, options, port: CLOSE_REQUESTS_PORT }, {
-      close: (closes: readonly Ban[]) => closes.map((ban) => this.#learn(ban, this.now()).count),
     });
   }
 
@@ -200,16 +188,14 @@ export class BanExchange {
         { calls },
       );
     }
-    for (const requests of [this.#ages, this.#requests, this.#closeRequests]) requests.stop();
+    for (const requests of [this.#ages, this.#requests]) requests.stop();
     for (const end of this.#waits) end();
   }
 
   /** Waits until the application has answered on the nodes that have asked it. `counts` are the peers' answers. */
   #decisions({ id, undecided }: KnownBan, counts: ReadonlyMap<string, number>): Promise<unknown> {
-    const { links, options } = this.#context;
-    const asking = [...counts].filter(([nodeId, count]) =>
-      count > 0 && links.session(nodeId)?.capabilities.has(REAUTHORIZE)
-    );
+    const { options } = this.#context;
+    const asking = [...counts].filter(([, count]) => count > 0);
     const decisions = asking.map(([nodeId]) => this.#requests.call(nodeId, "decided", id));
     return this.#wait(options.deliveryTimeoutMs, Promise.allSettled([undecided, ...decisions]));
   }
@@ -223,9 +209,6 @@ export class BanExchange {
   }
 
   #send(peer: Session, known: KnownBan): ReturnType<Sender["send"]> | undefined {
-    if ("document" in known.ban && !peer.capabilities.has(REAUTHORIZE)) return undefined;
-    // Until the greeting, `banFor()` would make a close of it. `met()` sends it later.
-    if ("reauthorize" in known.ban && peer.settings === undefined) return undefined;
     const sender = this.#senderTo(peer);
     return sender.isFull ? undefined : sender.send(known);
   }
@@ -242,7 +225,7 @@ export class BanExchange {
     const sentAt = this.#clock.now();
     const orders = batch.map(({ id, ban, missed, issuedAt }) => ({
       id,
-      order: banFor(peer, ban),
+      order: ban,
       missed,
       ageMs: sentAt - issuedAt,
     }));
@@ -300,12 +283,6 @@ export class BanExchange {
       void work?.then(() => end(true));
     });
   }
-}
-
-/** A node that cannot ask again closes the user's connections, so that they sign in again. */
-function banFor({ capabilities }: Session, ban: Ban): Ban {
-  if (!("reauthorize" in ban && "userId" in ban) || capabilities.has(REAUTHORIZE)) return ban;
-  return { userId: ban.userId, code: CLOSE.unauthorized, reason: EXPIRED };
 }
 
 /** Returns those of `nodeIds` that are new. */

@@ -4,7 +4,7 @@ import { Scheduler } from "../../lib/load/scheduler.ts";
 import type { Joined } from "../../peers/rpc/contract.ts";
 import type { RouterOptions } from "../router/contract.ts";
 import { type Audiences, channelAudience } from "./audiences.ts";
-import { skipUnreachable } from "../../peers/rpc/channel_requests.ts";
+import { skipUnreachable } from "../../peers/rpc/service.ts";
 import type { ChannelQuery, ListRequests } from "./member_queries.ts";
 
 export type { ChannelQuery };

@@ -19,7 +19,7 @@ import type { Published, PublishOptions, RouterOptions } from "../router/contrac
 import { EVERYONE, Publisher } from "../router/publisher.ts";
 import { ADDRESSED, Audiences, channelAudience, isChannel } from "./audiences.ts";
 import { ChannelList } from "./channel_list.ts";
-import { ChannelRequests } from "../../peers/rpc/channel_requests.ts";
+import { PortService } from "../../peers/rpc/service.ts";
 import type { ChannelsOptions } from "./contract.ts";
 import { Feeds } from "./presence/feeds.ts";
 import type { Hosts } from "../bans/contract.ts";
@@ -177,7 +177,7 @@ export class Channels {
       remove: (args) =>
         this.transfers.whenThawed(args.connectionId, () => this.memberships.removeAfterEarlier(args)),
     });
-    this.#listRequests = new ChannelRequests<ListCalls>({ ...context, port: CHANNEL_LISTS_PORT }, {
+    this.#listRequests = new PortService<ListCalls>({ ...context, port: CHANNEL_LISTS_PORT }, {
       members: (query) => queries.answer(query),
       counts: (audiences) => audiences.map((audience) => this.audiences.countOf(audience)),
       names: (query) => this.channelList.known(query),

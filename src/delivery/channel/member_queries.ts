@@ -6,7 +6,7 @@ import type { Links } from "../../peers/link/contract.ts";
 import { Scheduler } from "../../lib/load/scheduler.ts";
 import type { Joined } from "../../peers/rpc/contract.ts";
 import type { Audiences } from "./audiences.ts";
-import { type ChannelRequests, skipUnreachable } from "../../peers/rpc/channel_requests.ts";
+import { type PortService, skipUnreachable } from "../../peers/rpc/service.ts";
 import type { StoredMember } from "../../protocol/members.ts";
 
 /**
@@ -69,11 +69,11 @@ export type ListCalls = {
   readonly counts: (audiences: readonly string[]) => number[];
   /** See `ChannelList.known`. Only for nodes with circles. */
   readonly names: (query: ChannelQuery) => Promise<string[]>;
-  /** See `Saver.flush`. Only for nodes with the capability `SAVE_VALUES`. */
+  /** See `Saver.flush`. */
   readonly saveValues: (userId: string) => Promise<boolean>;
 };
 
-export type ListRequests = ChannelRequests<ListCalls>;
+export type ListRequests = PortService<ListCalls>;
 
 /** Asks the nodes for their connections in an audience, page by page, and answers such queries. */
 export class MemberQueries {

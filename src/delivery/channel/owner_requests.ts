@@ -5,7 +5,7 @@ import { FlotillaError, hasCode, shown } from "../../lib/errors.ts";
 import { CHANNEL_REQUESTS_PORT } from "../../peers/link/ports.ts";
 import { checkId } from "../router/checks.ts";
 import type { NodeRequestsContext } from "../../peers/rpc/node_requests.ts";
-import { type AnswerOf, type ArgsOf, ChannelRequests } from "../../peers/rpc/channel_requests.ts";
+import { type AnswerOf, type ArgsOf, PortService } from "../../peers/rpc/service.ts";
 
 /** The maximum number of attempts of one request if the client keeps reconnecting. */
 const ATTEMPTS_MAX = 5;
@@ -32,11 +32,11 @@ type Calls = {
  */
 export class OwnerRequests {
   readonly #context: OwnerRequestsContext;
-  readonly #requests: ChannelRequests<Calls>;
+  readonly #requests: PortService<Calls>;
 
   constructor(context: OwnerRequestsContext, handlers: Calls) {
     this.#context = context;
-    this.#requests = new ChannelRequests({ ...context, port: CHANNEL_REQUESTS_PORT }, handlers);
+    this.#requests = new PortService({ ...context, port: CHANNEL_REQUESTS_PORT }, handlers);
   }
 
   /**

@@ -3,7 +3,7 @@ import type { Links, Session } from "../../peers/link/contract.ts";
 import { BARRIER_PORT } from "../../peers/link/ports.ts";
 import type { NodeRequestsContext } from "../../peers/rpc/node_requests.ts";
 import type { Publisher } from "../router/publisher.ts";
-import { ChannelRequests } from "../../peers/rpc/channel_requests.ts";
+import { PortService } from "../../peers/rpc/service.ts";
 
 /** The audience of a marker. It is neither a channel nor a user, so nobody gets the marker. */
 const NOBODY = "-";
@@ -15,7 +15,7 @@ const NOBODY = "-";
 export class PublicationBarrier {
   readonly #links: Pick<Links, "nodeId" | "sessions">;
   readonly #publisher: Publisher;
-  readonly #requests: ChannelRequests<{ readonly mark: (nodeId: string) => Promise<void> }>;
+  readonly #requests: PortService<{ readonly mark: (nodeId: string) => Promise<void> }>;
   /** Settles when the latest round of markers has ended. */
   #latest: Promise<void> = Promise.resolve();
   /** The round that has not begun yet. Thousands of moving clients share it. */
@@ -27,7 +27,7 @@ export class PublicationBarrier {
   ) {
     this.#links = context.links;
     this.#publisher = publisher;
-    this.#requests = new ChannelRequests({ ...context, port: BARRIER_PORT }, {
+    this.#requests = new PortService({ ...context, port: BARRIER_PORT }, {
       mark: (nodeId: string) => this.#mark(nodeId),
     });
   }

@@ -1,5 +1,6 @@
 /** Lets the HTTP API of any node look after actors and documents, through a node that has that addon. */
-import { type ErrorCode, FlotillaError, hasCode } from "../../lib/errors.ts";
+import { FlotillaError, hasCode } from "../../lib/errors.ts";
+import { type AnswerOf, type ArgsOf, type Encoding, Service } from "../../peers/rpc/service.ts";
 import type { ClusterManager } from "../manager.ts";
 import type {
   ActorContent,
@@ -15,6 +16,8 @@ const SEARCH_MS = 2_000;
 const COUNT_MS = 1_000;
 /** Longer than an addon waits for a host or a hook by default, so that its own error arrives. */
 const UPKEEP_MS = 60_000;
+const PROBE = "probe";
+const PROBED = Symbol();
 
 /** What each addon answers. Arguments and results travel as JSON. */
 interface Services {
@@ -34,19 +37,35 @@ interface Services {
   };
 }
 
-type ArgumentOf<Method> = Method extends (argument: infer Argument) => unknown ? Argument : never;
-type ResultOf<Method> = Method extends (argument: never) => infer Result ? Awaited<Result> : never;
-
-/** A node request would report each error as `handler-failed`. */
-interface Answer {
-  readonly result?: unknown;
-  readonly error?: { readonly code: ErrorCode; readonly message: string };
-}
-
 const offered = new WeakMap<ClusterManager, readonly Addon[]>();
 
 function topicOf(addon: Addon): string {
   return `flotilla.upkeep.${addon}`;
+}
+
+/** An empty request only asks whether the node has the addon, and gets an empty reply. */
+function encodingOf(addon: Addon): Encoding {
+  return {
+    topicOf: () => topicOf(addon),
+    writeCall: (method, argument) => JSON.stringify({ method, argument }),
+    readCall(data) {
+      const { method = PROBE, argument } = data === "" ? {} : JSON.parse(data as string);
+      return [method, argument];
+    },
+    writeAnswer(answer) {
+      if ("error" in answer) return JSON.stringify(answer);
+      return answer.value === PROBED ? "" : JSON.stringify({ result: answer.value });
+    },
+    readAnswer(data) {
+      const { result, error } = JSON.parse(data as string);
+      return error === undefined ? { value: result } : { error };
+    },
+  };
+}
+
+/** It has no handlers, so that a call of this node also gets its timeout, and a hook's error stays in the log. */
+function callerOf<Name extends Addon>(cluster: ClusterManager, addon: Name): Service<Services[Name]> {
+  return new Service(cluster, encodingOf(addon));
 }
 
 export function addonsOf(cluster: ClusterManager): readonly Addon[] {
@@ -60,30 +79,18 @@ export function offer<Name extends Addon>(
   service: Services[Name],
 ): void {
   offered.set(cluster, [...addonsOf(cluster), addon]);
-  cluster.onNodeRequest(topicOf(addon), async (data) => {
-    // An empty request only asks whether the node has the addon.
-    if (data === "") return "";
-    const { method, argument } = JSON.parse(data as string);
-    const call = service[method as keyof Services[Name]] as (argument: unknown) => unknown;
-    try {
-      return JSON.stringify({ result: await call(argument) } satisfies Answer);
-    } catch (thrown) {
-      if (!(thrown instanceof FlotillaError)) throw thrown;
-      return JSON.stringify({ error: { code: thrown.code, message: thrown.message } } satisfies Answer);
-    }
-  });
+  new Service(cluster, encodingOf(addon), { ...service, [PROBE]: () => PROBED });
 }
 
 /** Asks this node if it has the addon, and otherwise a peer. Rejects with `unsupported` if none has it. */
-export async function askAddon<Name extends Addon, Method extends keyof Services[Name]>(
+export async function askAddon<Name extends Addon, Method extends keyof Services[Name] & string>(
   cluster: ClusterManager,
   addon: Name,
   method: Method,
-  argument: ArgumentOf<Services[Name][Method]>,
-): Promise<ResultOf<Services[Name][Method]>> {
+  argument: ArgsOf<Services[Name], Method>,
+): Promise<AnswerOf<Services[Name], Method>> {
   const nodeId = addonsOf(cluster).includes(addon) ? cluster.nodeId : await peerWith(cluster, addon);
-  const result = await askNode(cluster, nodeId, addon, { method, argument }, UPKEEP_MS);
-  return result as ResultOf<Services[Name][Method]>;
+  return await callerOf(cluster, addon).call(nodeId, method, argument, { timeoutMs: UPKEEP_MS });
 }
 
 async function peerWith(cluster: ClusterManager, addon: Addon): Promise<string> {
@@ -93,21 +100,8 @@ async function peerWith(cluster: ClusterManager, addon: Addon): Promise<string> 
   }
   // A node that has not answered may have the addon.
   const failure = answers.values().find((answer) => !hasCode(answer, "unsupported"));
-  const why = `no connected node of release 0.6 or later has called ${addon}(); start one`;
+  const why = `no connected node has called ${addon}(); start one`;
   throw failure ?? new FlotillaError("unsupported", `cannot look after ${addon}: ${why}`);
-}
-
-async function askNode(
-  cluster: ClusterManager,
-  nodeId: string,
-  addon: Addon,
-  question: object,
-  timeoutMs: number,
-): Promise<unknown> {
-  const reply = await cluster.requestNode(nodeId, topicOf(addon), JSON.stringify(question), { timeoutMs });
-  const { result, error }: Answer = JSON.parse(reply as string);
-  if (error !== undefined) throw new FlotillaError(error.code, error.message);
-  return result;
 }
 
 /** Counts each document once, however many nodes have a copy. Beside a node that does not name its copies, it may count too few. */
@@ -118,11 +112,13 @@ export async function countOpenDocuments(
   const holders = nodes.filter(({ report }) => report !== null && report.documents > 0);
   const least = Math.max(0, ...holders.map(({ report }) => report?.documents ?? 0));
   if (holders.length < 2) return least;
-  const question = { method: "open", argument: null };
+  const documents = callerOf(cluster, "documents");
   const names = await Promise.all(
-    holders.map(({ nodeId }) => askNode(cluster, nodeId, "documents", question, COUNT_MS).catch(() => [])),
+    holders.map(({ nodeId }) =>
+      documents.call(nodeId, "open", null, { timeoutMs: COUNT_MS }).catch(() => [])
+    ),
   );
   // Clients choose the names, and could make them collide in a `Set`.
-  const sorted = (names as string[][]).flat().sort();
+  const sorted = names.flat().sort();
   return Math.max(least, sorted.filter((name, at) => name !== sorted[at - 1]).length);
 }

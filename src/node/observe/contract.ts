@@ -26,8 +26,7 @@ export interface NodeReport extends Usage {
   /** What an operator should know of the store, and may accept. Missing in release 0.6. */
   readonly notes?: readonly string[];
   readonly subscriptions: number;
-  /** Missing in release 0.5. */
-  readonly addons?: readonly Addon[];
+  readonly addons: readonly Addon[];
   /** This node's copies of shared documents. */
   readonly documents: number;
   /** The counters of actors, once this node has started one. */
@@ -61,8 +60,8 @@ export interface Overview {
   readonly nodes: readonly NodeOverview[];
   /** How many shared documents are open on at least one node. */
   readonly documents: number;
-  /** The nodes that have crashed lately, and that `nodes` no longer has. Missing in release 0.5. */
-  readonly crashed?: readonly Crash[];
+  /** The nodes that have crashed lately, and that `nodes` no longer has. */
+  readonly crashed: readonly Crash[];
 }
 
 /** `GET /api/trace`: what has happened since the last request with the same `watch`. */

@@ -131,7 +131,7 @@ export class Enrolment {
     try {
       if (this.#shards.length === 0) this.#opened(await index.open(incarnation));
       if (this.#hasStopped) return;
-      // Peers send their counts to a node with an old lease, also those of release 0.4.
+      // Peers send their counts to a node with an old lease.
       const leases = await index.attend(count(), isResting ? CURRENT_LEASE_MS : 0);
       if (isResting) this.#restTicks = REST_TICKS;
       attended(leases);

@@ -4,7 +4,7 @@
  * unknown frame ends the session.
  *
  * The greeting is the first frame of the control lane. So a service knows a peer's capabilities as soon as it has
- * received any frame from that peer on this lane. A peer whose greeting lacks `ORDERS` is older than 0.5, and refused.
+ * received any frame from that peer on this lane. A peer whose greeting lacks `REAUTHORIZE` is older than 0.6, and refused.
  */
 import type { Bytes } from "../../lib/bytes.ts";
 import { decodeCbor, encodeCbor } from "../../lib/codec/cbor.ts";
@@ -42,7 +42,7 @@ export const EVIDENCE = "evidence";
 export const OWN_TIME = "own-time";
 
 /**
- * The capabilities of this release. Never rename or remove one, even if no code here asks for it: 0.5.0 does.
+ * The capabilities of this release. Never rename or remove one, even if no code here asks for it: 0.6.0 does.
  * A name that begins with `raft:` must also be enabled by the leader before it is used
  * (raft/membership/capabilities.ts).
  * - `recover`: takes part in forming a cluster anew after its majority was lost.

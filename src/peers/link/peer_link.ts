@@ -294,7 +294,7 @@ export class PeerLink implements HandshakeLink, SessionLink {
   refuse(): void {
     this.#refusedIncarnation = this.#incarnation;
     this.#node.logger.error(
-      "refused a node of release 0.4 or earlier: upgrade all nodes to 0.5.0 first, or stop all of them before this release starts",
+      "refused a node of release 0.5 or earlier: upgrade all nodes to 0.6.0 first, or stop all of them before this release starts",
       { peer: this.nodeId },
     );
     this.end("fault");

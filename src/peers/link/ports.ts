@@ -15,8 +15,6 @@ export const SUBSCRIPTIONS_PORT = 9;
 export const MEMBERS_PORT = 10;
 export const CHANNEL_REQUESTS_PORT = 11;
 export const CHANNEL_LISTS_PORT = 12;
-/** Only receives: a node of 0.5.0 closes users here until it has got the greeting. */
-export const CLOSE_REQUESTS_PORT = 14;
 export const MOVES_PORT = 15;
 export const BARRIER_PORT = 16;
 export const LOGS_PORT = 17;

@@ -6,7 +6,7 @@ import { type Output, Scheduler } from "../../lib/load/scheduler.ts";
 import type { ClusterTransport } from "../transport.ts";
 import { ACK_DELAY_BYTES_MAX, type AckTimer } from "./ack_delay.ts";
 import type { Agreement } from "./agreement.ts";
-import { CHACHA, decodeGreeting, type Greeting, ORDERS } from "./capabilities.ts";
+import { CHACHA, decodeGreeting, type Greeting, REAUTHORIZE } from "./capabilities.ts";
 import { CongestionWindow } from "./congestion.ts";
 import {
   CONTROL,
@@ -409,10 +409,10 @@ export class LinkSession implements Session {
     else this.#node.services.at(port).frame?.(this, lane, frame);
   }
 
-  /** Releases before 0.5 have the same handshake, so only their first control frame gives them away. */
+  /** Releases before 0.6 have the same handshake, so only their first control frame gives them away. */
   #receiveFirst(port: number, frame: Bytes): void {
     const greeting = port === GREETING_PORT ? decodeGreeting(frame) : undefined;
-    if (greeting?.capabilities.has(ORDERS) !== true) return this.#link.refuse();
+    if (greeting?.capabilities.has(REAUTHORIZE) !== true) return this.#link.refuse();
     this.capabilities = greeting.capabilities;
     this.settings = greeting.settings;
     const isAccepted = this.#node.greeted(this, greeting);

@@ -9,12 +9,12 @@ import type { Bytes } from "../../lib/bytes.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { type Codec, decode, encode } from "../../lib/codec/codec.ts";
 import { ByteReader, ByteWriter } from "../../lib/codec/varint.ts";
-import { FlotillaError, knownErrorCode, MOVED, reasonOf, RESTORING, StoreError } from "../../lib/errors.ts";
+import { FlotillaError, reasonOf } from "../../lib/errors.ts";
 import { type Lane, type Links, type LinkService, MESSAGES, type Session } from "../link/contract.ts";
 import { FrameQueue } from "../link/frame_queue.ts";
 import { LOGS_PORT } from "../link/ports.ts";
 import { Requests } from "../link/requests.ts";
-import { readError, writeError } from "./errors.ts";
+import { errorOf, readError, writeError } from "./errors.ts";
 
 /** A node with this capability keeps a copy of the logs. */
 export const LOGS_CAPABILITY = "raft:logs";
@@ -118,8 +118,7 @@ export class Calls implements LinkService {
     const number = reader.varint();
     if (kind === ANSWER) return this.#requests.answered(session, number, reader.rest());
     if (kind === ERROR) {
-      const { code, message } = readError(reader, Infinity);
-      return this.#requests.failed(session, number, peerError(code, message));
+      return this.#requests.failed(session, number, errorOf(readError(reader, Infinity)));
     }
     const handler = this.#handlers.get(reader.byte()) ?? unsupported;
     handler(reader.rest(), session).then((result) => {
@@ -156,14 +155,6 @@ export class Calls implements LinkService {
     const frame = { head: this.#writer.take(), payload };
     return this.#queues.get(to)?.send(frame, number === 0 ? "notices" : "") ?? false;
   }
-}
-
-/** Decodes a peer's error. The wire carries only the code and the message, so the message's end names the condition. */
-export function peerError(code: string, message: string): FlotillaError {
-  const known = knownErrorCode(code);
-  if (message.endsWith(MOVED)) return new StoreError(known, message, MOVED, "moved");
-  if (message.endsWith(RESTORING)) return new StoreError(known, message, RESTORING, "restoring");
-  return new FlotillaError(known, message);
 }
 
 function unsupported(): Promise<never> {

@@ -17,7 +17,7 @@ import { checkObject } from "../../lib/option_rules.ts";
 import { replyOf } from "../../protocol/values.ts";
 import { type Bytes, sharedUtf8 } from "../../lib/bytes.ts";
 import type { Clock } from "../../lib/clock.ts";
-import { describeThrown, type ErrorCode, FlotillaError, shown } from "../../lib/errors.ts";
+import { describeThrown, type ErrorCode, type ErrorReason, FlotillaError, shown } from "../../lib/errors.ts";
 import type { Unsubscribe } from "../../lib/events.ts";
 import { isPromise } from "../../lib/is_promise.ts";
 import type { Logger } from "../../lib/logger.ts";
@@ -458,11 +458,11 @@ function queueFull(nodeId: string): FlotillaError {
 }
 
 function noHandler(nodeId: string, topic: string): FlotillaError {
-  return noReply(nodeId, "unsupported", `the node has no handler for ${shown(topic)}`);
+  return noReply(nodeId, "unsupported", `the node has no handler for ${shown(topic)}`, "no-handler");
 }
 
-function noReply(nodeId: string, code: ErrorCode, problem: string): FlotillaError {
-  return new FlotillaError(code, `cannot get a reply from node ${shown(nodeId)}: ${problem}`);
+function noReply(nodeId: string, code: ErrorCode, problem: string, reason?: ErrorReason): FlotillaError {
+  return new FlotillaError(code, `cannot get a reply from node ${shown(nodeId)}: ${problem}`, { reason });
 }
 
 function checkTopic(topic: unknown): void {

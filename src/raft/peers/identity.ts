@@ -69,7 +69,7 @@ export interface Identity {
   readonly score: number;
   /** Only nodes that both have `MARKS_CAPABILITY` tell each other this. */
   readonly standing?: Standing | undefined;
-  /** Set while the node shuts down and may still write. Only a peer with `LAST_WRITES` is told. */
+  /** Set while the node shuts down and may still write. */
   readonly hasLastWrites?: true | undefined;
 }
 

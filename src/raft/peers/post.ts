@@ -4,7 +4,6 @@
  */
 import { type Bytes, concatBytes, hex, unhex } from "../../lib/bytes.ts";
 import { FlotillaError, shown } from "../../lib/errors.ts";
-import { LAST_WRITES } from "../../peers/link/capabilities.ts";
 import { CONTROL, type Session, STREAMS } from "../../peers/link/contract.ts";
 import type { RawNode } from "../core/raw_node.ts";
 import type { AppendMessage, Message, RaftId } from "../core/types.ts";
@@ -185,6 +184,5 @@ function readableBy({ capabilities }: Session, identity: Identity): Identity {
   return {
     ...identity,
     standing: capabilities.has(MARKS_CAPABILITY) ? identity.standing : undefined,
-    hasLastWrites: capabilities.has(LAST_WRITES) ? identity.hasLastWrites : undefined,
   };
 }

@@ -35,7 +35,7 @@ export async function postBatch(c: HttpContext, cluster: ClusterManager): Promis
   let failed = 0;
   const errorOf = (thrown: unknown): unknown => {
     failed++;
-    if (thrown instanceof FlotillaError) return errorBody(thrown.code, thrown.message);
+    if (thrown instanceof FlotillaError) return errorBody(thrown.code, thrown.message, thrown.reason);
     return thrownResponse(thrown, logger).json();
   };
   // All calls begin in one turn. So they keep their order, and share the writes to the store and to other nodes.

@@ -3,7 +3,7 @@ import { toBase64 } from "../../lib/codec/base64.ts";
 import { CLOSE, EXPIRED } from "../../lib/net/close_codes.ts";
 import { checkChannelName, type MemberOptions } from "../../delivery/channel/contract.ts";
 import { infoOf } from "../../delivery/channel/member_info.ts";
-import { describeThrown, FlotillaError, reasonOf, shown } from "../../lib/errors.ts";
+import { describeThrown, FlotillaError, hasReason, reasonOf, shown } from "../../lib/errors.ts";
 import { CONNECTION_ID_RULE, isConnectionId } from "../../lib/ids.ts";
 import type { LogFields } from "../../lib/logger.ts";
 import { isLoopback } from "../../lib/net/loopback.ts";
@@ -244,7 +244,7 @@ export function authenticated(
   return withDeadline(node.clock, authenticate).then(
     (identity) => admissionOf(identity, wished, node),
     (thrown) =>
-      thrown instanceof FlotillaError && thrown.code === "unauthorized" && thrown.message === EXPIRED
+      hasReason(thrown, "expired")
         ? refused("unauthorized", CLOSE.unauthorized, EXPIRED)
         : failed("authenticate failed", describeThrown(thrown), node),
   );

@@ -1,5 +1,5 @@
 /** The HTTP statuses and bodies of all errors that the server answers with. */
-import { describeThrown, type ErrorCode, FlotillaError } from "../../lib/errors.ts";
+import { describeThrown, type ErrorCode, type ErrorReason, FlotillaError } from "../../lib/errors.ts";
 import type { Logger } from "../../lib/logger.ts";
 import type { Outcome } from "../../lib/outcome.ts";
 
@@ -50,8 +50,8 @@ export function errorResponse(
   return Response.json(errorBody(code, message), { status, headers });
 }
 
-export function errorBody(code: string, message: string): { readonly error: object } {
-  return { error: { code, message } };
+export function errorBody(code: string, message: string, reason?: ErrorReason): { readonly error: object } {
+  return { error: { code, reason, message } };
 }
 
 /**
@@ -60,7 +60,8 @@ export function errorBody(code: string, message: string): { readonly error: obje
  */
 export function thrownResponse(thrown: unknown, logger: Logger): Response {
   if (thrown instanceof FlotillaError) {
-    return errorResponse(STATUS_OF_CODE[thrown.code], thrown.code, thrown.message);
+    const { code, message, reason } = thrown;
+    return Response.json(errorBody(code, message, reason), { status: STATUS_OF_CODE[code] });
   }
   logger.error("a route failed", describeThrown(thrown));
   return errorResponse(500, "internal", "the server failed to answer");

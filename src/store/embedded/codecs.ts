@@ -296,7 +296,7 @@ const FIRST_SLICE = record<Omit<Slice, "eraFloor" | "version" | OnlyInRedis>>({
   isCompacted: FLAG,
   generation: NUMBER,
 });
-/** Only nodes with `ERA_FLOOR` can read that field, and only those with `STORE_TIME` the version. */
+/** Only nodes with `ERA_FLOOR` can read that field. */
 export const SLICE: Codec<Slice> = extended(
   FIRST_SLICE,
   extended(record({ eraFloor: NUMBER }), record({ version: TEXT }), ({ version }) => version !== undefined),

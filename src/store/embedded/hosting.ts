@@ -3,12 +3,12 @@ import { type Codec, FLAG, list, record } from "../../lib/codec/codec.ts";
 import { NameMap } from "../../lib/collections/name_map.ts";
 import { FlotillaError } from "../../lib/errors.ts";
 import type { Unsubscribe } from "../../lib/events.ts";
-import { STORE_TIME } from "../../peers/link/capabilities.ts";
 import type { Session } from "../../peers/link/contract.ts";
 import type { LogArchive, LogSummary } from "../log/archive.ts";
 import type { ListQuery, LogStore, Query, Slice, Write, Written } from "../log/store.ts";
 import { CENSUS, LEASE_TABLE_TOPIC, PENDING } from "./backlog_views.ts";
-import { type Calls, NOTHING, peerError, type Topic } from "../../peers/rpc/log_calls.ts";
+import { errorOf } from "../../peers/rpc/errors.ts";
+import { type Calls, NOTHING, type Topic } from "../../peers/rpc/log_calls.ts";
 import {
   CHANGES,
   type NamedChange,
@@ -42,7 +42,9 @@ const RESULT: Codec<Written | FlotillaError> = {
     writer.text(result.message);
   },
   read: (reader) =>
-    FLAG.read(reader) ? peerError(TEXT.read(reader), TEXT.read(reader)) : WHOLE_WRITTEN.read(reader),
+    FLAG.read(reader)
+      ? errorOf({ code: TEXT.read(reader), message: TEXT.read(reader) })
+      : WHOLE_WRITTEN.read(reader),
 };
 
 export const WRITE: Topic<readonly NamedChange[], readonly (Written | FlotillaError)[]> = {
@@ -51,7 +53,7 @@ export const WRITE: Topic<readonly NamedChange[], readonly (Written | FlotillaEr
   argument: CHANGES,
   result: list(RESULT),
 };
-/** Like `WRITE`, for writes that make room, and hosts with `MAKES_ROOM`. */
+/** Like `WRITE`, for writes that make room. */
 export const WRITE_TO_ERASE: typeof WRITE = { ...WRITE, number: 28 };
 export const READ: Topic<{ readonly name: string; readonly query: Query }, Slice> = {
   number: 6,
@@ -105,10 +107,7 @@ export class Hosting {
         return results.finally(() => this.#writing.delete(results));
       });
     }
-    calls.handle(READ, async ({ name, query }, from) => {
-      const whole = await copy().read(name, query);
-      return from.capabilities.has(STORE_TIME) ? whole : { ...whole, version: undefined };
-    });
+    calls.handle(READ, ({ name, query }) => copy().read(name, query));
     calls.handle(TIME, () => answerOf(copy().timeOf?.("")));
     calls.handle(SURVEY, (query) => copy().archive.survey(query));
     calls.handle(LEASE_TABLE_TOPIC, (isFresh) => copy().archive.backlogs.leaseTable(isFresh));

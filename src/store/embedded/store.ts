@@ -1,5 +1,5 @@
 import { type Clock, sleep, type Timer, untilStep } from "../../lib/clock.ts";
-import { FlotillaError, hasCode, hasCondition, notRunning, reasonOf } from "../../lib/errors.ts";
+import { FlotillaError, hasCode, hasReason, notRunning, reasonOf } from "../../lib/errors.ts";
 import type { Unsubscribe } from "../../lib/events.ts";
 import { type Random, randomBelow } from "../../lib/random.ts";
 import { MAKES_ROOM, STORE_TIME, TRIM, UPKEEP } from "../../peers/link/capabilities.ts";
@@ -268,7 +268,7 @@ export class EmbeddedLogStore implements LogStore {
         while (this.#copy?.writes.isIdle === false && this.#state !== "stopped") {
           await sleep(this.#context.clock, RETRY_MS);
         }
-        const topic = changes.some(makesRoom) && host.capabilities.has(MAKES_ROOM) ? WRITE_TO_ERASE : WRITE;
+        const topic = changes.some(makesRoom) ? WRITE_TO_ERASE : WRITE;
         return await this.#call(host, topic, changes).catch((cause: unknown) => {
           if (!hasCode(cause, "node-lost") && !hasCode(cause, "not-running")) throw cause;
           throw new FlotillaError("timeout", `${reasonOf(cause)}; the write may have taken effect`, {
@@ -332,8 +332,8 @@ export class EmbeddedLogStore implements LogStore {
           (hasCode(thrown, "node-lost") || hasCode(thrown, "not-running"));
         if (!hasCode(thrown, "unavailable") && !isHostGone) throw thrown;
         // No other copy would answer during a restore.
-        if (hasCondition(thrown, "restoring")) throw thrown;
-        if (hasCondition(thrown, "moved") && this.#context.activeStore !== undefined) throw thrown;
+        if (hasReason(thrown, "restoring")) throw thrown;
+        if (hasReason(thrown, "moved") && this.#context.activeStore !== undefined) throw thrown;
         failure = host !== undefined && this.locations.hasRedis(host) && hasCode(thrown, "unavailable")
           ? thrown
           : undefined;

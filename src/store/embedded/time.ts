@@ -5,7 +5,7 @@
  */
 import type { Clock, Timer } from "../../lib/clock.ts";
 import { nullable, record } from "../../lib/codec/codec.ts";
-import { OWN_TIME, STORE_TIME } from "../../peers/link/capabilities.ts";
+import { OWN_TIME } from "../../peers/link/capabilities.ts";
 import type { Session } from "../../peers/link/contract.ts";
 import { RemoteClock } from "../log/remote_clock.ts";
 import { isHistory, type TimeBounds, timeOfVersion } from "../log/store.ts";
@@ -170,7 +170,6 @@ export class EmbeddedTime {
 
   async #ask(peer: Session): Promise<void> {
     const { clock, calls } = this.#context;
-    if (!peer.capabilities.has(STORE_TIME)) return;
     const sentAt = clock.now();
     const answer = await calls.call(peer, TIME, undefined, ASK_MS);
     if (answer === null) return;

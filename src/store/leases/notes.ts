@@ -24,7 +24,6 @@ export interface Registration {
 
 /** What a running node says about itself. */
 export interface Heartbeat {
-  /** Nodes of 0.5.0 give no commands to a node whose heartbeat lacks it. */
   readonly version?: number;
   readonly nodeId: string;
   readonly beat: number;

@@ -1,5 +1,5 @@
 import type { Clock, Timer } from "../../lib/clock.ts";
-import { type ErrorCode, hasCode, hasCondition, reasonOf, RESTORING } from "../../lib/errors.ts";
+import { type ErrorCode, hasCode, hasReason, reasonOf, RESTORING } from "../../lib/errors.ts";
 import type { Logger } from "../../lib/logger.ts";
 import { asWarning, type Warning } from "../../lib/warning.ts";
 import type { LogStore, Query } from "./store.ts";
@@ -58,7 +58,7 @@ export class StoreHealth {
     } catch (thrown) {
       if (hasCode(thrown, "not-running")) return;
       if (this.warning === undefined) this.#logger.warn(OUT_OF_SERVICE, { reason: reasonOf(thrown) });
-      this.warning = hasCondition(thrown, "restoring")
+      this.warning = hasReason(thrown, "restoring")
         ? asWarning(RESTORING)
         : asWarning(`${OUT_OF_SERVICE}; this node's log says why`);
       this.#pause = this.#clock.timer(PROBE_MS, () => void this.#probe());

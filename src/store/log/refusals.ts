@@ -1,4 +1,4 @@
-import { FlotillaError, hasCode, shown, StoreError } from "../../lib/errors.ts";
+import { FlotillaError, hasCode, hasReason, shown } from "../../lib/errors.ts";
 import { asWarning, type Warning } from "../../lib/warning.ts";
 import { REMEDIES } from "./fullness.ts";
 import type { ProducerMark, Written } from "./store.ts";
@@ -18,7 +18,7 @@ export const FOREIGN_STORE: Warning = asWarning(
 
 /** Whether the store refuses this node until an operator steps in. */
 export function isForeignStore(thrown: unknown): boolean {
-  return thrown instanceof StoreError && thrown.reason === FOREIGN_STORE;
+  return hasReason(thrown, "foreign-store");
 }
 
 /**

@@ -37,9 +37,10 @@ class Fleet extends Site {
   #gameFor(nodeId, version, handlers) {
     const { log } = this;
     class Game extends Actor {
-      static events = defineEvents({ calls: { wait: {}, ping: {} } });
+      static events = defineEvents({ calls: { wait: {}, ping: {} }, serverCalls: { ping: {} } });
       static version = version;
       calls = { wait: () => new Promise(() => {}), ping: () => {} };
+      serverCalls = this.calls;
       onRequest(delayMs) {
         this.setAlarm(this.now() + Number(delayMs));
       }
@@ -245,16 +246,14 @@ test("a call that a crash interrupts before its first write fails, and does not 
   expect(await fleet.settle(call)).toBe("node-lost");
 });
 
-test("a peer that has not named its capabilities yet does not count as release 0.5", async () => {
+test("a peer that has not named its capabilities yet does not count as release 0.6", async () => {
   await using fleet = await Fleet.of({ a: 1, b: 1 });
-  const [a] = fleet.machines;
-  const { attachment } = fleet.connect(a, "1");
-  const session = a.cluster.node.links.session("b");
-  const { capabilities } = session;
-  session.capabilities = new Set();
-  const reply = attachment.call('{"call":"ping"}');
-  session.capabilities = capabilities;
-  expect(await fleet.settle(reply)).toBe("{}");
+  const [a, b] = fleet.machines;
+  const ping = (machine, options) =>
+    machine.run.node.finder.get("game", "1").call("ping", undefined, options);
+  await fleet.settle(ping(b));
+  a.cluster.node.links.session("b").capabilities = new Set();
+  expect(await fleet.settle(ping(a, { id: "1" }))).toBe(undefined);
 });
 
 test("a client of testActors() creates an erased actor again", async () => {

@@ -26,9 +26,7 @@ export class Site {
 
   async restart(count) {
     for (let at = 0; at < count; at++) await this.add();
-    // Release 0.5 has its leases elsewhere.
-    const leasesOf = (cluster) => cluster.node?.leases ?? cluster.serving.consumers.runs;
-    const hasHeartbeat = ({ cluster }) => cluster.ready && leasesOf(cluster).own !== undefined;
+    const hasHeartbeat = ({ cluster }) => cluster.ready && cluster.node.leases.own !== undefined;
     await until("the nodes to be ready", () => this.running.every(hasHeartbeat));
   }
 
@@ -98,7 +96,7 @@ export class Site {
   asleep() {
     return until(
       "the actors to sleep",
-      () => this.running.every(({ cluster }) => (cluster.node ?? cluster.serving).tally.actors.running === 0),
+      () => this.running.every(({ cluster }) => cluster.node.tally.actors.running === 0),
     );
   }
 

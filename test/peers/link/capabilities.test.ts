@@ -5,7 +5,7 @@ import {
   CAPABILITIES,
   CHACHA,
   decodeGreeting,
-  ORDERS,
+  DETOURS,
   REAUTHORIZE,
 } from "../../../src/peers/link/capabilities.ts";
 import { CONTROL } from "../../../src/peers/link/contract.ts";
@@ -33,18 +33,18 @@ describe("capabilities", () => {
     await sim.meet(a, b);
     await b.kill();
     const older = sim.node("b");
-    older.links.greeting.capabilities.delete(REAUTHORIZE);
+    older.links.greeting.capabilities.delete(DETOURS);
     await sim.start(older);
     await sim.clock.runUntil(() => older.links.session("a") !== undefined, 20_000);
     await sim.clock.advance(100);
-    expect(a.links.session("b").capabilities.has(REAUTHORIZE)).toBe(false);
+    expect(a.links.session("b").capabilities.has(DETOURS)).toBe(false);
     await sim.stop();
   });
 
   test.each([
-    ["greets without `orders`", (sim) => {
+    ["greets without `reauthorize`", (sim) => {
       const old = sim.node("b");
-      old.links.greeting.capabilities.delete(ORDERS);
+      old.links.greeting.capabilities.delete(REAUTHORIZE);
       return old;
     }],
     ["does not begin with a greeting", (sim) => {
@@ -65,11 +65,11 @@ describe("capabilities", () => {
     await sim.start(old);
     await sim.clock.advance(30_000);
     expect([a.links.session("b"), a.links.stats().sessionsStarted, frames]).toEqual([undefined, 1, []]);
-    expect(errors).toEqual([expect.stringMatching(/upgrade all nodes to 0\.5\.0 first, or stop all/)]);
+    expect(errors).toEqual([expect.stringMatching(/upgrade all nodes to 0\.6\.0 first, or stop all/)]);
 
     await old.kill();
     await sim.start(sim.node("b"));
-    await sim.clock.runUntil(() => a.links.session("b")?.capabilities.has(ORDERS) === true, 20_000);
+    await sim.clock.runUntil(() => a.links.session("b")?.capabilities.has(REAUTHORIZE) === true, 20_000);
     await sim.stop();
   });
 

@@ -1,6 +1,5 @@
 /** Asks all nodes to store the values of a user that they hold back. */
-import { SAVE_VALUES } from "../../../peers/link/capabilities.ts";
-import type { Links, Session } from "../../../peers/link/contract.ts";
+import type { Links } from "../../../peers/link/contract.ts";
 import type { ListRequests } from "../member_queries.ts";
 import { type Hosts, PASSED_MS_MAX } from "../../bans/contract.ts";
 
@@ -9,7 +8,7 @@ interface Context {
   readonly hosts: Pick<Hosts, "unreached">;
 }
 
-/** Resolves with false if a node has not done that in time, cannot be asked, or may be cut off. */
+/** Resolves with false if a node has not done that in time, or may be cut off. */
 export async function saveEverywhere(
   { links, hosts }: Context,
   requests: ListRequests,
@@ -18,8 +17,6 @@ export async function saveEverywhere(
 ): Promise<boolean> {
   const ask = (nodeId: string): Promise<boolean> =>
     requests.call(nodeId, "saveValues", userId, { timeoutMs }).catch(() => false);
-  const askPeer = ({ nodeId, capabilities }: Session): Promise<boolean> | boolean =>
-    capabilities.has(SAVE_VALUES) && ask(nodeId);
-  const answers = await Promise.all([ask(links.nodeId), ...Array.from(links.sessions(), askPeer)]);
+  const answers = await Promise.all([links, ...links.sessions()].map(({ nodeId }) => ask(nodeId)));
   return answers.every((isSaved) => isSaved) && hosts.unreached(PASSED_MS_MAX).length === 0;
 }

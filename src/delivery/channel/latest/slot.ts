@@ -153,12 +153,10 @@ export class Slot implements Follower {
     if (++this.#loads > 1) return;
     while (this.#loads > 0 && !this.#hasEnded) {
       const served = this.#loads;
-      const known = this.#stored === this.version ? this.version : "";
       const opened = await this.#feed.open({ last: 1 }, () => !this.#hasEnded);
       this.#loads -= served;
       if (opened === undefined) return;
-      // A host of release 0.5 tells no version. A log that exists has at least that of its last value.
-      const { entries, version = opened.eraFloor === undefined ? "" : known } = opened;
+      const { entries, version = "" } = opened;
       const newest = entries.length === 0 ? undefined : new Page(this.audience, opened).publications.at(-1);
       const value = newest && Value.of(this.audience, newest);
       if (value !== undefined && value.version >= version) this.#acceptStored(value);

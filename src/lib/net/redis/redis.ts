@@ -25,7 +25,7 @@ export interface RedisServer {
 export const CONNECT_MS_MAX = 7_000;
 /** A server is given up after this many milliseconds without an answer. */
 export const REDIS_SILENCE_MS = 3_000;
-export const REFUSED = "Redis refused the connection: it is in protected mode or has too many clients";
+export const REFUSED = "DENIED Redis refused the connection: it is in protected mode or has too many clients";
 
 const CLIENT_OPTIONS = {
   RESP: 2,
@@ -160,11 +160,12 @@ export function whyFailed(error: unknown): string {
 
 /**
  * If `reason` says that Redis refuses this node, returns what to do about it. Returns undefined if Redis may only be
- * away. `option` is the name of the option that has the URL.
+ * away. `option` is the name of the option that has the URL. Like those of Redis, the reasons that this library
+ * gives begin with a code in capitals.
  */
 export function redisRemedy(reason: string, option: string): string | undefined {
   if (/NOAUTH|WRONGPASS|invalid password|\bAUTH\b/.test(reason)) {
-    const parts = reason.startsWith("the sentinel")
+    const parts = reason.startsWith("NOSENTINEL")
       ? "sentinel_username and sentinel_password"
       : "the user and the password";
     return `check ${parts} in ${option}`;
@@ -173,15 +174,15 @@ export function redisRemedy(reason: string, option: string): string | undefined 
     return "allow this Redis user the command, and the keys and channels flotilla:*";
   }
   if (/DB index|SELECT is not allowed/.test(reason)) return `check the number of the database in ${option}`;
-  if (reason.includes("knows no master")) return `check the name of the master in ${option}`;
-  if (reason.includes("is a sentinel")) return `write redis+sentinel://host:port/masterName in ${option}`;
-  if (reason.includes("protected mode")) return "give Redis a password, or raise its maxclients";
+  if (reason.includes("NOMASTER")) return `check the name of the master in ${option}`;
+  if (reason.includes("ISSENTINEL")) return `write redis+sentinel://host:port/masterName in ${option}`;
+  if (reason.includes("DENIED")) return "give Redis a password, or raise its maxclients";
   return tlsRemedy(reason, "redisTls");
 }
 
 /** Like `redisRemedy()`, for a Redis that accepts this node, but no writes. */
 export function redisWriteRemedy(reason: string, option: string): string | undefined {
-  if (/READONLY|is a replica/.test(reason)) {
+  if (reason.includes("READONLY")) {
     return `it is a replica, so wait for the failover, or name the master in ${option}`;
   }
   if (reason.includes("MISCONF")) return "it cannot save its data, so check its disk";

@@ -212,11 +212,11 @@ export async function checkedFacts(client: RedisClient): Promise<ServerFacts> {
   const [role, mode, version = ""] = ["role", "mode", "version"].map((name) =>
     words[words.indexOf(name) + 1]
   );
-  if (mode === "sentinel") throw new FlotillaError("node-lost", "this Redis is a sentinel");
+  if (mode === "sentinel") throw new FlotillaError("node-lost", "ISSENTINEL this Redis is a sentinel");
   if (role === "replica" && mode !== "cluster") {
     throw new FlotillaError(
       "node-lost",
-      "this Redis is a replica, so it cannot pass anything on to its master",
+      "READONLY this Redis is a replica, so it cannot pass anything on to its master",
     );
   }
   return { isCluster: mode === "cluster", version: Number.parseInt(version) || 0 };

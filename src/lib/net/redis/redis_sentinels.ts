@@ -81,7 +81,10 @@ export class RedisSentinels {
     others?.cancel();
     const [newest] = views.toSorted((a, b) => b.epoch - a.epoch);
     if (newest !== undefined) return newest.master;
-    throw new FlotillaError("node-lost", `the sentinels do not name a master: ${[...reasons].join("; ")}`);
+    throw new FlotillaError(
+      "node-lost",
+      `NOSENTINEL the sentinels do not name a master: ${[...reasons].join("; ")}`,
+    );
   }
 
   /** Resolves with whether a majority of the sentinels name the master at `address`, and see nothing wrong with it. */
@@ -133,7 +136,7 @@ export class RedisSentinels {
     const name = this.#masterName;
     const answer: unknown = await client.sendCommand(["SENTINEL", "GET-MASTER-ADDR-BY-NAME", name]);
     if (!Array.isArray(answer)) {
-      throw new FlotillaError("not-found", `a sentinel knows no master ${shown(name)}`);
+      throw new FlotillaError("not-found", `NOMASTER a sentinel knows no master ${shown(name)}`);
     }
     const [state = [], others = []] = await Promise.all([
       unlessForbidden(client.sendCommand<string[]>(["SENTINEL", "MASTER", name])),

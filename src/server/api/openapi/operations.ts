@@ -90,7 +90,7 @@ const DOT_NAME: Fields = {
 const NO_ACTORS = { 501: "No node has called `actors()`." };
 const NO_ACTOR_TO_CHANGE = {
   404: "There is no such actor.",
-  501: "No node has called `actors()`, or one of release 0.5 runs.",
+  501: "No node has called `actors()`.",
 };
 const NO_DOCUMENTS = { 501: "No node has called `documents()`." };
 const NO_NODE = { 404: "There is no such node." };

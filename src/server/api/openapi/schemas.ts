@@ -43,7 +43,7 @@ const NODE: Fields = {
 
 // deno-fmt-ignore
 export const SCHEMAS: Fields = {
-  Error: object({ error: object({ code: about(text, "For programs, such as `not-found`."), message: text }) }),
+  Error: object({ error: object({ code: about(text, "For programs, such as `not-found`."), "reason?": about(text, "Tells some errors with the same code apart, such as `restoring`."), message: text }) }),
   Outcome: words(...Object.keys(STATUS_OF_OUTCOME)),
   Delivery: object({ delivered: flag, outcome: ref("Outcome"), nodeId: orNull(text) }),
   StreamResult: object({ delivered: flag, outcome: ref("Outcome"), bytes: whole, chunks: whole, ms: whole, "reason?": text }),

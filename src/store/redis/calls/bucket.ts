@@ -6,10 +6,10 @@ import { sleep } from "../../../lib/clock.ts";
 import { Deque } from "../../../lib/collections/deque.ts";
 import {
   type ErrorCode,
+  type ErrorReason,
   type FlotillaError,
   RESTORING,
   shown,
-  type StoreCondition,
   StoreError,
 } from "../../../lib/errors.ts";
 import { whyFailed } from "../../../lib/net/redis/redis.ts";
@@ -140,8 +140,8 @@ export class Bucket {
       if (master?.objection !== undefined) {
         this.#rejectUntil(Infinity, "unsupported", master.objection);
       } else if (master !== undefined && tenants !== undefined && tenants.isOwner !== true) {
-        await tenants.admit().catch(({ code, reason }: StoreError) =>
-          this.#rejectUntil(Infinity, code, reason)
+        await tenants.admit().catch(({ code, why, reason }: StoreError) =>
+          this.#rejectUntil(Infinity, code, why, reason)
         );
       } else if ((master === undefined || !await this.#sendInTurn(master)) && !signal.aborted) {
         this.#rejectUntil(clock.now(), "unavailable", trouble());
@@ -292,10 +292,10 @@ export class Bucket {
     for (const waiting of call.toReversed()) this.#queue.pushFront(waiting);
   }
 
-  #rejectUntil(time: number, code: ErrorCode, reason: string): void {
+  #rejectUntil(time: number, code: ErrorCode, why: string, reason?: ErrorReason): void {
     while (this.#queue.size > 0 && (this.#queue.front() as Waiting).deadline <= time) {
       const waiting = this.#queue.popFront() as Waiting;
-      waiting.reject(failure(waiting.step, code, reason));
+      waiting.reject(failure(waiting.step, code, why, reason));
     }
   }
 }
@@ -304,10 +304,10 @@ export class Bucket {
 export function failure(
   { name, isWrite, action }: Step,
   code: ErrorCode,
-  reason: string,
-  condition?: StoreCondition,
+  why: string,
+  reason?: ErrorReason,
 ): StoreError {
   action ??= name === undefined ? "list the logs" : `${isWrite ? "write" : "read"} the log ${shown(name)}`;
   const caveat = code === "timeout" ? "; the write may have taken effect" : "";
-  return new StoreError(code, `cannot ${action} in Redis: ${reason}${caveat}`, reason, condition);
+  return new StoreError(code, `cannot ${action} in Redis: ${why}${caveat}`, why, reason);
 }

@@ -5,8 +5,6 @@ import { WRITERS_KEY } from "./writers.ts";
 const TENANT_MS = 60_000;
 /** A cluster counts as stopped when it has missed two checkups, in ms. */
 const RUNNING_MS = 7_000;
-/** How often the record in `first:1` is renewed, in ms. Release 0.5 deletes one that is a month old. */
-const PROLONGED_MS = 3_600_000;
 
 /** The name of each hash ends in the version of its format. */
 export const TENANTS_KEYS: readonly string[] = ["seen:1", WRITERS_KEY, "first:1", "owner:1"];
@@ -22,15 +20,11 @@ export interface Attendance {
   /** When the node was first and last told that it is an owner. */
   readonly since?: number | undefined;
   readonly ownedAt?: number | undefined;
-  /** The latest `Attended.first`. */
-  readonly first?: number | undefined;
 }
 
 export interface Attended {
   readonly now: number;
   readonly isOwner: boolean;
-  /** Only for an owner: when its cluster was first seen. */
-  readonly first?: number;
   readonly hasStrangers?: boolean;
 }
 
@@ -57,15 +51,14 @@ local function union(fingerprints, others)
   return fingerprints
 end
 
-local function decodeAge(text)
-  local first, last = text:match('(%d+) (%d+)')
-  return { first = tonumber(first), last = tonumber(last) }
+local function decodeFirst(text)
+  return tonumber(text:match('%d+'))
 end
 
 local function firstOf(fingerprints, ages)
   local first
   for each in fingerprints:gmatch('%S+') do
-    if ages[each] then first = earlier(first, ages[each].first) end
+    if ages[each] then first = earlier(first, ages[each]) end
   end
   return first
 end
@@ -100,26 +93,8 @@ local function decide(step, owner, claimedAt, seen, ages)
   return own, 0
 end
 
--- Keeps the ages up to date, by which nodes of release 0.5 know that they belong to the older cluster.
-local function noteAge(step, owner, ages)
-  local first, latest = earlier(step.first, firstOf(owner, ages)), 0
-  for _, age in pairs(ages) do latest = math.max(latest, age.first) end
-  -- No two clusters get the same time.
-  first = first or math.max(now, latest + 1)
-  for each, age in pairs(ages) do
-    if age.first == first and not overlap(each, owner) then redis.call('HDEL', FIRST, each) end
-  end
-  for each in step.fingerprints:gmatch('%S+') do
-    local age = ages[each]
-    if not age or age.first ~= first or now - age.last > ${PROLONGED_MS} then
-      redis.pcall('HSET', FIRST, each, whole(first) .. ' ' .. whole(now))
-    end
-  end
-  return first
-end
-
 function steps.attend(step)
-  local own, seen, ages = step.fingerprints, hashOf(SEEN, tonumber), hashOf(FIRST, decodeAge)
+  local own, seen, ages = step.fingerprints, hashOf(SEEN, tonumber), hashOf(FIRST, decodeFirst)
   local stored, storedAt = unpack(redis.call('HMGET', OWNER, 'fingerprints', 'claimedAt'))
   local owner, claimedAt = decide(step, stored, tonumber(storedAt or 0), seen, ages)
   local answer = { now = now, isOwner = owner ~= nil and overlap(own, owner) }
@@ -131,7 +106,9 @@ function steps.attend(step)
       local isRunning = time > math.max(step.since or now, now - ${RUNNING_MS})
       if isRunning and not overlap(fingerprints, own) then answer.hasStrangers = true end
     end
-    owner, answer.first = inUse, noteAge(step, inUse, ages)
+    owner = inUse
+    -- The record of the owner replaces the times, which would go on admitting a secret that is no longer in use.
+    for each in pairs(ages) do redis.call('HDEL', FIRST, each) end
     redis.pcall('HSET', SEEN, own, whole(now))
   end
   if owner and owner ~= stored then redis.pcall('HSET', OWNER, 'fingerprints', owner, 'claimedAt', whole(claimedAt)) end

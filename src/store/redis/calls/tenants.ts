@@ -40,7 +40,7 @@ export class Tenants {
   #fingerprints: string | undefined;
   #attending: Promise<void> | undefined;
   /** What Redis has said. The node remembers it, because Redis may lose its records. */
-  #memory: Pick<Attendance, "since" | "first" | "ownedAt"> = {};
+  #memory: Pick<Attendance, "since" | "ownedAt"> = {};
 
   /** `access` must not wait for `admit()` itself. */
   constructor(access: Pick<RedisAccess, "open">, options: TenantsOptions) {
@@ -64,7 +64,7 @@ export class Tenants {
   async admit(): Promise<void> {
     if (this.isOwner === undefined) await this.attend();
     if (this.isOwner === true) return;
-    throw new StoreError("unavailable", `cannot use Redis: ${FOREIGN_STORE}`, FOREIGN_STORE);
+    throw new StoreError("unavailable", `cannot use Redis: ${FOREIGN_STORE}`, FOREIGN_STORE, "foreign-store");
   }
 
   /** Asks Redis who owns the data, and claims them if nobody does. Must be called regularly. */
@@ -84,9 +84,9 @@ export class Tenants {
       ...this.#memory,
     };
     const step = plainStep(undefined, attendance, (answer) => answer as Attended);
-    const { now, isOwner, first, hasStrangers = false } = await this.#run(step);
+    const { now, isOwner, hasStrangers = false } = await this.#run(step);
     if (isOwner && this.isOwner !== true && adoptStore === true) logger.warn(ADOPTED);
-    this.#memory = isOwner ? { since: this.#memory.since ?? now, first, ownedAt: now } : {};
+    this.#memory = isOwner ? { since: this.#memory.since ?? now, ownedAt: now } : {};
     this.isOwner = isOwner;
     this.hasStrangers = hasStrangers;
   }

@@ -318,7 +318,7 @@ export class RedisState implements RaftPart {
     try {
       await work();
     } catch (thrown) {
-      const reason = thrown instanceof StoreError ? thrown.reason : reasonOf(thrown);
+      const reason = thrown instanceof StoreError ? thrown.why : reasonOf(thrown);
       const isNew = this.#failure === undefined && this.#phase === "running" &&
         !hasCode(thrown, "not-running");
       if (isNew) logger.warn(OUT_OF_SERVICE, { reason });
