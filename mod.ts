@@ -70,7 +70,7 @@ export { type BunSocketHandlers, bunSockets, type BunWebSocket } from "./src/ser
 export type { ServerWebSocket } from "./src/server/sockets/standard_sockets.ts";
 export type { ServedProtocol } from "./src/server/protocols.ts";
 export { type NodeListener, serve, type ServeOptions } from "./src/server/serve.ts";
-export { type HttpContext, upgrade } from "./src/server/upgrade.ts";
+export type { HttpContext } from "./src/server/upgrade.ts";
 export { listen } from "./src/server/sockets/listen.ts";
 export type {
   Listener,

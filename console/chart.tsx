@@ -3,7 +3,7 @@ import { useEffect, useRef } from "preact/hooks";
 import uPlot from "uplot";
 import type { NodeOverview } from "../src/node/observe/contract.ts";
 import type { Rates } from "../src/node/observe/rates.ts";
-import type { Moment } from "./cluster.tsx";
+import type { Moment } from "./moments.ts";
 import { Card } from "./parts.tsx";
 
 const HEIGHT = 140;

@@ -1,53 +1,16 @@
 /** The view of the whole cluster. */
 import type { JSX } from "preact";
 import type { NodeOverview, Overview } from "../src/node/observe/contract.ts";
-import {
-  byNodeId,
-  bytesText,
-  crashText,
-  notesOf,
-  type Rates,
-  ratesOf,
-  stateOf,
-} from "../src/node/observe/rates.ts";
+import { bytesText, crashText, notesOf, stateOf } from "../src/node/observe/rates.ts";
 import { actorCount } from "./actors.tsx";
 import { part } from "./api.ts";
 import { Chart, colourOf } from "./chart.tsx";
 import { Consumers } from "./consumers.tsx";
+import type { Moment } from "./moments.ts";
 import { Action, Card, count, dateText, Figures, Table } from "./parts.tsx";
 import { Picture } from "./picture.tsx";
 
-const MOMENTS_MAX = 300;
 const SLOW_LOOP_MS = 500;
-
-export interface Moment {
-  /** In seconds since the Unix epoch. */
-  readonly time: number;
-  readonly nodes: ReadonlyMap<string, NodeOverview & { readonly rates: Rates | undefined }>;
-}
-
-export function withMoment(moments: readonly Moment[], { nodes }: Overview): Moment[] {
-  const before = moments.at(-1)?.nodes;
-  const rated = nodes.map((node) => ({
-    ...node,
-    rates: ratesOf(before?.get(node.nodeId)?.report, node.report),
-  }))
-    .sort(byNodeId);
-  // The links are most of a report, and only the last two are needed.
-  const earlier = moments.slice(1 - MOMENTS_MAX).map((moment, at, all) =>
-    at === all.length - 2 ? withoutLinks(moment) : moment
-  );
-  return [...earlier, { time: Date.now() / 1_000, nodes: new Map(rated.map((node) => [node.nodeId, node])) }];
-}
-
-function withoutLinks({ time, nodes }: Moment): Moment {
-  return {
-    time,
-    nodes: new Map(
-      [...nodes].map(([id, node]) => [id, { ...node, report: node.report && { ...node.report, links: [] } }]),
-    ),
-  };
-}
 
 /** Returns each warning once, with the nodes that it is about. */
 function warningsOf(nodes: readonly NodeOverview[]): [string, string[]][] {

@@ -2,7 +2,7 @@
 import type { JSX } from "preact";
 import { bytesText, stateOf } from "../src/node/observe/rates.ts";
 import { colourOf } from "./chart.tsx";
-import type { Moment } from "./cluster.tsx";
+import type { Moment } from "./moments.ts";
 import { count } from "./parts.tsx";
 
 /** Only the busiest directions are animated, and only above the traffic of an idle link, in bytes a second. */

@@ -29,5 +29,6 @@ export { RaftNode, type RaftNodeContext } from "./raft/raft_node.ts";
 export { MemoryRaftStorage, type RaftStorage } from "./raft/storage/storage.ts";
 export type { RouterOptions } from "./delivery/router/contract.ts";
 export { ClusterRouter, type RouterContext } from "./delivery/router/router.ts";
+export { upgrade } from "./server/upgrade.ts";
 export { type Clock, systemClock, type Timer } from "./lib/clock.ts";
 export { type Random, systemRandom } from "./lib/random.ts";

@@ -45,6 +45,10 @@ class Surface {
     return found.symbol;
   }
 
+  isValue(symbol) {
+    return (symbol.flags & SymbolFlags.Value) !== 0;
+  }
+
   /** Returns the symbol of the type that `name` means at the place of `node`, if any. */
   typeNamed(name, node) {
     const symbol = this.#checker.resolveName(name, SymbolFlags.Type | SymbolFlags.Alias, node);

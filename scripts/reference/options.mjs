@@ -30,8 +30,8 @@ const FORMULAS = {
 /** The groups of the options of `createCluster`, each with its heading, a sentence, and its options in their order. */
 const CLUSTER_GROUPS = [
   [
-    "Always",
-    "Most applications need only these. [Deploying](deploying.md) says which of `engine` and `dataDir` to choose.",
+    "Basics",
+    "[Deploying](deploying.md) says which of `engine` and `dataDir` to choose.",
     "dev secret engine dataDir publicUrl clusterName channels users logger",
   ],
   [
@@ -52,6 +52,22 @@ const CLUSTER_GROUPS = [
     "unknownConnection seal channelName chunkSize streamWindowBytes pingIntervalMs electionTimeoutMs heartbeatMs " +
     "voterReplaceAfterMs healthCheckIntervalMs clockSkewMaxMs clock random",
   ],
+];
+
+/** The page begins with these: the options that most applications set, by the call that takes them. */
+const COMMON = [
+  ["createCluster", "dev", "develop on one machine, without a secret or a store"],
+  ["createCluster", "secret", "let only your own nodes join"],
+  ["createCluster", "engine", "keep everything in Redis, and connect the nodes through it"],
+  ["createCluster", "dataDir", "keep everything in a folder instead"],
+  ["createCluster", "publicUrl", "tell clients where to reach this node in a deploy"],
+  ["createCluster", "channels", "give channels a history, presence or a latest value"],
+  ["createCluster", "users", "give each user an inbox"],
+  ["serve", "port", "choose where to listen"],
+  ["serve", "hostname", "listen beyond loopback"],
+  ["serve", "authenticate", "say who a client is"],
+  ["serve", "authorize", "say what it may do in channels, logs and actors"],
+  ["serve", "trustProxy", "name your load balancer, so that limits see each client's address"],
 ];
 
 /** Each section has a heading, the types whose options it lists, the defaults that the code uses for them, and perhaps groups. */
@@ -115,6 +131,16 @@ function optionsOf(surface, types) {
   return new Map(options.reverse().map((option) => [option.name, nodesOf(option)[0]]));
 }
 
+/** So that a new name is a decision: the entry points, their exported values, and the options on this page. */
+export function sizeOf(surface) {
+  const exports = surface.modules.flatMap((module) => module.exports);
+  return {
+    entryPoints: surface.modules.length,
+    values: exports.filter(({ symbol }) => surface.isValue(symbol)).length,
+    options: SECTIONS.reduce((sum, [, types]) => sum + optionsOf(surface, types).size, 0),
+  };
+}
+
 /** Tells the API reference which options this page describes, so that it can link to them. */
 export function optionSections(surface) {
   const sections = SECTIONS.map(([heading, types]) => ({
@@ -152,7 +178,17 @@ export function optionsPage(surface, problems) {
       groups === undefined ? table(COLUMNS, rows) : grouped(rows, groups, problems)
     }`;
   });
+  const common = COMMON.map(([call, name, purpose]) => {
+    const [heading, types] = SECTIONS.find(([each]) => each.startsWith(`\`${call}\``));
+    if (!optionsOf(surface, types).has(name)) problems.push(`${name} is no option of ${call}`);
+    const anchor = heading.toLowerCase().replaceAll("`", "").replaceAll(" ", "-");
+    return [`\`${name}\``, `[\`${call}\`](#${anchor})`, purpose];
+  });
   return `# Options
+
+Most applications set only some of these:
+
+${table(["option", "of", "to"], common)}
 
 The [API reference](api.md) has the types of these options. \`attach\` and \`flotillaRoutes\` take the options of \`serve\`
 that are not about listening, and also \`apiPath\`. Most calls that wait also take a \`signal\` that aborts them.

@@ -38,7 +38,7 @@ import type {
 } from "./contract.ts";
 import { Follower } from "./follower.ts";
 import { type Page, pageOf } from "./logs.ts";
-import { REQUEST_OPTIONS, warnOfName, warnOfOptions, warnOnce } from "./mistakes.ts";
+import { checkOptionNames, REQUEST_OPTIONS, warnOfName, warnOnce } from "./mistakes.ts";
 import { Publications } from "./publications.ts";
 import { Reloads } from "./reloads.ts";
 import type { Ask } from "./requests.ts";
@@ -210,7 +210,7 @@ export class Channel implements ClientChannel {
   }
 
   subscribe(options?: SubscribeOptions): Promise<void> {
-    warnOfOptions(this.#settings.logger, "subscribe()", options, ["after", "last"]);
+    checkOptionNames("subscribe()", options, ["after", "last"]);
     const subscribed = this.#want(options);
     if (options?.last) subscribed.then(() => this.warnOfLast(), () => {});
     this.#isAskedFor = this.#wanted !== undefined;
@@ -312,7 +312,7 @@ export class Channel implements ClientChannel {
 
   async publish(data: string | Uint8Array, options?: ClientPublishOptions): Promise<Published> {
     checkData("publish", data);
-    warnOfOptions(this.#settings.logger, "publish()", options, ["ephemeral", ...REQUEST_OPTIONS]);
+    checkOptionNames("publish()", options, ["ephemeral", ...REQUEST_OPTIONS]);
     if (!options?.ephemeral) {
       return await this.#publications.publish(data, options).catch((thrown) => {
         // The right may be newer than the token. The caller decides whether to try again, because `onPublish` may have refused.
@@ -361,7 +361,7 @@ export class Channel implements ClientChannel {
   }
 
   async members(options?: RequestOptions): Promise<Member[]> {
-    warnOfOptions(this.#settings.logger, "members()", options, REQUEST_OPTIONS);
+    checkOptionNames("members()", options, REQUEST_OPTIONS);
     // The joins and leaves that happen while the request is in flight are applied to the returned list.
     let start = this.#lastChange;
     // Events from before a gap are ignored. A lost event may have undone them, and the list would already show that.

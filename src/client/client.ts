@@ -28,7 +28,7 @@ import { requireStreams } from "./globals.ts";
 import { Holder } from "./holder.ts";
 import { Inbox, type ReaderEvents } from "./inbox.ts";
 import { ClientLogs } from "./logs.ts";
-import { REQUEST_OPTIONS, warnOfName, warnOfOptions } from "./mistakes.ts";
+import { checkOptionNames, REQUEST_OPTIONS, warnOfName } from "./mistakes.ts";
 import { Move, presenceKeyOf, type SeenPresence } from "./move.ts";
 import { isOffline, isReachable, onNetworkChange } from "./network.ts";
 import { type Ask, type Handling, Requests } from "./requests.ts";
@@ -224,7 +224,7 @@ export class Client implements FlotillaClient {
     options?: RequestOptions & { readonly acknowledge?: boolean },
   ): boolean | Promise<"acknowledged" | ErrorCode> {
     checkData("send a message", data);
-    warnOfOptions(this.logger, "send()", options, ["acknowledge", ...REQUEST_OPTIONS]);
+    checkOptionNames("send()", options, ["acknowledge", ...REQUEST_OPTIONS]);
     if (options?.acknowledge === true) {
       return this.#ask(TOPIC.message, data, options).then(
         () => "acknowledged",
@@ -239,7 +239,7 @@ export class Client implements FlotillaClient {
 
   async request(data: string | Uint8Array, options: RequestOptions = {}): Promise<string | Bytes> {
     checkData("make a request", data);
-    warnOfOptions(this.logger, "request()", options, REQUEST_OPTIONS);
+    checkOptionNames("request()", options, REQUEST_OPTIONS);
     return aligned(await this.#ask(TOPIC.application, data, options));
   }
 
@@ -269,7 +269,7 @@ export class Client implements FlotillaClient {
 
   listen(options: ClientListenOptions): Unsubscribe {
     const { name, onMessage, onDeleted = () => {}, onCaughtUp = () => {} } = options;
-    warnOfOptions(this.logger, "listen()", options, ["name", "onMessage", "onDeleted", "onCaughtUp"]);
+    checkOptionNames("listen()", options, ["name", "onMessage", "onDeleted", "onCaughtUp"]);
     if (typeof onMessage !== "function") {
       throw new FlotillaError("invalid-option", "listen() needs the function onMessage");
     }
@@ -444,7 +444,7 @@ export class Client implements FlotillaClient {
       },
       request: async (data, options = {}) => {
         checkData("make a request", data);
-        warnOfOptions(logger, "request()", options, REQUEST_OPTIONS);
+        checkOptionNames("request()", options, REQUEST_OPTIONS);
         const post = (send: Send): boolean => send(connection);
         return aligned(await this.#requests.ask(TOPIC.application, data, options, post, { isOnce: true }));
       },

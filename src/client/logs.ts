@@ -21,7 +21,7 @@ import type {
   RequestOptions,
 } from "./contract.ts";
 import { requireStreams } from "./globals.ts";
-import { REQUEST_OPTIONS, warnOfOptions } from "./mistakes.ts";
+import { checkOptionNames, REQUEST_OPTIONS } from "./mistakes.ts";
 import type { Ask } from "./requests.ts";
 
 /** The pause before a reader asks again after `authorize` has failed or its node has stopped, in ms. */
@@ -54,12 +54,12 @@ export async function pageOf(
 /** A client's logs. Their readers outlive its connections. */
 export class ClientLogs {
   readonly #ask: Ask;
-  readonly #settings: Pick<ClientSettings, "clock" | "logger">;
+  readonly #settings: Pick<ClientSettings, "clock">;
   readonly #readers = new Set<Reader>();
   #lastNumber = 0;
   #hasEnded = false;
 
-  constructor(ask: Ask, settings: Pick<ClientSettings, "clock" | "logger">) {
+  constructor(ask: Ask, settings: Pick<ClientSettings, "clock">) {
     this.#ask = ask;
     this.#settings = settings;
   }
@@ -71,7 +71,6 @@ export class ClientLogs {
         `cannot use the log ${shown(name)}: its name is not valid text`,
       );
     }
-    const { logger } = this.#settings;
     const ask = (
       topic: number,
       request: Partial<LogRequest>,
@@ -81,7 +80,7 @@ export class ClientLogs {
       name,
       read: (options = {}) => this.#read(name, options),
       last: async (count, options = {}) => {
-        warnOfOptions(logger, "last()", options, ["before", ...REQUEST_OPTIONS]);
+        checkOptionNames("last()", options, ["before", ...REQUEST_OPTIONS]);
         const { before, ...rest } = options;
         const page = await pageOf(this.#ask, LOG_TOPIC.last, {
           name,
@@ -92,11 +91,11 @@ export class ClientLogs {
       },
       append: async (data, options) => {
         checkData("append to a log", data);
-        warnOfOptions(logger, "append()", options, REQUEST_OPTIONS);
+        checkOptionNames("append()", options, REQUEST_OPTIONS);
         return { offset: await ask(LOG_TOPIC.append, { data }, options) as string };
       },
       stop: async (options) => {
-        warnOfOptions(logger, "stop()", options, REQUEST_OPTIONS);
+        checkOptionNames("stop()", options, REQUEST_OPTIONS);
         await ask(LOG_TOPIC.stop, {}, options);
       },
     };

@@ -1,4 +1,5 @@
-/** Warns of an application's mistakes that would otherwise go unnoticed. Each gets one line in a log. */
+/** Reports an application's mistakes that would otherwise go unnoticed. */
+import { FlotillaError } from "../lib/errors.ts";
 import type { LogFields, Logger } from "../lib/logger.ts";
 
 export const REQUEST_OPTIONS: readonly string[] = ["timeoutMs", "signal"];
@@ -25,13 +26,15 @@ export function warnOfName(
   warnOnce(logger, `${call} has no ${kind} ${JSON.stringify(name)}: use one of ${known.join(", ")}`);
 }
 
-/** Looks only at plain objects, because a function may be the listener of a click, and get its event. */
-export function warnOfOptions(
-  logger: Logger,
-  call: string,
-  options: object | undefined,
-  known: readonly string[],
-): void {
+/**
+ * Throws `invalid-option` for an unknown option. Looks only at plain objects, because a function may be the listener of a
+ * click, and get its event. A name with a hyphen is an attribute, such as build tools add to each component.
+ */
+export function checkOptionNames(call: string, options: object | undefined, known: readonly string[]): void {
   if (options?.constructor?.name !== "Object") return;
-  for (const name in options) warnOfName(logger, call, "option", name, known);
+  for (const name in options) {
+    if (known.includes(name) || name.includes("-")) continue;
+    const problem = `${call} has no option ${JSON.stringify(name)}: use one of ${known.join(", ")}`;
+    throw new FlotillaError("invalid-option", problem);
+  }
 }

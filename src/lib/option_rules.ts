@@ -43,6 +43,28 @@ export function checkOptions<Options>(
   }
 }
 
+/** Has a key for each option, so that the compiler finds one that is missing. */
+export type Names<Options> = Readonly<Record<keyof Options, true>>;
+
+/** For a call that checks the values of its options itself. Returns `options`, or throws `invalid-option`. */
+export function checkNames<Options>(
+  call: string,
+  options: Options,
+  names: Names<NonNullable<Options>>,
+): Options {
+  // An instance of a class, such as a `Request` with its signal, is no list of options.
+  if ((options as object | undefined)?.constructor !== Object) return options;
+  for (const name in options) checkName(call, "option", name, names);
+  return options;
+}
+
+export function checkName(call: string, kind: "option" | "event", name: string, names: object): void {
+  if (Object.hasOwn(names, name)) return;
+  const known = Object.keys(names);
+  const hint = hintFor(name, known) || `; use one of ${known.join(", ")}`;
+  throw new FlotillaError("invalid-option", `${call}() has no ${kind} ${shown(name)}${hint}`);
+}
+
 /** Returns the end of a message that suggests one of `known` for a misspelt `name`, or "" if none is close. */
 export function hintFor(name: string, known: readonly string[]): string {
   const [closest = ""] = known.toSorted((a, b) => difference(name, a) - difference(name, b));

@@ -31,7 +31,7 @@ import type {
   ListOptions,
 } from "./contract.ts";
 import { BROADCAST, DELIVER, DETAILS, EVENTS, LIST, REQUEST, STREAM, WEIGHTS } from "./option_names.ts";
-import { type Names, warnOfUnknown, warnOfUnknownEvent } from "../lib/unknown_names.ts";
+import { checkName, checkNames } from "../lib/option_rules.ts";
 import { relayedWarning, type Warning } from "../lib/warning.ts";
 import { NO_RAFT } from "./overview.ts";
 import { explainOutage } from "./explain.ts";
@@ -123,21 +123,21 @@ export class ClusterManager implements Cluster, AsyncDisposable {
   // --- Messages and streams, to any connection of the cluster ---
 
   readonly deliver: Cluster["deliver"] = (connectionIds, data, options) =>
-    this.node.router.deliver(connectionIds, data, this.#known("deliver", options, DELIVER));
+    this.node.router.deliver(connectionIds, data, checkNames("deliver", options, DELIVER));
   readonly routeMessage: Cluster["routeMessage"] = (connectionId, data, options) =>
-    this.node.router.routeMessage(connectionId, data, this.#known("routeMessage", options, DELIVER));
+    this.node.router.routeMessage(connectionId, data, checkNames("routeMessage", options, DELIVER));
   readonly routeMessages: Cluster["routeMessages"] = (connectionIds, data, options) =>
-    this.node.router.routeMessages(connectionIds, data, this.#known("routeMessages", options, DELIVER));
+    this.node.router.routeMessages(connectionIds, data, checkNames("routeMessages", options, DELIVER));
   readonly routeText: Cluster["routeText"] = (connectionId, text, options) =>
-    this.node.router.routeText(connectionId, text, this.#known("routeText", options, DELIVER));
+    this.node.router.routeText(connectionId, text, checkNames("routeText", options, DELIVER));
   readonly routeTexts: Cluster["routeTexts"] = (connectionIds, text, options) =>
-    this.node.router.routeTexts(connectionIds, text, this.#known("routeTexts", options, DELIVER));
+    this.node.router.routeTexts(connectionIds, text, checkNames("routeTexts", options, DELIVER));
   readonly routeJson: Cluster["routeJson"] = (connectionId, value, options) =>
-    this.node.router.routeJson(connectionId, value, this.#known("routeJson", options, DELIVER));
+    this.node.router.routeJson(connectionId, value, checkNames("routeJson", options, DELIVER));
   readonly routeJsons: Cluster["routeJsons"] = (connectionIds, value, options) =>
-    this.node.router.routeJsons(connectionIds, value, this.#known("routeJsons", options, DELIVER));
+    this.node.router.routeJsons(connectionIds, value, checkNames("routeJsons", options, DELIVER));
   readonly request: Cluster["request"] = (connectionId, data, options) =>
-    this.node.router.request(connectionId, data, this.#known("request", options, REQUEST)).catch(
+    this.node.router.request(connectionId, data, checkNames("request", options, REQUEST)).catch(
       this.#explain,
     );
   readonly closeConnection: Cluster["closeConnection"] = (connectionId, code = CLOSE.normal, reason = "") =>
@@ -153,7 +153,7 @@ export class ClusterManager implements Cluster, AsyncDisposable {
       const why = `no node ${shown(nodeId)} is connected; leave out nodeId to reach all nodes`;
       throw new FlotillaError("not-found", `cannot broadcast: ${why}`);
     };
-    return await this.node.channels.broadcast(data, nodesOf, this.#known("broadcast", options, BROADCAST));
+    return await this.node.channels.broadcast(data, nodesOf, checkNames("broadcast", options, BROADCAST));
   }
 
   // --- Channels and users ---
@@ -203,7 +203,7 @@ export class ClusterManager implements Cluster, AsyncDisposable {
 
   readonly onNodeRequest: Cluster["onNodeRequest"] = (topic, handler) => this.node.rpc.handle(topic, handler);
   readonly requestNode: Cluster["requestNode"] = (nodeId, topic, data, options) =>
-    this.node.rpc.request(nodeId, topic, data, this.#known("requestNode", options, REQUEST)).catch(
+    this.node.rpc.request(nodeId, topic, data, checkNames("requestNode", options, REQUEST)).catch(
       this.#explain,
     );
   readonly requestNodes: Cluster["requestNodes"] = (topic, data, options) =>
@@ -211,12 +211,8 @@ export class ClusterManager implements Cluster, AsyncDisposable {
       () => this.#upNodeIds,
       topic,
       data,
-      this.#known("requestNodes", options, REQUEST),
+      checkNames("requestNodes", options, REQUEST),
     );
-
-  #known<Options>(call: string, options: Options, names: Names<NonNullable<Options>>): Options {
-    return warnOfUnknown(this.node.logger, call, options, names);
-  }
 
   readonly #explain = (thrown: unknown): never => explainOutage(this.node, thrown);
 
@@ -226,15 +222,15 @@ export class ClusterManager implements Cluster, AsyncDisposable {
   }
 
   readonly routeStream: Cluster["routeStream"] = (connectionId, readable, options) =>
-    this.node.streams.routeStream(connectionId, readable, this.#known("routeStream", options, STREAM));
+    this.node.streams.routeStream(connectionId, readable, checkNames("routeStream", options, STREAM));
   readonly routeStreams: Cluster["routeStreams"] = (connectionIds, readable, options) =>
-    this.node.streams.routeStreams(connectionIds, readable, this.#known("routeStreams", options, STREAM));
+    this.node.streams.routeStreams(connectionIds, readable, checkNames("routeStreams", options, STREAM));
   readonly deliverStream: Cluster["deliverStream"] = (connectionId, readable, options) =>
-    this.node.streams.deliverStream(connectionId, readable, this.#known("deliverStream", options, STREAM));
+    this.node.streams.deliverStream(connectionId, readable, checkNames("deliverStream", options, STREAM));
   readonly deliverStreams: Cluster["deliverStreams"] = (connectionIds, readable, options) =>
-    this.node.streams.deliverStreams(connectionIds, readable, this.#known("deliverStreams", options, STREAM));
+    this.node.streams.deliverStreams(connectionIds, readable, checkNames("deliverStreams", options, STREAM));
   readonly openStream: Cluster["openStream"] = (connectionId, options) =>
-    this.node.streams.openStream(connectionId, this.#known("openStream", options, STREAM));
+    this.node.streams.openStream(connectionId, checkNames("openStream", options, STREAM));
 
   // --- Connections of this node ---
 
@@ -254,7 +250,7 @@ export class ClusterManager implements Cluster, AsyncDisposable {
     sink?: ConnectionSink,
   ): void {
     if (this.node.lifecycle.hasStopped) throw notRunning(`register ${shown(connectionId)}`, false);
-    this.node.connections.register(connectionId, this.#known("registerConnection", details, DETAILS), sink);
+    this.node.connections.register(connectionId, checkNames("registerConnection", details, DETAILS), sink);
   }
 
   /**
@@ -284,7 +280,7 @@ export class ClusterManager implements Cluster, AsyncDisposable {
 
   async listConnections(options: ListOptions): Promise<ConnectionPage> {
     await this.node.lifecycle.joined("list connections");
-    const page = await this.node.directory.list(this.#known("listConnections", options, LIST));
+    const page = await this.node.directory.list(checkNames("listConnections", options, LIST));
     // After a shutdown, the page lacks the connections of the peers that had not answered yet.
     this.node.lifecycle.demandRunning("list connections");
     return page;
@@ -311,7 +307,7 @@ export class ClusterManager implements Cluster, AsyncDisposable {
    * while no node can take clients. The result may be a node with `publicUrl: null`. See `rankTargets()`.
    */
   getOptimalNode(weights?: Partial<RankWeights>): string | undefined {
-    return this.node.overview.optimalNode(this.#known("getOptimalNode", weights, WEIGHTS));
+    return this.node.overview.optimalNode(checkNames("getOptimalNode", weights, WEIGHTS));
   }
 
   /** The number of connections of each node, by nodeId. Includes nodes that are down, with 0. */
@@ -340,15 +336,15 @@ export class ClusterManager implements Cluster, AsyncDisposable {
   }
 
   async transferLeadership(nodeId?: string, options?: WaitOptions): Promise<void> {
-    await this.#raft.transferLeadership(nodeId, this.#known("transferLeadership", options, WAIT_NAMES));
+    await this.#raft.transferLeadership(nodeId, checkNames("transferLeadership", options, WAIT_NAMES));
   }
 
   async removeNode(nodeId: string, options?: WaitOptions): Promise<void> {
-    await this.#raft.removeNode(nodeId, this.#known("removeNode", options, WAIT_NAMES));
+    await this.#raft.removeNode(nodeId, checkNames("removeNode", options, WAIT_NAMES));
   }
 
   async recover(options?: WaitOptions): Promise<Recovered> {
-    return await this.#raft.recover(this.#known("recover", options, WAIT_NAMES));
+    return await this.#raft.recover(checkNames("recover", options, WAIT_NAMES));
   }
 
   view(): ClusterView {
@@ -381,7 +377,7 @@ export class ClusterManager implements Cluster, AsyncDisposable {
     name: Name,
     listener: (event: ClusterEvents[Name]) => void,
   ): Unsubscribe {
-    warnOfUnknownEvent(this.node.logger, "cluster.on", name, EVENTS);
+    checkName("cluster.on", "event", String(name), EVENTS);
     if (name === "undelivered") this.#reportUndelivered();
     return this.node.events.on(name, listener);
   }

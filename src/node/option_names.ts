@@ -1,6 +1,6 @@
-/** The options of the calls that only warn of unknown ones, and the events of a node. */
+/** The options of the calls that check their values themselves, and the events of a node. */
 import type { ConnectionDetails } from "../delivery/connection/sink.ts";
-import type { Names } from "../lib/unknown_names.ts";
+import type { Names } from "../lib/option_rules.ts";
 import type { DeliverOptions } from "../delivery/router/contract.ts";
 import type { BroadcastOptions, ClusterEvents, ListOptions, StreamOptions } from "./contract.ts";
 import type { RankWeights } from "./rank_targets.ts";

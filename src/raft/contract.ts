@@ -1,7 +1,7 @@
 /** The parts of Raft that the rest of a node uses: the node's view of the cluster, and the replicated map. */
 import type { Bytes } from "../lib/bytes.ts";
 import type { Emitter } from "../lib/events.ts";
-import type { Names } from "../lib/unknown_names.ts";
+import type { Names } from "../lib/option_rules.ts";
 import type { StateMachine, StateMachineHost } from "./state_machine.ts";
 
 export interface WaitOptions {

@@ -6,6 +6,7 @@ import { defineEvents, typed } from "../../src/addons/events/mod.ts";
 import { channelStore, eventsStore } from "../../src/addons/stores/mod.ts";
 import { LogNodes } from "../support/log_nodes.ts";
 import { until } from "../support/until.ts";
+import { errorOf } from "../support/code_of.ts";
 
 const channels = {
   room: { history: { entries: 9 }, presence: true, ephemeral: true },
@@ -30,7 +31,7 @@ async function ready(store) {
   await until("the store", () => store.get().status === "ready");
 }
 
-test("an unknown option or event is named once, with the right ones, and the call goes on", async () => {
+test("an unknown option is refused, and an unknown event is named once, each with the right ones", async () => {
   await using nodes = await start();
   const { lines, logger } = recorder(), client = await nodes.client(nodes.nodes[0], { logger });
   const room = client.channel("room"), log = client.log("log"), timeoutMs = 9_000;
@@ -56,18 +57,24 @@ test("an unknown option or event is named once, with the right ones, and the cal
         }),
       ),
     () => ready(eventsStore(client, "room", { onEvent: nothing, ...more })),
+  ];
+  const listeners = (more) => [
     () => client.on(more ? "wrong" : "message", nothing),
     () => room.on(more ? "wrong" : "subscribed", nothing),
     () => typed(client, chat).channel("room").on(more ? "wrong" : "noted", nothing).ready,
   ];
-  for (const call of calls()) await call();
+  for (const call of [...calls(), ...listeners()]) await call();
   await room.subscribe(new Event("click"));
   expect(lines).toEqual([]);
   for (const call of calls({ wrong: 1 })) {
+    const { code, message } = await errorOf(Promise.resolve().then(call));
+    expect(`${code} ${message}`).toMatch(/^invalid-option .* has no option "wrong": use one of \w+, /);
+  }
+  for (const call of listeners(true)) {
     await call();
     await call();
     expect(lines.splice(0)).toEqual([
-      expect.stringMatching(/has no (option|event) "wrong": use one of \w+, /),
+      expect.stringMatching(/has no event "wrong": use one of \w+, /),
     ]);
   }
 });

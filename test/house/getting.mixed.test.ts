@@ -341,9 +341,10 @@ import("flotilla/client").then((client) => console.log(client.FlotillaError === 
 
     test("a node routes a message and a stream to a client of another node", async () => {
       const output = await outputOf(readmeSnippet("js", 0, "docs/routing.md"));
-      for (const line of ["alice got: hello", "message: true", "alice read: a long story", "stream: true"]) {
+      for (const line of ["alice got: hello", "alice read: a long story", "stream: acknowledged"]) {
         expect(output).toContain(`${line}\n`);
       }
+      expect(output).toMatch(/message: Map[^}]*alice[^}]*delivered/);
       expect(output).toContain("alice is on b\n");
       expect(output).toContain("the next client should go to a\n");
       expect(output).toMatch(/ms to b: [\d.]+ quality: [1-9]/);

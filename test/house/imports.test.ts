@@ -321,7 +321,7 @@ const ROOMS: readonly Room[] = [
   },
   {
     room: "parts",
-    may: [...BELOW_NODE, "node", "create"],
+    may: [...BELOW_NODE, "node", "server", "create"],
     types: ["gateway"],
     because: "exports the parts of a node, to wire them by hand",
   },

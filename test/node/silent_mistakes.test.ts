@@ -4,6 +4,7 @@ import { createCluster, silentLogger } from "../../mod.ts";
 import { failureOf, LogNodes } from "../support/log_nodes.ts";
 import { startRedis, withoutBrokers } from "../support/redis.ts";
 import { until } from "../support/until.ts";
+import { errorOf } from "../support/code_of.ts";
 
 async function start(options = {}) {
   const lines = [], logger = { ...silentLogger, warn: (line) => lines.push(line) };
@@ -12,21 +13,23 @@ async function start(options = {}) {
   return { cluster, lines, [Symbol.asyncDispose]: () => cluster.shutdown({ force: true }) };
 }
 
-test("an unknown option or event is named once, with the closest known one, and the call goes on", async () => {
+test("an unknown option or event is refused, with the closest known one, and nothing is done", async () => {
   await using it = await start();
-  const { cluster, lines } = it;
-  for (const _ of [1, 2]) {
-    await cluster.channel("room").publish("hi", { ephemral: true });
-    await cluster.routeText("ann", "hi", { timeout: 1 });
-    await cluster.state.set("key", "value", { ttl: 1 });
-    cluster.on("nodeUp", () => {});
-  }
-  expect(lines).toEqual([
-    'publish() ignores the unknown option "ephemral"; did you mean ephemeral?',
-    'routeText() ignores the unknown option "timeout"; did you mean timeoutMs?',
-    'set() ignores the unknown option "ttl"; it knows timeoutMs, waitForLeader, signal',
-    'cluster.on() will never call a listener of the unknown event "nodeUp"; did you mean nodeup?',
+  const { cluster } = it;
+  const calls = [
+    () => cluster.channel("room").publish("hi", { ephemral: true }),
+    () => cluster.routeText("ann", "hi", { timeout: 1 }),
+    () => cluster.state.set("key", "value", { ttl: 1 }),
+    () => cluster.on("nodeUp", () => {}),
+  ];
+  const errors = await Promise.all(calls.map((call) => errorOf(Promise.resolve().then(call))));
+  expect(errors.map(({ code, message }) => `${code} ${message}`)).toEqual([
+    'invalid-option publish() has no option "ephemral"; did you mean ephemeral?',
+    'invalid-option routeText() has no option "timeout"; did you mean timeoutMs?',
+    'invalid-option set() has no option "ttl"; use one of timeoutMs, waitForLeader, signal',
+    'invalid-option cluster.on() has no event "nodeUp"; did you mean nodeup?',
   ]);
+  expect(await cluster.state.keys()).toEqual([]);
 });
 
 test("known options, and a Request in their place, cause no warning", async () => {

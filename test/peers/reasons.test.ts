@@ -37,7 +37,10 @@ test("an error keeps its reason between nodes, and over HTTP", async () => {
     );
   };
   const body = JSON.stringify({ set: { more: "y".repeat(1_000) } });
-  expect(await ask("actors/box%2F1/repair", { method: "POST", body })).toEqual(["too-large", "storage-limit"]);
+  expect(await ask("actors/box%2F1/repair", { method: "POST", body })).toEqual([
+    "too-large",
+    "storage-limit",
+  ]);
   expect(await ask("nothing")).toEqual(["not-found", "unknown-route"]);
 });
 

@@ -1,12 +1,7 @@
 /** RabbitMQ as a broker: over TCP, or over a WebSocket for runtimes without TCP. */
 import { loadAmqp } from "../../src/lib/runtime/packages/amqp.ts";
-import {
-  type BrokerTls,
-  checkBrokerTls,
-  checkBrokerTlsFiles,
-  runtimeTlsRemedy,
-  tlsRemedy,
-} from "../../src/lib/net/broker_tls.ts";
+import { type BrokerTls, checkBrokerTls, runtimeTlsRemedy, tlsRemedy } from "../../src/lib/net/broker_tls.ts";
+import { checkBrokerTlsFiles } from "../../src/lib/net/broker_tls_files.ts";
 import { decodedPart, invalidUrl, parseConnectionString } from "../../src/lib/net/connection_string.ts";
 import { awaitDns } from "../../src/lib/net/dns.ts";
 import { withoutBrackets } from "../../src/lib/net/loopback.ts";

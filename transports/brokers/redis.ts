@@ -1,10 +1,6 @@
 /** Uses Redis Pub/Sub as a broker, over the Redis protocol or over HTTP. */
-import {
-  type BrokerTls,
-  checkBrokerTls,
-  checkBrokerTlsFiles,
-  runtimeTlsRemedy,
-} from "../../src/lib/net/broker_tls.ts";
+import { type BrokerTls, checkBrokerTls, runtimeTlsRemedy } from "../../src/lib/net/broker_tls.ts";
+import { checkBrokerTlsFiles } from "../../src/lib/net/broker_tls_files.ts";
 import { systemClock } from "../../src/lib/clock.ts";
 import { systemRandom } from "../../src/lib/random.ts";
 import { invalidUrl, parseConnectionString } from "../../src/lib/net/connection_string.ts";

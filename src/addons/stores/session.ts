@@ -1,7 +1,7 @@
 /** What a provider gives to the hooks below it. Knows no framework, and does nothing until a listener uses it. */
 import { createClient, type FlotillaClient, FlotillaError, type Unsubscribe } from "../../client/mod.ts";
 import { MADE_WITH, type MadeWith } from "../../client/made_with.ts";
-import { warnOfOptions } from "../../client/mistakes.ts";
+import { checkOptionNames } from "../../client/mistakes.ts";
 import { USER_CHANGED } from "../../lib/net/close_codes.ts";
 import { Batch, nextFrame, nextTurn } from "./batch.ts";
 import type { ProviderOptions } from "./contract.ts";
@@ -84,7 +84,6 @@ export class Session {
   /** Keeps the client open until the returned function is called. */
   readonly hold: () => Unsubscribe = counted(() => {
     if (this.#isClosed) [this.#own, this.#isClosed] = [undefined, false];
-    if (!this.isSignedOut) warnOfOptions(this.client.logger, "the provider", this.props, PROPS);
     return () => {
       this.#isClosed = true;
       this.#own?.close();
@@ -110,6 +109,7 @@ export class Session {
 
   /** With a `userId`, the session serves nobody else. */
   constructor(props: ProviderOptions, userId: ProviderOptions["userId"], replace: Replace) {
+    checkOptionNames("the provider", props, PROPS);
     this.#userId = userId;
     this.#replace = replace;
     this.props = props;

@@ -1,6 +1,6 @@
 /** The value of each hook and store: the shared state of a session, with the functions that act on it. */
-import { FlotillaError, type Logger, type Published, type Unsubscribe } from "../../client/mod.ts";
-import { warnOfOptions } from "../../client/mistakes.ts";
+import { FlotillaError, type Published, type Unsubscribe } from "../../client/mod.ts";
+import { checkOptionNames } from "../../client/mistakes.ts";
 import type { EmitOptions, Events } from "../events/contract.ts";
 import { emit, withIssues } from "../events/on_client.ts";
 import { decode } from "../events/wire.ts";
@@ -88,14 +88,8 @@ export function connection(
 }
 
 export function channel(session: Session, name: Name, options: ChannelOptions): View<UsedChannel> {
-  return messages(
-    session,
-    name,
-    options,
-    (value) => value,
-    (logger) =>
-      warnOfOptions(logger, "useChannel() or channelStore()", options, [...LIST_OPTIONS, "onMessage"]),
-  );
+  checkOptionNames("useChannel() or channelStore()", options, [...LIST_OPTIONS, "onMessage"]);
+  return messages(session, name, options, (value) => value);
 }
 
 function messages<Value>(
@@ -103,7 +97,6 @@ function messages<Value>(
   name: Name,
   { last, keep = 1_000, optimistic = false, initial: page, onMessage }: ChannelOptions,
   valueOf: (channel: UsedChannel) => Value,
-  warn: (logger: Logger) => void,
 ): View<Value> {
   if (page && !(Array.isArray(page) && page.every((each) => isOffset(each?.offset) && "data" in each))) {
     const rule = "initial must be the array that history() has returned";
@@ -135,7 +128,6 @@ function messages<Value>(
     ([state = first]) => valueOf({ ...state, publish, loadEarlier, clearGap }),
     () => {
       if (listeners++ === 0 && name && !session.isSignedOut) {
-        warn(session.client.logger);
         stop = onMessage && retrying(followMessages(name, onMessage))(session.client, () => {}).stop;
       }
       return () => void (--listeners === 0 && stop?.());
@@ -187,6 +179,7 @@ export function events<Of extends Events>(
   name: Name,
   given: EventsOptions<Of>,
 ): View<UsedEvents<Of>> {
+  checkOptionNames("useEvents() or eventsStore()", given, [...LIST_OPTIONS, "onEvent"]);
   const { onEvent, ...options } = given;
   const onMessage: ChannelOptions["onMessage"] = onEvent && ((message, info) => {
     const { event, data } = decode(message);
@@ -201,7 +194,7 @@ export function events<Of extends Events>(
       const emitted = emit({ publish }, event, data, how);
       return options.optimistic ? handled(emitted) : emitted;
     },
-  }), (logger) => warnOfOptions(logger, "useEvents() or eventsStore()", given, [...LIST_OPTIONS, "onEvent"]));
+  }));
 }
 
 export function latest(session: Session, given: readonly string[]): View<LatestValues> {

@@ -6,8 +6,13 @@ import { CONNECTION_ID_RULE, isConnectionId } from "../../lib/ids.ts";
 import { TIMER_MS_MAX } from "../../lib/limits.ts";
 import type { Logger } from "../../lib/logger.ts";
 import { ZERO_OFFSET } from "../../lib/offset.ts";
-import { checkObject, checkOptions, type OptionRules } from "../../lib/option_rules.ts";
-import { type Names, warnOfUnknown } from "../../lib/unknown_names.ts";
+import {
+  checkNames,
+  checkObject,
+  checkOptions,
+  type Names,
+  type OptionRules,
+} from "../../lib/option_rules.ts";
 import type { Scheduler } from "../../lib/load/scheduler.ts";
 import { dataOf } from "../../store/log/entry.ts";
 import type { ProducerMark } from "../../store/log/store.ts";
@@ -172,7 +177,7 @@ export class Handles {
   }
 
   #known<Options extends ChannelPublishOptions | undefined>(options: Options): Options {
-    warnOfUnknown<ChannelPublishOptions | undefined>(this.#parts.logger, "publish", options, PUBLISH_NAMES);
+    checkNames<ChannelPublishOptions | undefined>("publish", options, PUBLISH_NAMES);
     return options;
   }
 
@@ -264,7 +269,7 @@ export class Handles {
   }
 
   async #add(name: string, connectionId: string, options: MemberOptions = {}): Promise<void> {
-    warnOfUnknown(this.#parts.logger, "add", options, { info: true });
+    checkNames("add", options, { info: true });
     const { deliveryTimeoutMs, peerTimeoutMs } = this.#parts.options;
     // The connection's node replies only after all nodes have confirmed the subscription. An unresponsive
     // node can delay the reply by up to `peerTimeoutMs`. If only the packets to that node are lost, the delay doubles:

@@ -53,11 +53,6 @@ export function checkBrokerTls(tls: BrokerTls | undefined, option: string): void
   }
 }
 
-/** Rejects with `invalid-option` if a file of `tls` cannot be used. */
-export async function checkBrokerTlsFiles(tls: BrokerTls | undefined): Promise<void> {
-  if (tls !== undefined) (await import("./broker_tls_node.ts")).readBrokerTls(tls);
-}
-
 /** If `reason` says that a TLS handshake was refused, returns what to do about it. `option` names the `BrokerTls`. */
 export function tlsRemedy(reason: string, option: string): string | undefined {
   if (/wrong.version.number|packet.length.too.long|corrupt message/i.test(reason)) {

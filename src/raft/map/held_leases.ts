@@ -2,7 +2,7 @@
 import type { Clock, Timer } from "../../lib/clock.ts";
 import { FlotillaError, hasCode, shown } from "../../lib/errors.ts";
 import type { Logger } from "../../lib/logger.ts";
-import { warnOfUnknown } from "../../lib/unknown_names.ts";
+import { checkNames } from "../../lib/option_rules.ts";
 import { type Lease, type LeaseOptions, WAIT_NAMES, type WaitOptions } from "../contract.ts";
 import type { Command } from "../state/commands.ts";
 import { LEASE_TTL_MS_MIN } from "../state/limits.ts";
@@ -184,8 +184,8 @@ class HeldLease {
   }
 
   async #renew(options?: WaitOptions): Promise<boolean> {
-    const { clock, logger, run } = this.#context, { name } = this.lease, { token, ttlMs } = this.#grant;
-    warnOfUnknown(logger, "renew", options, WAIT_NAMES);
+    const { clock, run } = this.#context, { name } = this.lease, { token, ttlMs } = this.#grant;
+    checkNames("renew", options, WAIT_NAMES);
     this.checkTime();
     if (this.#ending !== undefined) return false;
     const sentAt = clock.now();
@@ -209,8 +209,8 @@ class HeldLease {
   }
 
   async #release(options?: WaitOptions): Promise<boolean> {
-    const { logger, run } = this.#context, { name, token } = this.lease;
-    warnOfUnknown(logger, "release", options, WAIT_NAMES);
+    const { run } = this.#context, { name, token } = this.lease;
+    checkNames("release", options, WAIT_NAMES);
     this.end("released");
     const result = await run(
       `release the lease ${shown(name)}`,

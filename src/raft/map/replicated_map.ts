@@ -2,9 +2,15 @@
 import { type Bytes, utf8 } from "../../lib/bytes.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { FlotillaError, restoring, shown } from "../../lib/errors.ts";
-import { checkObject, checkOptions, oneOf, type OptionRules } from "../../lib/option_rules.ts";
+import {
+  checkNames,
+  checkObject,
+  checkOptions,
+  type Names,
+  oneOf,
+  type OptionRules,
+} from "../../lib/option_rules.ts";
 import type { Logger } from "../../lib/logger.ts";
-import { type Names, warnOfUnknown } from "../../lib/unknown_names.ts";
 import { WAIT_NAMES } from "../contract.ts";
 import type {
   CompareResult,
@@ -92,7 +98,7 @@ export class NodeReplicatedMap implements ReplicatedMap {
   }
 
   async get(key: string, options: ReadOptions = {}): Promise<StateValue | undefined> {
-    this.#check("get", options, READ_NAMES);
+    checkNames("get", options, READ_NAMES);
     const found = (await this.#look(options)).get(key);
     return found && { value: new Uint8Array(found.value), revision: found.revision };
   }
@@ -101,20 +107,20 @@ export class NodeReplicatedMap implements ReplicatedMap {
     options: ReadOptions & { prefix?: string; after?: string; limit?: number } = {},
   ): Promise<string[]> {
     const { prefix = "", after = "", limit = KEYS_PER_PAGE } = options;
-    this.#check("keys", options, { ...READ_NAMES, prefix: true, after: true, limit: true });
+    checkNames("keys", options, { ...READ_NAMES, prefix: true, after: true, limit: true });
     checkOptions({ prefix, after, limit }, KEYS_RULES);
     return (await this.#look(options)).keys(prefix, after, limit);
   }
 
   async set(key: string, value: string | Uint8Array, options?: WaitOptions): Promise<number> {
-    this.#check("set", options, WAIT_NAMES);
+    checkNames("set", options, WAIT_NAMES);
     const result = await this.#run({ kind: "set", key, value: bytesOf(value) }, options);
     if (result.kind === "done") return result.revision;
     throw this.#refused(`set ${shown(key)}`, result);
   }
 
   async delete(key: string, options?: WaitOptions): Promise<number | undefined> {
-    this.#check("delete", options, WAIT_NAMES);
+    checkNames("delete", options, WAIT_NAMES);
     const result = await this.#run({ kind: "delete", key }, options);
     if (result.kind === "done") return result.revision;
     if (result.kind === "not-found") return undefined;
@@ -127,7 +133,7 @@ export class NodeReplicatedMap implements ReplicatedMap {
     value: string | Uint8Array | null,
     options?: WaitOptions,
   ): Promise<CompareResult> {
-    this.#check("compareAndSet", options, WAIT_NAMES);
+    checkNames("compareAndSet", options, WAIT_NAMES);
     const bytes = value === null ? null : bytesOf(value);
     const result = await this.#run({ kind: "compare-and-set", key, expected, value: bytes }, options);
     if (result.kind === "done") return { done: true, revision: result.revision };
@@ -136,14 +142,14 @@ export class NodeReplicatedMap implements ReplicatedMap {
   }
 
   watch(options: WatchOptions = {}): AsyncIterableIterator<StateChange> {
-    this.#check("watch", options, { prefix: true, afterRevision: true, signal: true });
+    checkNames("watch", options, { prefix: true, afterRevision: true, signal: true });
     checkOptions({ prefix: options.prefix, afterRevision: options.afterRevision }, WATCH_RULES);
     return this.#context.watches.watch(options, this.revision);
   }
 
   async acquireLease(name: string, options: LeaseOptions): Promise<Lease | undefined> {
     checkObject(options);
-    this.#check("acquireLease", options, { ...WAIT_NAMES, ttlMs: true, holder: true, renew: true });
+    checkNames("acquireLease", options, { ...WAIT_NAMES, ttlMs: true, holder: true, renew: true });
     checkOptions({ renew: options.renew }, LEASE_RULES);
     return await this.#leases.acquire(name, options);
   }
@@ -152,10 +158,6 @@ export class NodeReplicatedMap implements ReplicatedMap {
    * Returns this node's state. Unless `options.stale` is set, first waits until the state contains all
    * acknowledged writes.
    */
-  #check<Options>(call: string, options: Options, names: Names<NonNullable<Options>>): void {
-    warnOfUnknown(this.#context.logger, call, options, names);
-  }
-
   async #look(options: ReadOptions): Promise<MapCopy> {
     if (options.stale !== true) await this.#context.reads.barrier(options);
     const state = this.#context.holder.member?.state;

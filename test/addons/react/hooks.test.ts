@@ -233,13 +233,11 @@ test("useLatest keeps the values that it has when a name is added", async () => 
   expect(renders.filter(([, values]) => values.get("gauge:a") !== "gauge:a")).toEqual([]);
 });
 
-test("the provider and the hooks name an unknown option once", async () => {
-  await using page = await start();
-  const lines = [], options = { logger: { warn: (text) => lines.push(text) } };
-  page.show({ room: () => useChannel("plain", { optimistik: true }), events: () => useEvents("plain") }, {
-    options,
-    tokenin: "frame",
-  });
-  await until("the room", () => page.seen.room?.status === "ready");
-  expect(lines.map((line) => /"(\w+)"/.exec(line)?.[1]).sort()).toEqual(["optimistik", "tokenin"]);
+test("the provider and the hooks refuse an unknown option, but no attribute of a build tool", () => {
+  const Room = ({ options }) => useChannel("plain", options).status;
+  const render = (props, options) => () =>
+    renderToString(h(FlotillaProvider, { url: "/ws", ...props }, h(Room, { options })));
+  expect(render({ tokenin: "frame" })).toThrow('the provider has no option "tokenin"');
+  expect(render({}, { optimistik: true })).toThrow('has no option "optimistik"');
+  expect(render({ "data-component": "App" })()).toBe("loading");
 });
