@@ -5,6 +5,7 @@ import { failureOf } from "./calls.ts";
 import { type Context, lost } from "./context.ts";
 import type { Handlers, Invocation } from "./handlers.ts";
 import type { Origin, Reply } from "./peers.ts";
+import type { State } from "./state.ts";
 import type { Turn } from "./turn.ts";
 
 /** Is called once, as soon as the reply is known. It must not leave before the writes so far are kept. */
@@ -14,6 +15,7 @@ interface Parts {
   readonly key: string;
   readonly turn: Turn;
   readonly handlers: Handlers;
+  readonly state: Pick<State, "changes">;
 }
 
 /** Gets replies from the handlers of an instance, or for a repeated call from its memory. */
@@ -62,7 +64,8 @@ export class Answers {
    * passes it on to `replied` and to all who repeat the call.
    */
   remember(memory: CallMemory, [caller, number]: Origin, replied: Replied): Replied {
-    const { turn } = this.#parts;
+    const { turn, state } = this.#parts;
+    const { changes } = state;
     const add = (): TakenCall => memory.add(caller, number, Math.floor(this.#context.time.wallTime()));
     const call = add();
     const waiting = call.waiting = [replied];
@@ -73,9 +76,9 @@ export class Answers {
     });
     return (reply) => {
       call.waiting = undefined;
-      if (!isDropped) memory.answer(call, reply);
+      if (!isDropped) memory.answer(call, reply, state.changes > changes);
       // Its write would be refused again, and each time the instance would restart.
-      else if (isFailure(reply) && reply.code === "handler-failed") memory.answer(add(), reply);
+      else if (isFailure(reply) && reply.code === "handler-failed") memory.answer(add(), reply, false);
       for (const each of waiting) each(reply);
     };
   }

@@ -1,12 +1,14 @@
 /** Shares a node's memory and the store among actors and their holders: see ../../lib/load/growth.ts. */
 import type { Node } from "../../node/node.ts";
-import type { ByteBudget } from "../../lib/byte_budget.ts";
+import { ByteBudget } from "../../lib/byte_budget.ts";
 import { FlotillaError, shown } from "../../lib/errors.ts";
 import { leavesReserve, Quotas, RESERVE_SHARE, storeHasRoomFor } from "../../lib/load/growth.ts";
 import { openAccount } from "../../lib/load/ledger.ts";
 import { CLOSE } from "../../lib/net/close_codes.ts";
 import type { Closing } from "./peers.ts";
 
+/** So many bytes of messages may wait even if the actors have little memory. */
+export const HELD_BYTES_MIN = 16_777_216;
 /** Growth up to this size is a move. It may use half of the reserve, so that the players of a large actor go on. */
 const MOVE_BYTES = 4_096;
 /** A holder whose other actors take more than this share of the account is refused for good. */
@@ -47,6 +49,8 @@ export interface Shortage {
 
 export class Budget {
   readonly memory: ByteBudget;
+  /** Limits the messages that wait for the links to other nodes, as when each client of a room is sent its whole state. */
+  readonly outgoing: ByteBudget;
   readonly quotas: Quotas;
   readonly #node: Node;
   readonly #byHolder = new Map<string, Set<Held>>();
@@ -54,6 +58,7 @@ export class Budget {
   constructor(node: Node, { memoryBytesMax, userBytesPerHour }: Limits) {
     this.#node = node;
     this.memory = openAccount("actors", memoryBytesMax);
+    this.outgoing = new ByteBudget(Math.max(HELD_BYTES_MIN, this.memory.bytesMax / 4));
     this.quotas = new Quotas(node.clock, userBytesPerHour);
   }
 

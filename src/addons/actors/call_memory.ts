@@ -7,7 +7,10 @@ const CALL_BYTES = 48;
 export const REPEATABLE_MAX = 256;
 /** What the calls with an id may take, with their replies. */
 export const ID_CALLS_BYTES_MAX = 16_777_216;
-/** How many bytes the replies may have that are too long to be stored. The oldest are forgotten. */
+/** A longer reply to a client is _long_. It is only stored if its call has written, and only up to the second length. */
+export const REPLY_LENGTH_MAX = 1_024;
+export const WRITER_REPLY_LENGTH_MAX = 262_144;
+/** How many bytes the long replies may have. The oldest are forgotten. */
 const LONG_REPLIES_BYTES = 4_194_304;
 /** By how many ms the clocks of a caller and of the host may differ. */
 const CLOCK_MARGIN_MS = 1_000;
@@ -18,8 +21,8 @@ interface Rules {
   readonly bytesMax: number;
   /** Whether the oldest callers are forgotten beyond `bytesMax`. Otherwise the memory `isFull`. */
   readonly forgetsEarly: boolean;
-  /** A longer reply is in no record. */
-  readonly storedLengthMax: number;
+  /** A longer reply is long. */
+  readonly shortLengthMax: number;
   /** A reply that is older than this many ms is in no snapshot. */
   readonly snapshotMs: number;
 }
@@ -29,7 +32,7 @@ export const CLIENT_CALLS: Rules = {
   repeatMs: 60_000,
   bytesMax: 4_194_304,
   forgetsEarly: true,
-  storedLengthMax: 1_024,
+  shortLengthMax: REPLY_LENGTH_MAX,
   snapshotMs: 15_000,
 };
 
@@ -38,7 +41,7 @@ export const SERVER_CALLS: Rules = {
   repeatMs: 300_000,
   bytesMax: ID_CALLS_BYTES_MAX,
   forgetsEarly: false,
-  storedLengthMax: Infinity,
+  shortLengthMax: Infinity,
   snapshotMs: Infinity,
 };
 
@@ -49,6 +52,8 @@ export interface TakenCall {
   readonly at: number;
   /** Undefined while its handler runs, if that was cut short, and once the reply is forgotten. */
   reply: Reply | undefined;
+  /** Whether records may have the reply. */
+  isStored: boolean;
   /** Those who wait for its handler. Only set while that runs in this instance. */
   waiting: ((reply: Reply) => void)[] | undefined;
 }
@@ -70,6 +75,11 @@ export class CallMemory {
     this.#rules = rules;
   }
 
+  /** With the long replies. */
+  get allBytes(): number {
+    return this.bytes + this.#longBytes;
+  }
+
   get isFull(): boolean {
     return this.bytes > this.#rules.bytesMax;
   }
@@ -87,7 +97,7 @@ export class CallMemory {
   }
 
   add(caller: string, number: number, at: number): TakenCall {
-    const call: TakenCall = { caller, number, at, reply: undefined, waiting: undefined };
+    const call: TakenCall = { caller, number, at, reply: undefined, isStored: true, waiting: undefined };
     const calls = this.#byCaller.get(caller) ?? [];
     this.#byCaller.delete(caller);
     this.#byCaller.set(caller, calls);
@@ -100,13 +110,15 @@ export class CallMemory {
   }
 
   /** Does nothing if the call was forgotten while its handler ran. */
-  answer(call: TakenCall, reply: Reply): void {
+  answer(call: TakenCall, reply: Reply, hasWritten: boolean): void {
     if (this.find(call.caller, call.number) !== call) return;
     this.#forgetReply(call);
     call.reply = reply;
-    if (this.#isStored(reply)) {
+    const isShort = lengthOf(reply) <= this.#rules.shortLengthMax;
+    call.isStored = isShort || (hasWritten && lengthOf(reply) <= WRITER_REPLY_LENGTH_MAX);
+    if (call.isStored) this.#changed.add(call);
+    if (isShort) {
       this.bytes += lengthOf(reply);
-      this.#changed.add(call);
       return;
     }
     this.#long ??= new Set();
@@ -157,10 +169,6 @@ export class CallMemory {
     call.reply = undefined;
   }
 
-  #isStored(reply: Reply): boolean {
-    return lengthOf(reply) <= this.#rules.storedLengthMax;
-  }
-
   /** Returns the calls for the next record, each with the reply that may be stored. */
   cut(isSnapshot: boolean, now: number): TakenCall[] {
     const { repeatMs, snapshotMs } = this.#rules;
@@ -169,8 +177,7 @@ export class CallMemory {
       : [...this.#changed];
     this.recorded();
     return calls.map((call) => {
-      const isLeftOut = call.reply !== undefined &&
-        (!this.#isStored(call.reply) || (isSnapshot && call.at < now - snapshotMs));
+      const isLeftOut = !call.isStored || (isSnapshot && call.at < now - snapshotMs);
       return isLeftOut ? { ...call, reply: undefined } : call;
     });
   }

@@ -108,7 +108,8 @@ export class Commits {
   schedule(): void {
     if (this.#isScheduled) return;
     this.#isScheduled = true;
-    queueMicrotask(() => {
+    // Libraries report a change in a microtask of their own. What they store there must be in the record of their messages.
+    void Promise.resolve().then().then(() => {
       this.#isScheduled = false;
       this.#step();
     });

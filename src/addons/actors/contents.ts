@@ -225,7 +225,7 @@ function applyCall(memory: CallMemory, [caller, number, at, reply]: StoredCall):
   const known = memory.find(caller, number);
   if (known !== undefined && known.at !== at) memory.remove(known);
   const call = known?.at === at ? known : memory.add(caller, number, at);
-  if (reply !== null) memory.answer(call, reply instanceof Uint8Array ? ownData(reply) : reply);
+  if (reply !== null) memory.answer(call, reply instanceof Uint8Array ? ownData(reply) : reply, true);
 }
 
 /** Null deletes. */

@@ -87,11 +87,19 @@ export class Requests {
         if (!life.isRunning || (call === undefined && !isRepeat)) return resolve(null);
         if (origin !== undefined && !isRepeat && memory.isFull) return reject(this.#tooManyIds());
         this.#open.add(reject);
-        if (isRepeat) return answers.repeat(memory, origin, replied);
+        if (isRepeat) return answers.repeat(memory, origin, (reply) => replied(this.#forRepeat(reply)));
         if (origin !== undefined) replied = answers.remember(memory, origin, replied);
         answers.invoke({ name, call: call as Invocation["call"] }, replied, replyOf);
       });
     });
+  }
+
+  /** No repeat can finish a handler that was cut short. A caller would go on after `node-lost`, until the id has expired. */
+  #forRepeat(reply: Reply): Reply {
+    if (!isFailure(reply) || reply.code !== "node-lost") return reply;
+    const why =
+      "a crash or a handover has cut the handler of this id short; what it had written until then is kept";
+    return carriedError(this.#refusal("handler-failed", why));
   }
 
   #tooManyIds(): FlotillaError {

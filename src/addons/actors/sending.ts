@@ -8,8 +8,8 @@ import { type Context, settlesWithin } from "./context.ts";
 import { type Data, ownData } from "./peers.ts";
 import type { Turn } from "./turn.ts";
 
-/** How many bytes of an instance's messages may wait for a commit, and how many for the end of one `onConnect`. */
-export const HELD_BYTES_MAX = 16_777_216;
+/** How many bytes of messages may wait for the end of one `onConnect`. */
+export const GREETING_BYTES_MAX = 16_777_216;
 const OUTPUT_BYTES = 256;
 /**
  * How long a message may take to a client, in ms: enough for 16 MiB at 256 kbit/s. A client that has stopped reading is
@@ -61,7 +61,7 @@ export class Sending {
 
   /** Delivers a message once all earlier writes are kept. Returns undefined if it has no recipients. */
   send(recipients: readonly Recipient[], given: string | Uint8Array): Message | undefined {
-    const { cluster, memory } = this.#context;
+    const { cluster, memory, budget } = this.#context;
     const { messageBytesMax } = cluster.node.options;
     if (typeof given !== "string" && !isBytes(given)) {
       const rule = `a message must be text or a Uint8Array, not ${shown(given)}; use JSON.stringify()`;
@@ -73,7 +73,7 @@ export class Sending {
       throw this.#refusal("too-large", `a message may have ${messageBytesMax} bytes (messageBytesMax)`);
     }
     if (recipients.length === 0) return undefined;
-    if (this.#heldBytes > HELD_BYTES_MAX) {
+    if (this.#heldBytes > budget.outgoing.bytesMax) {
       throw this.#refusal("backpressure", "too many messages wait; await storage.sync()");
     }
     this.#heldBytes += bytes;
@@ -97,7 +97,7 @@ export class Sending {
     if (phase === "closed" || recipient.hasMissed) return true;
     backlog.push(message);
     recipient.backlogBytes += message.data.length + OUTPUT_BYTES;
-    if (recipient.backlogBytes > HELD_BYTES_MAX) this.#miss(recipient);
+    if (recipient.backlogBytes > GREETING_BYTES_MAX) this.#miss(recipient);
     return true;
   }
 
@@ -158,7 +158,10 @@ export class Sending {
     };
     const ids = recipients.map(({ connection }) => connection.id);
     const options = { acknowledge, timeoutMs: SLOW_CLIENT_MS };
-    const delivery = this.#context.cluster.deliver(ids, data, options).then(check, () => check());
+    const delivery = router.deliver(ids, data, options, this.#context.budget.outgoing).then(
+      check,
+      () => check(),
+    );
     for (const each of recipients) each.delivery = delivery;
     return delivery;
   }

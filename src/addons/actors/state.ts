@@ -59,6 +59,8 @@ interface StateEvents {
 
 export class State implements ActorStorage {
   isDirty = false;
+  /** Counts the changes. */
+  changes = 0;
   /** Set while `view()` runs. A write would have it run again and again. */
   isReadOnly = false;
   readonly #context: Context;
@@ -164,7 +166,7 @@ export class State implements ActorStorage {
   }
 
   get #callBytes(): number {
-    return this.clientCalls.bytes + this.serverCalls.bytes;
+    return this.clientCalls.allBytes + this.serverCalls.allBytes;
   }
 
   get isEmpty(): boolean {
@@ -376,6 +378,7 @@ export class State implements ActorStorage {
 
   changed(): void {
     this.isDirty = true;
+    this.changes++;
     this.#events.changed();
   }
 

@@ -51,6 +51,8 @@ export interface Carrier {
 
 /** One message that the application sends to one or more connections. All recipients share one deadline. */
 export class Delivery implements Message {
+  /** Takes the place of `waitingBytesMax` while the message waits for a full lane, for a sender with a limit of its own. */
+  budget: ByteBudget | undefined = undefined;
   readonly messageId: string | undefined;
   readonly wants: Wants;
   readonly startedAt: number;

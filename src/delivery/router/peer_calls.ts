@@ -193,7 +193,7 @@ export class PeerCalls implements Carrier {
     const group: Group = { calls, open: 0 };
     let bytes = calls[0]?.delivery.payload.byteLength ?? 0;
     for (const call of calls) {
-      if (!call.charge(this.budget, bytes + CALL_OVERHEAD_BYTES)) {
+      if (!call.charge(call.delivery.budget ?? this.budget, bytes + CALL_OVERHEAD_BYTES)) {
         this.#answered(call, "backpressure");
         continue;
       }

@@ -1,3 +1,4 @@
+import type { ByteBudget } from "../../lib/byte_budget.ts";
 import { checkTimeout } from "../../peers/rpc/checks.ts";
 import type { ReplyFrame } from "../../protocol/relayed.ts";
 import type { Outbox } from "../connection/outbox.ts";
@@ -95,17 +96,19 @@ export class ClusterRouter implements LinkService {
    * Sends one message to each of the connections and resolves with the outcome of each, in the order of the
    * list. A connection that is listed twice gets the message once. Rejects with `not-running` after `stop()`.
    * Rejects with `invalid-option` if an option is invalid, if the data are neither text nor bytes, or if
-   * bytes to be sent as text are not valid UTF-8.
+   * bytes to be sent as text are not valid UTF-8. For `budget`, see `Delivery.budget`.
    */
   deliver(
     connectionIds: readonly string[],
     data: string | Uint8Array,
     options: DeliverOptions = {},
+    budget?: ByteBudget,
   ): Promise<Map<string, Outcome>> {
     return new Promise((resolve) => {
       checkConnectionIds("send a message", connectionIds);
       for (const connectionId of connectionIds) checkId("send a message", connectionId);
       const delivery = this.#delivery(data, options);
+      delivery.budget = budget;
       for (const connectionId of new Set(connectionIds)) delivery.add(connectionId);
       this.#send(delivery, options.signal, () => resolve(delivery.outcomes()));
     });

@@ -110,14 +110,13 @@ describe("the library of the guide", () => {
     #sessions = new Map();
     #untold = [];
     #shapes;
-    #changed;
     #timer = setInterval(() => this.#tell(), 5);
 
-    constructor({ initialSnapshot = { shapes: [] }, onCommittedChanges }) {
+    constructor({ initialSnapshot = { shapes: [] } }) {
       this.#shapes = initialSnapshot.shapes;
-      this.#changed = onCommittedChanges;
       SocketRoom.open.add(this);
     }
+    getCurrentDocumentClock = () => this.#shapes.length;
     getCurrentSnapshot = () => ({ shapes: this.#shapes });
     handleSocketConnect = ({ sessionId, socket }) => void this.#sessions.set(sessionId, { socket });
     handleSocketClose = (sessionId) => void this.#sessions.delete(sessionId);
@@ -129,7 +128,6 @@ describe("the library of the guide", () => {
       } else if (session?.isConnected) {
         this.#shapes.push(message);
         this.#untold.push(message);
-        this.#changed();
       }
     }
     #tell() {

@@ -103,6 +103,53 @@ describe("a handler that throws before its first await", () => {
   });
 });
 
+test("a message waits for what its handler's library stores in a microtask", async () => {
+  class Room extends Actor {
+    onMessage(connection, text) {
+      connection.send("saved");
+      queueMicrotask(() => this.storage.set("text", text));
+    }
+  }
+  await using site = await Site.start(1, { room: Room });
+  const { store } = site.nodes[0].cluster.node.logs;
+  const { client, heard } = await site.sdk(site.nodes[0], "room/1");
+  await client.send("first", { acknowledge: true });
+  const write = store.write.bind(store);
+  const gate = Promise.withResolvers();
+  let isWriting = false;
+  store.write = (name, given) => {
+    if (!name.startsWith("./actors/")) return write(name, given);
+    isWriting = true;
+    return gate.promise.then(() => write(name, given));
+  };
+  client.send("second");
+  await until("the write", () => isWriting);
+  await client.channel("none").members().catch(() => {});
+  expect(heard).toEqual(["saved"]);
+  gate.resolve();
+  await until("the message", () => heard.length === 2);
+});
+
+test("clients of another node who are each sent a large state stay connected through a deploy", async () => {
+  class Room extends Actor {
+    onConnect(connection) {
+      connection.send(connection.id.padEnd(2_000_000));
+    }
+    onRequest() {}
+  }
+  await using site = await Site.start(3, { room: Room });
+  const [host, ...others] = site.nodes;
+  await host.all.get("room", "1").request("");
+  const pages = Array.from({ length: 24 }, (_, at) => site.plain(others[at % 2], "room/1"));
+  await Promise.all(pages.map(({ hears }) => hears(1)));
+  await site.stop(host);
+  await Promise.all(pages.map(({ hears }) => hears(2)));
+  expect([pages.filter(({ socket }) => socket.readyState !== WebSocket.OPEN), site.complaints]).toEqual([
+    [],
+    [],
+  ]);
+}, 60_000);
+
 describe("a timer", () => {
   function drawings() {
     const all = [];

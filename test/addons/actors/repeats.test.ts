@@ -76,7 +76,7 @@ describe("a server's call with an id", () => {
     gates[0]();
     expect(await repeated).toBe(5);
     await site.crash();
-    expect([await pay("a"), (await failureOf(pay("b"))).code]).toEqual([5, "node-lost"]);
+    expect([await pay("a"), (await failureOf(pay("b"))).code]).toEqual([5, "handler-failed"]);
     expect([await till.storage(), gates.length]).toEqual([{ total: 10 }, 2]);
   });
 
@@ -123,6 +123,18 @@ describe("a page's call whose socket ends", () => {
     expect([await replies[0], (await replies[1]).length, await page.call("pay", 0)]).toEqual([1, 5_000, 12]);
     gates[0]();
     expect([await replies[2], await till.storage()]).toEqual([12, { total: 12 }]);
+  });
+
+  test("gets a long reply from the next host", async () => {
+    await using site = await Site.start(2, tills().kinds);
+    const till = site.nodes[0].all.get("till", "1");
+    const page = await pageOn(site, site.nodes[0]);
+    page.deafen();
+    const reply = page.call("receipt", 5_000);
+    await until("the call", async () => (await till.storage()).total === 1);
+    await till.repair({});
+    page.cut();
+    expect([(await reply).length, await till.storage()]).toEqual([5_000, { total: 1 }]);
   });
 
   test("fails, and is not run again, if the actor has forgotten it", async () => {
