@@ -4,10 +4,12 @@ import { z } from "zod";
 import { silentLogger } from "../../../mod.ts";
 import { Actor } from "../../../src/addons/actors/mod.ts";
 import { defineEvents, InvalidDataError } from "../../../src/addons/events/mod.ts";
+import { sleep } from "../../../src/lib/clock.ts";
 import { testActors } from "../../../src/testing.ts";
 import { failureOf } from "../../support/log_nodes.ts";
 import { until } from "../../support/until.ts";
 import { Site } from "./site.ts";
+import { inVirtualTime } from "./virtual_site.ts";
 
 const quiet = { logger: silentLogger };
 const tick = () => new Promise((resolve) => setTimeout(resolve));
@@ -175,24 +177,27 @@ describe("a timer", () => {
     ]);
   });
 
-  test("whose write is refused does not throw: its turn is undone, and the clients go on with a new instance", async () => {
-    const { kinds, all } = drawings();
-    await using site = await Site.start(1, kinds);
-    const page = site.plain(site.nodes[0], "drawing/1");
-    await until("the client", () => all[0]?.getConnections().length === 1);
-    await site.nodes[0].all.get("drawing", "1").request("").catch(() => {});
-    all[0].storage.set("kept", 1);
-    await tick();
-    all[0].storage.set("before", 1);
-    all[0].broadcast("saved");
-    all[0].storage.set("when", new Date());
-    all[0].storage.set("after", 1);
-    await until("the next instance", () => all[1]?.getConnections().length === 1);
-    all[1].broadcast("again");
-    await page.hears(1);
-    expect([all[1].storage.keys(), page.heard]).toEqual([["kept"], ["again"]]);
-    expect(site.complaints).toEqual([expect.stringMatching(/refused.*value is a Date/)]);
-  });
+  test(
+    "whose write is refused does not throw: its turn is undone, and the clients go on with a new instance",
+    inVirtualTime(async (site) => {
+      const { kinds, all } = drawings();
+      await site.begin(1, kinds);
+      const page = site.connect(site.nodes[0], "drawing/1");
+      await site.until("the client", () => all[0]?.getConnections().length === 1);
+      await site.nodes[0].all.get("drawing", "1").request("").catch(() => {});
+      all[0].storage.set("kept", 1);
+      await site.sleep();
+      all[0].storage.set("before", 1);
+      all[0].broadcast("saved");
+      all[0].storage.set("when", new Date());
+      all[0].storage.set("after", 1);
+      await site.until("the next instance", () => all[1]?.getConnections().length === 1);
+      all[1].broadcast("again");
+      await page.hears(1);
+      expect([all[1].storage.keys(), page.heard]).toEqual([["kept"], ["again"]]);
+      expect(site.complaints).toEqual([expect.stringMatching(/refused.*value is a Date/)]);
+    }),
+  );
 });
 
 describe("an acknowledged message", () => {
@@ -221,17 +226,19 @@ describe("an acknowledged message", () => {
     expect(await first).toBe("handler-failed");
   });
 
-  test("is none whose host has gone during its handler", async () => {
-    const { kinds, gates } = rooms();
-    await using site = await Site.start(3, kinds);
-    const [host, other] = site.nodes;
-    await host.all.get("room", "1").request("");
-    const { client } = await site.sdk(other, "room/1");
-    const outcome = client.send("lost", { acknowledge: true });
-    await until("the handler", () => gates.length === 1);
-    await site.stop(host, { force: true });
-    expect(await outcome).toBe("node-lost");
-  }, 60_000);
+  test(
+    "is none whose host has gone during its handler",
+    inVirtualTime(async (site) => {
+      const { kinds, gates } = rooms();
+      await site.begin(3, kinds);
+      const [host, other] = site.nodes;
+      await host.all.get("room", "1").request("");
+      const outcome = site.connect(other, "room/1").acknowledged("lost");
+      await site.until("the handler", () => gates.length === 1);
+      await site.stop(host, { force: true });
+      expect(await outcome).toBe("node-lost");
+    }),
+  );
 });
 
 describe("an asynchronous onConnect", () => {
@@ -252,7 +259,7 @@ describe("an asynchronous onConnect", () => {
       async onRequest(text) {
         this.broadcast(`broadcast ${text}`);
         for (const each of this.getConnections()) each.send(`loop ${text}`);
-        await tick();
+        await sleep(this.cluster.node.clock, 0);
         for (const each of this.getConnections()) each.send(`late ${text}`);
       }
       onClose({ userId }, code) {
@@ -262,22 +269,25 @@ describe("an asynchronous onConnect", () => {
     return { kinds: { club: Club }, log, gates };
   }
 
-  test("holds the room back: a member then gets all in order, and a stranger only what it has told her", async () => {
-    const { kinds, log, gates } = clubs();
-    await using site = await Site.start(2, kinds);
-    await site.nodes[0].all.get("club", "1").request("");
-    const bob = site.plain(site.nodes[0], "club/1?user=bob");
-    await bob.hears(1);
-    const eve = site.plain(site.nodes[1], "club/1?user=eve");
-    await eve.hears(1);
-    await site.nodes[0].all.get("club", "1").request("secret");
-    gates[0](true);
-    await bob.hears(5);
-    gates[1](false);
-    expect([await eve.closed, eve.heard]).toEqual([[4403, "no member"], ["wait", "no entry"]]);
-    expect(bob.heard).toEqual(["wait", "broadcast secret", "loop secret", "late secret", "welcome, 2"]);
-    expect(log.slice(-2)).toEqual(["decided eve", "close eve 4403"]);
-  });
+  test(
+    "holds the room back: a member then gets all in order, and a stranger only what it has told her",
+    inVirtualTime(async (site) => {
+      const { kinds, log, gates } = clubs();
+      await site.begin(2, kinds);
+      await site.nodes[0].all.get("club", "1").request("");
+      const bob = site.connect(site.nodes[0], "club/1", "bob");
+      await bob.hears(1);
+      const eve = site.connect(site.nodes[1], "club/1", "eve");
+      await eve.hears(1);
+      await site.nodes[0].all.get("club", "1").request("secret");
+      gates[0](true);
+      await bob.hears(5);
+      gates[1](false);
+      expect([await eve.closed, eve.heard]).toEqual([[4403, "no member"], ["wait", "no entry"]]);
+      expect(bob.heard).toEqual(["wait", "broadcast secret", "loop secret", "late secret", "welcome, 2"]);
+      expect(log.slice(-2)).toEqual(["decided eve", "close eve 4403"]);
+    }),
+  );
 
   test("that a crash has cut short does not make its client count as resumed", async () => {
     const { kinds, log, gates } = clubs();
@@ -346,20 +356,23 @@ describe("a connection", () => {
     expect(await backup()).not.toContain("ann@example.com");
   });
 
-  test("of a dead host gets its onClose, before its user's next onConnect", async () => {
-    await using site = await Site.start(3, { lobby: Lobby });
-    const [host, other] = site.nodes;
-    await site.plain(host, "lobby/1?user=ann").hears(1);
-    await site.plain(host, "lobby/1?user=bob").hears(1);
-    await site.stop(host, { force: true });
-    const again = site.plain(other, "lobby/1?user=ann");
-    await until("her seat", () => again.heard.length > 0, 30_000);
-    const { "left bob": bob, ...rest } = await other.all.get("lobby", "1").storage();
-    expect([bob.slice(0, 2), Object.keys(rest)]).toEqual([[{ seat: 2 }, "127.0.0.1"], [
-      "left ann",
-      "seat ann",
-    ]]);
-  }, 60_000);
+  test(
+    "of a dead host gets its onClose, before its user's next onConnect",
+    inVirtualTime(async (site) => {
+      await site.begin(3, { lobby: Lobby });
+      const [host, other] = site.nodes;
+      await site.connect(host, "lobby/1", "ann").hears(1);
+      await site.connect(host, "lobby/1", "bob").hears(1);
+      await site.stop(host, { force: true });
+      const again = site.connect(other, "lobby/1", "ann");
+      await site.until("her seat", () => again.heard.length > 0);
+      const { "left bob": bob, ...rest } = await other.all.get("lobby", "1").storage();
+      expect([bob.slice(0, 2), Object.keys(rest)]).toEqual([[{ seat: 2 }, "127.0.0.1"], [
+        "left ann",
+        "seat ann",
+      ]]);
+    }),
+  );
 });
 
 describe("an alarm that onStart sets anew", () => {

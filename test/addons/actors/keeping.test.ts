@@ -6,6 +6,7 @@ import { askRedis, someRedis, startRedis, withoutBrokers } from "../../support/r
 import { scale } from "../../support/scale.ts";
 import { until } from "../../support/until.ts";
 import { Site } from "./site.ts";
+import { inVirtualTime } from "./virtual_site.ts";
 
 const MIB = 1_048_576;
 
@@ -205,92 +206,104 @@ test("keeps the writes of a slow onStop when all nodes with folders stop togethe
 }, 30_000);
 
 describe("a handler", () => {
-  test("that stores too much, or no JSON, gets an error and changes nothing", async () => {
-    const { kinds, run } = boxes();
-    await using site = await Site.start(1, kinds);
-    const codeOf = (action) => {
-      try {
-        action();
-      } catch ({ code, message }) {
-        return message.includes("box/1") && code;
+  test(
+    "that stores too much, or no JSON, gets an error and changes nothing",
+    inVirtualTime(async (site) => {
+      const { kinds, run } = boxes();
+      await site.begin(1, kinds);
+      const codeOf = (action) => {
+        try {
+          action();
+        } catch ({ code, message }) {
+          return message.includes("box/1") && code;
+        }
+      };
+      expect(
+        await run(site.nodes[0], "1", async (box) => {
+          const { storage } = box, part = new Uint8Array(MIB - 100);
+          const codes = [undefined, new Map(), { bytes: part }, 1n, new Uint8Array(16 * MIB)].map((value) =>
+            codeOf(() => storage.set("x", value))
+          );
+          for (let at = 0; at < 16; at++) storage.set(`part ${at}`, part), await storage.sync();
+          return [
+            ...codes,
+            codeOf(() => storage.set("x", part)),
+            codeOf(() => box.setAlarm("soon")),
+            codeOf(() => box.broadcast({})),
+            storage.keys("x"),
+          ];
+        }),
+      ).toEqual([
+        ...Array(4).fill("invalid-option"),
+        "too-large",
+        "too-large",
+        "invalid-option",
+        "invalid-option",
+        [],
+      ]);
+    }),
+  );
+
+  test(
+    "that hangs holds up neither other actors nor a deploy, and its caller is told",
+    inVirtualTime(async (site) => {
+      const { kinds, run, hooks } = boxes();
+      hooks.onStop = async ({ storage }) => (await storage.sync(), storage.set("stopped", true));
+      await site.begin(3, kinds);
+      const [a, b] = site.nodes;
+      let signal;
+      const hanging = failureOf(
+        run(a, "1", (box) => (signal = box.signal, box.storage.set("x", 1), new Promise(() => {}))),
+      );
+      expect((await failureOf(run(a, "2", () => new Promise(() => {}), { timeoutMs: 50 }))).code).toBe(
+        "timeout",
+      );
+      expect(await run(a, "3", () => "fine")).toBe("fine");
+      await site.stop(a);
+      expect(site.complaints.join()).toMatch(/stopped before its handlers.*box\/1.*onRequest/);
+      expect(await run(b, "1", ({ storage }) => storage.get("stopped"))).toBe(true);
+      expect([(await hanging).code, signal.aborted, await run(b, "1", ({ storage }) => storage.get("x"))])
+        .toEqual(["node-lost", true, 1]);
+    }),
+  );
+
+  test(
+    "that fails in onStart is not called again at once, on any node, and the log names the actor",
+    inVirtualTime(async (site) => {
+      const { kinds, run, hooks } = boxes();
+      await site.begin(2, kinds);
+      let starts = 0;
+      hooks.onStart = ({ name }) => {
+        if (name === "bad" && starts++ === 0) throw new Error("a fault");
+      };
+      for (const node of site.nodes) {
+        expect((await failureOf(run(node, "bad", () => {}))).code).toBe("handler-failed");
       }
-    };
-    expect(
-      await run(site.nodes[0], "1", async (box) => {
-        const { storage } = box, part = new Uint8Array(MIB - 100);
-        const codes = [undefined, new Map(), { bytes: part }, 1n, new Uint8Array(16 * MIB)].map((value) =>
-          codeOf(() => storage.set("x", value))
-        );
-        for (let at = 0; at < 16; at++) storage.set(`part ${at}`, part), await storage.sync();
-        return [
-          ...codes,
-          codeOf(() => storage.set("x", part)),
-          codeOf(() => box.setAlarm("soon")),
-          codeOf(() => box.broadcast({})),
-          storage.keys("x"),
-        ];
-      }),
-    ).toEqual([
-      ...Array(4).fill("invalid-option"),
-      "too-large",
-      "too-large",
-      "invalid-option",
-      "invalid-option",
-      [],
-    ]);
-  }, 30_000);
+      expect([starts, await run(site.nodes[0], "good", () => "fine"), site.complaints[0]]).toEqual([
+        1,
+        "fine",
+        expect.stringMatching(/box\/bad.*onStart.*a fault/),
+      ]);
+      await site.until(
+        "the next start",
+        async () => await failureOf(run(site.nodes[1], "bad", () => {})) === undefined,
+      );
+    }),
+  );
 
-  test("that hangs holds up neither other actors nor a deploy, and its caller is told", async () => {
-    const { kinds, run, hooks } = boxes();
-    hooks.onStop = async ({ storage }) => (await storage.sync(), storage.set("stopped", true));
-    await using site = await Site.start(3, kinds);
-    const [a, b] = site.nodes;
-    let signal;
-    const hanging = failureOf(
-      run(a, "1", (box) => (signal = box.signal, box.storage.set("x", 1), new Promise(() => {}))),
-    );
-    expect((await failureOf(run(a, "2", () => new Promise(() => {}), { timeoutMs: 50 }))).code).toBe(
-      "timeout",
-    );
-    expect(await run(a, "3", () => "fine")).toBe("fine");
-    await site.stop(a);
-    expect(site.complaints.join()).toMatch(/stopped before its handlers.*box\/1.*onRequest/);
-    expect(await run(b, "1", ({ storage }) => storage.get("stopped"))).toBe(true);
-    expect([(await hanging).code, signal.aborted, await run(b, "1", ({ storage }) => storage.get("x"))])
-      .toEqual(["node-lost", true, 1]);
-  }, 30_000);
-
-  test("that fails in onStart is not called again at once, on any node, and the log names the actor", async () => {
-    const { kinds, run, hooks } = boxes();
-    await using site = await Site.start(2, kinds);
-    let starts = 0;
-    hooks.onStart = ({ name }) => {
-      if (name === "bad" && starts++ === 0) throw new Error("a fault");
-    };
-    for (const node of site.nodes) {
-      expect((await failureOf(run(node, "bad", () => {}))).code).toBe("handler-failed");
-    }
-    expect([starts, await run(site.nodes[0], "good", () => "fine"), site.complaints[0]]).toEqual([
-      1,
-      "fine",
-      expect.stringMatching(/box\/bad.*onStart.*a fault/),
-    ]);
-    await until(
-      "the next start",
-      async () => await failureOf(run(site.nodes[1], "bad", () => {})) === undefined,
-    );
-  });
-
-  test("that fails in onAlarm is called again", async () => {
-    const { kinds, run, rung, hooks } = boxes();
-    await using site = await Site.start(1, kinds, { idleMs: 50 });
-    hooks.onAlarm = async () => {
-      if (rung.length === 1) throw new Error("a fault");
-    };
-    await run(site.nodes[0], "1", (box) => box.setAlarm(new Date()));
-    await until("the second ring", () => rung.length === 2);
-    expect(await run(site.nodes[0], "1", (box) => box.getAlarm())).toBe(null);
-  });
+  test(
+    "that fails in onAlarm is called again",
+    inVirtualTime(async (site) => {
+      const { kinds, run, rung, hooks } = boxes();
+      await site.begin(1, kinds, { idleMs: 50 });
+      hooks.onAlarm = async () => {
+        if (rung.length === 1) throw new Error("a fault");
+      };
+      await run(site.nodes[0], "1", (box) => box.setAlarm(new Date(box.now())));
+      await site.until("the second ring", () => rung.length === 2);
+      expect(await run(site.nodes[0], "1", (box) => box.getAlarm())).toBe(null);
+    }),
+  );
 
   test("runs on a peer for a guest, and for a node that lacks the kind", async () => {
     const { kinds, run } = boxes();

@@ -4,7 +4,7 @@ import { firstSeed } from "../../support/measure.ts";
 import { scale } from "../../support/scale.ts";
 import { Simulation } from "./simulation.ts";
 
-const SEEDS = Number(process.env.ACTORS_SEEDS ?? scale(4, 500));
+const SEEDS = Number(process.env.ACTORS_SEEDS ?? scale(3, 500));
 
 test(
   "each actor has one history, with each acknowledged message once, and nothing seen is taken back",

@@ -263,7 +263,10 @@ export class Banks {
       outcome = await Promise.race([patience.then(() => "timeout"), ...call ? [outcomeOf(call)] : []]);
     }
     this.#serverCalls--;
-    if (["done", "malformed", "handler-failed"].includes(outcome)) this.ended(transfer, outcome);
+    const isCutShort = outcome === "handler-failed" && input.way === "awaits";
+    if (["done", "malformed", "handler-failed"].includes(outcome) && !isCutShort) {
+      this.ended(transfer, outcome);
+    }
   }
 
   ended(transfer, outcome) {
