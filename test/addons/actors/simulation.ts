@@ -163,6 +163,7 @@ export class Simulation extends Site {
       ...this.tables.kindsFor(run.clock, machine.version ?? 1),
       ...this.banks.kindsFor(run.clock, machine.version ?? 1),
     ];
+    run.version = machine.version ?? 1;
     run.node = new ActorNode(run.cluster, new Map(kinds), 1_000, { userBytesPerHour: 1e9 });
     store.write = async (name, given) => {
       if (run.store === "away") throw new FlotillaError("unavailable", "the store is away");

@@ -122,7 +122,7 @@ class Page {
   }
 
   get version() {
-    return this.#socket.machine.version ?? 1;
+    return this.#socket.run.version;
   }
 
   connect(machine) {
@@ -226,7 +226,7 @@ export class Banks {
     if (dice < 3) page.leave(1006);
     else if (dice < 6) this.#planJob(machine);
     else if (dice < 14) page.note(`${page.id}:${++page.notes}`);
-    else if (dice < 26) this.#giveAsServer(this.#newTransfer(page.bank, machine.version));
+    else if (dice < 26) this.#giveAsServer(this.#newTransfer(page.bank, machine.run.version));
     else if (dice < 70) page.give(this.#newTransfer(page.bank, page.version));
   }
 
@@ -256,7 +256,7 @@ export class Banks {
       attempts++
     ) {
       const machine = world.oneOf(
-        world.running.filter(({ version }) => input.memo === undefined || version === 2),
+        world.running.filter(({ run }) => input.memo === undefined || run.version === 2),
       );
       const call = machine?.run.node.finder.get("bank", bank).call("give", input, { id: input.id });
       const patience = sleep(world.clock, world.oneOf([20, 200, 5_000]));
