@@ -11,8 +11,8 @@ import { freePort } from "./free_port.ts";
 import { namedBroker, type SomeBroker } from "./redis.ts";
 import { ServerProcess } from "./server_process.ts";
 
-/** RabbitMQ takes about ten seconds to start on an idle machine. */
-const START_MS_MAX = 90_000;
+/** RabbitMQ takes about ten seconds to start on an idle machine, and has taken 90 on one that was far overloaded. */
+const START_MS_MAX = 240_000;
 /** Debian's server script. The script on the PATH is not usable here: it switches to another system user. */
 const SERVER = "/usr/lib/rabbitmq/bin/rabbitmq-server";
 /**
