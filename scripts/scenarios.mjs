@@ -381,6 +381,13 @@ export const scenarios = {
     onOneRuntime: true,
     short: { "test/addons/hocuspocus/sequences.verify.ts": { env: { DOCUMENTS_SECONDS: "1" } } },
   },
+  hocuspocus: {
+    claim:
+      "The tests of documents pass with the oldest and the newest Hocuspocus and Yjs that the package allows.",
+    usage: "It installs these versions from npm into a temporary folder.",
+    files: ["test/addons/hocuspocus/versions.verify.ts"],
+    onOneRuntime: true,
+  },
   night: {
     claim:
       "On each store, 50,000 clients of all kinds come and go in twenty minutes, beside deploys, kills, tunnels and " +

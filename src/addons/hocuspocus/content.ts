@@ -2,9 +2,7 @@
 import { type Bytes, hex, isBytes, utf8 } from "../../lib/bytes.ts";
 import { isPlainObject } from "../../lib/plain_object.ts";
 import { type Doc, Y } from "../../lib/runtime/packages/yjs.ts";
-
-type SharedType = Doc["share"] extends Map<string, infer Type> ? Type : never;
-type Content = NonNullable<SharedType["_start"]>["content"];
+import { type Element, elementsOf, entriesOf, rootsOf, type SharedType } from "./yjs_adapter.ts";
 
 /** Characters with the same formats, or one other element of a sequence. */
 type Run = { readonly formats: string; text: string } | { readonly formats: string; readonly value: unknown };
@@ -18,8 +16,7 @@ interface Description {
 
 /** Returns the SHA-256 in hex of JSON with sorted keys. It is stored, so a change of this function makes all closed documents seem changed. */
 export function digestOf(doc: Doc): Promise<string> {
-  // A root does not know its class until somebody asks for it, and exists from then on, also if it is empty.
-  const roots = Array.from(doc.share, ([name, root]) => [name, describe(root)] as const)
+  const roots = Array.from(rootsOf(doc), ([name, root]) => [name, describe(root)] as const)
     .filter(([, { keys, runs }]) => Object.keys(keys).length > 0 || runs.length > 0);
   return sha256(utf8(JSON.stringify(sortedObject(roots))));
 }
@@ -29,7 +26,7 @@ export function digestOf(doc: Doc): Promise<string> {
  * values of maps and arrays all count. For a document without any of this, equals `digestOf`.
  */
 export function textDigestOf(doc: Doc): Promise<string> {
-  const roots = Array.from(doc.share, ([name, root]) => [name, withoutFormatting(describe(root))] as const)
+  const roots = Array.from(rootsOf(doc), ([name, root]) => [name, withoutFormatting(describe(root))] as const)
     .filter(([, content]) => content !== "");
   return roots.length === 0 ? digestOf(doc) : sha256(utf8(JSON.stringify(sortedObject(roots))));
 }
@@ -61,9 +58,7 @@ async function sha256(bytes: Bytes): Promise<string> {
 }
 
 function describe(type: SharedType): Description {
-  if (type._map.size === 0) return { keys: {}, runs: runsOf(type) };
-  const entries = [...type._map].filter(([, item]) => !item.deleted);
-  const keys = sortedObject(entries.map(([key, item]) => [key, valuesIn(item.content).at(-1)]));
+  const keys = sortedObject(entriesOf(type).map(([key, element]) => [key, valuesIn(element).at(-1)]));
   return { keys, runs: runsOf(type) };
 }
 
@@ -71,33 +66,40 @@ function runsOf(type: SharedType): Run[] {
   const runs: Run[] = [];
   let active: Map<string, unknown> | undefined;
   let formats = "{}";
-  for (let item = type._start; item !== null; item = item.right) {
-    const { content } = item;
-    if (item.deleted) continue;
-    if (content instanceof Y.ContentFormat) {
+  for (const element of elementsOf(type)) {
+    if (element.kind === "format") {
       active ??= new Map();
-      if (content.value === null) active.delete(content.key);
-      else active.set(content.key, content.value);
+      if (element.value === null) active.delete(element.key);
+      else active.set(element.key, element.value);
       formats = JSON.stringify(canonical(Object.fromEntries(active)));
-    } else if (content instanceof Y.ContentString) {
+    } else if (element.kind === "text") {
       const last = runs.at(-1);
-      if (last !== undefined && "text" in last && last.formats === formats) last.text += content.str;
-      else runs.push({ formats, text: content.str });
+      if (last !== undefined && "text" in last && last.formats === formats) last.text += element.text;
+      else runs.push({ formats, text: element.text });
     } else {
-      for (const value of valuesIn(content)) runs.push({ formats, value });
+      for (const value of valuesIn(element)) runs.push({ formats, value });
     }
   }
   return runs;
 }
 
-function valuesIn(content: Content): unknown[] {
-  if (content instanceof Y.ContentDoc) return [{ guid: content.doc.guid }];
-  if (!(content instanceof Y.ContentType)) {
-    return content.getContent().map((plain: unknown) => ({ plain: canonical(plain) }));
+function valuesIn(element: Element): unknown[] {
+  switch (element.kind) {
+    case "document":
+      return [{ guid: element.guid }];
+    case "type": {
+      const { type } = element;
+      const { keys, runs } = describe(type);
+      return [{ keys, runs, tag: type instanceof Y.XmlElement ? type.nodeName : null }];
+    }
+    case "values":
+    case "embed":
+      return element.values.map((plain) => ({ plain: canonical(plain) }));
+    case "text":
+      return element.text.split("").map((plain) => ({ plain }));
+    case "format":
+      return [];
   }
-  const { type } = content;
-  const { keys, runs } = describe(type);
-  return [{ keys, runs, tag: type instanceof Y.XmlElement ? type.nodeName : null }];
 }
 
 /** Returns a copy that JSON can hold, with sorted keys. */

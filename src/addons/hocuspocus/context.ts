@@ -1,8 +1,8 @@
 import type { ClusterManager } from "../../node/manager.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { within } from "../../lib/within.ts";
-import type { Hocuspocus } from "../../lib/runtime/packages/yjs.ts";
 import type { Budget } from "./budget.ts";
+import type { HocuspocusAdapter } from "./hocuspocus_adapter.ts";
 import { refusal } from "./reasons.ts";
 import type { Stamps } from "./stamps.ts";
 
@@ -11,7 +11,7 @@ export type HookContext = Readonly<Record<string, unknown>>;
 
 export interface Context {
   readonly cluster: ClusterManager;
-  readonly hocuspocus: Hocuspocus;
+  readonly hocuspocus: HocuspocusAdapter;
   readonly budget: Budget;
   readonly stamps: Stamps;
   readonly keepMs: number | undefined;

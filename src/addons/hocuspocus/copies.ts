@@ -2,29 +2,36 @@ import { sleep } from "../../lib/clock.ts";
 import { FlotillaError, hasCode, reasonOf, shown } from "../../lib/errors.ts";
 import { isName } from "../../lib/ids.ts";
 import { within } from "../../lib/within.ts";
-import {
-  type Connection,
-  type Document,
-  type Hocuspocus,
-  type HookName,
-  type HookPayloadByName,
-  Y,
-} from "../../lib/runtime/packages/yjs.ts";
+import { type Connection, type Document, Y } from "../../lib/runtime/packages/yjs.ts";
 import { isOpenElsewhere } from "./audience.ts";
 import { type Context, inTime } from "./context.ts";
 import { type Reason, refusal } from "./reasons.ts";
-import { Copy, DOUBLED } from "./copy.ts";
+import { Copy } from "./copy.ts";
 import { Database, type Probe } from "./database.ts";
 import { eraseLog } from "./erase.ts";
 import { erasedAuthors, isErasedCopy, refusalOfCopy, restores } from "./erased_copies.ts";
 import { SYNC } from "./frames.ts";
-import { contextOf, lastEditorInLog } from "./last_editor.ts";
-import { type LoadPayload, optionsOf, probeOf, type YjsOptions } from "./probe.ts";
+import {
+  type Around,
+  contextOf,
+  flawOf,
+  type Hooks,
+  isFromClient,
+  type Keeper,
+  LOAD_WITHOUT_HOOK,
+  type LoadPayload,
+  type Payloads,
+  type RunHooks,
+  skipsFurtherHooks,
+} from "./hocuspocus_adapter.ts";
+import { lastEditorInLog } from "./last_editor.ts";
+import { optionsOf, probeOf, type YjsOptions } from "./probe.ts";
 import { type EarlyTail, tailOf } from "./reader.ts";
 import { PREFIX, wasErasedBetween } from "./records.ts";
 import { type Relay, relay } from "./relay.ts";
 import { Saves } from "./saves.ts";
 import { stepsFor } from "./weight.ts";
+import { authorsOf } from "./yjs_adapter.ts";
 
 export const NAME_BYTES_MAX = 480;
 /** How long a load waits until the peers relay to it, in ms. Clients return when a node has died, which takes seconds to notice. */
@@ -36,13 +43,6 @@ const CLOSE_MS = 2_000;
 const ENDING_MS = 2_000;
 const ERASED_TOPIC = "flotilla.documents.erased";
 
-/** Keeps Hocuspocus from unloading a document. Without a message, it is not printed. */
-const KEEP = new FlotillaError("conflict", "");
-
-type Payloads = HookPayloadByName<unknown>;
-type Fetching = { configuration?: { fetch?: (payload: object, ...rest: unknown[]) => unknown } };
-type RunHooks = () => Promise<unknown>;
-
 /** What Hocuspocus gets in place of a socket. */
 export interface Watcher {
   connected(connection: Connection, copy: Copy): void;
@@ -50,69 +50,22 @@ export interface Watcher {
   answered(connection: Connection): void;
 }
 
-/**
- * Gives each document of a Hocuspocus a `Copy`. It wraps the method that runs the hooks, because an extension would not
- * hear that a later hook has failed, and could not release a lease then.
- */
-export class Copies {
+/** Gives each document of a Hocuspocus a `Copy`. */
+export class Copies implements Keeper {
   readonly watchers: WeakMap<object, Watcher> = new WeakMap();
   readonly database: Database;
   readonly #context: Context;
-  /** Runs only those of the application. */
-  readonly #hooks: Hocuspocus["hooks"];
   readonly #saves: Saves;
-  /** The names whose load is being repeated without the application's hook. */
-  readonly #doubled = new Set<string>();
   readonly #copies = new WeakMap<Document, Copy>();
   /** Those that have not ended. */
   readonly #open = new Set<Copy>();
-  /** The `connectionConfig` of each load that only asks for a model: see `probeWithoutCopy`. */
-  readonly #modelLoads = new WeakSet<object>();
   readonly #relays = new WeakMap<Document, Relay>();
 
   constructor(context: Context) {
-    const { hocuspocus, cluster } = context;
-    const hooks = hocuspocus.hooks.bind(hocuspocus), open = hocuspocus.openDirectConnection.bind(hocuspocus);
+    const { cluster } = context;
     this.#context = context;
-    this.#hooks = hooks;
     this.database = new Database(context);
     this.#saves = new Saves(context, this.database);
-    hocuspocus.hooks = (name, payload, callback) => {
-      const { connectionConfig, document } = (payload ?? {}) as Partial<LoadPayload>;
-      if (document !== undefined && this.#modelLoads.has(connectionConfig as object)) {
-        // Later, Hocuspocus would tell the application that the model's cursor has left.
-        if (!document.isDestroyed) document.destroy();
-        return Promise.resolve();
-      }
-      const take = name === "onLoadDocument"
-        ? (loaded: unknown) => callback?.(this.#screened(payload, loaded))
-        : callback;
-      const run: RunHooks = () => hooks(name, payload, take);
-      return this.#around[name]?.(payload, run) ?? run();
-    };
-    const load = hocuspocus.loadDocument.bind(hocuspocus);
-    hocuspocus.loadDocument = (name, ...rest) =>
-      load(name, ...rest).catch((thrown: unknown) => {
-        if (thrown !== DOUBLED) throw thrown;
-        this.#doubled.add(name);
-        return load(name, ...rest).finally(() => this.#doubled.delete(name));
-      });
-    // The extension `Database`, and those that extend it, apply what they fetch by themselves.
-    for (const { configuration } of hocuspocus.configuration.extensions as Fetching[]) {
-      const fetch = configuration?.fetch?.bind?.(configuration);
-      if (configuration && fetch) {
-        configuration.fetch = async (payload, ...rest) =>
-          this.#screened(payload, await fetch(payload, ...rest));
-      }
-    }
-    hocuspocus.openDirectConnection = async (name, given) => {
-      const loaded = hocuspocus.documents.get(name);
-      // A server expects to read what another one has written. If the copy ends by that, a new one is loaded.
-      await this.#copies.get(loaded as Document)?.catchUp().catch((thrown: unknown) => {
-        if (!hasCode(thrown, "closed")) throw thrown;
-      });
-      return await open(name, given);
-    };
     cluster.onNodeRequest(ERASED_TOPIC, (data) => {
       const [name, contentType] = JSON.parse(data as string) as [string, string];
       this.#endErased(name, contentType);
@@ -121,14 +74,8 @@ export class Copies {
     cluster.node.lifecycle.beforeStop(() => this.#flush());
   }
 
-  readonly #around: {
-    readonly [Name in HookName]?: (payload: Payloads[Name], run: RunHooks) => Promise<unknown>;
-  } = {
-    onLoadDocument: (payload, run) =>
-      this.#load(payload, this.#doubled.has(payload.documentName) ? () => Promise.resolve() : run),
-    // Hocuspocus would neither use nor destroy the document.
-    afterLoadDocument: ({ document }, run) =>
-      run().catch((thrown) => (document.destroy(), Promise.reject(thrown))),
+  readonly around: Around = {
+    onLoadDocument: (payload, run) => this.#load(payload, run),
     connected: ({ connection }, run) => {
       const copy = this.#copies.get(connection.document) as Copy;
       const holder = this.#context.budget.holders.get(connection);
@@ -144,7 +91,7 @@ export class Copies {
       const holder = budget.holders.get(connection);
       if (copy.erasedAuthors !== undefined) {
         // A page may load its own copy after it has synced.
-        const isRestoring = restores(authorsOf(type, payload), copy.erasedAuthors, document.store.clients);
+        const isRestoring = restores(authorsInSync(type, payload), copy.erasedAuthors, authorsOf(document));
         if (isRestoring) throw refusalOfCopy(copy.name);
       }
       if (type === SYNC.request) return await copy.encoding.turnFor(payload, holder);
@@ -158,21 +105,20 @@ export class Copies {
     onStoreDocument: async (payload, run) => {
       const { document, lastTransactionOrigin: origin } = payload;
       // Hocuspocus queues a save for each debounce, also behind a slow one. The first of them has all edits.
-      const isOfEdit = (origin as { source?: string } | null)?.source === "connection";
-      if (!isOfEdit || this.#copies.get(document)?.isEdited === true) await this.#save(payload, run);
+      if (!isFromClient(origin) || this.#copies.get(document)?.isEdited === true) {
+        await this.#save(payload, run);
+      }
     },
     afterStoreDocument: async ({ document }, run) => document.isDestroyed ? undefined : await run(),
     beforeUnloadDocument: async ({ document }, run) => {
       await run();
       await this.#copies.get(document)?.writer.kept;
       await this.#copies.get(document)?.close();
-      // Hocuspocus unloads by name, and the name may belong to a newer document.
-      if (this.#context.hocuspocus.documents.get(document.name) !== document) throw KEEP;
     },
-    beforeBroadcastStateless: (
-      { document, payload },
-      run,
-    ) => (this.#relays.get(document)?.broadcast(payload), logged(run)),
+    beforeBroadcastStateless: ({ document, payload }, run) => {
+      this.#relays.get(document)?.broadcast(payload);
+      return run();
+    },
     beforeHandleAwareness: async ({ document, connection, states }, run) => {
       await run();
       if (connection === undefined) return;
@@ -182,42 +128,45 @@ export class Copies {
       );
       this.#relays.get(document)?.heardFrom(connection, states.keys());
     },
-    onChange: (_, run) => logged(run),
-    onAwarenessUpdate: (_, run) => logged(run),
-    onStateless: (_, run) => logged(run),
     onDisconnect: (payload, run) => {
       // The credentials of the first client may have expired by the time that the document is closed.
       const copy = this.#copies.get(payload.document);
       const connectionConfig = { isAuthenticated: true, readOnly: false };
       if (copy !== undefined) {
-        copy.probe = probeOf(this.#context, this.#hooks, { ...payload, connectionConfig });
+        copy.probe = probeOf(this.#context, this.#context.hocuspocus.ownHooks, {
+          ...payload,
+          connectionConfig,
+        });
       }
-      return logged(run);
+      return run();
     },
-    afterUnloadDocument: (_, run) => logged(run),
   };
 
-  #screened(payload: object, loaded: unknown): unknown {
-    const copy = this.#copies.get((payload as { document?: Document } | undefined)?.document as Document);
+  screen(document: Document, loaded: unknown): unknown {
+    const copy = this.#copies.get(document);
     return copy === undefined ? loaded : copy.unlessRebuilt(loaded);
+  }
+
+  /** A server expects to read what another one has written. If the copy ends by that, a new one is loaded. */
+  async catchUp(name: string): Promise<void> {
+    await this.#copyOf(name)?.catchUp().catch((thrown: unknown) => {
+      if (!hasCode(thrown, "closed")) throw thrown;
+    });
   }
 
   async #load(payload: LoadPayload, run: RunHooks): Promise<void> {
     const { clock, consumers, logs, tally } = this.#context.cluster.node;
     const { document, documentName: name } = payload;
     checkName(name);
-    if (!(document as unknown instanceof Y.Doc)) {
-      const why =
-        "Hocuspocus and Flotilla have two copies of yjs; install one, and load both by import or both by require";
-      throw this.#explained(new FlotillaError("unsupported", `cannot load a document: ${why}`), name);
-    }
+    const flaw = flawOf(document);
+    if (flaw !== undefined) throw this.#explained(flaw, name);
     // The application's own errors reach the client as they are.
-    const passing = new Set<unknown>([DOUBLED]);
+    const passing = new Set<unknown>([LOAD_WITHOUT_HOOK]);
     const pass = (thrown: unknown): never => {
       passing.add(thrown);
       throw thrown;
     };
-    const hooks: Hocuspocus["hooks"] = (...args) => this.#hooks(...args).catch(pass);
+    const hooks: Hooks = (...args) => this.#context.hocuspocus.ownHooks(...args).catch(pass);
     const probe: Probe = probeOf(this.#context, hooks, payload);
     const { budget } = this.#context;
     const holder = budget.holders.get(payload.connectionConfig);
@@ -272,11 +221,8 @@ export class Copies {
     let running: Promise<unknown> | undefined, skip: unknown;
     const repeat = (): void => this.#saves.repeat(name, lastContext), saved = this.#saves.begin(name);
     const mayHaveOverwritten = (): void => (copy.writer.markUnsaved(), repeat());
-    // With this error, a hook says that it has stored the document, and that no other needs to.
     const runHooks: RunHooks = () =>
-      running = run().catch((thrown) =>
-        thrown?.name === "SkipFurtherHooksError" ? skip = thrown : Promise.reject(thrown)
-      );
+      running = run().catch((thrown) => skipsFurtherHooks(thrown) ? skip = thrown : Promise.reject(thrown));
     try {
       if (await copy.save(runHooks, this.#saves.counts(lastContext))) saved();
       else mayHaveOverwritten();
@@ -290,27 +236,14 @@ export class Copies {
     if (skip !== undefined) throw skip;
   }
 
-  /**
-   * Resolves with a probe of a document that this node need not have open. Only a load shows the class of Hocuspocus's
-   * documents, and their options. So this begins one, whose empty document is the probe's model, and which opens nothing.
-   */
+  /** Resolves with a probe of a document that this node need not have open. */
   async probeWithoutCopy(name: string, context: unknown): Promise<{ probe: Probe; options: YjsOptions }> {
-    const { hocuspocus: instance } = this.#context;
-    const request = new Request("http://localhost");
-    const modelConfig = { isAuthenticated: true, readOnly: true };
-    this.#modelLoads.add(modelConfig);
-    const document = await instance.loadDocument(name, request, "server", modelConfig, context);
-    const probe = probeOf(this.#context, this.#hooks, {
-      instance,
-      context,
-      document,
-      documentName: name,
-      socketId: "server",
-      connectionConfig: { ...modelConfig },
-      requestHeaders: request.headers,
-      requestParameters: new URLSearchParams(),
-    });
-    return { probe, options: optionsOf(document) };
+    const { hocuspocus } = this.#context;
+    const payload = await hocuspocus.modelLoad(name, context);
+    return {
+      probe: probeOf(this.#context, hocuspocus.ownHooks, payload),
+      options: optionsOf(payload.document),
+    };
   }
 
   /** Resolves with undefined if the document has no last editor, or if this node cannot read her context. */
@@ -357,9 +290,10 @@ export class Copies {
     const erased = await erasedAuthors(this.#context, name).catch(explain);
     const brought = erased && await stateVector();
     if (erased === undefined || brought === undefined) return;
-    const isCopy = await isErasedCopy(this.#context, name, erased, authorsOf(SYNC.request, brought)).catch(
-      explain,
-    );
+    const isCopy = await isErasedCopy(this.#context, name, erased, authorsInSync(SYNC.request, brought))
+      .catch(
+        explain,
+      );
     if (isCopy) throw refusalOfCopy(name);
   }
 
@@ -372,10 +306,9 @@ export class Copies {
   /** Saves what the clients have left behind. The shutdown waits for that until its deadline. */
   async #flush(): Promise<void> {
     const { hocuspocus, cluster: { node: { clock, lifecycle } } } = this.#context;
-    const isSaving = ({ document, name }: Copy): boolean =>
-      document.saveMutex.isLocked() || hocuspocus.debouncer.isDebounced(`onStoreDocument-${name}`);
+    const isSaving = ({ document }: Copy): boolean => hocuspocus.isSaving(document);
     do {
-      hocuspocus.flushPendingStores();
+      hocuspocus.flushSaves();
       await Promise.allSettled(Array.from(this.#open.values(), ({ writer }) => writer.kept));
       await sleep(clock, IDLE_CHECK_MS);
     } while (!lifecycle.hasStopped && this.#open.values().some(isSaving));
@@ -386,13 +319,8 @@ export class Copies {
   }
 }
 
-/** Hocuspocus logs the error of such a hook, and then leaves a rejection unhandled, which would end the process. */
-function logged(run: RunHooks): Promise<unknown> {
-  return run().catch(() => {});
-}
-
 /** Returns the authors in a client's state vector or update. A malformed one has none, and is refused later. */
-function authorsOf(type: number, payload: Uint8Array): number[] {
+function authorsInSync(type: number, payload: Uint8Array): number[] {
   try {
     return [...(type === SYNC.request ? Y.decodeStateVector(payload) : Y.parseUpdateMeta(payload).to).keys()];
   } catch {

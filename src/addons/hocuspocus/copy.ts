@@ -1,6 +1,6 @@
 import { isBytes } from "../../lib/bytes.ts";
 import { sleep, type Timer } from "../../lib/clock.ts";
-import { FlotillaError, hasCode, reasonOf, shown } from "../../lib/errors.ts";
+import { hasCode, reasonOf, shown } from "../../lib/errors.ts";
 import { STEPS_PER_MS } from "../../lib/load/time_share.ts";
 import { Changes } from "../../store/log/changes.ts";
 import { type Doc, type Document, Y } from "../../lib/runtime/packages/yjs.ts";
@@ -14,7 +14,8 @@ import type { Database, Probe } from "./database.ts";
 import { Encoding } from "./encoding.ts";
 import { erasedAuthors } from "./erased_copies.ts";
 import { Footprint } from "./footprint.ts";
-import { contextOf, LastEditor } from "./last_editor.ts";
+import { contextOf, LOAD_WITHOUT_HOOK, localOrigin, REMOTE } from "./hocuspocus_adapter.ts";
+import { LastEditor } from "./last_editor.ts";
 import { underLease } from "./lease.ts";
 import { optionsOf } from "./probe.ts";
 import { type EarlyTail, Reader } from "./reader.ts";
@@ -31,6 +32,7 @@ import {
   wasErasedBetween,
 } from "./records.ts";
 import { Writer } from "./writer.ts";
+import { authorsOf, hasWaitingUpdate, isUnwritten } from "./yjs_adapter.ts";
 
 /** A log may have twice the size of its document and this many bytes, before a save takes a snapshot. */
 export const SLACK_BYTES = 65_536;
@@ -46,12 +48,6 @@ const WHY_ENDED: Partial<Record<Reason, string>> = {
   "document-erased": "it was erased",
   "memory-limit": "this node has no memory for it; raise memoryBytesMax",
 };
-
-/** The origin of what other nodes have sent. By its `source`, Hocuspocus knows not to store it. */
-export const REMOTE = { source: "redis" } as const;
-
-/** Ends a load whose hook has written its row over the document. Without a message, Hocuspocus does not print it. */
-export const DOUBLED: FlotillaError = new FlotillaError("conflict", "");
 
 /** Joins one `Document` of Hocuspocus to its log: see README.md. It ends when the document is destroyed. */
 export class Copy {
@@ -131,7 +127,7 @@ export class Copy {
 
   // --- Loading and saving ---
 
-  /** Applies the log, runs the application's `onLoadDocument`, and appends what that has added. May reject with `DOUBLED`. */
+  /** Applies the log, runs the application's `onLoadDocument`, and appends what that has added. May reject with `LOAD_WITHOUT_HOOK`. */
   async load(runHooks: () => Promise<unknown>, early: EarlyTail | undefined): Promise<void> {
     const { clock } = this.#context.cluster.node;
     const read = (): Promise<unknown> => patiently(clock, () => this.catchUp());
@@ -197,7 +193,8 @@ export class Copy {
     );
     document.off("update", collect);
     const mayRepeat = wasFilled && added.length > 0 && additions.collide;
-    if (mayRepeat && await this.probe((loaded) => additions.repeat(loaded))) throw DOUBLED;
+    // The hook has written its row over the document, which Yjs cannot take back.
+    if (mayRepeat && await this.probe((loaded) => additions.repeat(loaded))) throw LOAD_WITHOUT_HOOK;
     return added;
   }
 
@@ -207,8 +204,8 @@ export class Copy {
    */
   unlessRebuilt(loaded: unknown): unknown {
     if (!this.#isFilled || !(loaded instanceof Y.Doc || isBytes(loaded))) return loaded;
-    const authors = isBytes(loaded) ? Y.parseUpdateMeta(loaded).to.keys() : loaded.store.clients.keys();
-    return authors.some((author) => this.document.store.clients.has(author)) ? loaded : undefined;
+    const authors = isBytes(loaded) ? Y.parseUpdateMeta(loaded).to.keys() : authorsOf(loaded).keys();
+    return authors.some((author) => authorsOf(this.document).has(author)) ? loaded : undefined;
   }
 
   get #isFilled(): boolean {
@@ -220,8 +217,7 @@ export class Copy {
   }
 
   get #isEmpty(): boolean {
-    const { clients, pendingStructs } = this.document.store;
-    return clients.size === 0 && pendingStructs === null;
+    return isUnwritten(this.document);
   }
 
   /**
@@ -310,7 +306,7 @@ export class Copy {
   }
 
   async #writeNote(isClosed: boolean): Promise<void> {
-    const { clock, logger } = this.#context.cluster.node;
+    const { hocuspocus, cluster: { node: { logger } } } = this.#context;
     const textDigestOfLog = (): Promise<string> => this.catchUp().then(() => textDigestOf(this.document));
     try {
       await this.writer.kept;
@@ -322,7 +318,7 @@ export class Copy {
       return logger.debug("cannot compare a document with the database", fields);
     }
     // By then, Hocuspocus has unloaded a closed document, unless a client has come meanwhile.
-    clock.timer(0, () => {
+    hocuspocus.afterUnload(() => {
       this.#notes--;
       this.#reopen();
     });
@@ -344,7 +340,7 @@ export class Copy {
 
   readonly #take = (records: readonly LogRecord[]): void => {
     if (!this.#isOwnLog(this.#reader)) return;
-    const updates: Uint8Array[] = [], { pendingStructs, pendingDs } = this.document.store;
+    const updates: Uint8Array[] = [];
     for (const record of records) {
       if (record.writer === this.writer.id) this.#ownOffset = record.offset;
       else {
@@ -353,7 +349,7 @@ export class Copy {
       }
     }
     // Yjs holds a client's update back until it has what that builds on, and then emits both as one.
-    this.#apply(updates, pendingStructs === null && pendingDs === null ? REMOTE : { source: "local" });
+    this.#apply(updates, hasWaitingUpdate(this.document) ? localOrigin() : REMOTE);
   };
 
   #apply(updates: readonly Uint8Array[], origin: object, doc: Doc = this.document): void {
@@ -426,10 +422,7 @@ export class Copy {
   /** Closes the document for its clients, and makes Hocuspocus forget it without a save. */
   end(reason: Reason): void {
     if (this.signal.aborted) return;
-    const { document, name } = this, { documents } = this.#context.hocuspocus;
     this.fate = reason;
-    for (const connection of document.getConnections()) connection.close({ code: 1000, reason });
-    if (documents.get(name) === document) documents.delete(name);
-    document.destroy();
+    this.#context.hocuspocus.discard(this.document, reason);
   }
 }

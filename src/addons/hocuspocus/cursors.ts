@@ -1,4 +1,5 @@
 import type { Connection, Document } from "../../lib/runtime/packages/yjs.ts";
+import { cursorsOf } from "./hocuspocus_adapter.ts";
 
 /**
  * Ties each cursor to the connection that it has last come from. Hocuspocus does that only for a cursor that is new to
@@ -24,10 +25,10 @@ export class Cursors {
   assign(clients: Iterable<number>, owner?: Connection): void {
     for (const client of clients) {
       const earlier = this.#owners.get(client);
-      if (earlier !== undefined) this.#document.getClients(earlier).delete(client);
+      if (earlier !== undefined) cursorsOf(this.#document, earlier).delete(client);
       this.#owners.delete(client);
       if (owner === undefined || !this.#document.hasConnection(owner)) continue;
-      this.#document.getClients(owner).add(client);
+      cursorsOf(this.#document, owner).add(client);
       this.#owners.set(client, owner);
     }
   }

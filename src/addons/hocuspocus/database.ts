@@ -22,6 +22,7 @@ import {
   savedUpTo,
   typeAfterReplacement,
 } from "./records.ts";
+import { authorsOf, sharesAuthor } from "./yjs_adapter.ts";
 
 /** How long the content of a replaced document is kept, in ms: a day. */
 export const REPLACED_MS = 86_400_000;
@@ -45,9 +46,7 @@ export class Database {
   /** False without a hook that loads, and beside a node that would keep a sealed document open without saying so. */
   get isComparable(): boolean {
     const { cluster, hocuspocus } = this.#context;
-    const hasHook = hocuspocus.configuration.extensions.some(({ onLoadDocument }) =>
-      onLoadDocument !== undefined
-    );
+    const hasHook = hocuspocus.hasHook("onLoadDocument");
     return hasHook && cluster.node.links.allPeersHave(DOCUMENT_DIGESTS);
   }
 
@@ -124,7 +123,7 @@ export class Database {
       PREFIX + name,
       (logged, latestDigest) =>
         latestDigest && probe(async (loaded) => {
-          const merges = loaded.store.clients.keys().some((client) => logged.store.clients.has(client));
+          const merges = sharesAuthor(loaded, authorsOf(logged));
           const [digest, text] = await digestsOf(loaded);
           const isKnown = digest === latestDigest || text === await textDigestOf(logged);
           return merges || isKnown ? undefined : latestDigest;
@@ -198,5 +197,5 @@ function digestsOf(doc: Doc): Promise<[digest: string, text: string]> {
 
 /** Returns undefined for a document that nobody has written to. */
 function stateOf(doc: Doc): Uint8Array | undefined {
-  return doc.store.clients.size === 0 ? undefined : Y.encodeStateAsUpdate(doc);
+  return authorsOf(doc).size === 0 ? undefined : Y.encodeStateAsUpdate(doc);
 }

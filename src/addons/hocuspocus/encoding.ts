@@ -4,7 +4,8 @@ import { type Document, Y } from "../../lib/runtime/packages/yjs.ts";
 import type { Context } from "./context.ts";
 import type { Footprint } from "./footprint.ts";
 import { frameOf, SYNC, TYPES } from "./frames.ts";
-import { stepsFor, structsIn } from "./weight.ts";
+import { stepsFor } from "./weight.ts";
+import { authorsOf, clockOf, structsIn } from "./yjs_adapter.ts";
 
 /** Hocuspocus encodes a smaller document for each newcomer. */
 const SHARED_BYTES_MIN = 65_536;
@@ -63,10 +64,10 @@ export class Encoding {
     const known = Y.decodeStateVector(stateVector);
     let all = 0;
     let lacking = 0;
-    for (const client of this.#document.store.clients.keys()) {
-      const clock = Y.getState(this.#document.store, client);
+    for (const author of authorsOf(this.#document).keys()) {
+      const clock = clockOf(this.#document, author);
       all += clock;
-      lacking += Math.max(clock - (known.get(client) ?? 0), 0);
+      lacking += Math.max(clock - (known.get(author) ?? 0), 0);
     }
     const deletionSteps = DELETIONS_SHARE * stepsFor(structsIn(this.#document), 0);
     return this.#context.budget.turn(

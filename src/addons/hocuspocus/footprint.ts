@@ -4,7 +4,8 @@ import { type Document, Y } from "../../lib/runtime/packages/yjs.ts";
 import type { Holding } from "./budget.ts";
 import type { Context } from "./context.ts";
 import { refusal } from "./reasons.ts";
-import { bytesDeletedBy, stepsFor, STRUCT_BYTES, structsIn, weigh, type Weight } from "./weight.ts";
+import { stepsFor, STRUCT_BYTES, weigh, type Weight } from "./weight.ts";
+import { bytesDeletedBy, clockOf, structsIn } from "./yjs_adapter.ts";
 
 /** The most that the state of one cursor may have, as JSON. */
 export const CURSOR_BYTES_MAX = 65_536;
@@ -185,10 +186,11 @@ export class Footprint implements Holding {
 
   /** A provider may send an edit twice: from its queue, and in its answer. */
   #newsIn(update: Uint8Array): { news: Uint8Array; weight: Weight } {
-    const { store } = this.#document;
     try {
       const weight = weigh(update);
-      const isNew = weight.from.entries().every(([client, clock]) => clock >= Y.getState(store, client));
+      const isNew = weight.from.entries().every(([author, clock]) =>
+        clock >= clockOf(this.#document, author)
+      );
       if (isNew) return { news: update, weight };
       const news = Y.diffUpdate(update, Y.encodeStateVector(this.#document));
       return { news, weight: weigh(news) };

@@ -1,15 +1,14 @@
 import { reasonOf, shown } from "../../lib/errors.ts";
-import type { Connection, Hocuspocus, HookPayloadByName } from "../../lib/runtime/packages/yjs.ts";
+import type { Connection } from "../../lib/runtime/packages/yjs.ts";
 import { holderOf } from "../../server/sockets/connection_limiter.ts";
 import type { Context } from "./context.ts";
 import type { Copies } from "./copies.ts";
+import type { Around, Guard, Payloads, RunHooks } from "./hocuspocus_adapter.ts";
 import { Pass, type Visitor } from "./pass.ts";
 import { SignIn, type SignInPayload } from "./sign_in.ts";
 
-type Payloads = HookPayloadByName<unknown>;
-
 /** Gives each client of each document a `Pass`, and lets no message through without it. */
-export class Gate {
+export class Gate implements Guard {
   /** The sockets of Flotilla's route, by the request that Hocuspocus has got for each. */
   readonly visitors: WeakMap<Request, Visitor> = new WeakMap();
   readonly #context: Context;
@@ -17,44 +16,26 @@ export class Gate {
   readonly #signIn: SignIn;
   /** By the `connectionConfig` of a sign-in, and later by its `Connection`. */
   readonly #passes = new WeakMap<object, Pass>();
-  /** The documents whose load has just failed. */
-  readonly #failedLoads = new Set<string>();
 
   constructor(context: Context, copies: Copies) {
-    const { hocuspocus } = context;
-    const hooks: Hocuspocus["hooks"] = hocuspocus.hooks.bind(hocuspocus);
-    const closeHere = hocuspocus.closeConnections.bind(hocuspocus);
     this.#context = context;
     this.#copies = copies;
-    this.#signIn = new SignIn(context, hooks);
-    hocuspocus.hooks = (name, payload, callback) => {
-      const run = (): Promise<unknown> => hooks(name, payload, callback);
-      switch (name) {
-        case "onAuthenticate":
-          return this.#admit(payload as SignInPayload, (added) => callback?.(added)) ?? run();
-        case "connected":
-          this.#begin(payload as Payloads["connected"]);
-          return run();
-        // The second comes last before an edit is applied, and the application's hooks may have taken long.
-        case "beforeHandleMessage":
-        case "beforeSync":
-          return run().then(() =>
-            this.#passes.get((payload as { connection: Connection }).connection)?.confirm()
-          );
-        case "onLoadDocument":
-          return run().catch((thrown: unknown) => {
-            this.#failedLoads.add((payload as Payloads["onLoadDocument"]).documentName);
-            throw thrown;
-          });
-        default:
-          return run();
-      }
-    };
-    hocuspocus.closeConnections = (name) => {
-      closeHere(name);
-      // Hocuspocus itself calls this after a failed load, which concerns no other node.
-      if (name && !this.#failedLoads.delete(name)) this.#closeEverywhere(name);
-    };
+    this.#signIn = new SignIn(context);
+  }
+
+  readonly around: Around = {
+    onAuthenticate: (payload, run, give) => this.#admit(payload as SignInPayload, give) ?? run(),
+    connected: (payload, run) => {
+      this.#begin(payload);
+      return run();
+    },
+    beforeHandleMessage: ({ connection }, run) => this.#confirmAfter(run, connection),
+    // This comes last before an edit is applied, and the application's hooks may have taken long.
+    beforeSync: ({ connection }, run) => this.#confirmAfter(run, connection),
+  };
+
+  #confirmAfter(run: RunHooks, connection: Connection): Promise<void> {
+    return run().then(() => this.#passes.get(connection)?.confirm());
   }
 
   /** Returns undefined for a socket that the application has given to Hocuspocus itself. */
@@ -88,7 +69,7 @@ export class Gate {
     pass.begin(connection);
   }
 
-  #closeEverywhere(name: string): void {
+  closeEverywhere(name: string): void {
     const { bans, logger } = this.#context.cluster.node;
     bans.closeDocument(name).catch((thrown: unknown) => {
       logger.warn("cannot close a document on the other nodes: call closeConnections() again", {

@@ -54,9 +54,3 @@ export class LastEditor {
     return (await this.#stamps.open(this.#name, this.stamp))?.context ?? this.#loader;
   }
 }
-
-/** Returns the context in the origin of a transaction. That of a server's own edit may have none. */
-export function contextOf(origin: unknown): unknown {
-  const { connection, context } = (origin ?? {}) as { connection?: { context?: unknown }; context?: unknown };
-  return connection?.context ?? context;
-}

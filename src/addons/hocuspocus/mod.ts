@@ -12,9 +12,9 @@
  * @module
  */
 import type { ClusterManager } from "../../node/manager.ts";
-import { FlotillaError, shown } from "../../lib/errors.ts";
+import { FlotillaError } from "../../lib/errors.ts";
 import { TIMER_MS_MAX } from "../../lib/limits.ts";
-import { callable, checkOptions, having, whole } from "../../lib/option_rules.ts";
+import { callable, checkOptions, whole } from "../../lib/option_rules.ts";
 import { USER_BYTES_PER_HOUR_DEFAULT } from "../../lib/load/growth.ts";
 import type { Doc, Hocuspocus } from "../../lib/runtime/packages/yjs.ts";
 import type { ServedProtocol } from "../../server/protocols.ts";
@@ -24,10 +24,12 @@ import type { HookContext } from "./context.ts";
 import { Copies } from "./copies.ts";
 import { ADDRESS_BYTES_MAX } from "./frames.ts";
 import { Gate } from "./gate.ts";
+import { HocuspocusAdapter } from "./hocuspocus_adapter.ts";
 import { serveOperators } from "./operators.ts";
 import { routesOf } from "./routes.ts";
 import { Stamps } from "./stamps.ts";
 import { type DocumentList, type DocumentListOptions, Upkeep } from "./upkeep.ts";
+import { checkYjs } from "./yjs_adapter.ts";
 
 export type { DocumentList, DocumentListOptions, ListedDocument } from "./upkeep.ts";
 
@@ -98,7 +100,8 @@ export interface Documents extends ServedProtocol {
  * Joins a Hocuspocus 4 to those of the other nodes. Call it once for each node, before any document is opened. If it has
  * the hook `onAuthenticate`, that decides who may open a document. Otherwise `authenticate` and `authorize` do.
  *
- * @throws FlotillaError `invalid-option`, or `conflict` if the node has documents already
+ * @throws FlotillaError `invalid-option`, `conflict` if the node has documents already, or `unsupported` if this
+ * version of Hocuspocus or Yjs lacks a member that Flotilla uses
  */
 export function documents<Context>(
   cluster: ClusterManager,
@@ -117,11 +120,8 @@ export function documents<Context>(
     hookTimeoutMs: [whole(1, TIMER_MS_MAX), "whole milliseconds above 0"],
     userId: [callable, "a function"],
   });
-  if (!having("handleConnection", "flushPendingStores")(hocuspocus) || hocuspocus.documents.size > 0) {
-    const rule =
-      "pass a new Hocuspocus() of @hocuspocus/server 4 that has no document open, and not a Server";
-    throw new FlotillaError("invalid-option", `cannot share the documents of ${shown(hocuspocus)}: ${rule}`);
-  }
+  const adapter = new HocuspocusAdapter(hocuspocus, cluster.node);
+  checkYjs();
   if (served.has(cluster)) {
     const rule = "call documents() once for each node, and tell kinds of documents apart by their names";
     throw new FlotillaError("conflict", `cannot share the documents of a second Hocuspocus: ${rule}`);
@@ -134,9 +134,19 @@ export function documents<Context>(
   const { userBytesPerHour = Math.max(USER_BYTES_PER_HOUR_DEFAULT, 2 * documentBytesMax) } = options;
   const budget = new Budget(cluster.node, options.memoryBytesMax, userBytesPerHour);
   const stamps = new Stamps(cluster.node.store.secrets(), cluster.node.random);
-  const context = { cluster, hocuspocus, budget, stamps, keepMs, documentBytesMax, hookTimeoutMs, userIdOf };
+  const context = {
+    cluster,
+    hocuspocus: adapter,
+    budget,
+    stamps,
+    keepMs,
+    documentBytesMax,
+    hookTimeoutMs,
+    userIdOf,
+  };
   const copies = new Copies(context);
   const gate = new Gate(context, copies);
+  adapter.install(gate, copies);
   const upkeep = new Upkeep(context, copies);
   serveOperators(context, copies, upkeep);
   return {

@@ -8,6 +8,7 @@ import type { DocumentContent } from "../../node/observe/contract.ts";
 import type { Context } from "./context.ts";
 import type { Copies } from "./copies.ts";
 import type { Upkeep } from "./upkeep.ts";
+import { elementsOf, keysEverSetIn, rootsOf } from "./yjs_adapter.ts";
 
 export function serveOperators({ cluster, hocuspocus }: Context, copies: Copies, upkeep: Upkeep): void {
   offer(cluster, "documents", {
@@ -20,22 +21,19 @@ export function serveOperators({ cluster, hocuspocus }: Context, copies: Copies,
 
 function contentOf(name: string, doc: Doc | undefined): DocumentContent {
   if (doc === undefined) throw new FlotillaError("not-found", `there is no document ${shown(name)}`);
-  const roots = Array.from(doc.share.keys(), (key) => [key, rootOf(doc, key).toJSON()]);
+  const roots = Array.from(rootsOf(doc).keys(), (key) => [key, rootOf(doc, key).toJSON()]);
   const content = JSON.parse(JSON.stringify(Object.fromEntries(roots), withinJson));
   return { name, content, base64: toBase64(Y.encodeStateAsUpdate(doc) as Bytes) };
 }
 
-/** An update does not say which class a root has, so its first item decides. */
+/** An update does not say which class a root has, so its first element decides. */
 function rootOf(doc: Doc, key: string): { toJSON(): unknown } {
   const root = doc.get(key);
-  let first = root._start;
-  while (first?.deleted === true) first = first.right;
-  if (first === null) return root._map.size > 0 ? doc.getMap(key) : doc.getText(key);
-  const { content } = first;
-  const isText = [Y.ContentString, Y.ContentFormat, Y.ContentEmbed].some((Class) => content instanceof Class);
-  if (isText) return doc.getText(key);
-  const isXml = content instanceof Y.ContentType &&
-    (content.type instanceof Y.XmlElement || content.type instanceof Y.XmlText);
+  const [first] = elementsOf(root);
+  if (first === undefined) return keysEverSetIn(root).size > 0 ? doc.getMap(key) : doc.getText(key);
+  if (first.kind === "text" || first.kind === "format" || first.kind === "embed") return doc.getText(key);
+  const isXml = first.kind === "type" &&
+    (first.type instanceof Y.XmlElement || first.type instanceof Y.XmlText);
   return isXml ? doc.getXmlFragment(key) : doc.getArray(key);
 }
 

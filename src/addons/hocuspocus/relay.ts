@@ -2,11 +2,11 @@
 import { type Bytes, concatBytes, fromUtf8, getUint48, setUint48, utf8 } from "../../lib/bytes.ts";
 import { reasonOf, shown } from "../../lib/errors.ts";
 import { awarenessProtocol } from "../../lib/runtime/packages/y_awareness.ts";
-import type { Connection } from "../../lib/runtime/packages/yjs.ts";
 import { audienceOf } from "./audience.ts";
 import type { Context } from "./context.ts";
-import { type Copy, REMOTE } from "./copy.ts";
+import type { Copy } from "./copy.ts";
 import { Cursors } from "./cursors.ts";
+import { connectionOf, cursorsOf, isCursorTimeout, REMOTE } from "./hocuspocus_adapter.ts";
 
 /** A message has one of these bytes, the id of the sending copy in six bytes, and its body. */
 const CURSORS = 0, WHO_IS_THERE = 1, STATELESS = 2;
@@ -42,7 +42,7 @@ export function relay({ cluster: { node } }: Context, copy: Copy): Relay {
     if (getUint48(message, 1) === id) return;
     if (message[0] === CURSORS) awarenessProtocol.applyAwarenessUpdate(awareness, body, REMOTE);
     else if (message[0] === WHO_IS_THERE) {
-      const own = document.getConnections().flatMap((connection) => [...document.getClients(connection)]);
+      const own = document.getConnections().flatMap((connection) => [...cursorsOf(document, connection)]);
       sendCursors([...own, awareness.clientID].filter((client) => awareness.states.has(client)));
     } else if (message[0] === STATELESS) {
       const payload = fromUtf8(body);
@@ -50,10 +50,10 @@ export function relay({ cluster: { node } }: Context, copy: Copy): Relay {
     }
   });
   awareness.on("update", ({ added, updated, removed }: Change, origin: unknown) => {
-    cursors.assign([...added, ...updated], (origin as { connection?: Connection } | null)?.connection);
+    cursors.assign([...added, ...updated], connectionOf(origin));
     cursors.assign(removed);
     // Each node times out the cursors of a crashed one by itself.
-    if (origin !== REMOTE && origin !== "timeout" && !signal.aborted) {
+    if (origin !== REMOTE && !isCursorTimeout(origin) && !signal.aborted) {
       sendCursors([...added, ...updated, ...removed]);
     }
   });

@@ -4,7 +4,6 @@ import { Backoff } from "../../lib/backoff.ts";
 import type { Timer } from "../../lib/clock.ts";
 import { BoundedMap } from "../../lib/collections/bounded_map.ts";
 import { reasonOf, shown } from "../../lib/errors.ts";
-import type { Document } from "../../lib/runtime/packages/yjs.ts";
 import { isOpenElsewhere } from "./audience.ts";
 import type { Context } from "./context.ts";
 import type { Database } from "./database.ts";
@@ -102,7 +101,7 @@ export class Saves {
     const { hocuspocus, cluster: { node: { clock } } } = this.#context;
     const found = await this.#tailOf(name);
     if (!isUnsaved(found)) return;
-    const waitMs = hocuspocus.configuration.debounce + VISIT_MS;
+    const waitMs = hocuspocus.debounceMs + VISIT_MS;
     await new Promise<void>((resolve) => clock.timer(waitMs, resolve).unref?.());
     if ((await this.#tailOf(name))?.offset !== found.offset) return;
     const editor = await this.#lastEditor(name);
@@ -132,7 +131,7 @@ export class Saves {
     const wasClosing = this.#closing.delete(name);
     if (isFinished(await this.#tailOf(name))) return;
     // The event may be old. A save here could overwrite a row that the application changes after the real close.
-    const isOpen = hocuspocus.documents.has(name) || hocuspocus.loadingDocuments.has(name) ||
+    const isOpen = hocuspocus.documents.has(name) || hocuspocus.isLoading(name) ||
       await isOpenElsewhere(this.#context, name);
     if (isOpen) {
       if (mayLookAgain) clock.timer(LOOK_AGAIN_MS, () => void this.#lookAgain(name)).unref?.();
@@ -187,25 +186,14 @@ export class Saves {
     return tailOf(this.#context.cluster.node.logs.store, PREFIX + name);
   }
 
-  #open(name: string, context: unknown): Promise<Document> {
-    const rights = { isAuthenticated: true, readOnly: false };
-    return this.#context.hocuspocus.createDocument(
-      name,
-      new Request("http://localhost"),
-      "server",
-      rights,
-      context,
-    );
-  }
-
   /** Closes a saved document in place of a node that has crashed. Tries once, and never rejects. */
   async #close(name: string, context: object): Promise<void> {
     const { hocuspocus, cluster } = this.#context;
     if (!this.#database.isComparable) return;
     try {
-      const document = await this.#open(name, context);
+      const document = await hocuspocus.load(name, context);
       this.#closing.add(name);
-      await hocuspocus.unloadDocument(document);
+      await hocuspocus.unload(document);
     } catch (thrown) {
       cluster.node.logger.debug("cannot close a document", {
         document: shown(name),
@@ -216,24 +204,20 @@ export class Saves {
 
   /** Never rejects, so that one document cannot hold up the others. */
   async #save(documentName: string, lastContext: unknown): Promise<void> {
-    const { hocuspocus: instance, cluster } = this.#context;
+    const { hocuspocus, cluster } = this.#context;
     try {
       const tail = await this.#tailOf(documentName);
-      const isGone = tail === undefined ? !instance.documents.has(documentName) : tail.isEmpty;
+      const isGone = tail === undefined ? !hocuspocus.documents.has(documentName) : tail.isEmpty;
       if (isGone) return this.#done(documentName);
       if (tail?.saved !== undefined && this.#editors.has(lastContext as object)) {
         // Another node has saved it. Hocuspocus keeps a document whose save has failed.
-        const kept = instance.documents.get(documentName);
+        const kept = hocuspocus.documents.get(documentName);
         this.#done(documentName);
-        return await (kept && instance.unloadDocument(kept));
+        return await (kept && hocuspocus.unload(kept));
       }
       // If the load keeps failing, the log must outlast `keepMs`.
       await cluster.node.logs.store.write(PREFIX + documentName, { kind: "touch" });
-      const document = await this.#open(documentName, lastContext);
-      const clientsCount = document.getConnectionsCount();
-      const lastTransactionOrigin = { source: "local", context: lastContext };
-      const payload = { instance, document, documentName, clientsCount, lastContext, lastTransactionOrigin };
-      await instance.storeDocumentHooks(document, payload, true);
+      await hocuspocus.saveNow(await hocuspocus.load(documentName, lastContext), lastContext);
     } catch (thrown) {
       const fields = { document: shown(documentName), reason: reasonOf(thrown) };
       cluster.node.logger.warn("cannot load a document to save it; will try again", fields);

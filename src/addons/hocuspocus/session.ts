@@ -9,7 +9,7 @@ import { within } from "../../lib/within.ts";
 import { Semaphore } from "../../lib/semaphore.ts";
 import { CLOSE } from "../../lib/net/close_codes.ts";
 import type { Socket, SocketEvents } from "../../lib/net/socket.ts";
-import type { Connection, Hocuspocus } from "../../lib/runtime/packages/yjs.ts";
+import type { Connection } from "../../lib/runtime/packages/yjs.ts";
 import type { Context } from "./context.ts";
 import { type Reason, REASONS } from "./reasons.ts";
 import type { Copies, Watcher } from "./copies.ts";
@@ -27,6 +27,7 @@ import {
   TYPES,
 } from "./frames.ts";
 import type { Gate } from "./gate.ts";
+import type { Client } from "./hocuspocus_adapter.ts";
 import type { Visitor } from "./pass.ts";
 
 /** How many documents of a socket sign in and load at once. The others wait, because Hocuspocus would close the socket. */
@@ -92,7 +93,7 @@ export class Session implements SocketEvents, Visitor, Watcher {
   readonly #onClose: Arrival["onClose"];
   readonly #sink: ConnectionSink;
   readonly #outbox: Outbox | undefined;
-  readonly #client: ReturnType<Hocuspocus["handleConnection"]>;
+  readonly #client: Client;
   /** What Hocuspocus takes for the socket. */
   readonly #wire = {
     readyState: OPEN,
@@ -118,7 +119,6 @@ export class Session implements SocketEvents, Visitor, Watcher {
     { request, details, plain, remote, network, options, onClose }: Arrival,
   ) {
     const { cluster, hocuspocus } = context, { clock, random, connections, tally } = cluster.node;
-    const { maxPendingDocuments = OPENING_MAX, timeout } = hocuspocus.configuration;
     this.#context = context;
     this.#socket = socket;
     this.#plain = plain;
@@ -142,10 +142,10 @@ export class Session implements SocketEvents, Visitor, Watcher {
     this.#outbox = connections.of(this.id, this.#sink).outbox;
     copies.watchers.set(this.#wire, this);
     gate.visitors.set(request, this);
-    this.#client = hocuspocus.handleConnection(this.#wire, request);
-    this.#opening = new Semaphore(Math.min(OPENING_MAX, maxPendingDocuments));
+    this.#client = hocuspocus.accept(this.#wire, request);
+    this.#opening = new Semaphore(Math.min(OPENING_MAX, hocuspocus.pendingDocumentsMax));
     // The listener's heartbeat closes a socket that sends no pongs, so Hocuspocus need not close a quiet one.
-    this.#life = every(clock, Math.ceil(timeout / 2), () => this.#client.touch());
+    this.#life = every(clock, Math.ceil(hocuspocus.idleTimeoutMs / 2), () => this.#client.touch());
     this.#signIn();
   }
 

@@ -11,7 +11,7 @@ import { describeThrown, FlotillaError, shown } from "../../lib/errors.ts";
 import { CONNECTION_ID_RULE, isConnectionId } from "../../lib/ids.ts";
 import { within } from "../../lib/within.ts";
 import { EXPIRED } from "../../lib/net/close_codes.ts";
-import type { Hocuspocus, HookPayloadByName } from "../../lib/runtime/packages/yjs.ts";
+import type { HookPayloadByName } from "../../lib/runtime/packages/yjs.ts";
 import type { RemoteAddress } from "../../server/sockets/contract.ts";
 import type { Context, HookContext } from "./context.ts";
 import { refusal } from "./reasons.ts";
@@ -43,21 +43,17 @@ export interface Access {
 
 export class SignIn {
   readonly #context: Context;
-  readonly #hooks: Hocuspocus["hooks"];
   #hasWarnedOfUser = false;
   #hasWarnedOfNobody = false;
   #hasWarnedOfRule = false;
 
-  /** `hooks` runs those of the application. */
-  constructor(context: Context, hooks: Hocuspocus["hooks"]) {
+  constructor(context: Context) {
     this.#context = context;
-    this.#hooks = hooks;
   }
 
   /** Does not change `payload`. Rejects with an error whose `reason` is for the client. */
   ask(applicant: Applicant, payload: SignInPayload): Promise<Access> {
-    const { extensions } = this.#context.hocuspocus.configuration;
-    const hasHook = extensions.some(({ onAuthenticate }) => typeof onAuthenticate === "function");
+    const hasHook = this.#context.hocuspocus.hasHook("onAuthenticate");
     return hasHook ? this.#askHook(payload) : this.#askServer(applicant, payload);
   }
 
@@ -80,7 +76,7 @@ export class SignIn {
     const given = { ...payload.context };
     const added = {};
     let isRefused = false;
-    await this.#hooks(
+    await this.#context.hocuspocus.ownHooks(
       "onAuthenticate",
       { ...payload, connectionConfig, context: given },
       (additions: unknown) => {

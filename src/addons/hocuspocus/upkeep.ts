@@ -1,12 +1,13 @@
 /** Lists, reads and edits documents for the application's backend. */
 import { FlotillaError, shown } from "../../lib/errors.ts";
 import { checkOptions, whole } from "../../lib/option_rules.ts";
-import { type Doc, type Document, Y } from "../../lib/runtime/packages/yjs.ts";
+import { type Doc, Y } from "../../lib/runtime/packages/yjs.ts";
 import { within } from "../../lib/within.ts";
 import { patiently } from "../../store/log/patience.ts";
 import { isOpenElsewhere } from "./audience.ts";
 import type { Context } from "./context.ts";
 import { checkName, type Copies } from "./copies.ts";
+import { localOrigin } from "./hocuspocus_adapter.ts";
 import { isUnsaved, readLog, tailOf } from "./reader.ts";
 import { PREFIX } from "./records.ts";
 
@@ -107,11 +108,9 @@ export class Upkeep {
       throw new FlotillaError("invalid-option", `cannot ${action}: ${rule}`);
     }
     const loader = hookContext ?? await this.#contextToEdit(name, action);
-    const connection = await hocuspocus.openDirectConnection(name, loader);
-    const document = connection.document as Document;
+    const document = await hocuspocus.hold(name, loader);
     try {
-      const origin = { source: "local", context: hookContext };
-      const result = await document.transact(() => change(document), origin);
+      const result = await document.transact(() => change(document), localOrigin(hookContext));
       const keeping = this.#copies.kept(document).then(() => true);
       const isKept = await within(cluster.node.clock, hookTimeoutMs, keeping, () => false);
       if (isKept) return result;
@@ -119,9 +118,7 @@ export class Upkeep {
       const remedy = "this node goes on trying, so read the document before you repeat the change";
       throw new FlotillaError("timeout", `cannot ${action}: ${why}; ${remedy}`);
     } finally {
-      // `disconnect()` would save at once, also without a change. This way, edits share a save as those of a page do.
-      document.removeDirectConnection();
-      void hocuspocus.unloadDocument(document);
+      hocuspocus.release(document);
     }
   }
 

@@ -2,8 +2,7 @@
  * Estimates the heap and the time that Yjs needs. Both grow with its _structs_: one for each cell of a table, and for each
  * run of typed characters.
  */
-import { isBytes } from "../../lib/bytes.ts";
-import { type Doc, type Transaction, Y } from "../../lib/runtime/packages/yjs.ts";
+import { countsOf } from "./yjs_adapter.ts";
 
 export const STRUCT_BYTES = 300;
 /** What a nested map, array or text takes besides its struct. */
@@ -24,73 +23,12 @@ export interface Weight {
   readonly from: ReadonlyMap<number, number>;
 }
 
-/** Counts while Yjs reads an update. */
-class Scale extends Y.UpdateDecoderV1 {
-  static latest: Scale | undefined;
-  structs = 0;
-  extraBytes = 0;
-
-  constructor(...args: ConstructorParameters<typeof Y.UpdateDecoderV1>) {
-    super(...args);
-    Scale.latest = this;
-  }
-
-  override readInfo(): number {
-    this.structs++;
-    return super.readInfo();
-  }
-
-  override readTypeRef(): number {
-    this.extraBytes += TYPE_BYTES;
-    return super.readTypeRef();
-  }
-
-  override readAny(): unknown {
-    const start = this.restDecoder.pos;
-    const value: unknown = super.readAny();
-    if (typeof value === "object" && !isBytes(value)) {
-      this.extraBytes += OBJECT_FACTOR * (this.restDecoder.pos - start);
-    }
-    return value;
-  }
-
-  /** Reads the end of an update. */
-  countDeletions(): number {
-    let count = 0;
-    for (let clients = this.readLen(); clients > 0; clients--) {
-      this.readClient();
-      for (let ranges = this.readLen(); ranges > 0; ranges--) {
-        this.readDsClock();
-        this.readDsLen();
-        count++;
-      }
-    }
-    return count;
-  }
-}
-
 /** Reads a whole update, and keeps none of it. Throws if it is malformed. */
 export function weigh(update: Uint8Array): Weight {
-  const { from } = Y.parseUpdateMetaV2(update, Scale);
-  const scale = Scale.latest as Scale;
-  Scale.latest = undefined;
+  const { structs, types, objectBytes, deletions, from } = countsOf(update);
   // A character of the heap's strings may take two bytes.
-  const contentBytes = 2 * update.length + scale.extraBytes;
-  return { structs: scale.structs, deletions: scale.countDeletions(), contentBytes, from };
-}
-
-/** Call it before Yjs collects the transaction's garbage. */
-export function bytesDeletedBy(transaction: Transaction): number {
-  if (transaction.deleteSet.clients.size === 0) return 0;
-  const encoder = new Y.UpdateEncoderV1();
-  Y.iterateDeletedStructs(transaction, transaction.deleteSet, (struct) => struct.write(encoder, 0));
-  return encoder.toUint8Array().length;
-}
-
-export function structsIn(doc: Doc): number {
-  let structs = 0;
-  for (const { length } of doc.store.clients.values()) structs += length;
-  return structs;
+  const contentBytes = 2 * update.length + TYPE_BYTES * types + OBJECT_FACTOR * objectBytes;
+  return { structs, deletions, contentBytes, from };
 }
 
 export function stepsFor(structs: number, bytes: number): number {

@@ -8,6 +8,7 @@ import type { Append, LogSettings } from "../../store/log/store.ts";
 import type { Context } from "./context.ts";
 import { refusal } from "./reasons.ts";
 import { bodyOf, CONTENT_TYPE, KINDS, piecesOf, PREFIX } from "./records.ts";
+import { onlyDeletes } from "./yjs_adapter.ts";
 
 /** The pause after a refusal that only an operator can mend, such as a full store, in ms. */
 const REFUSED_MS = 2_000;
@@ -21,9 +22,6 @@ export interface Author {
   /** Reads the log to its end. Resolves with the offset of this writer's latest record that readers have accepted. */
   catchUp(): Promise<string | undefined>;
 }
-
-/** An update begins with the number of its authors. */
-const hasNoStructs = (update: Uint8Array): boolean => update[0] === 0;
 
 /** Appends the records of one copy, one at a time. Tries until the store has them, or until the copy ends. */
 export class Writer {
@@ -80,7 +78,7 @@ export class Writer {
   /** Whether the store has room for the waiting updates. What only deletes leads to a shorter log. */
   get #mayGrow(): boolean {
     const { fullness } = this.#context.cluster.node.logs;
-    return storeHasRoomFor(this.#author.footprint.bytes, fullness) || this.#updates.every(hasNoStructs);
+    return storeHasRoomFor(this.#author.footprint.bytes, fullness) || this.#updates.every(onlyDeletes);
   }
 
   #demandRoom(): Promise<void> {
