@@ -2,7 +2,6 @@
 import { hex } from "../../lib/bytes.ts";
 import { shown } from "../../lib/errors.ts";
 import { countOf } from "../../lib/offset.ts";
-import { DOCUMENT_DIGESTS } from "../../peers/link/capabilities.ts";
 import { offsetOfAppend } from "../../store/log/refusals.ts";
 import type { LogSettings, LogStore } from "../../store/log/store.ts";
 import { type Doc, Y } from "../../lib/runtime/packages/yjs.ts";
@@ -43,11 +42,9 @@ export class Database {
     return this.#context.cluster.node.logs.store;
   }
 
-  /** False without a hook that loads, and beside a node that would keep a sealed document open without saying so. */
+  /** False without a hook that loads. */
   get isComparable(): boolean {
-    const { cluster, hocuspocus } = this.#context;
-    const hasHook = hocuspocus.hasHook("onLoadDocument");
-    return hasHook && cluster.node.links.allPeersHave(DOCUMENT_DIGESTS);
+    return this.#context.hocuspocus.hasHook("onLoadDocument");
   }
 
   /**

@@ -3,7 +3,6 @@ import { setTimeout as sleep } from "node:timers/promises";
 import * as Y from "yjs";
 import { digestOf, textDigestOf } from "../../../src/addons/hocuspocus/content.ts";
 import { tailOf } from "../../../src/addons/hocuspocus/reader.ts";
-import { DOCUMENT_DIGESTS } from "../../../src/peers/link/capabilities.ts";
 import { someRedis, withoutBrokers } from "../../support/redis.ts";
 import { until } from "../../support/until.ts";
 import { built, DATABASES } from "./hooks.ts";
@@ -154,14 +153,6 @@ describe("a change in the database", () => {
     cluster.state.acquireLease = acquireLease;
     expect([await read(), await visit(site)]).toEqual(["new", "new"]);
   }, 30_000);
-
-  test("loses against a node of the last release, which does not say what it has open", async () => {
-    await using site = await siteWith(FROM_ROW);
-    await visit(site, "old");
-    site.nodes[0].cluster.node.links.allPeersHave = (capability) => capability !== DOCUMENT_DIGESTS;
-    site.change("plan", "new");
-    expect(await visit(site)).toBe("old");
-  });
 
   test("that deletes a row is not undone by a visit", async () => {
     await using site = await siteWith(FROM_ROW);
