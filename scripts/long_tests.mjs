@@ -24,10 +24,11 @@ export const LONG_TESTS = {
     "tab is still open",
     "lacks the formatting",
   ],
-  "test/addons/hocuspocus/keeping.test.ts": [
+  "test/addons/hocuspocus/keeping.test.ts": ["embedded > refuse each page"],
+  "test/addons/hocuspocus/redis.test.ts": [
     "engine > get their template once",
+    "with the store engine",
     "after FLUSHALL",
-    "embedded > refuse each page",
   ],
 
   // --- Installing and starting ---

@@ -377,7 +377,11 @@ export const scenarios = {
       "the database agree, and have each edit that was shown as saved. It runs for ten minutes on each of two stores.",
     usage: "DOCUMENTS_SECONDS shortens it, DOCUMENTS_STORE (embedded or engine) chooses one store, and " +
       "DOCUMENTS_TRACE=1 prints the steps.",
-    files: ["test/addons/hocuspocus/sequences.verify.ts", "test/addons/hocuspocus/keeping.test.ts"],
+    files: [
+      "test/addons/hocuspocus/sequences.verify.ts",
+      "test/addons/hocuspocus/keeping.test.ts",
+      "test/addons/hocuspocus/redis.test.ts",
+    ],
     onOneRuntime: true,
     short: { "test/addons/hocuspocus/sequences.verify.ts": { env: { DOCUMENTS_SECONDS: "1" } } },
   },

@@ -5,8 +5,8 @@ import * as Y from "yjs";
 import { createCluster, silentLogger } from "../../../mod.ts";
 import { documents } from "../../../src/addons/hocuspocus/mod.ts";
 import { errorOf } from "../../support/code_of.ts";
-import { until } from "../../support/until.ts";
-import { Site } from "./site.ts";
+import { startVirtual } from "./virtual_site.ts";
+import { until } from "./virtual_time.ts";
 
 /** Replaces a member until the result is disposed. */
 function replaced(owner, name, value) {
@@ -68,7 +68,7 @@ test.each([
   ["Document.removeDirectConnection", Document, "removeDirectConnection"],
   ["Connection.sendStateless", Connection, "sendStateless"],
 ])("without %s, a page gets nothing, and the log names the member", async (member, Class, name) => {
-  await using site = await Site.start(1, { template: "Hi" });
+  await using site = await startVirtual(1, { template: "Hi" });
   using _changed = replaced(Class.prototype, name, undefined);
   const page = site.page(site.nodes[0], "plan");
   await until("the refusal", () => page.ends.length > 0);

@@ -1,12 +1,10 @@
 import { describe, expect, test } from "bun:test";
-import { setTimeout as sleep } from "node:timers/promises";
 import * as Y from "yjs";
 import { digestOf, textDigestOf } from "../../../src/addons/hocuspocus/content.ts";
-import { tailOf } from "../../../src/addons/hocuspocus/reader.ts";
-import { someRedis, withoutBrokers } from "../../support/redis.ts";
-import { until } from "../../support/until.ts";
-import { built, DATABASES } from "./hooks.ts";
-import { Site, textOf } from "./site.ts";
+import { built, DATABASES, textOf } from "./hooks.ts";
+import { expectNewerRowsToWin } from "./restore_cases.ts";
+import { startVirtual } from "./virtual_site.ts";
+import { sleep, until } from "./virtual_time.ts";
 
 /** Opens "plan", types, and waits until all nodes have closed it. Resolves with what the page showed at first. */
 async function visit(site, words = "", node = site.nodes[0]) {
@@ -22,14 +20,13 @@ async function visit(site, words = "", node = site.nodes[0]) {
 
 async function siteWith(kind, count = 1, more = {}) {
   const rows = new Map(), { hooks, ...database } = DATABASES[kind](rows);
-  const site = await Site.start(count, {
+  const site = await startVirtual(count, {
     hooks: () => ({ ...hooks(), ...more }),
     userId: ({ token }) => token,
   });
   return Object.assign(site, database, { rows });
 }
 
-const savedOf = async (site, name = "plan") => (await tailOf(site.store, `./documents/${name}`))?.saved;
 const FROM_ROW = "returns a document built from a row";
 
 describe.each(Object.keys(DATABASES))("with a hook that %s", (kind) => {
@@ -62,7 +59,7 @@ describe("a change in the database", () => {
       await Promise.all([reader.shows("old"), visitor.shows("old")]);
       visitor.leave();
       await until("the first node to close it", () => a.hocuspocus.documents.size === 0);
-      await until("the second to say that it is open", async () => !(await savedOf(site)).isClosed);
+      await until("the second to say that it is open", async () => !(await site.savedOf("plan")).isClosed);
       site.change("plan", "new");
       const late = site.page(a, "plan");
       await late.saved();
@@ -78,7 +75,7 @@ describe("a change in the database", () => {
     await using site = await siteWith(FROM_ROW);
     const ann = site.page(site.nodes[0], "plan");
     ann.type("old");
-    await until("the comparison", async () => (await savedOf(site))?.digest !== undefined);
+    await until("the comparison", async () => (await site.savedOf("plan"))?.digest !== undefined);
     site.change("plan", "new");
     ann.leave();
     await site.unloaded();
@@ -119,10 +116,14 @@ describe("a change in the database", () => {
       await using site = await siteWith(FROM_ROW, 3);
       const [a, b] = site.nodes, direct = await a.hocuspocus.openDirectConnection("plan");
       await direct.transact((doc) => doc.getText("text").insert(0, "old"));
-      await until("the save", async () => await savedOf(site) !== undefined);
+      await until("the save", async () => await site.savedOf("plan") !== undefined);
       await until("the claim", async () => (await b.cluster.consumers())[0].nodeId !== null);
       await a.cluster.shutdown(how);
-      await until("the close", async () => (await savedOf(site).catch(() => {}))?.isClosed === true, 40_000);
+      await until(
+        "the close",
+        async () => (await site.savedOf("plan").catch(() => {}))?.isClosed === true,
+        40_000,
+      );
       await until(
         "the unloading",
         () => site.nodes.slice(1).every(({ hocuspocus }) => hocuspocus.documents.size === 0),
@@ -141,7 +142,7 @@ describe("a change in the database", () => {
     const read = async () => (await all.read("plan")).getText("text").toString();
     await until("the consumer", async () => (await cluster.consumers())[0].nodeId !== null);
     ann.type("old");
-    await until("the comparison", async () => (await savedOf(site))?.digest !== undefined);
+    await until("the comparison", async () => (await site.savedOf("plan"))?.digest !== undefined);
     site.change("plan", "new");
     expect(await read()).toBe("old");
     const { acquireLease } = cluster.state;
@@ -175,7 +176,7 @@ describe("a change in the database", () => {
     const [a] = site.nodes;
     const ann = site.page(a, "plan"), closing = Promise.withResolvers(), gate = Promise.withResolvers();
     ann.type("one");
-    await until("the comparison", async () => (await savedOf(site))?.digest !== undefined);
+    await until("the comparison", async () => (await site.savedOf("plan"))?.digest !== undefined);
     const acquire = a.cluster.state.acquireLease.bind(a.cluster.state);
     a.cluster.state.acquireLease = async (...args) => {
       a.cluster.state.acquireLease = acquire;
@@ -214,7 +215,7 @@ describe("the log wins", () => {
   test("over a template that has changed", async () => {
     let template = "Hi";
     const hooks = { onLoadDocument: async () => built(template), onStoreDocument: undefined };
-    await using site = await Site.start(1, { hooks });
+    await using site = await startVirtual(1, { hooks });
     await visit(site, " Ann");
     template = "Hello";
     expect(await visit(site)).toBe("Hi Ann");
@@ -223,7 +224,7 @@ describe("the log wins", () => {
   test("over a changed template whose text is untouched, if a map has edits", async () => {
     let template = "Board";
     const hooks = { onLoadDocument: async () => built(template), onStoreDocument: undefined };
-    await using site = await Site.start(1, { hooks });
+    await using site = await startVirtual(1, { hooks });
     const [{ all }] = site.nodes;
     await all.edit("plan", (doc) => doc.getMap("shapes").set("circle", { x: 1 }));
     await site.unloaded();
@@ -233,14 +234,14 @@ describe("the log wins", () => {
 
   test("over a template that differs each time", async () => {
     let loads = 0;
-    await using site = await Site.start(1, {
+    await using site = await startVirtual(1, {
       hooks: { onLoadDocument: async () => built(`No. ${++loads}`) },
     });
     expect([await visit(site), await visit(site)]).toEqual(["No. 1", "No. 1"]);
   });
 
   test("over a load that throws", async () => {
-    await using site = await Site.start(1);
+    await using site = await startVirtual(1);
     await visit(site, "kept");
     site.before.load = () => Promise.reject(Object.assign(new Error(""), { reason: "the database is away" }));
     const refused = site.page(site.nodes[0], "plan");
@@ -259,7 +260,7 @@ describe("a hook that writes its row into any document", () => {
       document.getMap("form").set("title", "old");
       document.getMap("form").set("notes", new Y.Text("old"));
     };
-    await using site = await Site.start(2, { hooks: { onLoadDocument, ...NEVER_SAVES } });
+    await using site = await startVirtual(2, { hooks: { onLoadDocument, ...NEVER_SAVES } });
     const ann = site.page(site.nodes[0], "plan");
     await ann.saved();
     ann.doc.getMap("form").set("title", "new");
@@ -275,47 +276,13 @@ describe("a hook that writes its row into any document", () => {
       document.getText("text").insert(0, "hello");
       if (!document.getMap("meta").has("title")) document.getMap("meta").set("title", "Untitled");
     };
-    await using site = await Site.start(1, { hooks: { onLoadDocument } });
+    await using site = await startVirtual(1, { hooks: { onLoadDocument } });
     expect([await visit(site), await visit(site), await visit(site)]).toEqual(["hello", "hello", "hello"]);
   });
 });
 
-describe.each(withoutBrokers ? ["embedded"] : ["embedded", "engine"])(
-  "a restore into the store %s",
-  (store) => {
-    test(
-      "keeps the newer rows of documents that were open in the backup, and saves an edit that no row has",
-      async () => {
-        const rows = new Map(),
-          { hooks } = DATABASES[FROM_ROW](rows),
-          names = ["idle", "typing", "unchanged"];
-        const slow = () => ({ ...hooks(), debounce: 60_000, maxDebounce: 60_000 });
-        for (const name of names) rows.set(name, "monday");
-        await using source = await Site.start(1, { hooks: slow });
-        for (const name of names) {
-          const page = source.page(source.nodes[0], name);
-          await until("the digest", async () => (await savedOf(source, name))?.digest !== undefined);
-          if (name !== "idle") page.type("!");
-          await page.saved();
-        }
-        const backup = await new Response(source.nodes[0].cluster.backup()).blob();
-        for (const name of ["idle", "typing"]) rows.set(name, "tuesday");
-        await using redis = store === "engine" ? await someRedis() : undefined;
-        await using target = await Site.start(1, { hooks, cluster: redis && { engine: redis.url } });
-        await target.nodes[0].cluster.restore(backup.stream());
-        for (const name of names) {
-          await until(
-            "the close",
-            async () => (await savedOf(target, name))?.isClosed,
-          );
-        }
-        expect([...rows.values()]).toEqual(["tuesday", "tuesday", "monday!"]);
-        await Promise.all(names.map((name) => target.page(target.nodes[0], name).shows(rows.get(name))));
-      },
-      60_000,
-    );
-  },
-);
+test("a restore into the store embedded keeps the newer rows of documents that were open in the backup, and saves an edit that no row has", () =>
+  expectNewerRowsToWin(startVirtual, startVirtual));
 
 test("a page that returns with its copy doubles nothing while the row is unchanged", async () => {
   await using site = await siteWith(FROM_ROW);
@@ -336,7 +303,7 @@ test("a hook may still add something to a document that exists", async () => {
     if (document.isEmpty("text")) document.getText("text").insert(0, "Hi");
     if (hasTitles && document.isEmpty("title")) document.getText("title").insert(0, "Untitled");
   };
-  await using site = await Site.start(1, { hooks: { onLoadDocument } });
+  await using site = await startVirtual(1, { hooks: { onLoadDocument } });
   await visit(site, " Ann");
   hasTitles = true;
   const page = site.page(site.nodes[0], "plan");
@@ -345,7 +312,7 @@ test("a hook may still add something to a document that exists", async () => {
 });
 
 test("with gc off, a copy that reads its log again keeps what others have deleted", async () => {
-  await using site = await Site.start(2, { hooks: { yDocOptions: { gc: false, gcFilter: () => true } } });
+  await using site = await startVirtual(2, { hooks: { yDocOptions: { gc: false, gcFilter: () => true } } });
   const [a, b] = site.nodes, ann = site.page(a, "plan", { doc: new Y.Doc({ gc: false }) });
   const { document } = await b.hocuspocus.openDirectConnection("plan");
   const { store } = b.cluster.node.logs, read = store.read.bind(store), gate = Promise.withResolvers();

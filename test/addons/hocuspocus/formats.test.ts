@@ -1,10 +1,9 @@
 import { expect, test } from "bun:test";
 import { readFileSync } from "node:fs";
 import * as Y from "yjs";
-import { systemClock } from "../../../src/lib/clock.ts";
-import { until } from "../../support/until.ts";
-import { DATABASES } from "./hooks.ts";
-import { Site, textOf } from "./site.ts";
+import { DATABASES, textOf } from "./hooks.ts";
+import { startVirtual } from "./virtual_site.ts";
+import { enterVirtualTime, until } from "./virtual_time.ts";
 
 /**
  * "plan" has a snapshot in pieces, an edit and the record `saved`. "gone" was erased. "torn" has an edit that the database
@@ -15,7 +14,7 @@ const BACKUP = new URL("./fixtures/documents-1.backup", import.meta.url);
 test(
   "documents of the first format open whole, and an unsaved one reaches the database after a visit",
   async () => {
-    await using site = await Site.start(1, { template: "New" });
+    await using site = await startVirtual(1, { template: "New" });
     const [a] = site.nodes, expected = { plan: `Hi ${"ü".repeat(300)}!`, gone: "New", torn: "Hi unsaved" };
     await a.cluster.restore(new Blob([readFileSync(BACKUP)]).stream());
     for (const [name, words] of Object.entries(expected)) {
@@ -39,7 +38,7 @@ const WITH_DIGESTS = new URL("./fixtures/documents-2.backup", import.meta.url);
 test("a stored digest still matches its row, and still gives way to another", async () => {
   const rows = new Map([["sealed", "Hi ü"], ["replaced", "newer"]]);
   const { hooks } = DATABASES["returns a document built from a row"](rows);
-  await using site = await Site.start(1, { hooks });
+  await using site = await startVirtual(1, { hooks });
   const [a] = site.nodes;
   await a.cluster.restore(new Blob([readFileSync(WITH_DIGESTS)]).stream());
   await Promise.all([site.page(a, "sealed").shows("Hi ü"), site.page(a, "replaced").shows("newer")]);
@@ -53,10 +52,9 @@ test("a stored digest still matches its row, and still gives way to another", as
 const WITH_STAMPS = new URL("./fixtures/documents-3.backup", import.meta.url);
 
 test("a stored stamp still gives its context, and stored authors still refuse their copy", async () => {
-  // The authors are kept for an hour, so the node's clock begins soon after the backup was taken.
-  const shiftMs = Date.parse("2027-01-09T01:30:00Z") - Date.now();
-  const clock = { ...systemClock, wallTime: () => Date.now() + shiftMs };
-  await using site = await Site.start(1, { cluster: { secret: "the secret of the fixture", clock } });
+  // The authors are kept for an hour, so the time begins soon after the backup was taken.
+  await using _time = enterVirtualTime(Date.parse("2027-01-09T01:30:00Z"));
+  await using site = await startVirtual(1, { cluster: { secret: "the secret of the fixture" } });
   const [a] = site.nodes;
   await a.cluster.restore(new Blob([readFileSync(WITH_STAMPS)]).stream());
   await a.all.edit("plan", (doc) => doc.getText("text").insert(4, "!"));
@@ -69,7 +67,7 @@ test("a stored stamp still gives its context, and stored authors still refuse th
 });
 
 test("a document of a later format stays as it is, and the log names the remedy", async () => {
-  await using site = await Site.start(1, { template: "New" });
+  await using site = await startVirtual(1, { template: "New" });
   const settings = { contentType: "application/x-flotilla-document.2" };
   await site.store.write("./documents/plan", { kind: "append", entries: [Uint8Array.of(9)], settings });
   const page = site.page(site.nodes[0], "plan");

@@ -1,7 +1,15 @@
 /** The hooks that applications write, each with the rows of its database. `change` and `read` are the application's own. */
 import { Database } from "@hocuspocus/extension-database";
 import * as Y from "yjs";
-import { textOf } from "./site.ts";
+
+export function textOf(update) {
+  const doc = new Y.Doc();
+  if (update !== undefined) Y.applyUpdate(doc, update);
+  return doc.getText("text").toString();
+}
+
+/** A hook that hangs. */
+export const never = () => new Promise(() => {});
 
 export function built(text) {
   const doc = new Y.Doc();

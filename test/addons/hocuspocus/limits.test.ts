@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
 import * as Y from "yjs";
-import { until } from "../../support/until.ts";
-import { Site } from "./site.ts";
+import { startVirtual } from "./virtual_site.ts";
+import { until } from "./virtual_time.ts";
 
 const MIB = 1_048_576;
 /** A token is a user's name. */
@@ -22,7 +22,7 @@ async function outcome(page) {
 const held = ({ cluster }) => cluster.stats().memory.documents;
 
 test("a user who fills the memory with tables is refused, and others go on", async () => {
-  await using site = await Site.start(1, { hooks, memoryBytesMax: 4 * MIB });
+  await using site = await startVirtual(1, { hooks, memoryBytesMax: 4 * MIB });
   const [a] = site.nodes, before = held(a), pages = [], outcomes = [];
   for (const cells of [4_000, 4_000, 4_000, 500, 500, 500, 500, 500, 500]) {
     pages.push(site.page(a, `table ${pages.length}`, { token: "hog" }));
@@ -43,7 +43,7 @@ test("a user who fills the memory with tables is refused, and others go on", asy
 test(
   "a table that is too large for a node is refused there, from the log and from the database",
   async () => {
-    await using site = await Site.start(1, { hooks, memoryBytesMax: 2 * MIB });
+    await using site = await startVirtual(1, { hooks, memoryBytesMax: 2 * MIB });
     const [a] = site.nodes, direct = await a.hocuspocus.openDirectConnection("logged");
     await direct.transact((doc) => fill({ doc }, 10_000));
     await direct.disconnect();
@@ -57,7 +57,7 @@ test(
 );
 
 test("a user with many documents gives way to one who has none", async () => {
-  await using site = await Site.start(1, { hooks, memoryBytesMax: 4 * MIB });
+  await using site = await startVirtual(1, { hooks, memoryBytesMax: 4 * MIB });
   const [a] = site.nodes, hogs = [];
   do {
     hogs.push(site.page(a, `text ${hogs.length}`, { token: "hog" }));
@@ -79,7 +79,7 @@ test.each([
       for (let shape = 0; shape < 10; shape++) doc.getMap("shapes").set(`${shape}`, at);
     }), 1_000],
 ])("%s can be opened again", async (_, edit, times) => {
-  await using site = await Site.start(1, {
+  await using site = await startVirtual(1, {
     hooks: { ...hooks, onLoadDocument: undefined },
     memoryBytesMax: 2 * MIB,
   });
@@ -92,7 +92,7 @@ test.each([
 }, 60_000);
 
 test("a document that grows through another node cannot fill this one", async () => {
-  await using site = await Site.start(2, { hooks, memoryBytesMax: 2 * MIB });
+  await using site = await startVirtual(2, { hooks, memoryBytesMax: 2 * MIB });
   const [a, b] = site.nodes, page = site.page(a, "table", { token: "hog" });
   await page.saved();
   const direct = await b.hocuspocus.openDirectConnection("table");
@@ -102,7 +102,7 @@ test("a document that grows through another node cannot fill this one", async ()
 }, 30_000);
 
 test("a user may add only so much in an hour, and may still open, read and delete", async () => {
-  await using site = await Site.start(1, { hooks, userBytesPerHour: 250_000 });
+  await using site = await startVirtual(1, { hooks, userBytesPerHour: 250_000 });
   const [a] = site.nodes, pages = [], outcomes = [];
   for (const token of ["hog", "hog", "hog", "ann"]) {
     pages.push(site.page(a, `paste ${pages.length}`, { token }));
@@ -117,7 +117,7 @@ test("a user may add only so much in an hour, and may still open, read and delet
 }, 30_000);
 
 test("overwriting values does not use up the hour", async () => {
-  await using site = await Site.start(1, { hooks, userBytesPerHour: 300_000 });
+  await using site = await startVirtual(1, { hooks, userBytesPerHour: 300_000 });
   const ann = site.page(site.nodes[0], "board", { token: "ann" });
   for (let drag = 0; drag < 40; drag++) {
     ann.doc.getMap("shapes").set("pen", `${drag}`.padEnd(20_000));
@@ -126,7 +126,7 @@ test("overwriting values does not use up the hour", async () => {
 }, 30_000);
 
 test("a cursor with a photo ends that client's document, and reaches nobody", async () => {
-  await using site = await Site.start(1, { hooks });
+  await using site = await startVirtual(1, { hooks });
   const [a] = site.nodes, [ann, hog] = ["ann", "hog"].map((token) => site.page(a, "plan", { token }));
   await Promise.all([ann.saved(), hog.saved()]);
   hog.provider.setAwarenessField("name", "x".repeat(60_000));
@@ -137,7 +137,7 @@ test("a cursor with a photo ends that client's document, and reaches nobody", as
 });
 
 test("a class gets all of a large document, with either provider, while its author types", async () => {
-  await using site = await Site.start(1, { hooks });
+  await using site = await startVirtual(1, { hooks });
   const [a] = site.nodes, author = site.page(a, "table", { token: "ann" });
   fill(author, 5_000);
   await author.saved();
@@ -156,7 +156,7 @@ test("a class gets all of a large document, with either provider, while its auth
 }, 30_000);
 
 test("a nearly full store keeps its last room for small documents", async () => {
-  await using site = await Site.start(1, { hooks, cluster: { logs: { bytesMax: 20 * MIB } } });
+  await using site = await startVirtual(1, { hooks, cluster: { logs: { bytesMax: 20 * MIB } } });
   const [a] = site.nodes,
     [large, small] = ["large", "small"].map((name) => site.page(a, name, { token: name }));
   large.type("x".repeat(2 * MIB));
@@ -172,7 +172,7 @@ test("a nearly full store keeps its last room for small documents", async () => 
 }, 30_000);
 
 test("the estimate of a table is about twenty times its encoding, and that of a text twice", async () => {
-  await using site = await Site.start(1, { hooks });
+  await using site = await startVirtual(1, { hooks });
   const [a] = site.nodes, factors = [];
   for (const edit of [(page) => fill(page, 20_000), (page) => page.type("x".repeat(MIB))]) {
     const before = held(a), page = site.page(a, `page ${factors.length}`, { token: "ann" });

@@ -1,7 +1,6 @@
 import { describe, expect, test } from "bun:test";
-import { setTimeout as sleep } from "node:timers/promises";
-import { until } from "../../support/until.ts";
-import { Site } from "./site.ts";
+import { startVirtual } from "./virtual_site.ts";
+import { sleep, until } from "./virtual_time.ts";
 
 const WITHOUT_HOOK = { onAuthenticate: undefined };
 const NOT_DEV = { dev: false, secret: "s".repeat(32), allowInMemory: true };
@@ -18,7 +17,7 @@ async function siteWithRights(count, { identityOf = (userId) => ({ userId }), ho
       ["plan read", "plan write", "notes read", "notes write"].map((right) => `${user} ${right}`)
     ),
   );
-  const site = await Site.start(count, {
+  const site = await startVirtual(count, {
     cluster: NOT_DEV,
     hooks: { ...WITHOUT_HOOK, ...hooks },
     serve: {
@@ -44,7 +43,7 @@ const APART = { member: "member;", other: "other;" };
 
 describe("without onAuthenticate", () => {
   test("a server without authorize refuses every page, and says why", async () => {
-    await using site = await Site.start(1, { cluster: NOT_DEV, hooks: WITHOUT_HOOK });
+    await using site = await startVirtual(1, { cluster: NOT_DEV, hooks: WITHOUT_HOOK });
     const page = site.page(site.nodes[0], "plan");
     expect(await lastEnd(page)).toContain("authorize");
     expect(site.warnings.filter((text) => text.includes("onAuthenticate")).length).toBe(1);
@@ -152,7 +151,7 @@ describe("with onAuthenticate", () => {
     }],
   ])("close() finds a user by %s, and spares another user on her socket", async (_, contextOf, options) => {
     const hooks = { onAuthenticate: async ({ token }) => contextOf(token) };
-    await using site = await Site.start(1, { hooks, ...options });
+    await using site = await startVirtual(1, { hooks, ...options });
     const [node] = site.nodes, socket = site.socket(node), bob = site.page(node, "plan", { token: "bob" });
     const eve = site.page(node, "plan", { token: "eve", socket });
     const ann = site.page(node, "notes", { token: "ann", socket });
@@ -173,13 +172,13 @@ describe("with onAuthenticate", () => {
   ].map(([what, result, options = {}]) => [what, result, options]))(
     "refuses a stranger for whom the hook returns %s",
     async (_what, result, options) => {
-      await using site = await Site.start(1, { hooks: { onAuthenticate: async () => result }, ...options });
+      await using site = await startVirtual(1, { hooks: { onAuthenticate: async () => result }, ...options });
       expect(await lastEnd(site.plainPage(site.nodes[0], "plan", "eve"))).toBe(4403);
     },
   );
 
   test("warns once if the hook names no user", async () => {
-    await using site = await Site.start(1, { hooks: { onAuthenticate: async () => ({}) } });
+    await using site = await startVirtual(1, { hooks: { onAuthenticate: async () => ({}) } });
     await Promise.all(["plan", "notes"].map((name) => site.page(site.nodes[0], name).synced()));
     expect(site.warnings.filter((text) => text.includes("names no user")).length).toBe(1);
   });
@@ -190,7 +189,7 @@ describe("with onAuthenticate", () => {
       if (!members.has(token)) throw new Error("");
       return { userId: token };
     };
-    await using site = await Site.start(1, { hooks: { onAuthenticate } });
+    await using site = await startVirtual(1, { hooks: { onAuthenticate } });
     const [node] = site.nodes, ann = site.page(node, "plan", { token: "ann" });
     const eve = site.plainPage(node, "plan", "eve");
     await Promise.all([ann.synced(), eve.synced()]);
@@ -203,7 +202,7 @@ describe("with onAuthenticate", () => {
 });
 
 test("closeConnections(name) ends that document on all nodes, and no other", async () => {
-  await using site = await Site.start(2);
+  await using site = await startVirtual(2);
   const [one, two] = site.nodes, plan = site.page(two, "plan"), notes = site.page(two, "notes");
   await Promise.all([plan.synced(), notes.synced()]);
   one.hocuspocus.closeConnections("plan");
@@ -214,7 +213,7 @@ test("closeConnections(name) ends that document on all nodes, and no other", asy
 });
 
 test("a load that fails on one node leaves the pages of other nodes alone", async () => {
-  await using site = await Site.start(2);
+  await using site = await startVirtual(2);
   const [one, two] = site.nodes, ann = site.page(one, "plan");
   await ann.synced();
   site.before.load = () => Promise.reject(new Error("the database is away"));
