@@ -57,7 +57,6 @@ export class BaseSite {
     const cluster = createCluster({
       dev: true,
       logger: { debug() {}, info() {}, warn, error: warn },
-      ...options.engine === undefined && { electionTimeoutMs: 300, heartbeatMs: 50 },
       ...this.optionsOfNode(options),
       ...options,
       ...more,

@@ -11,6 +11,7 @@ export class Site extends BaseSite {
   WebSocket = WebSocket;
 
   optionsOfNode({ engine }) {
-    return engine === undefined ? { nodes: this.nodes.map(({ url }) => url) } : {};
+    if (engine !== undefined) return {};
+    return { nodes: this.nodes.map(({ url }) => url), electionTimeoutMs: 300, heartbeatMs: 50 };
   }
 }
