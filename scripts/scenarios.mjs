@@ -377,9 +377,20 @@ export const scenarios = {
       "the database agree, and have each edit that was shown as saved. It runs for ten minutes on each of two stores.",
     usage: "DOCUMENTS_SECONDS shortens it, DOCUMENTS_STORE (embedded or engine) chooses one store, and " +
       "DOCUMENTS_TRACE=1 prints the steps.",
-    files: ["test/addons/hocuspocus/sequences.verify.ts", "test/addons/hocuspocus/keeping.test.ts"],
+    files: [
+      "test/addons/hocuspocus/sequences.verify.ts",
+      "test/addons/hocuspocus/keeping.test.ts",
+      "test/addons/hocuspocus/redis.test.ts",
+    ],
     onOneRuntime: true,
     short: { "test/addons/hocuspocus/sequences.verify.ts": { env: { DOCUMENTS_SECONDS: "1" } } },
+  },
+  hocuspocus: {
+    claim:
+      "The tests of documents pass with the oldest and the newest Hocuspocus and Yjs that the package allows.",
+    usage: "It installs these versions from npm into a temporary folder.",
+    files: ["test/addons/hocuspocus/versions.verify.ts"],
+    onOneRuntime: true,
   },
   night: {
     claim:

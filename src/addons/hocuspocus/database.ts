@@ -2,7 +2,6 @@
 import { hex } from "../../lib/bytes.ts";
 import { shown } from "../../lib/errors.ts";
 import { countOf } from "../../lib/offset.ts";
-import { DOCUMENT_DIGESTS } from "../../peers/link/capabilities.ts";
 import { offsetOfAppend } from "../../store/log/refusals.ts";
 import type { LogSettings, LogStore } from "../../store/log/store.ts";
 import { type Doc, Y } from "../../lib/runtime/packages/yjs.ts";
@@ -22,6 +21,7 @@ import {
   savedUpTo,
   typeAfterReplacement,
 } from "./records.ts";
+import { authorsOf, sharesAuthor } from "./yjs_adapter.ts";
 
 /** How long the content of a replaced document is kept, in ms: a day. */
 export const REPLACED_MS = 86_400_000;
@@ -42,13 +42,9 @@ export class Database {
     return this.#context.cluster.node.logs.store;
   }
 
-  /** False without a hook that loads, and beside a node that would keep a sealed document open without saying so. */
+  /** False without a hook that loads. */
   get isComparable(): boolean {
-    const { cluster, hocuspocus } = this.#context;
-    const hasHook = hocuspocus.configuration.extensions.some(({ onLoadDocument }) =>
-      onLoadDocument !== undefined
-    );
-    return hasHook && cluster.node.links.allPeersHave(DOCUMENT_DIGESTS);
+    return this.#context.hocuspocus.hasHook("onLoadDocument");
   }
 
   /**
@@ -124,7 +120,7 @@ export class Database {
       PREFIX + name,
       (logged, latestDigest) =>
         latestDigest && probe(async (loaded) => {
-          const merges = loaded.store.clients.keys().some((client) => logged.store.clients.has(client));
+          const merges = sharesAuthor(loaded, authorsOf(logged));
           const [digest, text] = await digestsOf(loaded);
           const isKnown = digest === latestDigest || text === await textDigestOf(logged);
           return merges || isKnown ? undefined : latestDigest;
@@ -198,5 +194,5 @@ function digestsOf(doc: Doc): Promise<[digest: string, text: string]> {
 
 /** Returns undefined for a document that nobody has written to. */
 function stateOf(doc: Doc): Uint8Array | undefined {
-  return doc.store.clients.size === 0 ? undefined : Y.encodeStateAsUpdate(doc);
+  return authorsOf(doc).size === 0 ? undefined : Y.encodeStateAsUpdate(doc);
 }
