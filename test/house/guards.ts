@@ -71,9 +71,9 @@ export const GUARDS: readonly Guard[] = [
   },
   {
     harm: "a message to an actor counts twice",
-    file: "src/addons/actors/members.ts",
-    guard: "Math.max(sender[2] + 1 - first, 0)",
-    instead: "0",
+    file: "src/addons/actors/intake.ts",
+    guard: "if (number > (state.senders.get(id)?.handled ?? 0)) return false;",
+    instead: "if (number > 0) return false;",
     testFile: "test/addons/actors/simulation.test.ts",
     testName:
       "each actor has one history, with each acknowledged message once, and nothing seen is taken back",
@@ -384,7 +384,7 @@ export const GUARDS: readonly Guard[] = [
   {
     harm: "the SDK repeats a request at a second node",
     file: "src/client/requests.ts",
-    guard: "if (earlier.nodeId === connection.nodeId) send(connection);",
+    guard: "if (isForActor || earlier.nodeId === connection.nodeId) send(connection);",
     instead: "if (true) send(connection);",
     testFile: "test/client/client.test.ts",
     testName: "a client repeats an unanswered request only if it reconnects to the same node",

@@ -267,9 +267,9 @@ const ROOMS: readonly Room[] = [
   },
   {
     room: "observe",
-    may: ["lib", "load"],
+    may: ["lib", "load", "rpc"],
     types: ["node contract"],
-    because: "only reads what the other rooms have counted",
+    because: "only reads what the other rooms have counted, and asks other nodes for that",
   },
   {
     room: "server",
@@ -342,7 +342,6 @@ const ROOMS: readonly Room[] = [
     may: [
       "lib",
       "load",
-      "link",
       "protocol plain",
       "connection",
       "consumer",

@@ -167,11 +167,6 @@ export class ClusterLinks implements Links {
     return this.#node.sessions.values();
   }
 
-  /** Whether each connected peer has named a capability. */
-  allPeersHave(capability: string): boolean {
-    return [...this.sessions()].every(({ capabilities }) => capabilities.has(capability));
-  }
-
   peers(): PeerInfo[] {
     return [...this.#peers.values()].filter(({ proven }) => proven).map(({ info }) => info);
   }

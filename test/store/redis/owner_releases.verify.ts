@@ -1,5 +1,5 @@
 /** Who owns a Redis that nodes of release 0.5.0 have used. */
-import { afterAll, beforeAll, expect, test } from "bun:test";
+import { afterAll, beforeAll, test } from "bun:test";
 import { removeFolders } from "../../raft/storage/folders.ts";
 import "../../support/redis.ts";
 import { importRelease } from "../../support/release.ts";
