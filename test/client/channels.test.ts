@@ -83,7 +83,7 @@ describe("subscribe()", () => {
     client.close();
     await client.closed;
     expect(await subscribed).toBe("node-lost");
-    expect(await codeOf(room.subscribe())).toBe("backpressure");
+    expect(await codeOf(room.subscribe())).toBe("closed");
   });
 
   test.each([

@@ -155,7 +155,7 @@ test("what one user has queued is not sent when a reconnect brings another", asy
   const queued = failureOf(it.client.channel("kept").publish("Ann's draft"));
   token = "bob/kept";
   it.client.reconnect();
-  expect((await queued).code).toBe("node-lost");
+  expect((await queued).code).toBe("unauthorized");
   expect(await it.client.closed).toEqual({ code: 4001, reason: "user-changed" });
   expect([(await it.cluster.channel("kept").history()).map(({ data }) => data), connects]).toEqual([
     ["first"],

@@ -252,8 +252,13 @@ test("a peer that has not named its capabilities yet does not count as release 0
   const ping = (machine, options) =>
     machine.run.node.finder.get("game", "1").call("ping", undefined, options);
   await fleet.settle(ping(b));
-  a.cluster.node.links.session("b").capabilities = new Set();
-  expect(await fleet.settle(ping(a, { id: "1" }))).toBe(undefined);
+  await fleet.settle(ping(a));
+  const session = a.cluster.node.links.session("b");
+  const { capabilities } = session;
+  session.capabilities = new Set();
+  const reply = ping(a, { id: "1" });
+  session.capabilities = capabilities;
+  expect(await fleet.settle(reply)).toBe(undefined);
 });
 
 test("a client of testActors() creates an erased actor again", async () => {

@@ -80,7 +80,7 @@ test.each([
   ["no token at all", () => "undefined", "Invalid"],
 ])("a token that is %s is refused, with one log line that does not have it", async (_, make, reason) => {
   const { userOf, lines } = checker({ secret, audience: "chat", issuer: ["us", "we"] }), token = await make();
-  const refusal = () => userOf(token).catch(({ message }) => message);
+  const refusal = () => userOf(token).catch((thrown) => thrown.reason);
   expect([await refusal(), await refusal()]).toEqual(Array(2).fill(reason === "expired" ? reason : null));
   expect(lines).toEqual([expect.stringContaining(reason)]);
   for (const part of token.split(".").filter(Boolean)) expect(lines[0]).not.toContain(part);

@@ -331,15 +331,13 @@ export function historySuite(storeOf) {
     expect(heard).toEqual(["first"]);
   });
 
-  test("options that would have no effect are refused, or cause a warning in subscribe()", async () => {
-    const warnings = [], logger = { ...silentLogger, warn: (text) => warnings.push(text) };
-    const client = await all.client(all.nodes[0], { logger }), room = client.channel(`room:${++count}`);
+  test("options that would have no effect are refused", async () => {
+    const client = await all.client(all.nodes[0]), room = client.channel(`room:${++count}`);
     const read = async () => client.log("x").read({ signal: new AbortController().signal });
-    const calls = [room.history({ after: "x" }), room.history(2), read()];
+    const subscribe = async () => await room.subscribe({ since: "x" });
+    const calls = [room.history({ after: "x" }), room.history(2), read(), subscribe()];
     expect((await Promise.all(calls.map(failureOf))).map((error) => error?.code))
-      .toEqual(Array(3).fill("invalid-option"));
-    await room.subscribe({ since: "x" });
-    expect(warnings).toEqual([expect.stringContaining("since")]);
+      .toEqual(Array(4).fill("invalid-option"));
   });
 
   test("the HTTP API pages through a history, and goes on after an offset", async () => {
