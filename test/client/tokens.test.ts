@@ -200,7 +200,7 @@ test("a refused publication makes the client fetch a token, so that the next one
 
 test("a client for one user ends if its first connection is another's", async () => {
   await using it = await start("bob/kept", { userId: "ann" });
-  expect((await failureOf(it.client.channel("kept").publish("Ann's draft"))).code).toBe("node-lost");
+  expect((await failureOf(it.client.channel("kept").publish("Ann's draft"))).code).toBe("unauthorized");
   expect(await it.client.closed).toEqual({ code: 4001, reason: "user-changed" });
   await using same = await connect(it.url, { token: "bob/", userId: "bob" });
   expect(same.connected).toBe(true);

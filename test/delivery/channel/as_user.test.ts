@@ -29,7 +29,9 @@ test("its messageId is one of the servers, and a client cannot choose a userId",
   const { offset } = await room.publish("hi", { userId: "ann", messageId: "1" });
   expect((await room.publish("hi", { messageId: "1" })).offset).toBe(offset);
   expect((await failureOf(room.publish("hi", { userId: 42 }))).message).toContain("userId must be");
-  await (await all.client(all.nodes[0], {}, "eve")).channel("kept").publish("forged", { userId: "ann" });
+  const eve = (await all.client(all.nodes[0], {}, "eve")).channel("kept");
+  expect((await failureOf(eve.publish("forged", { userId: "ann" }))).code).toBe("invalid-option");
+  await eve.publish("her own");
   expect((await room.history()).map(({ userId }) => userId)).toEqual(["ann", "eve"]);
 });
 
