@@ -118,7 +118,9 @@ test(
   "a wrong token, an absent or older node, and a mistake each give one sentence and their exit code",
   async () => {
     const older = createServer((_, response) =>
-      response.writeHead(404).end('{"error":{"message":"the API has no GET /api/overview"}}')
+      response.writeHead(404).end(
+        '{"error":{"reason":"unknown-route","message":"the API has no GET /api/overview"}}',
+      )
     );
     await new Promise((resolve) => older.listen(0, "127.0.0.1", resolve));
     const results = [
