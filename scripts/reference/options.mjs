@@ -191,7 +191,7 @@ Most applications set only some of these:
 ${table(["option", "of", "to"], common)}
 
 The [API reference](api.md) has the types of these options. \`attach\` and \`flotillaRoutes\` take the options of \`serve\`
-that are not about listening, and also \`apiPath\`. Most calls that wait also take a \`signal\` that aborts them.
+that are not about listening, and also \`apiPath\`. The reference also says which calls take a \`signal\` that aborts them.
 
 ${sections.join("\n\n")}
 `;

@@ -1,4 +1,5 @@
 /** Decides what a client does after its connection has closed. Pure functions. */
+import { type ErrorCode, FlotillaError } from "../lib/errors.ts";
 import { CLOSE, EXPIRED } from "../lib/net/close_codes.ts";
 import type { ClientClose } from "./contract.ts";
 
@@ -31,6 +32,15 @@ export function afterClose({ code, reason, redirect }: ClientClose, from: URL): 
   const url = code === CLOSE.leaving ? socketUrl(redirect ?? redirectIn(reason)) : undefined;
   if (url === undefined || (from.protocol === "wss:" && url.protocol === "ws:")) return { kind: "retry" };
   return { kind: "redirect", url };
+}
+
+/** Returns the error for what a client cannot do because it has ended. It has `code`, unless a node has refused the client. */
+export function endedBy(close: ClientClose, action: string, code: ErrorCode): FlotillaError {
+  return new FlotillaError(
+    close.code === CLOSE.unauthorized ? "unauthorized" : code,
+    `cannot ${action}: the client has ended with ${`${close.code} ${close.reason}`.trim()}`,
+    { reason: "client-ended" },
+  );
 }
 
 /** Parses a `ws:` or `wss:` URL. Returns undefined for anything else. */

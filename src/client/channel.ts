@@ -1,3 +1,4 @@
+import { endedBy } from "./after_close.ts";
 import { encodePublish, encodeSubscribe, TOPIC } from "../protocol/sdk/frames.ts";
 import {
   type Deletion,
@@ -31,6 +32,7 @@ import { eraOf, raised } from "../lib/offset.ts";
 import { checkData, checkNames, checkNumber, jsonOf, offsetIn } from "./checks.ts";
 import type {
   ClientChannel,
+  ClientClose,
   ClientPublishOptions,
   ClientSettings,
   RequestOptions,
@@ -210,7 +212,11 @@ export class Channel implements ClientChannel {
   }
 
   subscribe(options?: SubscribeOptions): Promise<void> {
-    checkOptionNames("subscribe()", options, ["after", "last"]);
+    try {
+      checkOptionNames("subscribe()", options, ["after", "last"]);
+    } catch (thrown) {
+      return Promise.reject(thrown);
+    }
     const subscribed = this.#want(options);
     if (options?.last) subscribed.then(() => this.warnOfLast(), () => {});
     this.#isAskedFor = this.#wanted !== undefined;
@@ -535,9 +541,9 @@ export class Channel implements ClientChannel {
   }
 
   /** Must be called when the client has ended. */
-  ended(): void {
+  ended(close: ClientClose): void {
     this.#hasClientEnded = true;
-    this.#removed(new FlotillaError("node-lost", "cannot subscribe: the client has ended"));
+    this.#removed(endedBy(close, "subscribe", "node-lost"));
   }
 
   received(frame: ChannelFrame): void {

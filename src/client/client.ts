@@ -123,6 +123,7 @@ export class Client implements FlotillaClient {
   /** The events that both connections of the latest move may deliver. */
   #seenPresence: SeenPresence | undefined;
   #ended = false;
+  #endedBy: ClientClose | undefined;
   #resolve: (close: ClientClose) => void = () => {};
 
   constructor(dialler: Dialler, settings: ClientSettings) {
@@ -258,7 +259,7 @@ export class Client implements FlotillaClient {
           await this.#connection?.refresh() === true,
       });
       this.#channels.set(name, channel);
-      if (this.#ended) channel.ended();
+      if (this.#endedBy !== undefined) channel.ended(this.#endedBy);
     }
     return channel;
   }
@@ -716,14 +717,15 @@ export class Client implements FlotillaClient {
 
   #stop(close: ClientClose): void {
     this.#ended = true;
+    this.#endedBy ??= close;
     this.#unsubscribe();
     this.#stopTrying();
     this.#unsent.clear();
     this.#move?.abort();
     for (const former of this.#former) former.close(CLOSE.normal, "");
     this.#requests.end(close);
-    this.#logs.ended();
-    for (const channel of this.#channels.values()) channel.ended();
+    this.#logs.ended(close);
+    for (const channel of this.#channels.values()) channel.ended(close);
   }
 
   #stopTrying(): void {

@@ -1,3 +1,4 @@
+import { endedBy } from "./after_close.ts";
 import {
   decodeFeedFrame,
   encodeLogRequest,
@@ -14,6 +15,7 @@ import { FlotillaError, knownErrorCode, shown } from "../lib/errors.ts";
 import { TIMER_MS_MAX } from "../lib/limits.ts";
 import { checkData, checkNames, checkNumber, offsetIn } from "./checks.ts";
 import type {
+  ClientClose,
   ClientLog,
   ClientLogEntry,
   ClientReadOptions,
@@ -57,7 +59,8 @@ export class ClientLogs {
   readonly #settings: Pick<ClientSettings, "clock">;
   readonly #readers = new Set<Reader>();
   #lastNumber = 0;
-  #hasEnded = false;
+  /** Set once the client has ended. */
+  #close: ClientClose | undefined;
 
   constructor(ask: Ask, settings: Pick<ClientSettings, "clock">) {
     this.#ask = ask;
@@ -110,10 +113,10 @@ export class ClientLogs {
     for (const reader of this.#readers) if (reader.feed === frame.feed) return reader.received(frame);
   }
 
-  ended(): void {
-    this.#hasEnded = true;
+  ended(close: ClientClose): void {
+    this.#close = close;
     for (const reader of this.#readers) {
-      reader.end(new FlotillaError("node-lost", "cannot read a log: the client has ended"));
+      reader.end(endedBy(close, "read a log", "node-lost"));
     }
   }
 
@@ -127,7 +130,7 @@ export class ClientLogs {
       readers: this.#readers,
       newNumber: () => ++this.#lastNumber,
     });
-    if (this.#hasEnded) this.ended();
+    if (this.#close !== undefined) this.ended(this.#close);
     else reader.open();
     const stream = new ReadableStream<ClientLogEntry>(reader, { highWaterMark: 0 });
     // Safari's streams cannot be iterated.

@@ -2,8 +2,8 @@ import { encodeRequest, TOPIC } from "../protocol/sdk/frames.ts";
 import type { ReplyData } from "../protocol/values.ts";
 import type { Bytes } from "../lib/bytes.ts";
 import { type ErrorCode, FlotillaError } from "../lib/errors.ts";
-import { CLOSE } from "../lib/net/close_codes.ts";
 import { ACTOR_TIMEOUT_MS_DEFAULT, REPLY_TIMEOUT_MS_DEFAULT } from "../lib/limits.ts";
+import { endedBy } from "./after_close.ts";
 import { checkRequestOptions } from "./checks.ts";
 import type { ClientClose, ClientSettings, RequestOptions } from "./contract.ts";
 import type { SendQueue } from "./send_queue.ts";
@@ -122,7 +122,7 @@ export class Requests {
       };
       this.#pending.set(number, pending);
       if (signal?.aborted === true) abort();
-      else if (this.#close !== undefined) settle(endedBy(this.#close, false));
+      else if (this.#close !== undefined) settle(endedBy(this.#close, "get a reply", "closed"));
       else if (topic !== TOPIC.unsubscribe && this.#pending.size > REQUESTS_MAX * (isOnce ? 2 : 1)) {
         settle(failure("backpressure", `${this.#pending.size - 1} requests are waiting`));
       } else if (!post(pending.send)) {
@@ -182,18 +182,13 @@ export class Requests {
   end(close: ClientClose): void {
     this.#close ??= close;
     for (const { connection, settle } of [...this.#pending.values()]) {
-      settle(endedBy(this.#close, connection !== undefined));
+      settle(
+        connection === undefined
+          ? endedBy(this.#close, "get a reply", "closed")
+          : endedBy(this.#close, "get a reply to a request that may have been handled", "node-lost"),
+      );
     }
   }
-}
-
-function endedBy({ code, reason }: ClientClose, wasSent: boolean): FlotillaError {
-  const caveat = wasSent ? "; the request may have been handled" : "";
-  return new FlotillaError(
-    code === CLOSE.unauthorized ? "unauthorized" : wasSent ? "node-lost" : "closed",
-    `cannot get a reply: the client has ended with ${`${code} ${reason}`.trim()}${caveat}`,
-    { reason: "client-ended" },
-  );
 }
 
 function failure(code: ErrorCode, problem: string): FlotillaError {

@@ -58,6 +58,20 @@ export function checkNames<Options>(
   return options;
 }
 
+/** Like `checkNames()`, for a call that returns a promise. Returns a rejected one, or undefined if all names are known. */
+export function rejectionOfNames<Options>(
+  call: string,
+  options: Options,
+  names: Names<NonNullable<Options>>,
+): Promise<never> | undefined {
+  try {
+    checkNames(call, options, names);
+    return undefined;
+  } catch (thrown) {
+    return Promise.reject(thrown);
+  }
+}
+
 export function checkName(call: string, kind: "option" | "event", name: string, names: object): void {
   if (Object.hasOwn(names, name)) return;
   const known = Object.keys(names);

@@ -31,7 +31,7 @@ import type {
   ListOptions,
 } from "./contract.ts";
 import { BROADCAST, DELIVER, DETAILS, EVENTS, LIST, REQUEST, STREAM, WEIGHTS } from "./option_names.ts";
-import { checkName, checkNames } from "../lib/option_rules.ts";
+import { checkName, checkNames, rejectionOfNames } from "../lib/option_rules.ts";
 import { relayedWarning, type Warning } from "../lib/warning.ts";
 import { NO_RAFT } from "./overview.ts";
 import { explainOutage } from "./explain.ts";
@@ -123,23 +123,30 @@ export class ClusterManager implements Cluster, AsyncDisposable {
   // --- Messages and streams, to any connection of the cluster ---
 
   readonly deliver: Cluster["deliver"] = (connectionIds, data, options) =>
-    this.node.router.deliver(connectionIds, data, checkNames("deliver", options, DELIVER));
+    rejectionOfNames("deliver", options, DELIVER) ?? this.node.router.deliver(connectionIds, data, options);
   readonly routeMessage: Cluster["routeMessage"] = (connectionId, data, options) =>
-    this.node.router.routeMessage(connectionId, data, checkNames("routeMessage", options, DELIVER));
+    rejectionOfNames("routeMessage", options, DELIVER) ??
+      this.node.router.routeMessage(connectionId, data, options);
   readonly routeMessages: Cluster["routeMessages"] = (connectionIds, data, options) =>
-    this.node.router.routeMessages(connectionIds, data, checkNames("routeMessages", options, DELIVER));
+    rejectionOfNames("routeMessages", options, DELIVER) ??
+      this.node.router.routeMessages(connectionIds, data, options);
   readonly routeText: Cluster["routeText"] = (connectionId, text, options) =>
-    this.node.router.routeText(connectionId, text, checkNames("routeText", options, DELIVER));
+    rejectionOfNames("routeText", options, DELIVER) ??
+      this.node.router.routeText(connectionId, text, options);
   readonly routeTexts: Cluster["routeTexts"] = (connectionIds, text, options) =>
-    this.node.router.routeTexts(connectionIds, text, checkNames("routeTexts", options, DELIVER));
+    rejectionOfNames("routeTexts", options, DELIVER) ??
+      this.node.router.routeTexts(connectionIds, text, options);
   readonly routeJson: Cluster["routeJson"] = (connectionId, value, options) =>
-    this.node.router.routeJson(connectionId, value, checkNames("routeJson", options, DELIVER));
+    rejectionOfNames("routeJson", options, DELIVER) ??
+      this.node.router.routeJson(connectionId, value, options);
   readonly routeJsons: Cluster["routeJsons"] = (connectionIds, value, options) =>
-    this.node.router.routeJsons(connectionIds, value, checkNames("routeJsons", options, DELIVER));
+    rejectionOfNames("routeJsons", options, DELIVER) ??
+      this.node.router.routeJsons(connectionIds, value, options);
   readonly request: Cluster["request"] = (connectionId, data, options) =>
-    this.node.router.request(connectionId, data, checkNames("request", options, REQUEST)).catch(
-      this.#explain,
-    );
+    rejectionOfNames("request", options, REQUEST) ??
+      this.node.router.request(connectionId, data, options).catch(
+        this.#explain,
+      );
   readonly closeConnection: Cluster["closeConnection"] = (connectionId, code = CLOSE.normal, reason = "") =>
     this.node.bans.closeConnection(connectionId, { code, reason }).then(doneOf);
 
@@ -203,15 +210,16 @@ export class ClusterManager implements Cluster, AsyncDisposable {
 
   readonly onNodeRequest: Cluster["onNodeRequest"] = (topic, handler) => this.node.rpc.handle(topic, handler);
   readonly requestNode: Cluster["requestNode"] = (nodeId, topic, data, options) =>
-    this.node.rpc.request(nodeId, topic, data, checkNames("requestNode", options, REQUEST)).catch(
-      this.#explain,
-    );
+    rejectionOfNames("requestNode", options, REQUEST) ??
+      this.node.rpc.request(nodeId, topic, data, options).catch(
+        this.#explain,
+      );
   readonly requestNodes: Cluster["requestNodes"] = (topic, data, options) =>
-    this.node.rpc.requestAll(
+    rejectionOfNames("requestNodes", options, REQUEST) ?? this.node.rpc.requestAll(
       () => this.#upNodeIds,
       topic,
       data,
-      checkNames("requestNodes", options, REQUEST),
+      options,
     );
 
   readonly #explain = (thrown: unknown): never => explainOutage(this.node, thrown);
@@ -222,13 +230,17 @@ export class ClusterManager implements Cluster, AsyncDisposable {
   }
 
   readonly routeStream: Cluster["routeStream"] = (connectionId, readable, options) =>
-    this.node.streams.routeStream(connectionId, readable, checkNames("routeStream", options, STREAM));
+    rejectionOfNames("routeStream", options, STREAM) ??
+      this.node.streams.routeStream(connectionId, readable, options);
   readonly routeStreams: Cluster["routeStreams"] = (connectionIds, readable, options) =>
-    this.node.streams.routeStreams(connectionIds, readable, checkNames("routeStreams", options, STREAM));
+    rejectionOfNames("routeStreams", options, STREAM) ??
+      this.node.streams.routeStreams(connectionIds, readable, options);
   readonly deliverStream: Cluster["deliverStream"] = (connectionId, readable, options) =>
-    this.node.streams.deliverStream(connectionId, readable, checkNames("deliverStream", options, STREAM));
+    rejectionOfNames("deliverStream", options, STREAM) ??
+      this.node.streams.deliverStream(connectionId, readable, options);
   readonly deliverStreams: Cluster["deliverStreams"] = (connectionIds, readable, options) =>
-    this.node.streams.deliverStreams(connectionIds, readable, checkNames("deliverStreams", options, STREAM));
+    rejectionOfNames("deliverStreams", options, STREAM) ??
+      this.node.streams.deliverStreams(connectionIds, readable, options);
   readonly openStream: Cluster["openStream"] = (connectionId, options) =>
     this.node.streams.openStream(connectionId, checkNames("openStream", options, STREAM));
 

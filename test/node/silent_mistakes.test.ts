@@ -20,9 +20,9 @@ test("an unknown option or event is refused, with the closest known one, and not
     () => cluster.channel("room").publish("hi", { ephemral: true }),
     () => cluster.routeText("ann", "hi", { timeout: 1 }),
     () => cluster.state.set("key", "value", { ttl: 1 }),
-    () => cluster.on("nodeUp", () => {}),
+    () => Promise.resolve().then(() => cluster.on("nodeUp", () => {})),
   ];
-  const errors = await Promise.all(calls.map((call) => errorOf(Promise.resolve().then(call))));
+  const errors = await Promise.all(calls.map((call) => errorOf(call())));
   expect(errors.map(({ code, message }) => `${code} ${message}`)).toEqual([
     'invalid-option publish() has no option "ephemral"; did you mean ephemeral?',
     'invalid-option routeText() has no option "timeout"; did you mean timeoutMs?',

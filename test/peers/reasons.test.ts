@@ -58,5 +58,7 @@ test("the requests of a client that has ended say why", async () => {
     ["unauthorized", "unauthorized", "node-lost", "closed"].map((code) => [code, "client-ended"]),
   );
   expect(failures[1].message).toContain("4001 removed by Cy");
+  const read = failureOf(Array.fromAsync(ann.client.log("news").read()));
+  expect(kindOf(await read)).toEqual(["unauthorized", "client-ended"]);
   await site.stop(node, { force: true });
 });

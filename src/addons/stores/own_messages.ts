@@ -52,7 +52,10 @@ export class OwnMessages {
         own.#entries.push(entry);
         own.#failed(
           entry,
-          message.error ?? new FlotillaError("node-lost", "cannot publish: the client has ended"),
+          message.error ??
+            new FlotillaError("node-lost", "cannot publish: the client has ended", {
+              reason: "client-ended",
+            }),
         );
       }
     }

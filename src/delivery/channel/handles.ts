@@ -12,6 +12,7 @@ import {
   checkOptions,
   type Names,
   type OptionRules,
+  rejectionOfNames,
 } from "../../lib/option_rules.ts";
 import type { Scheduler } from "../../lib/load/scheduler.ts";
 import { dataOf } from "../../store/log/entry.ts";
@@ -111,7 +112,7 @@ export class Handles {
     const { explain } = this.#parts;
     return {
       name,
-      publish: (data, options) => this.publish(name, data, this.#known(options)).catch(explain),
+      publish: (data, options) => rejectionOf(options) ?? this.publish(name, data, options).catch(explain),
       history: (options) => this.#history(channelAudience(name), options),
       deleteMessage: (offset) => this.#parts.histories.eraser.deleteMessage(channelAudience(name), offset),
       clearHistory: () => this.#parts.histories.eraser.clear(channelAudience(name)),
@@ -132,7 +133,7 @@ export class Handles {
     return {
       userId,
       publish: (data, options = {}) =>
-        this.#publish({ audience }, data, this.#known(options)).catch(this.#parts.explain),
+        rejectionOf(options) ?? this.#publish({ audience }, data, options).catch(this.#parts.explain),
       history: (options) => this.#history(audience, options),
       deleteMessage: (offset) => this.#parts.histories.eraser.deleteMessage(audience, offset),
       clearHistory: () => this.#parts.histories.eraser.clear(audience),
@@ -174,11 +175,6 @@ export class Handles {
       return Promise.reject(thrown);
     }
     return this.#publish({ audience: channelAudience(name), channel: name, sender }, data, options, mark);
-  }
-
-  #known<Options extends ChannelPublishOptions | undefined>(options: Options): Options {
-    checkNames<ChannelPublishOptions | undefined>("publish", options, PUBLISH_NAMES);
-    return options;
   }
 
   #publish(
@@ -291,4 +287,8 @@ export class Handles {
     }
     return this.#parts.messageListeners.on(channelAudience(name), listener as MessageListener);
   }
+}
+
+function rejectionOf(options: ChannelPublishOptions | undefined): Promise<never> | undefined {
+  return rejectionOfNames("publish", options, PUBLISH_NAMES);
 }
