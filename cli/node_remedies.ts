@@ -1,4 +1,5 @@
 /** The library's messages name options and methods. This file tells the users of the command what to use instead. */
+import { CANNOT_CHECK_TOKENS } from "../src/addons/jwt/option_error.ts";
 import { flagOf, variableOf } from "./node_flags.ts";
 import { OPTION_PATHS } from "./node_options.ts";
 
@@ -23,7 +24,7 @@ export function hintFor(message: string): string | undefined {
   if (/(^|[ (])(--[a-z]|FLOTILLA_)|, line \d+/.test(message)) return undefined;
   // Leaves out values, which are in quotes, and examples of addresses.
   const text = message.replace(/"(\\.|[^"\\])*"|\S*[/@]\S*/g, ""),
-    isOfTokens = text.startsWith("cannot check tokens");
+    isOfTokens = text.startsWith(CANNOT_CHECK_TOKENS);
   const hints = new Set<string>();
   for (const { 0: word, index } of text.matchAll(/\w+\(\)|((logs|limits|webhook|backend)\.)?\w+/g)) {
     const before = text.slice(0, index), after = text.slice(index + word.length);

@@ -7,6 +7,7 @@ import { FlotillaError, reasonOf, shown } from "../../lib/errors.ts";
 import type { Logger } from "../../lib/logger.ts";
 import { jose } from "../../lib/runtime/packages/jose.ts";
 import { keyInObject, keyInText } from "./public_keys.ts";
+import { CANNOT_CHECK_TOKENS } from "./option_error.ts";
 
 /** RFC 7518, 3.2. Whoever has one token could guess a shorter secret. */
 const SECRET_BYTES_MIN = 32;
@@ -125,5 +126,5 @@ async function load(url: URL): Promise<CompactVerifyGetKey> {
 }
 
 export function refuse(problem: string): never {
-  throw new FlotillaError("invalid-option", `cannot check tokens: ${problem}`);
+  throw new FlotillaError("invalid-option", `${CANNOT_CHECK_TOKENS}: ${problem}`);
 }
