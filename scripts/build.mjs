@@ -44,6 +44,8 @@ const WITHOUT_PRELUDE = {
   events: "src/addons/events/mod",
   jwt: "src/addons/jwt/mod",
   backend: "src/addons/backend/mod",
+  postgres: "src/addons/postgres/mod",
+  query: "src/addons/query/mod",
   react: "src/addons/react/mod",
   stores: "src/addons/stores/mod",
   vue: "src/addons/vue/mod",

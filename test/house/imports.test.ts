@@ -395,6 +395,17 @@ const ROOMS: readonly Room[] = [
   })),
   { room: "jwt", may: ["lib"], types: ["gateway"], because: "only makes two options of the server" },
   {
+    room: "postgres",
+    may: ["lib"],
+    types: ["node", "node contract"],
+    because: "only publishes what the application's database has committed",
+  },
+  {
+    room: "query",
+    may: ["lib", "client"],
+    because: "runs in a page, on the public SDK",
+  },
+  {
     room: "backend",
     may: ["lib"],
     types: ["gateway", "consumer"],

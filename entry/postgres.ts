@@ -1,0 +1,1 @@
+export * from "../src/addons/postgres/mod.ts";

@@ -1,0 +1,1 @@
+export * from "../src/addons/query/mod.ts";
