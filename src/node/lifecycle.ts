@@ -110,9 +110,13 @@ export class Lifecycle {
   }
 
   get isReady(): boolean {
+    return !this.#parts.statuses.own.draining && this.isInService;
+  }
+
+  /** Whether this node works as a part of its cluster, even if it takes no clients. */
+  get isInService(): boolean {
     const { statuses, directory, store } = this.#parts;
-    return this.isRunning && !statuses.own.draining && !statuses.isCutOff && !directory.joining &&
-      !this.#admittance.check() &&
+    return this.isRunning && !statuses.isCutOff && !directory.joining && !this.#admittance.check() &&
       store.isReady();
   }
 

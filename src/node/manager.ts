@@ -77,6 +77,7 @@ export class ClusterManager implements Cluster, AsyncDisposable {
       ...this.node.store.warnings(),
       ...this.node.consumers.warnings,
       ...this.node.shortages.warnings,
+      ...this.node.addonWarnings.flatMap((warningsOf) => warningsOf()),
     ];
     return this.running ? [...new Set(warnings)].filter((warning) => warning !== undefined) : [];
   }

@@ -22,6 +22,7 @@ import { Shortages } from "../lib/load/shortages.ts";
 import type { Tally } from "../lib/load/tally.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { Random } from "../lib/random.ts";
+import type { Warning } from "../lib/warning.ts";
 import type { ClusterLinks } from "../peers/link/links.ts";
 import { GREETING_PORT, MOVES_PORT, NODE_REQUESTS_PORT, STATUS_PORT } from "../peers/link/ports.ts";
 import type { RaftPart } from "../raft/contract.ts";
@@ -69,6 +70,8 @@ export interface Node {
   readonly crashes: Crashes;
   readonly shortages: Shortages;
   readonly events: Emitter<ClusterEvents>;
+  /** Each returns what an add-on has to say in `/healthz`. */
+  readonly addonWarnings: (() => readonly (Warning | undefined)[])[];
 
   readonly links: ClusterLinks;
   /** The requests of the application and of add-ons to other nodes. */
@@ -257,6 +260,7 @@ export function wireNode(parts: ClusterParts, isDiscovering: () => boolean): Nod
     tally: directory.tally,
     crashes,
     shortages: new Shortages(clock, logger),
+    addonWarnings: [],
     endpoint: new Endpoint(statuses, options),
     logs,
     leases,
