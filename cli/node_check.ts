@@ -14,6 +14,7 @@ import { callsOf, startWebhook } from "./node_backend.ts";
 import type { Config, ConfigKey } from "./node_config.ts";
 import type { NodeSettings } from "./node_flags.ts";
 import { type FileOptions, type NodeOptions, optionsOf } from "./node_options.ts";
+import { checkOutbox } from "./node_outbox.ts";
 
 /**
  * Throws `invalid-option`, with the line and the key if the file is the cause. The library's errors have no path, so
@@ -62,6 +63,7 @@ function problemOf(options: NodeOptions): string | undefined {
     for (const files of [tls, nodeTls]) if (files !== undefined) readCertificate(files);
     if (options.jwt !== undefined) jwt({ ...options.jwt, logger: silentLogger });
     if (options.centrifuge !== undefined) centrifuge(options.centrifuge);
+    if (options.outbox !== undefined) checkOutbox(options.outbox);
     callsOf(options);
     startWebhook(cluster, options);
     return undefined;

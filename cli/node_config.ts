@@ -12,9 +12,9 @@ import { FlotillaError } from "../src/lib/errors.ts";
 import { readTextFile } from "./files.ts";
 import type { FileOptions } from "./node_options.ts";
 
-const SECTIONS: readonly string[] = ["cluster", "serve", "jwt", "webhook", "backend", "centrifuge"];
+const SECTIONS: readonly string[] = ["cluster", "serve", "jwt", "webhook", "backend", "centrifuge", "outbox"];
 const SHAPE =
-  '{ "cluster": {…}, "serve": {…}, "jwt": {…}, "webhook": {…}, "backend": {…}, "centrifuge": {…} }';
+  '{ "cluster": {…}, "serve": {…}, "jwt": {…}, "webhook": {…}, "backend": {…}, "centrifuge": {…}, "outbox": {…} }';
 const QUOTING =
   "write keys and text in straight double quotes, numbers with digits only, and comments after //";
 /** A placeholder that stayed in the place of a secret would be a secret that everybody knows. */

@@ -57,6 +57,7 @@ export interface NodeSettings {
   readonly backendSecret?: readonly string[];
   readonly backendCalls?: readonly string[];
   readonly backendHeaders?: readonly string[];
+  readonly outbox?: string;
   readonly origins?: readonly string[];
   readonly nodeUrl?: string;
   readonly publicUrl?: string;
@@ -284,6 +285,7 @@ const FLAGS: readonly { readonly [Name in keyof Required<NodeSettings>]: Flag<Na
     { name: "backendSecret", kind: list, help: "signs these calls, like --webhook-secret" },
     { name: "backendCalls", kind: list, help: "authenticate, authorize, publish, message, request" },
     { name: "backendHeaders", kind: list, help: "headers of clients that authenticate gets, such as cookie" },
+    { name: "outbox", kind: url, help: "PostgreSQL whose outbox is published: postgres://; needs pg" },
     { name: "origins", kind: list, help: "web pages that may connect, such as https://example.com; or '*'" },
     { name: "logs", kind: url, help: "Redis server for logs and history: redis:// (default: the nodes)" },
     {

@@ -19,6 +19,11 @@ export interface NodeOptions {
   readonly backend?: BackendOptions | undefined;
   /** Undefined if the protocol is off. */
   readonly centrifuge?: CentrifugeOptions | undefined;
+  readonly outbox?: NodeOutboxOptions | undefined;
+}
+
+export interface NodeOutboxOptions {
+  readonly url: string;
 }
 
 type NodeWebhookOptions = WebhookOptions & Partial<Omit<ConsumeOptions, "timeoutMs">>;
@@ -33,7 +38,8 @@ export const OPTION_PATHS: {
     | `jwt.${keyof JwtOptions}`
     | `webhook.${keyof NodeWebhookOptions}`
     | `backend.${keyof BackendOptions}`
-    | `centrifuge.${keyof CentrifugeOptions}`;
+    | `centrifuge.${keyof CentrifugeOptions}`
+    | `outbox.${keyof NodeOutboxOptions}`;
 } = {
   engine: "cluster.engine",
   raft: "cluster.raft",
@@ -83,6 +89,7 @@ export const OPTION_PATHS: {
   backendSecret: "backend.secret",
   backendCalls: "backend.calls",
   backendHeaders: "backend.headers",
+  outbox: "outbox.url",
 };
 
 /** Settings win over the file. Options that neither gives are left out, so that the library's defaults apply. */
@@ -96,7 +103,7 @@ export function optionsOf(settings: NodeSettings, file: FileOptions = {}): NodeO
   for (const [name, value] of Object.entries(file.jwt ?? {})) {
     if (!hasKey || !["secret", "publicKey", "jwksUrl"].includes(name)) set(["jwt", name], value);
   }
-  for (const section of ["webhook", "backend"] as const) {
+  for (const section of ["webhook", "backend", "outbox"] as const) {
     for (const [name, value] of Object.entries(file[section] ?? {})) set([section, name], value);
   }
   set(["centrifuge"], file.centrifuge ?? (settings.centrifuge ? {} : undefined));

@@ -88,6 +88,7 @@ async function run(
     logger: log,
   });
   startWebhook(cluster, options);
+  if (options.outbox) await (await import("./node_outbox.ts")).startOutbox(cluster, options.outbox);
   cluster.on("fatal", ({ message }) => fail(1, message));
   cluster.on("drain", ({ left, moved, batch }) => log.info("clients move", { batch, moved, left }));
   let listener: Listener | undefined = undefined;

@@ -173,12 +173,12 @@ async function copyAsCommonJs() {
 function bundleModules() {
   // The modules that the `browser` field names must stay files of their own, which bundlers can leave out.
   const ofNode = Object.keys(browser).flatMap((file) => /^\.\/dist\/(.+)\.js$/.exec(file)?.[1] ?? []);
-  const { client, jwt, backend, ...pages } = WITHOUT_PRELUDE;
+  const { client, jwt, backend, postgres, ...pages } = WITHOUT_PRELUDE;
   return bundle(dist, {
     main: EXPORTED.index,
     client,
     pages: Object.values(pages),
-    light: ["cli/main", jwt, backend],
+    light: ["cli/main", jwt, backend, postgres],
     others: [...Object.values(EXPORTED).filter((module) => module !== EXPORTED.index), ...ofNode],
   });
 }

@@ -252,6 +252,7 @@ test("--check shows no secret", () => {
     backendSecret: ["hush", "hush"],
     redis: "redis://:hush@hush@host:1",
     rabbitmq: "u:hush@host",
+    outbox: "postgres://app:hush@host/app?password=hush",
     logs: "redis+sentinel://a/m?sentinel_password=hush@hush",
     witness: "redis+sentinel://a/m?sentinel_password=hush",
   }));

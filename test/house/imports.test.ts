@@ -449,6 +449,7 @@ const DOORS: readonly { readonly file: string; readonly packages: readonly strin
   { file: "src/lib/runtime/packages/ai.ts", packages: ["ai"] },
   { file: "src/lib/runtime/packages/prometheus.ts", packages: ["@prometheus-io/client"] },
   { file: "src/lib/runtime/packages/jose.ts", packages: ["jose"] },
+  { file: "src/lib/runtime/packages/pg.ts", packages: ["pg"] },
   { file: "src/lib/runtime/packages/protobuf.ts", packages: ["@bufbuild/protobuf"] },
   { file: "src/lib/runtime/packages/amqp.ts", packages: ["@cloudamqp/amqp-client"] },
   { file: "src/lib/codec/cbor.ts", packages: ["cbor-x"] },

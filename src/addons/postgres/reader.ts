@@ -118,7 +118,7 @@ export class Reader {
       return void await this.#commits.wait(POLL_MS, this.#stopping.signal);
     }
 
-    const claimed = await table.claim(rows), outcome = await this.#batches.publish(claimed);
+    const claimed = await table.claim(rows), outcome = await this.#batches.publish(claimed ?? []);
     await table.settle(outcome);
     for (const { id, failure } of outcome.setAside) {
       logger.error("set aside a row of the outbox that can never be published", { id, reason: failure });
@@ -128,7 +128,8 @@ export class Reader {
       return await this.#pause(this.#backoff.next());
     }
     this.#recover();
-    if (claimed.length === 0) {
+    // The holder of the lock looks for rows again afterwards, so this reader need not.
+    if (claimed === undefined) {
       await this.#pause(STAND_BACK_MS);
       await this.#commits.wait(POLL_MS - STAND_BACK_MS, this.#stopping.signal);
     }

@@ -85,10 +85,10 @@ export class Table {
   }
 
   /**
-   * Begins a transaction, and returns those of `rows` that are now this reader's to publish: none if another reader has
-   * the lock. `settle()` must follow. The lock and the settings end with the transaction, as poolers require.
+   * Begins a transaction, takes the lock, and returns those of `rows` that still wait. Returns undefined if another reader
+   * has the lock. `settle()` must follow. The lock and the settings end with the transaction, as poolers require.
    */
-  async claim(rows: readonly Row[]): Promise<readonly Row[]> {
+  async claim(rows: readonly Row[]): Promise<readonly Row[] | undefined> {
     const askedAt = this.#clock.now();
     // The last statement has its own snapshot, so it sees what the lock's previous holder has deleted.
     const results = await this.#query<readonly Result<{ readonly id: string }>[]>(`
@@ -99,7 +99,7 @@ export class Table {
       SELECT id::text FROM flotilla_outbox WHERE failure IS NULL AND ${amongIds(rows.map(({ id }) => id))}`);
     // A process that was paused may read this answer long after it has lost the lock.
     if (this.#clock.now() - askedAt >= SILENCE_MS) throw silence();
-    if (results.at(-2)?.rows.length !== 1) return [];
+    if (results.at(-2)?.rows.length !== 1) return undefined;
     const left = new Set(results.at(-1)?.rows.map(({ id }) => id));
     return rows.filter(({ id }) => left.has(id));
   }
