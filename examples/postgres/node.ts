@@ -2,9 +2,9 @@
 import process from "node:process";
 import { createCluster, type ServableCluster, serve } from "../../mod.ts";
 import { jwt } from "../../src/addons/jwt/mod.ts";
+import { outbox } from "../../src/addons/postgres/mod.ts";
 import { archive } from "./archive.ts";
 import { openPool } from "./database.ts";
-import { relay } from "./outbox.ts";
 
 const { DATABASE_URL = "", PORT = "8080", SECRET = "", JWT_SECRET = "", API_TOKEN } = process.env;
 const { ENGINE, NODES, DATA_DIR = `data-${PORT}` } = process.env;
@@ -22,6 +22,9 @@ const consumer = cluster.consume(
   (events) => archive(pool, events),
 );
 
+// Without waiting for `ready`, the chat also starts while PostgreSQL is down.
+outbox(cluster, pool);
+
 await serve(cluster, {
   port: Number(PORT),
   ...API_TOKEN && { apiToken: API_TOKEN },
@@ -30,12 +33,8 @@ await serve(cluster, {
 await cluster.start();
 await consumer.ready; // from here on, the store records the events
 
-const stopping = new AbortController();
-const relaying = relay(pool, cluster, stopping.signal);
 process.on("SIGTERM", async () => {
-  stopping.abort();
-  await cluster.shutdown(); // hands the clients and the consumer to the other nodes
-  await relaying;
+  await cluster.shutdown(); // hands the clients, the consumer and the outbox to the other nodes
   process.exit();
 });
 console.log("ready");

@@ -29,15 +29,6 @@ CREATE TABLE gaps (
   dropped bigint
 );
 
--- The publications that wait for outbox.ts. A row with a `failure` is not tried again.
-CREATE TABLE outbox (
-  id bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY,
-  message_id uuid NOT NULL DEFAULT gen_random_uuid(),
-  channel text NOT NULL,
-  text text NOT NULL,
-  failure text
-);
-
 -- Stands for a table of your application.
 CREATE TABLE announcements (
   id bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY,

@@ -1,7 +1,6 @@
 /** An application that writes rows together with their publications. Some transactions commit late, and some roll back. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { transaction } from "../../../../examples/postgres/database.ts";
-import { publishOnCommit } from "../../../../examples/postgres/outbox.ts";
 import { ROOMS } from "./users.ts";
 
 export class Announcer {
@@ -16,13 +15,13 @@ export class Announcer {
     this.#pool = pool;
   }
 
-  /** A late transaction takes its id in the outbox, and commits after the relay has published higher ones. */
+  /** A late transaction takes its id in the outbox, and commits after the reader has published higher ones. */
   async announce(dice, { isLate }) {
     const room = dice.pick(ROOMS), text = `announced ${this.#count++}`, rollsBack = dice.below(5) === 0;
     const delayMs = isLate ? 500 + dice.below(2_500) : 0;
     await transaction(this.#pool, async (db) => {
       await db.query("INSERT INTO announcements (room, text) VALUES ($1, $2)", [room, text]);
-      await publishOnCommit(db, room, text);
+      await db.query("SELECT flotilla_publish($1, $2)", [room, text]);
       await sleep(delayMs);
       if (!rollsBack) return;
       this.rolledBack.add(text);

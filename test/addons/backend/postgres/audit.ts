@@ -54,7 +54,9 @@ export class Audit {
 
   async #look() {
     const { fleet, tables, hook, users } = this.#world, kept = [];
-    if ((await tables.rows("SELECT id FROM outbox")).length > 0) return { lag: "the outbox has rows" };
+    if ((await tables.rows("SELECT id FROM flotilla_outbox")).length > 0) {
+      return { lag: "the outbox has rows" };
+    }
     for (const room of ROOMS) {
       const { messages } = await fleet.insist(`/api/channels/${room}/history?last=10000`);
       for (const { offset, userId, text, base64 } of messages) {

@@ -1,8 +1,6 @@
 /** examples/postgres with a real PostgreSQL: the steps of its README, and the cases that faults seldom produce. */
 import { expect, test } from "bun:test";
 import { archive } from "../../../../examples/postgres/archive.ts";
-import { transaction } from "../../../../examples/postgres/database.ts";
-import { publishOnCommit } from "../../../../examples/postgres/outbox.ts";
 import { runChild, startChild } from "../../../support/child.ts";
 import { freePort } from "../../../support/free_port.ts";
 import { emptyFolder } from "../../../support/getting.ts";
@@ -55,7 +53,7 @@ test(
 );
 
 test(
-  "one node starts while PostgreSQL is down, passes rows that it cannot publish, and publishes a repeated row once",
+  "one node starts while PostgreSQL is down, and then publishes an announcement and saves the chat",
   async () => {
     await using folder = emptyFolder();
     await using postgres = await Postgres.create();
@@ -69,30 +67,18 @@ test(
       file,
       ...args
     ) => [...commandFor("node", `${ROOT}/examples/postgres/${file}`, args), options];
-    await transaction(tables.pool, async (db) => {
-      await publishOnCommit(db, "", "has no channel");
-      await publishOnCommit(db, "room:1", "long".repeat(10_000_000));
-    });
     expect(await runChild(...command("announce.ts", "doors open"))).toMatchObject({ code: 0 });
-    const [row] = await tables.rows("SELECT * FROM outbox WHERE text = 'doors open'");
-    const relayed = () =>
-      until("the relay", async () => (await tables.rows("SELECT id FROM outbox")).length === 2, WAIT_MS);
 
     await postgres.stop("fast");
     await using node = startChild(...command("node.ts"));
     await node.waitFor(/^ready/m);
-    await node.waitFor(/cannot relay the outbox/);
+    await node.waitFor(/the rows of the outbox wait/);
     await postgres.start();
-    await relayed();
-    expect(await tables.rows("SELECT failure FROM outbox ORDER BY id"))
-      .toEqual([{ failure: "invalid-option" }, { failure: "too-large" }]);
-
-    // A crash between the publication and the commit leaves the row as it was.
-    await tables.pool.query(
-      "INSERT INTO outbox (message_id, channel, text) VALUES ($1, $2, $3)",
-      [row.message_id, row.channel, row.text],
+    await until(
+      "the announcement",
+      async () => (await tables.rows("TABLE flotilla_outbox")).length === 0,
+      WAIT_MS,
     );
-    await relayed();
     expect(await runChild(...command("say.ts", "ann", "hello")))
       .toMatchObject({ code: 0, output: "server: doors open\nann: hello\n" });
     await until("ann to go offline", async () => (await tables.read()).changes.length === 2, WAIT_MS);

@@ -34,8 +34,8 @@ export function postgresFaults(postgres, tables, dice) {
       await tables.insist("ALTER SYSTEM RESET synchronous_standby_names");
       await restart("immediate");
     },
-    /** The relay publishes a row, and then rolls back. */
-    async relayFailures() {
+    /** The outbox publishes a row, and then rolls back. */
+    async outboxFailures() {
       await tables.insist("INSERT INTO refusing DEFAULT VALUES");
       await dice.pause(1_000, 3_000);
       await tables.insist("DELETE FROM refusing");

@@ -7,7 +7,7 @@ import { WAIT_MS } from "./fleet.ts";
 
 /**
  * Records the order in which the example saves messages, each of its writes to `presence`, and the events that come
- * again. While `refusing` has a row, the relay cannot delete a row that it has published.
+ * again. While `refusing` has a row, the outbox cannot delete a row that it has published.
  */
 const PROBES = `
   ALTER TABLE messages ADD arrival bigserial;
@@ -22,14 +22,15 @@ const PROBES = `
   CREATE TABLE refusing ();
   CREATE FUNCTION refuse() RETURNS trigger LANGUAGE plpgsql AS $$
     BEGIN IF EXISTS (TABLE refusing) THEN RAISE 'the test refuses this'; END IF; RETURN OLD; END $$;
-  CREATE TRIGGER refuse BEFORE DELETE ON outbox FOR EACH ROW EXECUTE FUNCTION refuse();`;
+  CREATE TRIGGER refuse BEFORE DELETE ON flotilla_outbox FOR EACH ROW EXECUTE FUNCTION refuse();`;
 
 export class Tables {
   pool;
 
   static async create(url) {
     const tables = Object.assign(new Tables(), { pool: openPool(url) });
-    await tables.pool.query(readFileSync(`${ROOT}/examples/postgres/schema.sql`, "utf8") + PROBES);
+    const files = ["examples/postgres/schema.sql", "sql/outbox.sql"];
+    await tables.pool.query(files.map((file) => readFileSync(`${ROOT}/${file}`, "utf8")).join("") + PROBES);
     return tables;
   }
 
