@@ -36,6 +36,7 @@ const NEEDS = [
     at: "/usr/lib/postgresql/*/bin/postgres",
     kind: "brokers",
   },
+  { supports: ["support/pgbouncer.ts"], program: "pgbouncer", at: "/usr/sbin/pgbouncer", kind: "brokers" },
   { supports: ["support/browser.ts"], program: "chromium", named: "CHROMIUM_PATH", kind: "browser" },
   { supports: ["support/nginx.ts"], program: "nginx", at: "/usr/sbin/nginx", kind: "browser" },
 ];

@@ -272,6 +272,8 @@ export const scenarios = {
     files: [
       "test/store/consumer/model.test.ts",
       "test/store/consumer/redis.test.ts",
+      "test/addons/postgres/faults.test.ts",
+      "test/addons/postgres/pooler.verify.ts",
       "test/addons/backend/postgres/example.verify.ts",
       "test/addons/backend/postgres/faults.verify.ts",
     ],

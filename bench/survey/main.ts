@@ -1,6 +1,6 @@
 /**
  * `npm run bench -- survey`: what each feature costs through each interface, beside a floor and beside ten times the data.
- * Fails if a result is wrong or missing. Needs Linux and `redis-server`. Options:
+ * Fails if a result is wrong or missing. Needs Linux, `redis-server` and `postgresql`. Options:
  *   --rows LIST        the rows whose names begin with one of these texts (default: all)
  *   --runtimes LIST    of the nodes: node, bun or deno (default: all)
  *   --stores LIST      embedded or engine (default: both)
@@ -23,6 +23,7 @@ import { ratioOf, reportOf, type Results } from "./report.ts";
 import { actorRows } from "./rows/actors.ts";
 import { connectionRows } from "./rows/connections.ts";
 import { documentRows } from "./rows/documents.ts";
+import { outboxRows } from "./rows/outbox.ts";
 import { pageRows } from "./rows/pages.ts";
 import { publicationRows } from "./rows/publications.ts";
 import { storedRows } from "./rows/stored.ts";
@@ -44,7 +45,7 @@ const { values } = parseArgs({
 const runtimes = runtimesNamed("--runtimes", values.runtimes);
 const seed = wholeNumber("--seed", values.seed);
 const sizes = { ...sizesOf(seed), ...values.beside && { beside: wholeNumber("--beside", values.beside) } };
-const areas = [storedRows, connectionRows, publicationRows, actorRows, documentRows, pageRows];
+const areas = [storedRows, connectionRows, publicationRows, outboxRows, actorRows, documentRows, pageRows];
 const all = areas.flatMap((rowsOf) => rowsOf(sizes));
 const wanted = values.rows.split(",");
 const unknown = wanted.find((text) => !all.some(({ name }) => name.startsWith(text)));

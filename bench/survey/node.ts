@@ -1,6 +1,7 @@
 /** A node with all features, which `site.ts` starts as `node.ts ORDER`. ORDER is a `ServerOrder` as JSON. */
 import { Hocuspocus } from "@hocuspocus/server";
 import process from "node:process";
+import pg from "pg";
 import { createCluster, serve, type ServeOptions } from "../../mod.ts";
 import { actors } from "../../src/addons/actors/mod.ts";
 import { backend, webhook } from "../../src/addons/backend/mod.ts";
@@ -8,6 +9,7 @@ import { centrifuge } from "../../src/addons/centrifuge/mod.ts";
 import { typed } from "../../src/addons/events/mod.ts";
 import { documents } from "../../src/addons/hocuspocus/mod.ts";
 import { jwt } from "../../src/addons/jwt/mod.ts";
+import { outbox } from "../../src/addons/postgres/mod.ts";
 import { serveCommands } from "../support/worker.ts";
 import { Game, Relay, Sleeper } from "./actors.ts";
 import { callsOf, consumed } from "./calls.ts";
@@ -87,7 +89,15 @@ await cluster.start();
 const calls = { ...callsOf(cluster, all), ...documentCalls(hocuspocus) };
 export type NodeCall = keyof typeof calls;
 
+/** Only the rows of the outbox have one, so that no other row pays for its polls. */
+let pool: pg.Pool | undefined;
+
 await serveCommands(doors, {
   isReady: () => cluster.ready && cluster.view().nodes.length === ports.length,
   repeat: (order: Repeat) => repeat(calls, order),
+  startOutbox(connectionString: string) {
+    pool = new pg.Pool({ connectionString });
+    return outbox(cluster, pool).ready;
+  },
+  stopOutbox: () => pool?.end(),
 }, () => cluster.shutdown({ force: true }));

@@ -78,6 +78,11 @@ export class Site {
     return names.length * times;
   }
 
+  /** Runs a command on both servers. */
+  async askAll(command: string, argument?: unknown): Promise<void> {
+    await Promise.all(this.#servers.map((server) => server.ask(command, argument)));
+  }
+
   async client(url: string, options: ConnectOptions = {}): Promise<FlotillaClient> {
     const client = await connect(url, { heartbeatTimeoutMs: 300_000, connectTimeoutMs: 60_000, ...options });
     this.held.defer(async () => void await client.close());
