@@ -5,6 +5,7 @@ import { FlotillaError, reasonOf } from "../../lib/errors.ts";
 import { asWarning, type Warning } from "../../lib/warning.ts";
 import type { Node } from "../../node/node.ts";
 import { Batches } from "./batch.ts";
+import { Fitness } from "./fitness.ts";
 import type { Pool, PoolClient } from "./pool.ts";
 import { setupErrorOf, silence, SILENCE_MS, Table } from "./table.ts";
 
@@ -29,6 +30,7 @@ export class Reader {
   readonly #node: Node;
   readonly #pool: Pool;
   readonly #batches: Batches;
+  readonly #fitness = new Fitness();
   readonly #backoff: Backoff;
   /** Rings after a commit. */
   readonly #commits: Bell;
@@ -106,9 +108,8 @@ export class Reader {
 
   /** Publishes the oldest rows, and waits until there may be more. */
   async #readBatch(table: Table): Promise<void> {
-    const { lifecycle, links, logger, options } = this.#node;
-    // A node that is apart from the others would publish to its own clients only.
-    const mayPublish = lifecycle.isInService && links.outage === undefined;
+    const { clock, lifecycle, links, logger, options } = this.#node;
+    const mayPublish = this.#fitness.check(clock.now(), lifecycle.isInService && links.outage === undefined);
     const { rows, hasSetAside } = await table.peek(mayPublish, options.messageBytesMax);
     this.#hasSetAside = hasSetAside;
     this.#ready.resolve();

@@ -24,5 +24,6 @@ pool.on("connect", (client) => {
     return answer.finally(strike);
   }) as never;
 });
+cluster.channel("room").on("message", (data) => console.log(`heard ${data}`));
 await outbox(cluster, pool).ready;
 console.log("ready");

@@ -67,8 +67,9 @@ describe.skipIf(withoutBrokers)("the outbox", () => {
     await pool.end();
     doomed.signal("SIGCONT");
     await site.pool.query(PUBLISH, ["room", "3"]);
-    await until("the thawed reader to publish", () => heard.includes("3"));
-    expect(heard).toEqual(numbers(3));
+    await doomed.waitFor(/^heard 3/m);
+    expect(doomed.output.match(/^heard .*/gm)).toEqual(["heard 3"]);
+    expect(heard.slice(0, 2)).toEqual(numbers(2));
   }, TEST_MS_MAX);
 
   longTest(
@@ -113,7 +114,8 @@ describe.skipIf(withoutBrokers)("the outbox", () => {
     await using held = new AsyncDisposableStack();
     held.use(redis);
     await using site = await Site.create(postgres.url, { engine: redis.url });
-    const reader = await site.reader(), heard = await site.listen(await site.node(), "room");
+    const reader = await site.reader(), heard = await site.listen(reader, "room");
+    await site.node();
     await redis[Symbol.asyncDispose]();
     await until("the reader to notice", () => reader.warnings.length > 0);
     await site.publishNumbers("room", 3);
