@@ -402,8 +402,8 @@ const ROOMS: readonly Room[] = [
   },
   {
     room: "query",
-    may: ["lib", "client"],
-    because: "runs in a page, on the public SDK",
+    may: ["lib", "client", "stores"],
+    because: "runs in a page, on the public SDK, and retries a subscription as the stores do",
   },
   {
     room: "backend",
