@@ -73,7 +73,7 @@ export async function start(serveOptions) {
     async settled() {
       do await this.arrived(); while (queryClient.isFetching() > 0);
     },
-    subscribers: async (name) => (await cluster.channel(name).publish("0")).subscribers,
+    subscribers: async (name) => (await cluster.channel(name).publish("0")).connections,
     async [Symbol.asyncDispose]() {
       stop();
       await nodes[Symbol.asyncDispose]();
