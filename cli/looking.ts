@@ -23,6 +23,12 @@ function crashesIn({ crashed }: Overview): string[] {
   return crashed.map(({ nodeId, time }) => `${nodeId}: ${crashText(new Date(time).toISOString())}`);
 }
 
+/** Returns the `publicUrl` if several nodes have one, and it is the same. It then tells no node from another. */
+function balancerOf({ nodes }: ClusterView): string | undefined {
+  const urls = nodes.flatMap(({ publicUrl }) => publicUrl ?? []);
+  return urls.length > 1 && new Set(urls).size === 1 ? urls[0] : undefined;
+}
+
 export async function status(api: Api, options: { json?: boolean }): Promise<number> {
   const view = await api.json<ClusterView>("/api/cluster");
   const overview = await api.json<Overview>("/api/overview");
@@ -30,10 +36,11 @@ export async function status(api: Api, options: { json?: boolean }): Promise<num
     (report?.warnings ?? (problem === NO_ANSWER ? [problem] : [])).map((each) => `${nodeId}: ${each}`)
   );
   warnings.push(...crashesIn(overview));
-  const nodes = view.nodes.map((node) => ({
-    ...node,
-    version: overview.nodes.find(({ nodeId }) => nodeId === node.nodeId)?.report?.version ?? null,
-  }));
+  const nodes = view.nodes.map((node) => {
+    const report = overview.nodes.find(({ nodeId }) => nodeId === node.nodeId)?.report;
+    return { ...node, version: report?.version ?? null, nodeUrl: report?.nodeUrl ?? null };
+  });
+  const balancer = balancerOf(view);
   const rows = nodes.toSorted(byNodeId).map((node) => [
     node.nodeId,
     stateOf(node) + (node.nodeId === view.leaderId ? ", leader" : ""),
@@ -41,10 +48,11 @@ export async function status(api: Api, options: { json?: boolean }): Promise<num
     node.nodeId === view.nodeId || node.status === "down" || node.latencyMs === null
       ? null
       : `${node.latencyMs.toFixed(1)} ms`,
-    node.publicUrl,
+    balancer === undefined ? node.publicUrl : node.nodeUrl,
     node.version,
   ]);
   const lines = table(["NODE", "STATE", "CONNECTIONS", "LATENCY", "URL", "VERSION"], rows);
+  if (balancer !== undefined) lines.push(`clients reach all nodes at ${balancer}`);
   if (view.engine) lines.push("Redis keeps the shared state and the logs");
   const absent = view.raft.members.filter(({ status, witness }) => status === "down" && !witness).map((
     { nodeId },

@@ -18,13 +18,12 @@ import {
   Listing,
   Problem,
   Right,
+  ROWS_MAX,
   Sender,
   Table,
   timeText,
   Title,
 } from "./parts.tsx";
-
-const ROWS_MAX = 200;
 
 const toConnection = (id: string | null | undefined): JSX.Element => <Link to="connections" name={id} />;
 const toUser = (id: string | null | undefined): JSX.Element => <Link to="users" name={id} />;
@@ -138,11 +137,34 @@ export function User({ name }: { name: string }): JSX.Element {
         )}
         <UserTable connections={loaded.answer?.connections} />
         <Sender label="Send" path={path} />
+        <UserClosing name={name} onDone={loaded.reload} />
       </Card>
       <History title="Inbox" path={path} />
       <UserErasing name={name} />
       <Tracing kind="user" name={name} />
     </>
+  );
+}
+
+/** Is offered without listed connections, too, because the user may have only documents or actors open. */
+function UserClosing({ name, onDone }: { name: string; onDone(): void }): JSX.Element {
+  const [outcome, setOutcome] = useState("");
+  const tell = ({ closed, unknown }: { closed: number; unknown: number }): void => {
+    const later = unknown > 0 ? " A node was not reached; it closes the rest when it hears of this." : "";
+    setOutcome(`Closed ${count(closed)} ${closed === 1 ? "connection" : "connections"}.${later}`);
+    onDone();
+  };
+  return (
+    <div class="row">
+      <Action
+        label="Close"
+        method="DELETE"
+        path={`users/${part(name)}`}
+        harm={`Close all connections of ${name}? A client of the SDK does not come back by itself, but a reloaded page does, unless authenticate refuses the user.`}
+        onDone={tell}
+      />
+      {outcome && <span role="status">{outcome}</span>}
+    </div>
   );
 }
 

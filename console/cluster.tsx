@@ -1,13 +1,14 @@
 /** The view of the whole cluster. */
 import type { JSX } from "preact";
 import type { NodeOverview, Overview } from "../src/node/observe/contract.ts";
-import { bytesText, crashText, notesOf, stateOf } from "../src/node/observe/rates.ts";
+import { bytesText, notesOf, stateOf } from "../src/node/observe/rates.ts";
 import { actorCount } from "./actors.tsx";
 import { part } from "./api.ts";
 import { Chart, colourOf } from "./chart.tsx";
 import { Consumers } from "./consumers.tsx";
+import { CrashNotice, useCrashes } from "./crashes.tsx";
 import type { Moment } from "./moments.ts";
-import { Action, Card, count, dateText, Figures, Table } from "./parts.tsx";
+import { Action, Card, count, Figures, Table } from "./parts.tsx";
 import { Picture } from "./picture.tsx";
 
 const SLOW_LOOP_MS = 500;
@@ -37,8 +38,9 @@ export function ClusterView(
   const nodes = [...moments.at(-1)?.nodes.values() ?? []],
     sum = (of: (node: typeof nodes[0]) => number | undefined): number =>
       nodes.reduce((total, node) => total + (of(node) ?? 0), 0);
+  const [crashes, dismiss] = useCrashes(overview.crashed);
   const figures = {
-    nodes: `${sum(({ status }) => Number(status === "up"))} of ${nodes.length}`,
+    nodes: `${sum(({ status }) => Number(status === "up"))} of ${nodes.length + crashes.length}`,
     connections: count(sum(({ connections }) => connections)),
     subscriptions: count(sum(({ report }) => report?.subscriptions)),
     ...overview.documents > 0 && { "open documents": count(overview.documents) },
@@ -85,12 +87,10 @@ export function ClusterView(
         />
       )),
   ]);
-  const crashes = overview.crashed.map(
-    ({ nodeId, time }): [string, string[]] => [crashText(dateText(time)), [nodeId]],
-  );
   return (
     <>
-      {[...crashes, ...warningsOf(nodes)].map(([text, ids]) => (
+      {crashes.map((crash) => <CrashNotice key={crash.nodeId} crash={crash} dismiss={dismiss} />)}
+      {warningsOf(nodes).map(([text, ids]) => (
         <p key={text + ids.join()} role="status" class="warning">
           <b>
             <bdi>{ids.join(", ")}</bdi>

@@ -1,12 +1,12 @@
 /** The list of shared documents, and the content of one. */
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
-import type { DocumentContent, DocumentPage } from "../src/node/observe/contract.ts";
+import type { DocumentConnections, DocumentContent, DocumentPage } from "../src/node/observe/contract.ts";
 import { ERASING_A_DOCUMENT } from "../src/node/observe/erased.ts";
 import { documentPath } from "../src/node/observe/paths.ts";
 import { bytesText } from "../src/node/observe/rates.ts";
 import { usePolled } from "./api.ts";
-import { Action, Card, Content, Link, Listing, Problem, Table, Title } from "./parts.tsx";
+import { Action, Card, Content, Link, Listing, Problem, ROWS_MAX, Table, Title } from "./parts.tsx";
 
 /** Each read may query the application's database, and encodes the whole document. */
 const READ_PAUSE_MS = 60_000;
@@ -60,6 +60,32 @@ export function SharedDocument({ name }: { name: string }): JSX.Element {
           />
         </div>
       </Card>
+      <OpenedBy name={name} />
     </>
+  );
+}
+
+function OpenedBy({ name }: { name: string }): JSX.Element {
+  const loaded = usePolled<DocumentConnections>(documentPath(name, "/connections"));
+  const { connections, unknown } = loaded.answer ?? {};
+  const rows = connections?.slice(0, ROWS_MAX).map(({ connectionId, userId, nodeId, isReadOnly }) => [
+    <Link key="user" to="users" name={userId} />,
+    <Link key="connection" to="connections" name={connectionId} />,
+    nodeId,
+    isReadOnly ? "read" : "write",
+  ]);
+  return (
+    <Card title="Who has it open">
+      <Problem of={loaded} />
+      {Boolean(unknown) && (
+        <p role="status" class="warning">A node was not reached, so this list may be incomplete.</p>
+      )}
+      <Table
+        head={["User", "Connection", "Node", "May"]}
+        rows={rows}
+        total={connections?.length}
+        empty="Nobody has this document open."
+      />
+    </Card>
   );
 }

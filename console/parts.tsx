@@ -7,6 +7,7 @@ import { ask, type Loaded, part, usePolled } from "./api.ts";
 
 export const Right = createContext<Overview["right"]>("read");
 
+export const ROWS_MAX = 200;
 const TEXT_MAX = 2_000;
 /** A search may make every node scan its names, so it waits for a pause in the typing. */
 const TYPING_MS = 250;
@@ -212,7 +213,7 @@ function useOneAtATime(): (request: () => unknown) => Promise<void> {
 }
 
 /** A button for a request that changes something. With `harm`, it asks first. */
-export function Action(
+export function Action<Answer>(
   props: {
     label: string;
     path: string;
@@ -220,15 +221,15 @@ export function Action(
     body?: string;
     harm?: string;
     isReversible?: boolean;
-    onDone?(): void;
+    onDone?(answer: Answer): void;
   },
 ): JSX.Element {
   const [problem, setProblem] = useState("");
   const run = async (): Promise<void> => {
     try {
-      await ask(props.path, props.method, props.body);
+      const answer = await ask<Answer>(props.path, props.method, props.body);
       setProblem("");
-      props.onDone?.();
+      props.onDone?.(answer);
     } catch (thrown) {
       setProblem((thrown as Error).message);
     }

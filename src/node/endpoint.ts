@@ -16,6 +16,11 @@ export class Endpoint {
     this.#options = options;
   }
 
+  /** Where other nodes connect to this one. Undefined if they use a broker, and until the node listens. */
+  get nodeUrl(): string | undefined {
+    return this.acceptor === null ? undefined : this.#address.url;
+  }
+
   /** `address` is the one that `transport` advertises. */
   use(transport: ClusterTransport, address: OwnAddress): void {
     this.acceptor = isAcceptor(transport) ? transport : null;

@@ -38,6 +38,17 @@ test("status fails if a node that counts as up does not answer", async () => {
     .toEqual([1, expect.stringMatching(/b +serving.*\nwarning: b: it does not answer$/)]);
 }, PATIENCE_MS);
 
+test("status names a balancer once, and each node by its own URL", async () => {
+  await using own = await LogNodes.start(2, { publicUrl: "wss://example.org" }, {
+    apiTokens: { token: "all" },
+  });
+  const [a, b] = own.nodes.map(({ url }) => url);
+  expect(await flotilla("status", "--url", a)).toEqual([
+    0,
+    expect.stringMatching(`\\na .* ${a} .*\\nb .* ${b} .*\\nclients reach all nodes at wss://example.org$`),
+  ]);
+}, PATIENCE_MS);
+
 test("status, top and connections show the cluster to people and to programs", async () => {
   expect(await flotilla("status")).toEqual([
     0,

@@ -92,8 +92,15 @@ test.skipIf(withoutBrokers)(
     await hasNodes(1);
     expect(await flotilla("status")).toMatch(/^1 .*\nwarning: b: It crashed/s);
     expect(await ask("metrics")).toContain('flotilla_peers{status="down"} 1');
-    await start("b");
+    // Behind a balancer, a node that has never met b may answer.
+    const replacement = await start("c");
     await hasNodes(2);
+    await until(
+      "c to tell of the crash",
+      async () => /b: It crashed/.test(await commandsAt(replacement.url)("status")),
+    );
+    await start("b");
+    await hasNodes(3);
     expect(await flotilla("status")).not.toContain("crashed");
     expect(await ask("metrics")).toContain('flotilla_peers{status="down"} 0');
   },

@@ -32,6 +32,7 @@ const OF_OPERATORS = {
   "DELETE /api/actors/:flotillaName": ["all"],
   "GET /api/documents": ["read", "all"],
   "GET /api/documents/:flotillaName": ["read", "all"],
+  "GET /api/documents/:flotillaName/connections": ["read", "all"],
   "DELETE /api/documents/:flotillaName": ["all"],
 };
 const RIGHTS = ["monitor", "read", "send", "all"];

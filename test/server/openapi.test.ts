@@ -84,7 +84,7 @@ async function checkAddons({ cluster, listener }, seen) {
   const steps = [
     ["GET actors?sleeping=true", 200], ["POST actors/game%2F1/repair", 200, repair], ["GET actors?sleeping=true", 200], ["GET actors/game%2F1", 200],
     ["DELETE actors/game%2F1", 200], ["DELETE actors/game%2F2", 404], ["GET actors/game%2F1", 404], ["POST actors/game%2F2/repair", 404, repair],
-    ["GET documents?prefix=p", 200], ["GET documents/-?literal=plan", 200], ["DELETE documents/plan", 200], ["GET documents/plan", 404],
+    ["GET documents?prefix=p", 200], ["GET documents/-?literal=plan", 200], ["GET documents/plan/connections", 200], ["DELETE documents/plan", 200], ["GET documents/plan", 404],
   ];
   for (const step of steps) await checkerOf(listener.url, seen)(...step);
 }

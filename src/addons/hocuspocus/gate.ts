@@ -1,5 +1,6 @@
 import { reasonOf, shown } from "../../lib/errors.ts";
 import type { Connection } from "../../lib/runtime/packages/yjs.ts";
+import type { DocumentConnection } from "../../node/observe/contract.ts";
 import { holderOf } from "../../server/sockets/connection_limiter.ts";
 import type { Context } from "./context.ts";
 import type { Copies } from "./copies.ts";
@@ -67,6 +68,12 @@ export class Gate implements Guard {
     holders.set(connection, holders.get(connectionConfig) as string);
     this.#passes.set(connection, pass);
     pass.begin(connection);
+  }
+
+  /** This node's clients of a document, without those whose sockets the application has given to Hocuspocus itself. */
+  connectionsOf(name: string): DocumentConnection[] {
+    const connections = this.#context.hocuspocus.documents.get(name)?.getConnections() ?? [];
+    return connections.flatMap((connection) => this.#passes.get(connection)?.holder ?? []);
   }
 
   closeEverywhere(name: string): void {

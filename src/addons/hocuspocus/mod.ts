@@ -148,7 +148,7 @@ export function documents<Context>(
   const gate = new Gate(context, copies);
   adapter.install(gate, copies);
   const upkeep = new Upkeep(context, copies);
-  serveOperators(context, copies, upkeep);
+  serveOperators(context, copies, gate, upkeep);
   return {
     paths: path === "/" ? [path] : [path, `${path}/*`],
     onlyUpgrades: true,

@@ -7,13 +7,20 @@ import { offer } from "../../node/observe/addons.ts";
 import type { DocumentContent } from "../../node/observe/contract.ts";
 import type { Context } from "./context.ts";
 import type { Copies } from "./copies.ts";
+import type { Gate } from "./gate.ts";
 import type { Upkeep } from "./upkeep.ts";
 import { elementsOf, keysEverSetIn, rootsOf } from "./yjs_adapter.ts";
 
-export function serveOperators({ cluster, hocuspocus }: Context, copies: Copies, upkeep: Upkeep): void {
+export function serveOperators(
+  { cluster, hocuspocus }: Context,
+  copies: Copies,
+  gate: Gate,
+  upkeep: Upkeep,
+): void {
   offer(cluster, "documents", {
     list: (query) => upkeep.list(query),
     open: () => [...hocuspocus.documents.keys()],
+    connections: (name) => gate.connectionsOf(name),
     read: async (name) => contentOf(name, await upkeep.read(name)),
     erase: (name) => copies.erase(name),
   });

@@ -3,6 +3,7 @@ import { sleep, type Timer } from "../../lib/clock.ts";
 import { shown } from "../../lib/errors.ts";
 import { CLOSE, EXPIRED } from "../../lib/net/close_codes.ts";
 import type { Connection } from "../../lib/runtime/packages/yjs.ts";
+import type { DocumentConnection } from "../../node/observe/contract.ts";
 import type { Context } from "./context.ts";
 import { type Reason, refusal } from "./reasons.ts";
 import type { Access, Applicant, SignIn, SignInPayload } from "./sign_in.ts";
@@ -65,6 +66,11 @@ export class Pass implements Watcher {
     this.#access = access;
     this.#startedAt = startedAt;
     this.#subject = { connectionId: visitor.id, userId: access.userId, document: payload.documentName };
+  }
+
+  get holder(): DocumentConnection {
+    const { userId, isReadOnly } = this.#access;
+    return { connectionId: this.#visitor.id, userId, nodeId: this.#context.cluster.nodeId, isReadOnly };
   }
 
   /** Must be called when the document is open for the client, before it gets anything. */

@@ -5,6 +5,8 @@ import type { ClusterManager } from "../manager.ts";
 import type {
   ActorContent,
   Addon,
+  DocumentConnection,
+  DocumentConnections,
   DocumentContent,
   DocumentPage,
   NodeOverview,
@@ -32,6 +34,8 @@ interface Services {
     list(query: PageQuery): Promise<DocumentPage>;
     /** The names of this node's copies. */
     open(nothing: null): string[];
+    /** This node's clients of a document. Missing in release 0.6. */
+    connections(name: string): DocumentConnection[];
     read(name: string): Promise<DocumentContent>;
     erase(name: string): Promise<void>;
   };
@@ -100,8 +104,34 @@ async function peerWith(cluster: ClusterManager, addon: Addon): Promise<string> 
   }
   // A node that has not answered may have the addon.
   const failure = answers.values().find((answer) => !hasCode(answer, "unsupported"));
+  throw failure ?? noNodeHas(addon);
+}
+
+function noNodeHas(addon: Addon): FlotillaError {
   const why = `no connected node has called ${addon}(); start one`;
-  throw failure ?? new FlotillaError("unsupported", `cannot look after ${addon}: ${why}`);
+  return new FlotillaError("unsupported", `cannot look after ${addon}: ${why}`);
+}
+
+/** Asks each node that has documents. Rejects with `unsupported` if there is none. */
+export async function connectionsOfDocument(
+  cluster: ClusterManager,
+  name: string,
+): Promise<DocumentConnections> {
+  const probed = [...await cluster.requestNodes(topicOf("documents"), "", { timeoutMs: SEARCH_MS })]
+    .filter(([, answer]) => !hasCode(answer, "unsupported"));
+  if (probed.length === 0) throw noNodeHas("documents");
+  const documents = callerOf(cluster, "documents");
+  const lists = await Promise.all(
+    probed.map(([nodeId, answer]) =>
+      answer === ""
+        ? documents.call(nodeId, "connections", name, { timeoutMs: SEARCH_MS }).catch(() => null)
+        : null
+    ),
+  );
+  return {
+    connections: lists.flatMap((list) => list ?? []),
+    unknown: lists.filter((list) => list === null).length,
+  };
 }
 
 /** Counts each document once, however many nodes have a copy. Beside a node that does not name its copies, it may count too few. */

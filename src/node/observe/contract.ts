@@ -25,6 +25,10 @@ export interface NodeReport extends Usage {
   readonly warnings: readonly string[];
   /** What an operator should know of the store, and may accept. Missing in release 0.6. */
   readonly notes?: readonly string[];
+  /** Where other nodes connect to this one. Missing if they use a broker, and in release 0.6. */
+  readonly nodeUrl?: string | undefined;
+  /** The crashes that this node has seen lately. Missing in release 0.6. */
+  readonly crashed?: readonly Crash[];
   readonly subscriptions: number;
   readonly addons: readonly Addon[];
   /** This node's copies of shared documents. */
@@ -132,6 +136,21 @@ export interface DocumentContent {
   readonly content: Readonly<Record<string, unknown>>;
   /** The whole document, as an update of Yjs. */
   readonly base64: string;
+}
+
+/** A client that has a document open. */
+export interface DocumentConnection {
+  readonly connectionId: string;
+  readonly userId: string | null;
+  readonly nodeId: string;
+  readonly isReadOnly: boolean;
+}
+
+/** `GET /api/documents/:name/connections` */
+export interface DocumentConnections {
+  readonly connections: readonly DocumentConnection[];
+  /** How many nodes have not answered. */
+  readonly unknown: number;
 }
 
 /** Asks for the first `limit` names that begin with `prefix`, and come after the name `after`. */

@@ -2,8 +2,9 @@ import type { Erased } from "../contract.ts";
 
 /** What the console and the command say about erasing a user. docs/data.md has the whole list. */
 export const WHAT_STAYS: string =
-  "What erasing leaves of a user: what servers have published in channels, logs, the shared state, the name of the empty " +
-  "inbox until it expires, backups, and the copies of your backend.";
+  "What erasing leaves of a user: what servers have published without this userId, in channels and in other users' " +
+  "inboxes; edits in documents; what actors have stored; logs; the shared state; the name of the empty inbox until it " +
+  "expires; backups; and the copies of your backend.";
 
 /** What the console and the command say after erasing. */
 export function erasedLines({ messages, withinMs, absentMembers, filesSetAside }: Erased): string[] {

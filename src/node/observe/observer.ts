@@ -178,6 +178,8 @@ export class Observer {
       ready: cluster.ready,
       warnings: cluster.warnings,
       notes: cluster.node.store.notes(),
+      nodeUrl: cluster.node.endpoint.nodeUrl,
+      crashed: cluster.node.crashes.missingFrom(nodes),
       subscriptions: tally.subscriptions,
       addons: addonsOf(cluster),
       documents: tally.documents,

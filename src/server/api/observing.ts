@@ -1,10 +1,11 @@
 /** The routes that the console and the command need to see into the cluster. */
+import type { Crash } from "../../node/crashes.ts";
 import type { ClusterManager } from "../../node/manager.ts";
 import { utf8 } from "../../lib/bytes.ts";
 import { every } from "../../lib/clock.ts";
 import { FlotillaError, shown } from "../../lib/errors.ts";
 import { countOpenDocuments } from "../../node/observe/addons.ts";
-import type { Overview } from "../../node/observe/contract.ts";
+import type { NodeOverview, Overview } from "../../node/observe/contract.ts";
 import { Observer } from "../../node/observe/observer.ts";
 import { errorResponse } from "../sockets/errors.ts";
 import type { HttpContext } from "../upgrade.ts";
@@ -22,10 +23,20 @@ const KEEP_ALIVE_MS = 1_000;
 /** `GET /api/overview`: all nodes, each with its own report. */
 export async function getOverview(c: HttpContext, cluster: ClusterManager): Promise<Response> {
   const nodes = await Observer.of(cluster).nodes();
-  const crashed = cluster.node.crashes.missingFrom(nodes);
+  const crashed = crashesSeenBy(nodes);
   const documents = await countOpenDocuments(cluster, nodes);
   const { nodeId, leaderId } = cluster.view();
   return Response.json({ nodeId, leaderId, right: rightOf(c), nodes, documents, crashed } satisfies Overview);
+}
+
+/** A node that has replaced a crashed one has never met it, and must still give the same answer as the others. */
+function crashesSeenBy(nodes: readonly NodeOverview[]): Crash[] {
+  const latestLast = nodes.flatMap(({ report }) => report?.crashed ?? []).sort((one, other) =>
+    one.time - other.time
+  );
+  const crashes = new Map(latestLast.map((crash) => [crash.nodeId, crash]));
+  for (const { nodeId } of nodes) crashes.delete(nodeId);
+  return [...crashes.values()];
 }
 
 /** `GET /api/trace?watch=&connection=`, or `&user=`, or `&channel=`. Only the right `all` shows the texts. */

@@ -33,7 +33,14 @@ import { postBroadcast, postMessage, postMessages } from "./messages.ts";
 import { followChannel, getLog, getOverview, getTrace, listState } from "./observing.ts";
 import { deleteState, getState, putState } from "./state.ts";
 import { putStream, putStreams, putToUser } from "./streams.ts";
-import { eraseOne, listActors, listDocuments, readOne, repairActor } from "./upkeep.ts";
+import {
+  eraseOne,
+  listActors,
+  listDocumentConnections,
+  listDocuments,
+  readOne,
+  repairActor,
+} from "./upkeep.ts";
 
 const DRAIN_BODY_BYTES_MAX = 1_024;
 
@@ -121,6 +128,7 @@ function unguardedRoutes(cluster: ClusterManager, options: RouteOptions): HonoAp
   });
   app.get("/actors", (c) => listActors(c, cluster));
   app.get("/documents", (c) => listDocuments(c, cluster));
+  app.get("/documents/:flotillaName/connections", (c) => listDocumentConnections(c, cluster));
   // An actor's kind and name are one segment. As two, `api/stats` would look like a route for the right `monitor`.
   for (const addon of ["actors", "documents"] as const) {
     app.get(`/${addon}/:flotillaName`, (c) => readOne(c, cluster, addon));

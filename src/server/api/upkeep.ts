@@ -2,7 +2,7 @@
 import { FlotillaError, shown } from "../../lib/errors.ts";
 import type { ClusterManager } from "../../node/manager.ts";
 import { allActors, runningActors } from "../../node/observe/actors.ts";
-import { askAddon } from "../../node/observe/addons.ts";
+import { askAddon, connectionsOfDocument } from "../../node/observe/addons.ts";
 import type { Addon, PageQuery } from "../../node/observe/contract.ts";
 import { allowSilence } from "../hosting.ts";
 import type { HttpContext } from "../upgrade.ts";
@@ -36,6 +36,11 @@ export async function listActors(c: HttpContext, cluster: ClusterManager): Promi
 /** `GET /api/documents?prefix=&limit=&after=`: one page of the documents in the store. */
 export async function listDocuments(c: HttpContext, cluster: ClusterManager): Promise<Response> {
   return Response.json(await askAddon(cluster, "documents", "list", queryOf(c)));
+}
+
+/** `GET /api/documents/:name/connections`: the clients that have a document open, on all nodes. */
+export async function listDocumentConnections(c: HttpContext, cluster: ClusterManager): Promise<Response> {
+  return Response.json(await connectionsOfDocument(cluster, nameOf(c)));
 }
 
 /** `GET /api/actors/:name` and `GET /api/documents/:name`. */

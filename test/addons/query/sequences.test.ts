@@ -46,7 +46,8 @@ async function run(seed) {
       return sum;
     },
   });
-  const mount = (at = below(QUERIES.length)) => {
+  const mount = () => {
+    const at = below(QUERIES.length);
     const observer = new (QUERIES[at].isInfinite ? InfiniteQueryObserver : QueryObserver)(
       queryClient,
       optionsOf(at),

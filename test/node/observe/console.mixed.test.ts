@@ -4,6 +4,7 @@ import { Hocuspocus } from "@hocuspocus/server";
 import { Actor } from "../../../src/addons/actors/mod.ts";
 import { documents } from "../../../src/addons/hocuspocus/mod.ts";
 import { Site } from "../../addons/actors/site.ts";
+import { Site as DocumentSite } from "../../addons/hocuspocus/site.ts";
 import { openBrowser, withoutBrowser } from "../../support/browser.ts";
 import { LogNodes } from "../../support/log_nodes.ts";
 import { until } from "../../support/until.ts";
@@ -204,6 +205,28 @@ describe.skipIf(withoutBrowser)("the console", () => {
     expect((await papers.list()).documents).toEqual([]);
   }, PATIENCE_MS);
 
+  test("it says who has a document open on any node, and closes all that a user has", async () => {
+    await using site = await DocumentSite.start(2, {
+      hooks: { onAuthenticate: async ({ token }) => ({ userId: token }) },
+    });
+    await site.page(site.nodes[0], "..", { token: "ann" }).saved();
+    await site.page(site.nodes[1], "..", { token: EVIL }).saved();
+    await site.page(site.nodes[1], "other", { token: "bob" }).saved();
+    await using tab = await browser.open(`${site.nodes[0].listener.url}/console#documents/..`);
+    const { page } = tab, list = page.getByRole("region", { name: "Who has it open" });
+    await list.getByRole("row").filter({ hasText: EVIL }).getByText(site.nodes[1].cluster.nodeId, {
+      exact: true,
+    }).waitFor();
+    expect([await list.locator("tbody tr").count(), await page.locator("img").count()]).toEqual([2, 0]);
+    await list.getByRole("link", { name: EVIL }).click();
+    await page.getByText("other users' inboxes").waitFor();
+    await confirmed(page, "Close");
+    await page.getByText("Closed 1 connection.").waitFor();
+    await page.goBack();
+    await list.getByRole("link", { name: "ann" }).waitFor();
+    expect(await list.locator("tbody tr").count()).toBe(1);
+  }, PATIENCE_MS);
+
   test("it finds a user and a history, sends a double click once, and closes without an error", async () => {
     await using all = await LogNodes.start(1, { channels: { "*": { history: { entries: 200 } } } });
     const [{ cluster, listener }] = all.nodes;
@@ -285,7 +308,7 @@ describe.skipIf(withoutBrowser)("the console", () => {
     const crashed = [{ nodeId: "flotilla-old", time: Date.now() }];
     await page.route("**/api/overview", (route) => route.fulfill({ json: { ...overview, nodes, crashed } }));
     await page.getByText(/flotilla-old It crashed/).waitFor();
-    await page.getByText("30 of 30").waitFor();
+    await page.getByText("30 of 31").waitFor();
     await page.getByRole("img").scrollIntoViewIfNeeded();
     const covered = await page.locator(".node text").evaluateAll((names) =>
       names.filter((name) => {
@@ -296,6 +319,25 @@ describe.skipIf(withoutBrowser)("the console", () => {
     const hiddenPixels = await page.getByRole("region", { name: "Nodes" }).getByRole("table")
       .evaluate((table) => table.offsetHeight - table.parentElement.offsetHeight);
     expect({ covered, hiddenPixels }).toEqual({ covered: [], hiddenPixels: 0 });
+  }, PATIENCE_MS);
+
+  test("a dismissed crash no longer counts, also after a reload, but the next one does", async () => {
+    const overview = JSON.parse(await three.ask(0, "/api/overview")), nodes = overview.nodes.slice(0, 1);
+    const crash = { nodeId: "b", time: Date.now() };
+    await using all = await LogNodes.start(1);
+    await using tab = await browser.open(`${all.nodes[0].listener.url}/console`);
+    const { page } = tab;
+    await page.route(
+      "**/api/overview",
+      (route) => route.fulfill({ json: { ...overview, nodes, crashed: [crash] } }),
+    );
+    await page.getByText("1 of 2").waitFor();
+    await page.getByRole("button", { name: "Dismiss" }).click();
+    await page.reload();
+    await page.getByText("1 of 1").waitFor();
+    expect(await page.getByText("It crashed").count()).toBe(0);
+    crash.time += 60_000;
+    await page.getByText("1 of 2").waitFor();
   }, PATIENCE_MS);
 
   test("it fits a phone, breaks no rule of its policy, and puts the token in no URL or log", async () => {

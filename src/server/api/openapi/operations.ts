@@ -212,6 +212,10 @@ export const OPERATIONS: Readonly<Record<string, Readonly<Record<string, Operati
       id: "getDocument", summary: "Read a document, without opening it", right: "read", query: DOT_NAME, answer: named("Document"),
       others: { 404: "Neither the store nor `onLoadDocument` has content for it.", 502: "`onLoadDocument` has failed.", ...NO_DOCUMENTS },
     },
+    "GET /documents/{name}/connections": {
+      id: "listDocumentConnections", summary: "List the clients that have a document open", right: "read", query: DOT_NAME, others: NO_DOCUMENTS,
+      answer: answer({ connections: list(object({ connectionId: text, userId: orNull(text), nodeId: text, isReadOnly: flag })), unknown: about(whole, "How many nodes have not answered.") }),
+    },
     "DELETE /documents/{name}": { id: "eraseDocument", summary: "Close a document, and erase it from the store", right: "all", query: DOT_NAME, answer: answer({ erased: flag }), others: NO_DOCUMENTS },
   },
   Data: {
