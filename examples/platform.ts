@@ -1,6 +1,6 @@
 /** Stands in for a platform in `react_chat` and `playground`: runs three nodes behind one address, and deploys or kills them. */
 import { type ChildProcess, spawn } from "node:child_process";
-import { randomBytes } from "node:crypto";
+import { randomBytes, randomUUID } from "node:crypto";
 import { once } from "node:events";
 import { mkdtempSync, rmSync } from "node:fs";
 import { type AddressInfo, connect, createServer, type Server } from "node:net";
@@ -13,6 +13,8 @@ import { fileURLToPath } from "node:url";
 export interface Nodes {
   /** The port of the load balancer. */
   readonly port: number;
+  /** Says how to open the console, which the nodes serve at `path`. */
+  consoleHint(path: string): string;
   /** Starts the nodes for a page with this origin. */
   start(page: string): Promise<void>;
   /** Restarts one node after the other. */
@@ -47,6 +49,7 @@ export async function createNodes(
     SECRET: process.env["SECRET"] ?? secret(),
     JWT_SECRET: secret(),
     COOKIE_SECRET: secret(),
+    API_TOKEN: process.env["API_TOKEN"] || randomUUID(),
   };
   const givenFolder = process.env["DATA_DIR"];
   const DATA_DIR = givenFolder ?? mkdtempSync(join(tmpdir(), "flotilla-example-"));
@@ -84,8 +87,11 @@ export async function createNodes(
     if (child?.kill(signal)) await once(child, "exit");
   }
 
+  const port = await listen(balancer);
   return {
-    port: await listen(balancer),
+    port,
+    consoleHint: (path) =>
+      `The console is at http://127.0.0.1:${port}${path} and its token is ${secrets.API_TOKEN}`,
     async start(page) {
       PAGE = page;
       for (const probe of probes) probe.close();

@@ -81,6 +81,7 @@ await run(() => {
     step("types of pages", tool("tsc"), ["-p", "examples/react_chat/page"]),
     step("types of the editor's page", tool("tsc"), ["-p", "examples/editor/page"]),
     step("types of the game", tool("tsc"), ["-p", "examples/game/page"]),
+    step("types of the tickets' page", tool("tsc"), ["-p", "examples/tickets/page"]),
     step("types of the console", tool("tsc"), ["-p", "console"]),
     step("types of the docs", tool("node"), ["scripts/docs_types.ts"]),
     step("console", tool("node"), [CONSOLE, "--check"]),

@@ -55,6 +55,7 @@ export const LONG_TESTS = {
   "test/delivery/channel/chat_faults.mixed.test.ts": [],
   "test/delivery/channel/chat_page.mixed.test.ts": [],
   "test/addons/react/example.mixed.test.ts": [],
+  "test/addons/query/example.mixed.test.ts": [],
   "test/addons/hocuspocus/editor.mixed.test.ts": [],
   "test/addons/actors/game.mixed.test.ts": ["the unit tests"],
   "test/node/observe/console.mixed.test.ts": [],
@@ -156,6 +157,11 @@ export const LONG_TESTS = {
     "a socket sends",
     "a socket flushes",
     "handlers that fail > ",
+  ],
+  "test/addons/query/fetching.test.ts": [
+    "in the channel plain:1",
+    "shows each change at once",
+    "an infinite query",
   ],
   "test/server/idle_connections.test.ts": [],
   "test/server/limits.test.ts": [

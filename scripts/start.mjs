@@ -13,7 +13,10 @@ import { install, root, run, runtimes } from "./install.mjs";
  */
 const SAME_SIGNAL_MS = 500;
 
-const FOLDERS = new Map([["--chat", "react_chat"], ["--editor", "editor"], ["--game", "game"]]);
+const FOLDERS = new Map([["--chat", "react_chat"], ["--editor", "editor"], ["--game", "game"], [
+  "--tickets",
+  "tickets",
+]]);
 
 await run(() => {
   install();

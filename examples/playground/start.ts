@@ -1,12 +1,19 @@
-/** What `editor` and `game` share: a page that Vite serves, in front of three nodes that can be killed. */
+/** What `editor`, `game` and `tickets` share: a page that Vite serves, in front of three nodes that can be killed. */
 import { basename } from "node:path";
 import process from "node:process";
 import { fileURLToPath } from "node:url";
 import { type Connect, createServer } from "vite";
 import { createNodes } from "../platform.ts";
 
-/** `example` is the URL of a file beside `server.ts` and `page/`. Sockets at `socketPath`, which may be a pattern, go to the nodes. */
-export async function startPlayground(example: string, socketPath: string): Promise<void> {
+/**
+ * `example` is the URL of a file beside `server.ts` and `page/`. Sockets and requests at `nodesPath`, which may be a
+ * pattern, go to the nodes. They serve the console at `consolePath`.
+ */
+export async function startPlayground(
+  example: string,
+  nodesPath: string,
+  consolePath: string = "/console",
+): Promise<void> {
   const pathOf = (file: string): string => fileURLToPath(new URL(file, example));
   const name = basename(pathOf("."));
   const nodes = await createNodes(pathOf("server.ts"));
@@ -36,6 +43,8 @@ export async function startPlayground(example: string, socketPath: string): Prom
     resolve: {
       alias: {
         "flotilla/client": pathOf("../../src/client/mod.ts"),
+        "flotilla/query": pathOf("../../src/addons/query/mod.ts"),
+        "flotilla/react": pathOf("../../src/addons/react/mod.ts"),
         "flotilla/stores": pathOf("../../src/addons/stores/mod.ts"),
       },
     },
@@ -46,14 +55,14 @@ export async function startPlayground(example: string, socketPath: string): Prom
     server: {
       host: "127.0.0.1",
       port: Number(process.argv[2] ?? 5173),
-      proxy: { [socketPath]: { target: `http://127.0.0.1:${nodes.port}`, ws: true } },
+      proxy: { [nodesPath]: { target: `http://127.0.0.1:${nodes.port}`, ws: true } },
     },
   });
   const { origin } = new URL((await vite.listen()).resolvedUrls?.local[0] ?? "");
   await nodes.start(origin);
-  console.log(
-    `Open ${origin}, and again in a second window.\nPress 1, 2 or 3 to kill or start a node, or Q to quit.`,
-  );
+  console.log(`Open ${origin}, and again in a second window.`);
+  console.log(nodes.consoleHint(consolePath));
+  console.log("Press 1, 2 or 3 to kill or start a node, or Q to quit.");
 
   if (process.stdin.isTTY) process.stdin.setRawMode(true);
   process.stdin.on("data", (keys) => {
