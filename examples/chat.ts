@@ -26,6 +26,8 @@ const PORTS = (process.env["PORTS"] ?? "8080 8081 8082").split(" ");
 const port = process.argv[2] ?? PORTS[0];
 /** The servers use this secret to authenticate each other and to sign the users' cookies. */
 const SECRET = process.env["SECRET"] ?? "replace this text before others can reach your servers";
+/** Opens this server's console. */
+const apiToken = crypto.randomUUID();
 
 const cluster = createCluster({
   nodeId: `server-${port}`,
@@ -96,6 +98,8 @@ const server = createServer(async ({ method, url, headers }, response) => {
 // --- The chat ---
 
 attach(cluster, server, {
+  apiPath: "/flotilla",
+  apiToken,
   origins: [port, ...PORTS].map((each) => `http://127.0.0.1:${each}`),
   // With the defaults, one long message or a flood of messages could freeze all pages in a room.
   limits: { messageBytes: 4_096, bytesPerSecond: 16_384 },
@@ -116,8 +120,9 @@ attach(cluster, server, {
     const [, to, text] = /^(\w{1,20}) (.*)$/s.exec(String(data)) ?? [];
     if (to === undefined || to === from) return "refused";
     const message = JSON.stringify({ from, to, text, time: Date.now() });
-    await cluster.user(to).publish(message);
-    await cluster.user(from).publish(message);
+    // With the sender's userId, erasing her also removes the copy in the other inbox.
+    await cluster.user(to).publish(message, { userId: from });
+    await cluster.user(from).publish(message, { userId: from });
     return "sent";
   },
 });
@@ -132,6 +137,7 @@ cluster.on("leaderchange", ({ leaderId }) => {
 await cluster.start();
 await joined.promise;
 console.log(`Open http://127.0.0.1:${port}`);
+console.log(`The console is at http://127.0.0.1:${port}/flotilla/console and its token is ${apiToken}`);
 
 for (const signal of ["SIGINT", "SIGTERM"] as const) {
   process.once(signal, async () => {

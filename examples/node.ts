@@ -7,8 +7,8 @@
  *     node examples/node.ts --dev --port 8082 --nodes ws://127.0.0.1:8080
  *
  * `--dev` is for development on one machine. Without it, nodes need a shared `--secret`, and the API needs a
- * token. Without a sign-in such as `--jwt-secret`, this example admits everybody, but only while it listens on
- * loopback.
+ * token. Unless you give one, the node makes one, and prints it after the address of its console. Without a
+ * sign-in such as `--jwt-secret`, this example admits everybody, but only while it listens on loopback.
  *
  * With `--config examples/deploy/flotilla.jsonc` on all nodes, each room keeps its latest messages, and an SDK
  * client that returns gets those that it has missed. The nodes keep the messages themselves, which needs a

@@ -40,11 +40,12 @@ const app = new Hono<ServerBindings>()
     });
     return c.json(result);
   })
-  .route("/", flotillaRoutes(cluster));
+  .route("/", flotillaRoutes(cluster, { console: true }));
 const listener = await listen({ port: Number(values.port), fetch: app.fetch });
 cluster.node.endpoint.listening(listener.port);
 await cluster.start();
 console.log(`open ${listener.url}`);
+console.log(`the console is at ${listener.url}/console; with dev, it needs no token`);
 for (const signal of ["SIGINT", "SIGTERM"] as const) {
   process.on(signal, () => void cluster.shutdown({ force: true }).then(() => process.exit(0)));
 }

@@ -6,7 +6,7 @@ import { createCluster, serve } from "flotilla";
 import { documents } from "flotilla/hocuspocus";
 import { template } from "./template.ts";
 
-const { PORT = "", PORTS = "", PAGE = "", SECRET = "", DATA_DIR = "", ENGINE } = process.env;
+const { PORT = "", PORTS = "", PAGE = "", SECRET = "", DATA_DIR = "", API_TOKEN, ENGINE } = process.env;
 
 const cluster = createCluster({
   // With Redis as their engine, nodes need no name, no list and no disk.
@@ -40,6 +40,7 @@ await serve(cluster, {
   port: Number(PORT),
   hostname: "127.0.0.1",
   origins: [PAGE],
+  ...API_TOKEN && { apiToken: API_TOKEN }, // opens the console
   protocols: [documents(cluster, hocuspocus, { path: "/collab" })],
 });
 

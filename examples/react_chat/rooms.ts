@@ -43,7 +43,8 @@ export function rooms(cluster: Cluster): Pick<ServeOptions, "onPublish" | "onReq
       for (const user of namedIn(data.text)) {
         // After a lost connection, the page sends its message again.
         if (!await mentionOf(user, from, data.id)) {
-          await events.user(user).emit("mention", { ...data, from, channel });
+          // With the sender's userId, erasing her also removes the mention.
+          await events.user(user).emit("mention", { ...data, from, channel }, { userId: from });
         }
       }
       return checked;

@@ -11,7 +11,8 @@ import { reportNodes } from "./fleet.ts";
 import { model } from "./model.ts";
 import { KEPT, rooms } from "./rooms.ts";
 
-const { PORT = "", PORTS = "", PAGE = "", SECRET = "", JWT_SECRET = "", ENGINE, DATA_DIR } = process.env;
+const { PORT = "", PORTS = "", PAGE = "", ENGINE, DATA_DIR } = process.env;
+const { SECRET = "", JWT_SECRET = "", API_TOKEN } = process.env;
 
 const cluster = createCluster({
   // With Redis as their engine, nodes need no name, no list and no disk.
@@ -37,6 +38,7 @@ const cluster = createCluster({
 
 await attach(cluster, createServer(accounts).listen(Number(PORT), "127.0.0.1"), {
   origins: [PAGE],
+  ...API_TOKEN && { apiPath: "/flotilla", apiToken: API_TOKEN }, // the console is at /flotilla/console
   ...jwt({ secret: JWT_SECRET }),
   ...rooms(cluster),
   ...chatServer({

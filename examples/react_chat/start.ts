@@ -26,9 +26,9 @@ const vite = await createServer({
 });
 const { origin } = new URL((await vite.listen()).resolvedUrls?.local[0] ?? "");
 await nodes.start(origin);
-console.log(
-  `Open ${origin}, and again in a private window.\nPress D to deploy, K to kill a node, or Q to quit.`,
-);
+console.log(`Open ${origin}, and again in a private window.`);
+console.log(nodes.consoleHint("/flotilla/console"));
+console.log("Press D to deploy, K to kill a node, or Q to quit.");
 
 let work = Promise.resolve();
 const run = (begun: string, action: () => Promise<void>): void => {

@@ -3,7 +3,7 @@ import process from "node:process";
 import { createCluster } from "flotilla";
 import { KILOWATTS_MAX, NAMES, TURBINES } from "./src/lib/farm.js";
 
-const { NODE_ENV, REDIS_URL, CLUSTER_SECRET, PUBLIC_URL } = process.env;
+const { NODE_ENV, REDIS_URL, CLUSTER_SECRET, PUBLIC_URL, API_TOKEN } = process.env;
 const place = NODE_ENV === "development"
   ? { dev: true, dataDir: ".data" }
   : { engine: REDIS_URL, secret: CLUSTER_SECRET, publicUrl: PUBLIC_URL };
@@ -12,6 +12,12 @@ export const cluster = globalThis.cluster = createCluster({
   ...place,
   channels: { "farm:*": { latest: true } },
 });
+
+export const apiPath = "/flotilla";
+export const apiToken = API_TOKEN || crypto.randomUUID();
+if (!API_TOKEN) {
+  console.log(`The console is at ${apiPath}/console on the page's address, and its token is ${apiToken}`);
+}
 
 /** Anybody may watch. A product checks the cookies of the request here. */
 export const authenticate = () => ({});

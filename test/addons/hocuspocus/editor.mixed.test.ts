@@ -2,6 +2,7 @@
 import { describe, expect, test } from "bun:test";
 import { openBrowser, withoutBrowser } from "../../support/browser.ts";
 import { startChild } from "../../support/child.ts";
+import { openConsole } from "../../support/example_console.ts";
 import { freePort } from "../../support/free_port.ts";
 import { commandFor, ROOT } from "../../support/runtimes.ts";
 import { until } from "../../support/until.ts";
@@ -33,6 +34,10 @@ describe.skipIf(withoutBrowser)("examples/editor", () => {
       await bob.page.getByLabel("Document").getByText("<b>Ann</b>").waitFor();
       await bob.page.getByRole("list", { name: "Others" }).getByText("<b>Ann</b>").waitFor();
       expect([ann.complaints, bob.complaints]).toEqual([[], []]);
+      {
+        await using operator = await openConsole(browser, example.output, "documents/logbook");
+        await operator.page.getByRole("link", { name: "guest-" }).nth(1).waitFor();
+      }
 
       await nodes(ann).getByRole("listitem").filter({ hasText: "your node" }).getByRole("button").click();
       await ann.page.getByRole("status").getByText("Connecting").waitFor();

@@ -7,6 +7,7 @@ import { connect } from "../../../src/client/mod.ts";
 import { typed } from "../../../src/addons/events/mod.ts";
 import { openBrowser, withoutBrowser } from "../../support/browser.ts";
 import { codeOf } from "../../support/code_of.ts";
+import { openConsole } from "../../support/example_console.ts";
 import { freePort } from "../../support/free_port.ts";
 import { programOf, ROOT } from "../../support/runtimes.ts";
 import { until } from "../../support/until.ts";
@@ -164,6 +165,19 @@ describe.skipIf(withoutBrowser)("examples/react_chat", () => {
     expect(await ann.page.locator("mark").count()).toBe(0);
     await messageOf(bob, "Lunch").getByRole("button", { name: "Delete" }).click();
     await until("the deletion", async () => await ann.page.getByText("Lunch").count() === 0, PATIENCE_MS);
+  }, PATIENCE_MS);
+
+  test("erasing a user in the console takes her mentions out of other inboxes", async () => {
+    const eve = await signIn(url, "Eve");
+    await say(eve, "Tea, @Ann?");
+    await ann.page.locator("details li").getByText("Tea").waitFor({ state: "attached" });
+    await messageOf(ann, "Tea").waitFor();
+    await using operator = await openConsole(browser, output, "users/Eve");
+    await operator.page.getByRole("button", { name: "Erase this user" }).click();
+    await operator.page.getByRole("dialog").getByRole("button", { name: "Erase this user" }).click();
+    await operator.page.getByText("Erased 2 messages.").waitFor();
+    await until("both to go", async () => await ann.page.getByText("Tea, @Ann").count() === 0, PATIENCE_MS);
+    await eve.page.context().close();
   }, PATIENCE_MS);
 
   test("the server lets nobody delete another user's message, or write past the history", async () => {

@@ -5,6 +5,7 @@ import { WebSocket } from "ws";
 import { emptyFolder, removeFolders } from "../../raft/storage/folders.ts";
 import { type BrowserPage, openBrowser, type TestBrowser, withoutBrowser } from "../../support/browser.ts";
 import { type Child, startChild } from "../../support/child.ts";
+import { openConsole } from "../../support/example_console.ts";
 import { freePort } from "../../support/free_port.ts";
 import { commandFor, ROOT, RUNTIMES } from "../../support/runtimes.ts";
 import { until } from "../../support/until.ts";
@@ -360,6 +361,21 @@ describe.skipIf(withoutBrowser)("the chat in examples/chat.ts", () => {
       await page.getByText("are you there?").waitFor();
       expect(await page.locator("ol > li").last().textContent()).toContain("bob to youare you there?");
       await context.close();
+    },
+    PATIENCE_MS,
+  );
+
+  test(
+    "the printed token opens the console, where erasing a user also removes her private messages",
+    async () => {
+      const [kim, lou] = [await signIn("kim", urls[1]), await signIn("lou", urls[1])];
+      await write(kim, "@lou a secret");
+      await shows(lou, "a secret");
+      await using operator = await openConsole(browser, servers[1].output, "users/kim");
+      await operator.page.getByRole("button", { name: "Erase this user" }).click();
+      await operator.page.getByRole("dialog").getByRole("button", { name: "Erase this user" }).click();
+      await operator.page.getByText("Erased 2 messages.").waitFor();
+      for (const { page } of [kim, lou]) await page.context().close();
     },
     PATIENCE_MS,
   );
