@@ -1,15 +1,17 @@
 /** A process that does what a page does: it publishes a message, and waits until its store shows it. */
+import { QueryClient, QueryObserver } from "@tanstack/query-core";
+import { liveQueries } from "../../src/addons/query/mod.ts";
 import { channelStore, eventsStore, latestStore, type Store } from "../../src/addons/stores/mod.ts";
-import { connect } from "../../src/client/mod.ts";
+import { connect, type FlotillaClient } from "../../src/client/mod.ts";
 import { until } from "../../test/support/until.ts";
 import { serveCommands } from "../support/worker.ts";
 import { type CHAT, several } from "./contract.ts";
 
 export interface PageOrder {
-  readonly view: "bare" | "channel" | "events" | "latest";
+  readonly view: "bare" | "channel" | "events" | "latest" | "query";
   readonly url: string;
   readonly name: string;
-  /** How many messages or values the store has. */
+  /** How many messages, values or live queries the page has. */
   readonly keep: number;
   readonly bytes: number;
 }
@@ -22,6 +24,31 @@ interface Page {
 /** Gets the newest text on the page, and how many texts the page has. */
 type Show = (text: unknown, count: number) => void;
 
+/** Each query has its own channel. A message makes the first one fetch, from a variable instead of a server. */
+async function openQueries(client: FlotillaClient, name: string, keep: number, show: Show): Promise<Page> {
+  const queryClient = new QueryClient(), stop = liveQueries(client, queryClient);
+  let stored = "first";
+  const unsubscribes = await several(keep, (at) =>
+    new QueryObserver(queryClient, {
+      queryKey: [name, at],
+      queryFn: () => at === 0 ? stored : "first",
+      meta: { channels: [`${name}-${at}`] },
+    }).subscribe(({ data }) => at === 0 && show(data, keep)));
+  await several(keep, (at) => client.channel(`${name}-${at}`).subscribe());
+  return {
+    send(text) {
+      stored = text;
+      return client.channel(`${name}-0`).publish(text);
+    },
+    close() {
+      stop();
+      for (const unsubscribe of unsubscribes) unsubscribe();
+      queryClient.clear();
+      return client.close();
+    },
+  };
+}
+
 async function open({ view, url, name, keep }: PageOrder, show: Show): Promise<Page> {
   if (view === "bare") {
     const socket = new WebSocket(url);
@@ -30,6 +57,7 @@ async function open({ view, url, name, keep }: PageOrder, show: Show): Promise<P
     return { send: (text) => socket.send(`echo - ${text}`), close: () => socket.close() };
   }
   const client = await connect(url);
+  if (view === "query") return await openQueries(client, name, keep, show);
   const close = (): unknown => client.close();
   const ready = (store: Store<{ status: string }>) =>
     until("the store", () => store.get().status === "ready", 30_000);

@@ -1,10 +1,10 @@
-/** The stores of a page. Only the page's own process counts. */
+/** The stores and the live queries of a page. Only the page's own process counts. */
 import type { PageOrder } from "../page.ts";
 import { type Row, row, type SetUp, TIMES } from "../row.ts";
 import { fresh } from "../site.ts";
 import type { Sizes } from "../sizes.ts";
 
-export function pageRows({ small, many }: Sizes): Row[] {
+export function pageRows({ small, few, many }: Sizes): Row[] {
   const follow = (view: PageOrder["view"], prefix: string, usual: number): SetUp => async (site) => {
     const { page, scale } = site.order;
     const name = fresh(prefix);
@@ -18,5 +18,6 @@ export function pageRows({ small, many }: Sizes): Row[] {
     row("page-channel", follow("channel", "room:", many), floor),
     row("page-events", follow("events", "room:", many), floor),
     row("page-latest", follow("latest", "latest:", Math.floor(many / 10)), floor),
+    row("page-live-query", follow("query", "room:", few), floor),
   ];
 }
