@@ -33,22 +33,29 @@ interface Result<Each> {
   readonly rows: readonly Each[];
 }
 
-/** Reads no `id > last`, because a row with a lower id may commit later. A row of nulls says that some are set aside. */
-const PEEK = `
-  SELECT id::text, message_id::text AS "messageId", left(channel, 1024) AS channel, bytes::text,
-    CASE WHEN bytes <= $2 THEN data END AS data, id AS place
-  FROM (
-    SELECT *, sum(bytes) OVER (ORDER BY id) - bytes AS bytes_before
+/**
+ * Reads no `id > last`, because a row with a lower id may commit later. A row of nulls says that some are set aside.
+ * The statistics of a queue are always stale, so without the settings, each batch would scan the whole backlog.
+ */
+function peekQuery(rowsMax: number, dataBytesMax: number): string {
+  return `
+    SET LOCAL enable_seqscan = off;
+    SET LOCAL enable_bitmapscan = off;
+    SELECT id::text, message_id::text AS "messageId", left(channel, 1024) AS channel, bytes::text,
+      CASE WHEN bytes <= ${dataBytesMax} THEN data END AS data, id AS place
     FROM (
-      SELECT id, message_id, channel, data, octet_length(data) AS bytes
-      FROM flotilla_outbox WHERE failure IS NULL ORDER BY id LIMIT $1
-    ) AS oldest
-  ) AS summed
-  WHERE bytes_before < ${BATCH_BYTES_MAX}
-  UNION ALL (
-    SELECT NULL, NULL, NULL, NULL, NULL, id FROM flotilla_outbox WHERE failure IS NOT NULL ORDER BY id LIMIT 1
-  )
-  ORDER BY place`;
+      SELECT *, sum(bytes) OVER (ORDER BY id) - bytes AS bytes_before
+      FROM (
+        SELECT id, message_id, channel, data, octet_length(data) AS bytes
+        FROM flotilla_outbox WHERE failure IS NULL ORDER BY id LIMIT ${rowsMax}
+      ) AS oldest
+    ) AS summed
+    WHERE bytes_before < ${BATCH_BYTES_MAX}
+    UNION ALL (
+      SELECT NULL, NULL, NULL, NULL, NULL, id FROM flotilla_outbox WHERE failure IS NOT NULL ORDER BY id LIMIT 1
+    )
+    ORDER BY place`;
+}
 
 export class Table {
   readonly #client: PoolClient;
@@ -78,10 +85,10 @@ export class Table {
     wantsRows: boolean,
     dataBytesMax: number,
   ): Promise<{ readonly rows: readonly Row[]; readonly hasSetAside: boolean }> {
-    const values = [wantsRows ? BATCH_ROWS_MAX : 0, dataBytesMax];
-    const result = await this.#query<Result<Row | { readonly id: null }>>(PEEK, values);
-    const rows = result.rows.filter((row) => row.id !== null);
-    return { rows, hasSetAside: rows.length < result.rows.length };
+    const text = peekQuery(wantsRows ? BATCH_ROWS_MAX : 0, dataBytesMax);
+    const results = await this.#query<readonly Result<Row | { readonly id: null }>[]>(text);
+    const all = results.at(-1)?.rows ?? [], rows = all.filter((row) => row.id !== null);
+    return { rows, hasSetAside: rows.length < all.length };
   }
 
   /**

@@ -1,4 +1,4 @@
-/** Readers and databases that are killed or fall silent. */
+/** Readers and databases that are killed or fall silent, and the backlogs that follow. */
 import { describe, expect } from "bun:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { longTest } from "../../support/long_test.ts";
@@ -106,6 +106,25 @@ describe.skipIf(withoutBrokers)("the outbox", () => {
     await site.emptied();
     await until("the last row", () => heard.includes("8000"));
     expect(heard).toEqual(numbers(8_000));
+  }, TEST_MS_MAX);
+
+  longTest("reads each row of a sudden backlog a few times, and not once for each batch", async () => {
+    await using postgres = await Postgres.create();
+    await using site = await Site.create(postgres.url);
+    const cluster = await site.node(), pool = site.newPool(), count = 30_000;
+    let heard = 0;
+    cluster.channel("room").on("message", () => heard++);
+    await site.pool.query("ALTER TABLE flotilla_outbox SET (autovacuum_enabled = off)");
+    await site.publishNumbers("room", count);
+    await site.reader(cluster, pool);
+    await until("all rows", () => heard === count);
+    await pool.end();
+    const statistics = async (): Promise<{ deleted: number; read: number }> =>
+      (await site.pool.query(
+        "SELECT n_tup_del::int AS deleted, (seq_tup_read + idx_tup_fetch)::int AS read FROM pg_stat_user_tables",
+      )).rows[0];
+    await until("the statistics", async () => (await statistics()).deleted === count);
+    expect((await statistics()).read).toBeLessThan(4 * count);
   }, TEST_MS_MAX);
 
   longTest("leaves the rows in the table while the broker between the nodes is away", async () => {

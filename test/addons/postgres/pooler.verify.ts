@@ -27,11 +27,11 @@ test(
     expect(heard).toEqual(numbers(500));
 
     const settings = await Promise.all(
-      numbers(8).map(() => site.pool.query("SHOW idle_in_transaction_session_timeout")),
+      numbers(8).map(() =>
+        site.pool.query("SELECT name FROM pg_settings WHERE source = 'session' AND name ~ 'timeout|enable'")
+      ),
     );
-    expect(new Set(settings.map(({ rows }) => rows[0].idle_in_transaction_session_timeout))).toEqual(
-      new Set(["0"]),
-    );
+    expect(settings.flatMap(({ rows }) => rows)).toEqual([]);
     expect((await site.pool.query("SELECT FROM pg_locks WHERE locktype = 'advisory'")).rows).toEqual([]);
   },
   120_000,
