@@ -12,6 +12,8 @@ const BATCH_ROWS_MAX = 1_000;
 const BATCH_BYTES_MAX = 1_048_576;
 /** The first key of the advisory lock, "flot" in ASCII. The second is the table, so that each schema has its own lock. */
 const LOCK_CLASS = 0x666c6f74;
+/** The statistics of a queue are always stale. Without these settings, each batch would scan the whole backlog. */
+const BY_INDEX = "SET LOCAL enable_seqscan = off; SET LOCAL enable_bitmapscan = off";
 
 /** All columns are read as text, because an application may have changed how pg parses other types. */
 export interface Row {
@@ -33,14 +35,10 @@ interface Result<Each> {
   readonly rows: readonly Each[];
 }
 
-/**
- * Reads no `id > last`, because a row with a lower id may commit later. A row of nulls says that some are set aside.
- * The statistics of a queue are always stale, so without the settings, each batch would scan the whole backlog.
- */
+/** Reads no `id > last`, because a row with a lower id may commit later. A row of nulls says that some are set aside. */
 function peekQuery(rowsMax: number, dataBytesMax: number): string {
   return `
-    SET LOCAL enable_seqscan = off;
-    SET LOCAL enable_bitmapscan = off;
+    ${BY_INDEX};
     SELECT id::text, message_id::text AS "messageId", left(channel, 1024) AS channel, bytes::text,
       CASE WHEN bytes <= ${dataBytesMax} THEN data END AS data, id AS place
     FROM (
@@ -102,6 +100,7 @@ export class Table {
       BEGIN ISOLATION LEVEL READ COMMITTED;
       SET LOCAL idle_in_transaction_session_timeout = ${SILENCE_MS};
       SET LOCAL statement_timeout = ${SILENCE_MS};
+      ${BY_INDEX};
       SELECT WHERE pg_try_advisory_xact_lock(${LOCK_CLASS}, 'flotilla_outbox'::regclass::oid::int);
       SELECT id::text FROM flotilla_outbox WHERE failure IS NULL AND ${amongIds(rows.map(({ id }) => id))}`);
     // A process that was paused may read this answer long after it has lost the lock.
