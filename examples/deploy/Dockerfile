@@ -6,7 +6,7 @@ RUN npm ci --ignore-scripts && npm run prepack && npm pack --ignore-scripts
 
 FROM node:24-slim
 COPY --from=build /src/flotilla-*.tgz /tmp/flotilla.tgz
-RUN npm install --global --cache /tmp/cache /tmp/flotilla.tgz redis@6 @upstash/redis@1 @cloudamqp/amqp-client@4 \
+RUN npm install --global --cache /tmp/cache /tmp/flotilla.tgz redis@6 @upstash/redis@1 @cloudamqp/amqp-client@4 pg@8 \
   && rm -r /tmp/cache
 RUN mkdir /data && chown node /data
 USER node

@@ -253,6 +253,12 @@ export const LIMITS = {
     ["`concurrency` of `backend`", `${count(constant("CALLS_IN_FLIGHT_DEFAULT"))} calls of a node`, "further calls wait"],
     ["the wait of such a call", `${time(constant("CALL_WAIT_MS_MAX"))}, or \`timeoutMs\` if that is less`, "the call fails"],
   ],
+  "The outbox": [
+    ["a batch", `${count(constant("BATCH_ROWS_MAX", "postgres/table.ts"))} rows; ${bytes(constant("BATCH_BYTES_MAX", "postgres/table.ts"))}`, "the rest follows"],
+    ["the data of a row", "`messageBytesMax`; with a history, also `logs.appendBytesMax`", "the row is set aside"],
+    ["silence of the reader with the lock, or of the database", time(constant("SILENCE_MS", "postgres/table.ts")), "the connection is closed, and the batch is repeated"],
+    ["the wait for a notification", time(constant("POLL_MS", "postgres/reader.ts")), "the node looks for rows anyway"],
+  ],
   "`useAssistant`": [
     ["silence during an answer", `${time(constant("QUIET_MS", "react/answer.ts"))}, and ${time(constant("PROBE_MS", "react/answer.ts"))} for a sign of life`, "it connects again"],
     ["getting a token, connecting and signing in", time(constant("DIAL_MS", "react/dialer.ts")), "it tries again"],
