@@ -272,7 +272,9 @@ export const scenarios = {
     files: [
       "test/store/consumer/model.test.ts",
       "test/store/consumer/redis.test.ts",
-      "test/addons/postgres/faults.test.ts",
+      "test/addons/postgres/outbox.test.ts",
+      "test/addons/postgres/faults.mixed.test.ts",
+      "test/addons/postgres/command.mixed.test.ts",
       "test/addons/postgres/pooler.verify.ts",
       "test/addons/backend/postgres/example.verify.ts",
       "test/addons/backend/postgres/faults.verify.ts",

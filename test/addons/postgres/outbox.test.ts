@@ -1,4 +1,4 @@
-/** The outbox with a real PostgreSQL. faults.test.ts has the readers and databases that fail. */
+/** The outbox with a real PostgreSQL. faults.mixed.test.ts has the readers and databases that fail. */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import pg from "pg";
 import { createCluster, FlotillaError, silentLogger } from "../../../mod.ts";
@@ -6,6 +6,7 @@ import { outbox } from "../../../src/addons/postgres/mod.ts";
 import { errorOf } from "../../support/code_of.ts";
 import { Postgres } from "../../support/postgres.ts";
 import { someRedis, withoutBrokers } from "../../support/redis.ts";
+import { share } from "../../support/scale.ts";
 import { until } from "../../support/until.ts";
 import { historyOf, numbers, PUBLISH, Site, SQL } from "./site.ts";
 
@@ -39,7 +40,7 @@ describe.skipIf(withoutBrokers)("the outbox", () => {
     expect(heard).toEqual(["early", "late", "last"]);
   });
 
-  test.each(["embedded", "engine"])(
+  test.each(share(["embedded", "engine"], 0, 2))(
     "keeps the order of each writer's transactions, with three readers and the store %s",
     async (store) => {
       await using redis = store === "engine" ? await someRedis() : undefined;
@@ -236,23 +237,5 @@ describe.skipIf(withoutBrokers)("the outbox", () => {
     await pool.end();
     expect(cluster.warnings).toEqual([]);
     expect(await errorOf(outbox(cluster, pool).ready)).toMatchObject({ code: "not-running" });
-  });
-
-  test("goes on after a restart of the database, which also breaks the application's connections", async () => {
-    await using site = await Site.create(postgres.url);
-    const pool = site.newPool(), cluster = await site.reader(undefined, pool);
-    // Neither the connection in use nor the idle one has a listener of the application.
-    const [inUse, idle] = [await pool.connect(), await pool.connect()];
-    idle.release();
-    await postgres.stop("fast");
-    await until("the warning", () => cluster.warnings.some((text) => text.includes("cannot be read")));
-    inUse.release();
-    const late = outbox(await site.node(), site.newPool());
-    await postgres.start();
-    await late.ready;
-    await site.publishNumbers("kept:room", 3);
-    await site.emptied();
-    expect(await historyOf(cluster, "kept:room")).toEqual(numbers(3));
-    await until("the warning to end", () => cluster.warnings.length === 0);
   });
 });

@@ -1,6 +1,7 @@
 /** Readers and databases that are killed or fall silent, and the backlogs that follow. */
-import { describe, expect } from "bun:test";
+import { describe, expect, test } from "bun:test";
 import { setTimeout as sleep } from "node:timers/promises";
+import { outbox } from "../../../src/addons/postgres/mod.ts";
 import { longTest } from "../../support/long_test.ts";
 import { Postgres } from "../../support/postgres.ts";
 import { someRedis, startRedis, withoutBrokers } from "../../support/redis.ts";
@@ -10,6 +11,25 @@ import { historyOf, numbers, PUBLISH, Site } from "./site.ts";
 const TEST_MS_MAX = 120_000;
 
 describe.skipIf(withoutBrokers)("the outbox", () => {
+  test("goes on after a restart of the database, which also breaks the application's connections", async () => {
+    await using postgres = await Postgres.create();
+    await using site = await Site.create(postgres.url);
+    const pool = site.newPool(), cluster = await site.reader(undefined, pool);
+    // Neither the connection in use nor the idle one has a listener of the application.
+    const [inUse, idle] = [await pool.connect(), await pool.connect()];
+    idle.release();
+    await postgres.stop("fast");
+    await until("the warning", () => cluster.warnings.some((text) => text.includes("cannot be read")));
+    inUse.release();
+    const late = outbox(await site.node(), site.newPool());
+    await postgres.start();
+    await late.ready;
+    await site.publishNumbers("kept:room", 3);
+    await site.emptied();
+    expect(await historyOf(cluster, "kept:room")).toEqual(numbers(3));
+    await until("the warning to end", () => cluster.warnings.length === 0);
+  });
+
   longTest.each(
     [
       ["SIGKILL", "embedded"],
