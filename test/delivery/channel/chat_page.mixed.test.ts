@@ -368,14 +368,15 @@ describe.skipIf(withoutBrowser)("the chat in examples/chat.ts", () => {
   test(
     "the printed token opens the console, where erasing a user also removes her private messages",
     async () => {
-      const [kim, lou] = [await signIn("kim", urls[1]), await signIn("lou", urls[1])];
-      await write(kim, "@lou a secret");
+      const [pia, lou] = [await signIn("pia", urls[1]), await signIn("lou", urls[1])];
+      await choose(pia, "lou");
+    await write(pia, "a secret");
       await shows(lou, "a secret");
-      await using operator = await openConsole(browser, servers[1].output, "users/kim");
+      await using operator = await openConsole(browser, servers[1].output, "users/pia");
       await operator.page.getByRole("button", { name: "Erase this user" }).click();
       await operator.page.getByRole("dialog").getByRole("button", { name: "Erase this user" }).click();
       await operator.page.getByText("Erased 2 messages.").waitFor();
-      for (const { page } of [kim, lou]) await page.context().close();
+      for (const { page } of [pia, lou]) await page.context().close();
     },
     PATIENCE_MS,
   );
