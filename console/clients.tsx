@@ -76,7 +76,7 @@ function UserTable({ connections }: { connections: readonly ConnectionInfo[] | u
       head={["Connection", "Node", "Since"]}
       rows={rows}
       total={connections?.length}
-      empty="This user is not connected."
+      empty="This user is not connected. Open documents are not listed here."
     />
   );
 }
@@ -146,7 +146,7 @@ export function User({ name }: { name: string }): JSX.Element {
   );
 }
 
-/** Is offered without listed connections, too, because the user may have only documents or actors open. */
+/** Is offered without listed connections, too, because the user may have only documents open. */
 function UserClosing({ name, onDone }: { name: string; onDone(): void }): JSX.Element {
   const [outcome, setOutcome] = useState("");
   const tell = ({ closed, unknown }: { closed: number; unknown: number }): void => {
