@@ -1,6 +1,6 @@
 import type { FlotillaClient } from "../../client/mod.ts";
 import { shown } from "../../lib/errors.ts";
-import type { Action, Meta, Query, Update } from "./contract.ts";
+import type { CacheEvent, Meta, Observer, Query, Update } from "./contract.ts";
 import { LiveQuery } from "./live_query.ts";
 import { SharedChannel } from "./shared_channel.ts";
 
@@ -14,6 +14,7 @@ export class CacheFollower {
   readonly #client: FlotillaClient;
   readonly #queries = new Map<Query, Followed>();
   readonly #channels = new Map<string, SharedChannel>();
+  readonly #observers = new WeakMap<Query, Set<Observer>>();
   /** The queries whose wrong `meta` is in the log. */
   readonly #reported = new WeakSet<Query>();
 
@@ -21,12 +22,20 @@ export class CacheFollower {
     this.#client = client;
   }
 
-  /**
-   * Must be called after each change of a query. Joins channels at once, so that the fetch of a mounting component
-   * counts. Leaves them a moment later, because a component may take another one's place, as under StrictMode.
-   */
-  follow(query: Query, action?: Action): void {
+  /** Must be called for each event of the cache. */
+  noticed({ type, query, observer, action }: CacheEvent): void {
+    if (type === "observerResultsUpdated") return;
+    if (observer && type === "observerAdded") this.#observersOf(query).add(observer);
+    if (observer && type === "observerRemoved") this.#observersOf(query).delete(observer);
     if (action) this.#queries.get(query)?.live.acted(action);
+    this.follow(query);
+  }
+
+  /**
+   * Joins the query's channels at once, so that the fetch of a mounting component counts. Leaves others a moment later,
+   * because a component may take another one's place, as under StrictMode.
+   */
+  follow(query: Query): void {
     const { names, update } = this.#wantedBy(query);
     let followed = this.#queries.get(query);
     if (followed === undefined) {
@@ -67,10 +76,18 @@ export class CacheFollower {
     followed.live.stop();
   }
 
+  /** In the first releases of version 5, this lacks those from before `liveQueries()`. */
+  #observersOf(query: Query): Set<Observer> {
+    const observers = this.#observers.get(query) ?? new Set(query.observers);
+    this.#observers.set(query, observers);
+    return observers;
+  }
+
   /** Asks the observers, because `query.meta` is that of the last caller, which may be a prefetch without any. */
   #wantedBy(query: Query): { names: Set<string>; update: Update | undefined } {
-    const all = query.isActive() ? query.observers?.map(({ options }) => options.meta) ?? [query.meta] : [];
-    const metas = all.filter((meta) => this.#isLive(query, meta));
+    const observers = [...this.#observersOf(query)];
+    const all = observers.length > 0 ? observers.map(({ options }) => options.meta) : [query.meta];
+    const metas = query.isActive() ? all.filter((meta) => this.#isLive(query, meta)) : [];
     return {
       names: new Set(metas.flatMap((meta) => meta?.channels as string[])),
       update: metas.find((meta) => meta?.update)?.update as Update | undefined,

@@ -13,11 +13,16 @@ export interface LiveMessage extends MessageInfo {
 export type Update = (data: unknown, message: LiveMessage) => unknown;
 export type Meta = Readonly<Record<string, unknown>> | undefined;
 
+/** One call of `useQuery()`, or its like in another framework. */
+export interface Observer {
+  readonly options: { readonly meta?: Meta };
+}
+
 export interface Query {
   readonly queryHash: string;
   readonly meta: Meta;
   /** Private in the first releases of version 5. */
-  readonly observers?: readonly { readonly options: { readonly meta?: Meta } }[];
+  readonly observers?: readonly Observer[];
   readonly options: { readonly retry?: boolean | number | ((failures: number, error: unknown) => boolean) };
   readonly state: { readonly data: unknown; readonly fetchStatus: "fetching" | "paused" | "idle" };
   /** Whether it has an observer that is enabled. */
@@ -38,9 +43,14 @@ export interface Action {
   readonly error?: { readonly revert?: boolean } | null;
 }
 
+export interface CacheEvent {
+  readonly type: string;
+  readonly query: Query;
+  readonly observer?: Observer;
+  readonly action?: Action;
+}
+
 export interface QueryCache {
   getAll(): Query[];
-  subscribe(
-    listener: (event: { readonly type: string; readonly query: Query; readonly action?: Action }) => void,
-  ): () => void;
+  subscribe(listener: (event: CacheEvent) => void): () => void;
 }

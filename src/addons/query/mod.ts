@@ -48,9 +48,7 @@ export function liveQueries(
   }
   const cache = queryClient.getQueryCache() as QueryCache, follower = new CacheFollower(client);
   const stops = [
-    cache.subscribe(({ type, query, action }) => {
-      if (type !== "observerResultsUpdated") follower.follow(query, action);
-    }),
+    cache.subscribe((event) => follower.noticed(event)),
     client.on("close", stop),
     () => follower.stop(),
   ];

@@ -54,7 +54,7 @@ async function run(seed) {
     );
     mounted.push({ at, observer, unmount: observer.subscribe(() => {}) });
   };
-  const travel = () => (isAway = !isAway) ? page.leave() : page.comeBack();
+  const travel = () => (isAway = !isAway, isAway ? page.leave() : page.comeBack());
   const write = () => db.write(any(NAMES));
   const steps = [
     ...[write, write, write, write, mount, mount, travel],
