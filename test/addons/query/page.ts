@@ -1,5 +1,6 @@
 /** A page with a real QueryClient against a real node, and a database whose answers the test can hold back. */
 import { setTimeout as sleep } from "node:timers/promises";
+import { isDeepStrictEqual } from "node:util";
 import { QueryClient, QueryObserver } from "@tanstack/query-core";
 import { silentLogger } from "../../../mod.ts";
 import { liveQueries } from "../../../src/addons/query/mod.ts";
@@ -62,7 +63,7 @@ export async function start(serveOptions) {
       const observer = new Observer(queryClient, optionsOf(name, more)), shown = [];
       const unmount = observer.subscribe(({ data }) => data === shown.at(-1) || shown.push(data));
       const shows = (value) =>
-        until(`${name} to show ${value}`, () => Bun.deepEquals(observer.getCurrentResult().data, value));
+        until(`${name} to show ${value}`, () => isDeepStrictEqual(observer.getCurrentResult().data, value));
       return { observer, shown, unmount, shows };
     },
     /** Resolves when all that the node has sent so far has arrived, and the fetches that it causes have begun. */

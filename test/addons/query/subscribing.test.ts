@@ -127,10 +127,18 @@ test("a query becomes live after authorize has failed for a while", async () => 
 });
 
 test.each([
-  [{ channels: "a" }, 'meta.channels must be an array of names, such as ["tickets"], not "a"'],
-  [{ channels: ["a", 7] }, "meta.channels[1] must be a channel's name, not 7"],
-  [{ channels: ["a"], update: true }, "meta.update must be a function (data, message) => data, not true"],
-])("the meta %j is reported once, and its query still loads", async (meta, mistake) => {
+  [
+    "channels that are no array",
+    { channels: "a" },
+    'meta.channels must be an array of names, such as ["tickets"], not "a"',
+  ],
+  ["a name that is no text", { channels: ["a", 7] }, "meta.channels[1] must be a channel's name, not 7"],
+  [
+    "an update that is no function",
+    { channels: ["a"], update: true },
+    "meta.update must be a function (data, message) => data, not true",
+  ],
+])("a meta with %s is reported once, and its query still loads", async (_, meta, mistake) => {
   await using page = await start();
   await page.mount("a", { meta }).shows(0);
   expect(page.errors).toEqual([
