@@ -147,6 +147,13 @@ describe.each(EXAMPLES.map((each) => [each.name, each] as const))("%s", (name, e
     for (const user of ["ann", "bob"]) await visitors.add(user);
     await visitors.send();
 
+    const [, token] = await server.waitFor(/its token is (\S+)/);
+    const headers = { authorization: `Bearer ${token}` }, operators = `http://127.0.0.1:${port}/flotilla`;
+    expect(await (await fetch(`${operators}/console`)).text()).toContain("<title>Flotilla</title>");
+    expect(await (await fetch(`${operators}/api/overview`, { headers })).json()).toMatchObject({
+      right: "all",
+    });
+
     const database = readdirSync(join(cwd, ".data")).find((file) => file.endsWith(".db")) as string;
     for (const folder of ["", `/@fs${cwd}`, `/_nuxt/@fs${cwd}`]) {
       const response = await fetch(`http://127.0.0.1:${port}${folder}/.data/${database}`);
