@@ -1,6 +1,6 @@
 /** Decides what a client does after its connection has closed. Pure functions. */
 import { type ErrorCode, FlotillaError } from "../lib/errors.ts";
-import { CLOSE, EXPIRED } from "../lib/net/close_codes.ts";
+import { CLOSE, EXPIRED, REFUSED } from "../lib/net/close_codes.ts";
 import type { ClientClose } from "./contract.ts";
 
 /**
@@ -32,6 +32,11 @@ export function afterClose({ code, reason, redirect }: ClientClose, from: URL): 
   const url = code === CLOSE.leaving ? socketUrl(redirect ?? redirectIn(reason)) : undefined;
   if (url === undefined || (from.protocol === "wss:" && url.protocol === "ws:")) return { kind: "retry" };
   return { kind: "redirect", url };
+}
+
+/** Returns the text with which `authenticate` has refused the client, if it has given one. */
+export function refusalIn({ code, reason }: ClientClose): string | undefined {
+  return code === CLOSE.unauthorized && reason.startsWith(REFUSED) ? reason.slice(REFUSED.length) : undefined;
 }
 
 /** Returns the error for what a client cannot do because it has ended. It has `code`, unless a node has refused the client. */

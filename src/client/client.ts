@@ -8,7 +8,7 @@ import { type ErrorCode, FlotillaError, reasonOf } from "../lib/errors.ts";
 import { Emitter, type Unsubscribe } from "../lib/events.ts";
 import { TIMER_MS_MAX } from "../lib/limits.ts";
 import type { Logger } from "../lib/logger.ts";
-import { afterClose } from "./after_close.ts";
+import { afterClose, refusalIn } from "./after_close.ts";
 import { Channel } from "./channel.ts";
 import { checkData } from "./checks.ts";
 import type {
@@ -165,7 +165,9 @@ export class Client implements FlotillaClient {
 
   /** Counts a refusal. The endpoint for tokens may have had a passing fault. */
   #mayTryAnotherToken(thrown: unknown, refusalsMax: number): boolean {
-    return typeof this.#settings.token === "function" && closeOf(thrown)?.code === CLOSE.unauthorized &&
+    const close = closeOf(thrown);
+    return typeof this.#settings.token === "function" && close?.code === CLOSE.unauthorized &&
+      refusalIn(close) === undefined &&
       !this.#ended && ++this.#refusals < refusalsMax;
   }
 
@@ -623,7 +625,7 @@ export class Client implements FlotillaClient {
       const code = thrown instanceof FlotillaError ? thrown.code : "node-lost";
       // Expired credentials are not a final error if a function of the application may supply fresh ones.
       const close = closeOf(thrown), { query, token } = this.#settings;
-      if (close?.reason === USER_CHANGED) return this.#end(close);
+      if (close && (close.reason === USER_CHANGED || refusalIn(close) !== undefined)) return this.#end(close);
       const hasExpired = close?.reason === EXPIRED && (query !== undefined || typeof token === "function");
       const isFinal = FINAL.has(code) && !hasExpired && !this.#mayTryAnotherToken(thrown, REFUSALS_MAX);
       const isOver = isFinal || !this.#settings.reconnect;
@@ -735,7 +737,8 @@ export class Client implements FlotillaClient {
     this.#attempt = undefined;
   }
 
-  #end(close: ClientClose): void {
+  #end(given: ClientClose): void {
+    const close = { ...given, reason: refusalIn(given) ?? given.reason };
     this.#stop(close);
     this.#resolve(close);
     this.#events.emit("close", close);

@@ -115,13 +115,13 @@ export interface DrainBatch {
 /** The outcome of moving a node's clients during a drain or shutdown. */
 export interface DrainReport {
   /**
-   * The number of clients that reconnected to other nodes. If clients get a new id when they reconnect, the
-   * number is estimated from the connection counts of those nodes.
+   * The number of SDK clients that moved without a disconnect, and of other clients that reconnected to other nodes. If
+   * those get a new id, their number is estimated from the connection counts of those nodes.
    */
   readonly moved: number;
   /** The number of clients that were closed without a redirect, because no other node could take them. */
   readonly refused: number;
-  /** The number of redirected clients that did not reconnect to another node in time. */
+  /** The number of SDK clients that had to be disconnected, and of other clients that did not reconnect in time. */
   readonly timedOut: number;
   /**
    * How many clients were sent to each node, and how many arrived there. The keys are nodeIds. If nodes share

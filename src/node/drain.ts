@@ -100,6 +100,12 @@ export class Drain {
   #sent = 0;
   #refused = 0;
   #moved = 0;
+  /** The ids in `#missing` whose clients are moving without loss. */
+  readonly #moving = new Set<string>();
+  /** Those of `#moved` that have moved without loss. */
+  #handedOver = 0;
+  /** The number of redirected clients that know no other way to move. */
+  #plain = 0;
   /** The number of clients that have closed while they were moving. */
   #closed = 0;
   #cancelled = false;
@@ -193,6 +199,7 @@ export class Drain {
     const startedAt = clock.now();
     // Does not wait for clients that an earlier drain redirected and that never reconnected.
     this.#missing.clear();
+    this.#moving.clear();
     this.#anonymous = 0;
     const unsubscribe = directory.onRouteChange((connectionId) => this.#routeChanged(connectionId));
     this.#isGivingNotice = noticeMs > 0 && !statuses.own.draining;
@@ -357,6 +364,7 @@ export class Drain {
       this.#refused++;
       return false;
     }
+    if (!this.#parts.departures.canMove(connection)) this.#plain++;
     if (ownId === null) this.#anonymous++;
     else this.#expect(ownId, target);
     this.#targetOf(target).sent++;
@@ -382,6 +390,7 @@ export class Drain {
       return false;
     }
     this.#expect(connection.connectionId, target);
+    this.#moving.add(connection.connectionId);
     this.#sent++;
     this.#targetOf(target).sent++;
     return true;
@@ -399,6 +408,7 @@ export class Drain {
     const target = this.#missing.get(connectionId);
     if (target === undefined) return false;
     this.#missing.delete(connectionId);
+    this.#moving.delete(connectionId);
     this.#sent--;
     this.#targetOf(target).sent--;
     return true;
@@ -430,6 +440,7 @@ export class Drain {
     const nodeId = directory.lookup(connectionId)?.nodeId;
     if (nodeId === undefined || nodeId === links.nodeId) return;
     this.#missing.delete(connectionId);
+    if (this.#moving.delete(connectionId)) this.#handedOver++;
     this.#moved++;
     this.#targetOf(target).arrived++;
     this.#counted.set(nodeId, (this.#counted.get(nodeId) ?? 0) + 1);
@@ -539,10 +550,12 @@ export class Drain {
 
   #report(ms: number): DrainReport {
     const targets = [...this.#targets].filter(([, { sent }]) => sent > 0);
+    // A client whose move has failed was disconnected, even if it has come back elsewhere.
+    const moved = Math.min(this.#moved, this.#handedOver + this.#plain);
     return {
-      moved: this.#moved,
+      moved,
       refused: this.#refused,
-      timedOut: this.#sent - this.#refused - this.#moved,
+      timedOut: this.#sent - this.#refused - moved,
       targets: Object.fromEntries(targets),
       batches: this.#batches,
       ms,

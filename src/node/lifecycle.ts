@@ -308,6 +308,7 @@ export class Lifecycle {
     channels.end();
     for (const connection of [...directory.localConnections()]) connections.forget(connection);
     await logsStopped;
+    channels.readers.end();
     return report;
   }
 }

@@ -6,7 +6,7 @@ import { type Admission, identifyAccepted, originAllowed } from "./gateway/admis
 import type { ClientHandlers } from "./gateway/client.ts";
 import type { Proxies } from "./sockets/client_address.ts";
 import { type Arrival, opener, socketOptions } from "./gateway/opener.ts";
-import type { ClientOptions } from "./sockets/contract.ts";
+import type { ClientOptions, OpenSocket } from "./sockets/contract.ts";
 import { CLIENT_RULES, clientSettings } from "./sockets/listen.ts";
 import { ROUTE_RULES } from "./routes.ts";
 import type { ClusterManager } from "../node/manager.ts";
@@ -20,6 +20,8 @@ import { hasLongHost } from "./sockets/plain_path.ts";
 import { openStandard, type ServerWebSocket } from "./sockets/standard_sockets.ts";
 import { negotiate } from "./negotiation.ts";
 import { probeOpener } from "./probe.ts";
+import { authorizeReaders } from "./gateway/reader_rights.ts";
+import { awaitedOpener } from "./gateway/awaited_socket.ts";
 
 const CONNECTING = 0;
 const UNKNOWN_HOST = "http://unknown.invalid/";
@@ -74,12 +76,17 @@ export function acceptor(
   checkOptions<AcceptorOptions>(options, rules);
   const { node } = cluster;
   node.typedEvents.serve(options);
+  authorizeReaders(node, "acceptor()", options.authorize);
   const settings = clientSettings(options, node);
   const limiter = new ConnectionLimiter(settings, Infinity);
   const sockets = new OpenSockets(settings, limiter);
   const messageBytesMax = Math.min(settings.limits.messageBytes, node.options.messageBytesMax);
-  const admissionOf = ({ url, headers }: ReadHandshake, given: [] | [Identity | null]): Admission => {
-    if (!originAllowed(headers, options.origins ?? [], ownPagesOf(cluster, true))) {
+  const admissionOf = (
+    { url, headers }: ReadHandshake,
+    given: [] | [Identity | null],
+    isPageAllowed: boolean,
+  ): Admission => {
+    if (!isPageAllowed) {
       const remedy = warnOfPage(node, headers.get("origin") ?? "");
       const reason = `this page may not connect: ${remedy}`;
       return { admitted: false, kind: "origin", code: CLOSE.unauthorized, reason };
@@ -117,8 +124,14 @@ export function acceptor(
       isMoving,
       startedAt,
     };
+    const openerFor = (isPageAllowed: boolean): OpenSocket =>
+      opener(cluster, options, admissionOf(handshake, given, isPageAllowed), arrival);
+    const clientOpener = (): OpenSocket => {
+      const isAllowed = originAllowed(headers, options.origins, ownPagesOf(cluster, true), node);
+      return typeof isAllowed === "boolean" ? openerFor(isAllowed) : awaitedOpener(isAllowed.then(openerFor));
+    };
     const wanted: WantedUpgrade = {
-      open: probeOpener(node, url) ?? opener(cluster, options, admissionOf(handshake, given), arrival),
+      open: probeOpener(node, url) ?? clientOpener(),
       ...socketOptions(arrival),
       visit: undefined,
     };

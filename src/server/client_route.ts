@@ -13,7 +13,7 @@ import { JOIN_STEPS } from "./gateway/client_channels.ts";
 import { type Arrival, opener, socketOptions } from "./gateway/opener.ts";
 import type { ClusterManager } from "../node/manager.ts";
 import type { Node } from "../node/node.ts";
-import type { RouteOptions } from "./gateway/options.ts";
+import type { AuthenticateContext, RouteOptions } from "./gateway/options.ts";
 import { SignIn, withToken } from "./gateway/sign_in.ts";
 import { shown } from "../lib/errors.ts";
 import { Scheduler } from "../lib/load/scheduler.ts";
@@ -44,7 +44,7 @@ export function clientRoute(
   const { node } = cluster;
   return async (c) => {
     const context = requestContext(c);
-    const forPage = refusalOfPage(c, cluster, options);
+    const forPage = await refusalOfPage(c, cluster, options);
     if (forPage !== undefined) return forPage;
     // Skips `authenticate` if the request is not a handshake or this server cannot accept WebSockets.
     // `upgrade()` reports the error.
@@ -95,12 +95,12 @@ export async function acceptClient(
 }
 
 /** Returns the response for a web page that may not be a client. */
-export function refusalOfPage(
+export async function refusalOfPage(
   c: HttpContext,
   cluster: ClusterManager,
   options: RouteOptions,
-): Response | undefined {
-  if (isPageAllowed(c, cluster, options)) return undefined;
+): Promise<Response | undefined> {
+  if (await isPageAllowed(c, cluster, options)) return undefined;
   cluster.node.tally.countRejection("origin");
   const origin = c.req.header("origin") ?? "", remedy = warnOfPage(cluster.node, origin);
   return errorResponse(403, "unauthorized", `a page from ${shown(origin)} may not connect: ${remedy}`);
@@ -123,14 +123,21 @@ export function refusalOfCrowd(node: Node, context: RequestContext): Response | 
 /** Returns a function that authenticates a handshake, and resolves with what admits or refuses its client. */
 export function admitter(
   cluster: ClusterManager,
-  options: RouteOptions,
+  options: RouteOptions & ClientHooks,
   arrival: Arrival,
   remote: RemoteAddress,
 ): (request: Request) => Promise<OpenSocket> {
   const { node } = cluster;
   const identifyAgain = renewer(node, options, remote, arrival.token === "frame");
+  const reason = arrival.isMoving ? "move" : options.reason ?? "connect";
   return async (request) =>
-    opener(cluster, options, await pacedAdmission(node, options, request, remote), arrival, identifyAgain);
+    opener(
+      cluster,
+      options,
+      await pacedAdmission(node, options, request, { ...remote, reason }),
+      arrival,
+      identifyAgain,
+    );
 }
 
 /** Authenticates a handshake, and waits until the node has time for the channels of its identity. */
@@ -138,9 +145,9 @@ export async function pacedAdmission(
   node: Node,
   options: RouteOptions,
   request: Request,
-  remote: RemoteAddress,
+  context: AuthenticateContext,
 ): Promise<Admission> {
-  const admission = await screened(request, remote, node, options);
+  const admission = await screened(request, context, node, options);
   if (!admission.admitted) return admission;
   // A stalled `authenticate` may answer thousands of clients together, and they enter their identity's channels at once.
   const channels = Object.keys(admission.identity.channels ?? {});
@@ -159,11 +166,11 @@ export async function pacedAdmission(
 
 function screened(
   request: Request,
-  remote: RemoteAddress,
+  context: AuthenticateContext,
   node: Node,
   { authenticate, screen }: RouteOptions & ClientHooks,
 ): Promise<Admission> {
-  const admission = identify(request, remote, node, authenticate);
+  const admission = identify(request, context, node, authenticate);
   return screen === undefined ? admission : admission.then(screen);
 }
 
@@ -175,7 +182,7 @@ function renewer(
   hasBearer: boolean,
 ): (request: Request) => Promise<Admission> {
   return (request) =>
-    screened(hasBearer ? withToken(request) : request, remote, node, options)
+    screened(hasBearer ? withToken(request) : request, { ...remote, reason: "renew" }, node, options)
       .finally(() => Scheduler.of(node.clock).admit("request", request, JOIN_STEPS));
 }
 
@@ -185,10 +192,10 @@ export function isPageAllowed(
   cluster: ClusterManager,
   options: RouteOptions,
   headers: Headers = c.req.raw.headers,
-): boolean {
+): boolean | Promise<boolean> {
   const loopbackOnly = requestContext(c)?.loopbackOnly ?? false;
   const own = ownPagesOf(cluster, checksClients(options) || !loopbackOnly);
-  return originAllowed(headers, options.origins ?? [], own);
+  return originAllowed(headers, options.origins, own, cluster.node);
 }
 
 /** Returns the pages that may connect to this node without being listed in `origins`. */

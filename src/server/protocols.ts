@@ -1,9 +1,10 @@
 /** How further protocols of clients get their routes. */
 import type { ClusterManager } from "../node/manager.ts";
 import { checksClients } from "./gateway/anonymous.ts";
-import type { Identity, RouteOptions } from "./gateway/options.ts";
+import type { Authentication, Identity, RouteOptions } from "./gateway/options.ts";
 import type { HonoApp } from "../lib/runtime/packages/hono.ts";
 import type { ServerBindings } from "./sockets/contract.ts";
+import { isRefusal } from "./gateway/admission.ts";
 
 export const EVENTS_PATH = "/events";
 
@@ -35,12 +36,14 @@ export function withProtocols<Options extends ClientRouteOptions>(options: Optio
   if (authenticate === undefined || !checksClients(options) || protocols.length === 0) return options;
   return {
     ...options,
-    authenticate: async (request, remote) =>
-      protocols.reduce(
+    authenticate: async (request, context) =>
+      protocols.reduce<Authentication>(
         // What is no identity is left for the check that logs it.
         (identity, protocol) =>
-          typeof identity === "object" ? identity && protocol.signedIn(identity) : identity,
-        await authenticate(request, remote),
+          typeof identity === "object" && identity !== null && !isRefusal(identity)
+            ? protocol.signedIn(identity)
+            : identity,
+        await authenticate(request, context),
       ),
   };
 }

@@ -27,6 +27,7 @@ import type { ClusterManager } from "../node/manager.ts";
 import { takesClients } from "../node/options.ts";
 import { consolePage, metricsRoute } from "./operators.ts";
 import { type HttpContext, type Middleware, wantsWebSocket } from "./upgrade.ts";
+import { authorizeReaders } from "./gateway/reader_rights.ts";
 
 /**
  * Matches paths that consist of characters which never need percent-encoding (RFC 3986, 2.3). All clients and
@@ -80,8 +81,8 @@ export const ROUTE_RULES: OptionRules<ClientRouteOptions> = {
   authenticate: [callable, "a function"],
   authorize: [callable, "a function"],
   origins: [
-    (value) => value === "*" || listOf(isOrigin)(value),
-    '"*" or a list of origins like "https://example.com" or "file://"',
+    (value) => value === "*" || callable(value) || listOf(isOrigin)(value),
+    '"*", a function, or a list of origins like "https://example.com" or "file://"',
   ],
   onMessage: [callable, "a function"],
   concurrency: [
@@ -160,6 +161,7 @@ export function clientRoutes(cluster: ClusterManager, options: ClientRouteOption
   if (takesClients(cluster.node.options)) demandAuthenticate(cluster.node, options);
   cluster.node.typedEvents.serve(options);
   const { path = CLIENT_PATH } = options;
+  authorizeReaders(cluster.node, path, options.authorize);
   const app = new Hono<ServerBindings>();
   for (const each of cluster.node.options.dev ? [path, ...pathsOfProtocols(options)] : []) {
     app.use(each, refuseOtherMachines(cluster.node));

@@ -13,8 +13,8 @@ export interface NodeModule extends AttachOptions {
 
 /**
  * Attaches a node to `server`, starts it, and stops both at SIGTERM or SIGINT. The server closes first, and its requests
- * get up to 5 s, so that they can still publish. Then the node moves its clients away, and the process exits. It
- * exits with 1 at the event `fatal`. For another order, or to close more, call `attach()`, `start()` and `shutdown()` yourself.
+ * get up to 5 s, so that they can still publish. Then the node moves its clients away, and the process exits. That
+ * cuts the application's own sockets and open responses, so their clients reconnect. It exits with 1 at the event `fatal`. For another order, or to close more, call `attach()`, `start()` and `shutdown()` yourself.
  *
  * @example
  * ```ts
@@ -32,6 +32,7 @@ export async function runOn(
   const { exit, exitAtSignal } = await import("../lib/runtime/signals.ts");
   cluster.on("fatal", () => exit(1));
   exitAtSignal(async () => {
+    cluster.node.channels.readers.endWithProcess();
     await new Promise<void>((resolve) => {
       server.close(() => resolve());
       // In development, the socket of hot reloading keeps the server open.

@@ -94,6 +94,7 @@ export class Routes {
       // The attachment keeps the order.
       concurrency: Infinity,
       takes: "addressed",
+      reason: "actor",
       screen: async (admission) => {
         let granted: string | undefined;
         const screened = await this.#screen(admission, key, authorize, (given) => granted = given);

@@ -9,8 +9,8 @@ import type { BackendIdentity } from "./contract.ts";
 type Fields = Readonly<Record<string, unknown>>;
 
 /** The gateway checks the values of the identity, as it does for every `authenticate`. */
-export function identityIn(text: string): BackendIdentity | null {
-  const { allow, reason: _, userId, claims = {}, ...rest } = decisionIn(text, [
+export function identityIn(text: string): BackendIdentity | null | { readonly refuse: string } {
+  const { allow, reason, userId, claims = {}, ...rest } = decisionIn(text, [
     "userId",
     "expiresAt",
     "claims",
@@ -18,7 +18,7 @@ export function identityIn(text: string): BackendIdentity | null {
     "channels",
     "tags",
   ]);
-  if (!allow) return null;
+  if (!allow) return typeof reason === "string" ? { refuse: reason } : null;
   if (!isPlainObject(claims)) refuse("has claims of another type; send an object");
   // The gateway refuses an empty userId.
   if (userId === null) return { userId: "", claims: {} };

@@ -31,8 +31,8 @@ export function backend(options: BackendOptions): BackendHandlers {
   const ask = askerOf(options), headers = entriesOf(options.headers ?? []).map((name) => name.toLowerCase());
   const handlers: Record<BackendCall, BackendHandlers> = {
     authenticate: {
-      authenticate: (request, { address }) =>
-        ask({ call: "authenticate", ...credentialsOf(request, headers), address }, identityIn),
+      authenticate: (request, { address, reason }) =>
+        ask({ call: "authenticate", ...credentialsOf(request, headers), address, reason }, identityIn),
     },
     authorize: {
       authorize: ({ identity, kind, name, action }) =>

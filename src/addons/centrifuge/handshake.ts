@@ -109,7 +109,7 @@ export class Handshakes {
       ((token) =>
         identify(
           withToken({ url: bare, headers: new Headers() }, token.trim()),
-          remote,
+          { ...remote, reason: "renew" },
           node,
           authenticate,
         ));

@@ -29,7 +29,10 @@ export function routesOf(
   const app = new Hono<ServerBindings>(), api = apiRoute(cluster, options);
   const handshakes = new Handshakes(cluster, options, pushesJoinLeave);
   app.onError((thrown) => thrownResponse(thrown, cluster.node.logger));
-  app.get(WEBSOCKET, (c) => refusalOfPage(c, cluster, options) ?? webSocket(c, cluster, handshakes));
+  app.get(
+    WEBSOCKET,
+    async (c) => await refusalOfPage(c, cluster, options) ?? webSocket(c, cluster, handshakes),
+  );
   app.post(API, (c) => api(c, ""));
   app.post(`${API}/:flotillaMethod`, (c) => api(c, c.req.param("flotillaMethod")));
   if (options.httpClients === true) app.route("/", httpRoutesOf(cluster, options, handshakes));

@@ -4,6 +4,12 @@ import type { MessageInfo, Published } from "../../protocol/values.ts";
 import type { Cluster } from "../../node/contract.ts";
 import type { Identity, RouteOptions } from "../../server/gateway/options.ts";
 import type { Unsubscribe } from "../../lib/events.ts";
+import type { ChannelPublishOptions } from "../../delivery/channel/contract.ts";
+import type {
+  ChannelMessage,
+  MessageReader,
+  MessagesOptions,
+} from "../../delivery/channel/reading/contract.ts";
 
 /** A [Standard Schema](https://standardschema.dev), such as one of zod, valibot or arktype. */
 export interface Schema<Input = unknown, Output = Input> {
@@ -70,11 +76,14 @@ export interface EmitOptions {
   readonly ephemeral?: boolean | undefined;
 }
 
+/** The options of a server's `emit()` to a channel or a user. `messageId` and `userId` are those of `publish()`. */
+export interface ServerEmitOptions extends EmitOptions, Pick<ChannelPublishOptions, "messageId" | "userId"> {}
+
 /** Sends an event. Rejects with an `InvalidDataError` if the data do not match its schema, and as `publish()` does. */
-export type Emit<Allowed, Result = Published> = <Name extends keyof Allowed & string>(
+export type Emit<Allowed, Result = Published, Options = EmitOptions> = <Name extends keyof Allowed & string>(
   event: Name,
   data: Input<Allowed[Name]>,
-  options?: EmitOptions,
+  options?: Options,
 ) => Promise<Result>;
 
 /** What a client may emit. */
@@ -97,9 +106,21 @@ export type CallHandlers<Of extends Events, Caller = Identity> = {
 /** What `typed()` needs of a cluster. */
 export type EventCluster = Pick<Cluster, "channel" | "user" | "routeMessage">;
 
+/** Like `Channel.messages`, for the events with this name. `data` has the schema's type. */
+export type ReadEvents<Of> = <Name extends keyof All<Of> & string, Gaps extends boolean = false>(
+  event: Name,
+  options?: MessagesOptions<Gaps>,
+) => MessageReader<Omit<ChannelMessage, "data"> & { readonly data: Received<Of, Name> }, Gaps>;
+
 export interface TypedServer<Of extends Events> {
-  channel(name: string): { readonly emit: Emit<All<Of>>; readonly on: On<Of, [info: MessageInfo]> };
-  user(userId: string): { readonly emit: Emit<All<Of>> };
+  channel(name: string): {
+    readonly emit: Emit<All<Of>, Published, ServerEmitOptions>;
+    readonly on: On<Of, [info: MessageInfo]>;
+    readonly messages: ReadEvents<Of>;
+  };
+  user(
+    userId: string,
+  ): { readonly emit: Emit<All<Of>, Published, ServerEmitOptions>; readonly messages: ReadEvents<Of> };
   /** `emit()` resolves with whether the event was delivered. */
   connection(connectionId: string): { readonly emit: Emit<All<Of>, boolean> };
   /**

@@ -25,6 +25,7 @@ export type {
   Events,
   Issue,
   Schema,
+  ServerEmitOptions,
   TypedChannel,
   TypedClient,
   TypedServer,

@@ -4,10 +4,13 @@ import { shown } from "../../lib/errors.ts";
 import type { Node } from "../../node/node.ts";
 import type { TypedEvents } from "../../node/typed_events.ts";
 import { check, checkEvent, valueOf } from "./check.ts";
-import type { EmitOptions, EventCluster, Events, TypedServer } from "./contract.ts";
+import type { EventCluster, Events, ReadEvents, ServerEmitOptions, TypedServer } from "./contract.ts";
 import { type InOrder, ordered } from "./in_order.ts";
 import { checkArrival, textOf } from "./recheck.ts";
 import { decode, encode, encodeError, InvalidDataError } from "./wire.ts";
+import type { Channel } from "../../delivery/channel/contract.ts";
+import type { MessagesOptions } from "../../delivery/channel/reading/contract.ts";
+import { eventReader } from "./event_reader.ts";
 
 type Handlers = Readonly<Record<string, (input: unknown, caller: Identity) => unknown>>;
 
@@ -24,17 +27,33 @@ export function typedServer<Of extends Events>(cluster: EventCluster, defined: O
   const inOrderOfArrivals = arrivals.get(cluster) ?? ordered();
   arrivals.set(cluster, inOrderOfArrivals);
   const emitter =
-    <Result>(send: (text: string, options?: EmitOptions) => Promise<Result>, prover?: TypedEvents) =>
-    async (event: string, data: unknown, options?: EmitOptions) => {
+    <Result>(send: (text: string, options?: ServerEmitOptions) => Promise<Result>, prover?: TypedEvents) =>
+    async (event: string, data: unknown, options?: ServerEmitOptions) => {
       const text = textOf(prover, all, event, checkEvent(all, event, data), data);
       return await inOrderOfEmits(text, (ready) => send(ready, options));
     };
+  const reader = (source: Pick<Channel, "messages">, name: string): ReadEvents<Of> =>
+    ((event: string, options?: MessagesOptions<boolean>) => {
+      if (!Object.hasOwn(all, event)) {
+        throw new FlotillaError(
+          "invalid-option",
+          `cannot read the event ${shown(event)}: use one of ${Object.keys(all).join(", ")}`,
+        );
+      }
+      return eventReader(source.messages(options), async (message) => {
+        const fields = decode(message);
+        if (fields["event"] !== event) return undefined;
+        const checked = await checkArrival(node, all, event, fields);
+        return checked instanceof InvalidDataError ? void node?.dropped(event, name) : checked;
+      });
+    }) as ReadEvents<Of>;
   return {
     channel(name) {
       node?.use();
       const channel = cluster.channel(name);
       return {
         emit: emitter((text, options) => channel.publish(text, options), node),
+        messages: reader(channel, name),
         on(event, listener) {
           let isOn = true;
           const stop = channel.on("message", (message, info) => {
@@ -52,7 +71,10 @@ export function typedServer<Of extends Events>(cluster: EventCluster, defined: O
         },
       };
     },
-    user: (userId) => ({ emit: emitter((text, options) => cluster.user(userId).publish(text, options)) }),
+    user: (userId) => ({
+      emit: emitter((text, options) => cluster.user(userId).publish(text, options)),
+      messages: (event, options) => reader(cluster.user(userId), userId)(event, options),
+    }),
     connection: (connectionId) => ({ emit: emitter((text) => cluster.routeMessage(connectionId, text)) }),
     handlers(...[given = {}]) {
       const handlers = given as Handlers;

@@ -38,7 +38,8 @@ export function routesOf(
   app.onError((thrown) => thrownResponse(thrown, cluster.node.logger));
   app.get(path === "/" ? path : `${path}/*`, async (c, next) => {
     if (!wantsWebSocket(c)) return await next();
-    return refusalOfPage(c, cluster, options) ?? accept(c, context, copies, gate, path, options, oversized);
+    return await refusalOfPage(c, cluster, options) ??
+      accept(c, context, copies, gate, path, options, oversized);
   });
   return app;
 }

@@ -52,9 +52,13 @@ export class SignIn {
   }
 
   /** Does not change `payload`. Rejects with an error whose `reason` is for the client. */
-  ask(applicant: Applicant, payload: SignInPayload): Promise<Access> {
+  ask(
+    applicant: Applicant,
+    payload: SignInPayload,
+    reason: "connect" | "renew" = "connect",
+  ): Promise<Access> {
     const hasHook = this.#context.hocuspocus.hasHook("onAuthenticate");
-    return hasHook ? this.#askHook(payload) : this.#askServer(applicant, payload);
+    return hasHook ? this.#askHook(payload) : this.#askServer(applicant, payload, reason);
   }
 
   /** Like `ask()`, for a client whose deliveries wait meanwhile. So even the hook has only so much time. */
@@ -66,9 +70,15 @@ export class SignIn {
         "cannot check a client of a document: onAuthenticate takes too long",
       );
     };
-    return within(this.#context.cluster.node.clock, DECISION_MS_MAX, this.ask(applicant, payload), late, {
-      unref: true,
-    });
+    return within(
+      this.#context.cluster.node.clock,
+      DECISION_MS_MAX,
+      this.ask(applicant, payload, "renew"),
+      late,
+      {
+        unref: true,
+      },
+    );
   }
 
   async #askHook(payload: SignInPayload): Promise<Access> {
@@ -119,13 +129,19 @@ export class SignIn {
     return null;
   }
 
-  async #askServer({ id, remote, options }: Applicant, payload: SignInPayload): Promise<Access> {
+  async #askServer(
+    { id, remote, options }: Applicant,
+    payload: SignInPayload,
+    reason: "connect" | "renew",
+  ): Promise<Access> {
     const { node } = this.#context.cluster;
     const { authenticate, authorize } = options;
     const { documentName: name, request, token, connectionConfig } = payload;
     if (authorize === undefined && !node.options.dev) throw this.#lacksRule(name);
     const identify = (): ReturnType<NonNullable<typeof authenticate>> =>
-      authenticate === undefined ? {} : authenticate(withToken(request, token.trim() || undefined), remote);
+      authenticate === undefined
+        ? {}
+        : authenticate(withToken(request, token.trim() || undefined), { ...remote, reason });
     const admission = await authenticated(identify, null, node);
     if (!admission.admitted) {
       if (admission.kind === "handler-failed") throw this.#failure(name);

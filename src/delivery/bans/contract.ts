@@ -73,6 +73,8 @@ export interface Watcher {
   close(ban: Addressee & Close): void;
   /** See `ConnectionSink.reauthorize`. */
   reauthorize(): Promise<void> | void;
+  /** For a subject that reads a channel. */
+  remove?(ban: Removal): Promise<void> | void;
 }
 
 /** What became of a ban. */

@@ -31,10 +31,10 @@ export class Effects {
     const decisions: (Promise<void> | void)[] = [];
     const waits: Promise<void>[] = [];
     for (const watcher of this.#parts.list.watchersOf(known)) {
-      if ("channel" in ban) break;
-      if (watcher.isCounted) known.count++;
+      if (watcher.isCounted && !("channel" in ban)) known.count++;
       if ("code" in ban) watcher.close(ban);
-      else decisions.push(watcher.reauthorize());
+      else if ("reauthorize" in ban) decisions.push(watcher.reauthorize());
+      else if (watcher.remove !== undefined) decisions.push(watcher.remove(ban));
     }
     for (const connection of this.#addressed(ban)) {
       const { outbox } = connection;

@@ -99,6 +99,7 @@ export class Channels {
   readonly handles: Handles;
   readonly histories: Histories;
   readonly latest: Latest;
+  readonly readers: Readers;
   readonly transfers: Transfers;
   readonly barrier: PublicationBarrier;
   readonly #context: ChannelsContext;
@@ -111,7 +112,6 @@ export class Channels {
    * the limits of `ownerRequests`, a client could block its own removal.
    */
   readonly #listRequests: ListRequests;
-  readonly #readers: Readers;
   readonly #missedFrames: MissedFrames;
   readonly #feeds: Feeds;
   readonly memberLists: MemberLists;
@@ -131,7 +131,11 @@ export class Channels {
     this.requestBudget = openAccount("requests", Math.max(bytesOf("requests"), REQUEST_BYTES_MIN));
     this.rightsBudget = account("rights");
     this.#missedFrames = new MissedFrames(clock, () => this.#exposedClients());
-    this.audiences = new Audiences(context, () => this.#missedFrames.sendToAll(), account("departed"));
+    const missed = (): void => {
+      this.#missedFrames.sendToAll();
+      this.readers.missed();
+    };
+    this.audiences = new Audiences(context, missed, account("departed"));
     const starts = new Starts(options, clock, context.banList, context.banTimes);
     const histories = this.histories = new Histories({
       ...context,
@@ -146,7 +150,14 @@ export class Channels {
     if (histories.rules.hasAny) this.audiences.watchers.push(histories);
     if (histories.rules.hasLatest) this.audiences.watchers.push(latest);
     const messageListeners = new MessageListeners(this.audiences, logger, histories, latest);
-    this.#readers = new Readers(histories, messageListeners, clock);
+    this.readers = new Readers({
+      histories,
+      listeners: messageListeners,
+      audiences: this.audiences,
+      banList: context.banList,
+      clock,
+      isGuest: options.guest,
+    });
     this.#feeds = new Feeds(scheduler, memory, bytesOf("presence"));
     this.transfers = new Transfers(this.audiences, this.#feeds, clock);
     this.memberships = new Memberships({
@@ -201,7 +212,7 @@ export class Channels {
       bans: context.bans,
       memberLists: this.memberLists,
       messageListeners,
-      readers: this.#readers,
+      readers: this.readers,
       presenceListeners: new PresenceListeners(logger),
       presenceOf: (name) => this.memberships.demandPresence(name),
     });
@@ -211,7 +222,10 @@ export class Channels {
     this.audiences.start();
     this.histories.start();
     this.latest.start();
-    this.#context.joined().then(() => this.audiences.joined(), () => {});
+    this.#context.joined().then(() => {
+      this.audiences.joined();
+      this.readers.joined();
+    }, () => {});
   }
 
   /**
@@ -222,7 +236,7 @@ export class Channels {
     this.#publisher.stop();
     this.ownerRequests.stop();
     this.latest.saver.stop();
-    this.#readers.stop();
+    this.readers.stop();
     this.#listRequests.stop();
     this.barrier.stop();
   }

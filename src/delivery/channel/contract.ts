@@ -17,7 +17,7 @@ import { utf8Length } from "../../lib/codec/utf8_length.ts";
 import type { Retention } from "../../store/log/store.ts";
 import type { PublishOptions } from "../router/contract.ts";
 import type { Erased, EraseOptions } from "./history/contract.ts";
-import type { ChannelMessage, MessagesOptions } from "./reading/contract.ts";
+import type { ChannelMessage, MessageReader, MessagesOptions } from "./reading/contract.ts";
 
 export type { HistoryMessage, HistoryOptions, Member, MessageInfo };
 
@@ -132,20 +132,23 @@ export interface Channel {
   /** Resolves with earlier messages, oldest first. Rejects with `unsupported` unless the channel has `history`. */
   history(options?: HistoryOptions): Promise<HistoryMessage[]>;
   /**
-   * Yields the channel's messages from the first `next()` on, or from `after` on. Ends without an error when `signal`
-   * fires or this node stops. Throws `invalid-option`, or `unsupported` for `after` without `history`.
+   * Yields the channel's messages from this call on, or from `after` on. Ends without an error when `signal` fires.
+   * Rejects with `not-running` when this node has stopped, and with `timeout` if the first read comes over a minute late.
+   * Throws `invalid-option`, or `unsupported` for `after` without `history`.
    *
    * With `history`, it yields the kept messages in order and once, at the reader's pace, and waits while the store is
-   * out of service. It rejects with a `CompactedError` if the next message was dropped or may be lost, and with
-   * `not-running` before `start()`. Without
+   * out of service. It rejects with a `CompactedError` if the next message was dropped or may be lost. Without
    * `history`, it gets what `on("message")` gets, and rejects with `backpressure` if the reader falls 8 MiB behind.
+   * With `gaps`, it yields a gap in place of these two errors.
    *
    * @example
    * ```ts
    * for await (const { data, offset } of cluster.channel("room:1").messages({ after, signal })) send(data, offset);
    * ```
    */
-  messages(options?: MessagesOptions): AsyncIterableIterator<ChannelMessage, undefined>;
+  messages<Gaps extends boolean = false>(
+    options?: MessagesOptions<Gaps>,
+  ): MessageReader<ChannelMessage, Gaps>;
   /**
    * Deletes a message from the history, if that still has it. SDK subscribers get the event `deleted`, also when they
    * return later. Rejects like `history()`. After any error, it is safe to call again.
@@ -255,7 +258,9 @@ export interface UserHandle {
   /** Resolves with the messages in the user's inbox, like `Channel.history`. */
   history(options?: HistoryOptions): Promise<HistoryMessage[]>;
   /** Yields what `publish()` sends to the user, like `Channel.messages`. */
-  messages(options?: MessagesOptions): AsyncIterableIterator<ChannelMessage, undefined>;
+  messages<Gaps extends boolean = false>(
+    options?: MessagesOptions<Gaps>,
+  ): MessageReader<ChannelMessage, Gaps>;
   /** Deletes a message from the user's inbox, like `Channel.deleteMessage`. */
   deleteMessage(offset: string): Promise<Erased>;
   /** Empties the user's inbox, like `Channel.clearHistory`. */

@@ -55,5 +55,8 @@ export const EXPIRED = "expired";
 /** The close reason sent with `CLOSE.unauthorized` when new credentials belong to another user. The client ends. */
 export const USER_CHANGED = "user-changed";
 
+/** Precedes the application's own reason for a `CLOSE.unauthorized`. The client ends, and tries no other token. */
+export const REFUSED = "refused: ";
+
 /** The close reason sent with `CLOSE.leaving` when there is no other node to redirect the client to. */
 export const NOWHERE = "{}";

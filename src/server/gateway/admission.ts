@@ -1,6 +1,6 @@
 /** Decides which clients may connect, and with which connectionId. */
 import { toBase64 } from "../../lib/codec/base64.ts";
-import { CLOSE, EXPIRED } from "../../lib/net/close_codes.ts";
+import { CLOSE, EXPIRED, REFUSED } from "../../lib/net/close_codes.ts";
 import { checkChannelName, type MemberOptions } from "../../delivery/channel/contract.ts";
 import { infoOf } from "../../delivery/channel/member_info.ts";
 import { describeThrown, FlotillaError, hasReason, reasonOf, shown } from "../../lib/errors.ts";
@@ -12,10 +12,9 @@ import { isPlainObject, isRecord } from "../../lib/plain_object.ts";
 import type { Random } from "../../lib/random.ts";
 import { problemOfTags } from "../../lib/tags.ts";
 import type { RejectionKind } from "../../node/contract.ts";
-import type { RemoteAddress } from "../sockets/contract.ts";
 import type { Node } from "../../node/node.ts";
 import { namesNobody } from "./anonymous.ts";
-import type { Identity, RouteOptions } from "./options.ts";
+import type { AuthenticateContext, Authentication, Identity, RouteOptions } from "./options.ts";
 import type { Pace } from "../sockets/pace.ts";
 import { decoded, hasLongHost } from "../sockets/plain_path.ts";
 import { withDeadline } from "./with_deadline.ts";
@@ -58,8 +57,25 @@ export interface OwnPages {
 /**
  * Whether a request's `Origin` header allows it to connect. Requests without the header always pass. Only
  * browsers send the header, so this check does no more than protect browser users from hostile pages.
+ * Returns a promise only if it asks a function. Never rejects.
  */
 export function originAllowed(
+  headers: Pick<Headers, "get">,
+  origins: RouteOptions["origins"],
+  own: OwnPages,
+  { clock, logger }: Pick<Node, "clock" | "logger">,
+): boolean | Promise<boolean> {
+  if (typeof origins !== "function") return isListed(headers, origins ?? [], own);
+  if (isListed(headers, [], own)) return true;
+  const origin = headers.get("origin") ?? "";
+  if (hasLongHost(origin) || !isOrigin(origin)) return false;
+  return withDeadline(clock, () => origins(origin)).then((answer) => answer === true, (thrown) => {
+    logger.error("refused a web page: origins failed", { origin: shown(origin), ...describeThrown(thrown) });
+    return false;
+  });
+}
+
+function isListed(
   headers: Pick<Headers, "get">,
   origins: "*" | readonly string[],
   own: OwnPages,
@@ -212,7 +228,7 @@ export function refusalOfUrl(url: string): Admission | undefined {
 /** Identifies the client of one handshake. */
 export async function identify(
   request: Request,
-  remote: RemoteAddress,
+  context: AuthenticateContext,
   node: Node,
   authenticate: RouteOptions["authenticate"],
 ): Promise<Admission> {
@@ -227,7 +243,7 @@ export async function identify(
     if (!node.options.dev) return refused("unauthorized", CLOSE.unauthorized, "unauthorized");
     return admitted(wished ?? randomId(node.random), wished !== null, copyIdentity({}));
   }
-  const admission = await authenticated(() => authenticate(request, remote), wished, node);
+  const admission = await authenticated(() => authenticate(request, context), wished, node);
   if (!admission.admitted || wished === null || admission.ownId) return admission;
   const reason = admission.identity.connectionId === undefined
     ? "?id= needs an authenticate that returns this connectionId, or dev for development"
@@ -237,7 +253,7 @@ export async function identify(
 
 /** Like `admissionOf()`, for what a call of the application's `authenticate` returns. Never rejects. */
 export function authenticated(
-  authenticate: () => Identity | null | Promise<Identity | null>,
+  authenticate: () => Authentication | Promise<Authentication>,
   wished: string | null,
   node: Node,
 ): Promise<Admission> {
@@ -256,7 +272,7 @@ export function authenticated(
  */
 export function identifyAccepted(
   url: string,
-  identity: Identity | null,
+  identity: Authentication,
   node: Node,
   pace: Pace,
 ): Admission {
@@ -272,7 +288,7 @@ export function identifyAccepted(
  * Admits a client under the identity supplied by the application. Refuses the client if the identity is null
  * or invalid. `wished` is the `?id=` of the client's URL. Never throws.
  */
-export function admissionOf(identity: Identity | null, wished: string | null, node: Node): Admission {
+export function admissionOf(identity: Authentication, wished: string | null, node: Node): Admission {
   try {
     return checked(identity, wished, node);
   } catch (thrown) {
@@ -295,13 +311,20 @@ export function carriesRights({ original }: IdentityCopy): boolean {
     Object.keys(original).some((name) => name === "channels" || !IDENTITY_NAMES.includes(name));
 }
 
-function checked(identity: Identity | null, wished: string | null, node: Node): Admission {
+/** `{ userId, refuse: isFull && "text" }` is one only if it has the text. */
+export function isRefusal(answer: NonNullable<Authentication>): answer is { readonly refuse: string } {
+  const { refuse } = answer as { readonly refuse?: unknown };
+  return refuse === "" || Boolean(refuse);
+}
+
+function checked(identity: Authentication, wished: string | null, node: Node): Admission {
   const invalid = (problem: string, fields: LogFields): Admission =>
     failed(`its identity ${problem}`, fields, node);
   if (identity === null) return refused("unauthorized", CLOSE.unauthorized, "unauthorized");
   // An `authenticate` function written in JavaScript may return a boolean instead of an identity. A result of
   // `false` must not admit the client.
   if (typeof identity !== "object") return invalid("is not an object", { identity: shown(identity) });
+  if (isRefusal(identity)) return refused("unauthorized", CLOSE.unauthorized, `${REFUSED}${identity.refuse}`);
   const names = Object.keys(identity);
   // Rejects objects that were returned by mistake, such as `[]` or a `Response`. A valid identity is `{}`, has only
   // the `claims` of an anonymous client, or has a property of `Identity`. The `in` operator also finds inherited getters.

@@ -39,6 +39,8 @@ export type Repeatable = Pick<Request, "sender" | "number"> & Partial<Pick<Reque
 export interface ClientHooks {
   /** See `ConnectionSink.takes`. */
   readonly takes?: "addressed";
+  /** What `authenticate` is told of a new socket. Default `connect`. */
+  readonly reason?: "actor";
   /** May refuse or change what `authenticate` has admitted, also in a renewal and after `reauthorize()`. */
   readonly screen?: (admission: Admission) => Promise<Admission>;
   readonly onOpen?: (client: Client, hasMoved: boolean) => void;

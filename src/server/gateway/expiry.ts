@@ -1,5 +1,5 @@
 import type { Timer } from "../../lib/clock.ts";
-import { CLOSE, EXPIRED, USER_CHANGED } from "../../lib/net/close_codes.ts";
+import { CLOSE, EXPIRED, REFUSED, USER_CHANGED } from "../../lib/net/close_codes.ts";
 import { nextMoment } from "../../lib/moment.ts";
 import { withParameters } from "../../lib/query.ts";
 import { within } from "../../lib/within.ts";
@@ -201,7 +201,11 @@ export class Expiry {
     this.#removals.push(removed);
     const admission = await identify?.(new Request(renewed.href, { headers }));
     this.#removals = this.#removals.filter((other) => other !== removed);
-    if (this.#ended || !admission?.admitted || number < this.#lastAccepted) return false;
+    if (this.#ended || admission === undefined || number < this.#lastAccepted) return false;
+    if (!admission.admitted) {
+      if (admission.reason.startsWith(REFUSED)) this.#socket.close(admission.code, admission.reason);
+      return false;
+    }
     if (admission.identity.userId !== identity.userId) {
       // Somebody else has signed in, who must not get this user's messages. An anonymous client just connects again.
       this.#socket.close(CLOSE.unauthorized, identity.userId === undefined ? EXPIRED : USER_CHANGED);

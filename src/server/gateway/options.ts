@@ -55,6 +55,19 @@ export interface Identity {
   readonly expiresAt?: number;
 }
 
+/** The second argument of `authenticate`: the client's address, and why it is asked. */
+export interface AuthenticateContext extends RemoteAddress {
+  /**
+   * `connect`: a new connection, or a request over HTTP. `move`: an open connection comes from another node, which must
+   * confirm that. `renew`: an open connection has new credentials. `actor`: a new socket to an actor. A quota of
+   * connections should refuse only `connect`.
+   */
+  readonly reason: "connect" | "move" | "renew" | "actor";
+}
+
+/** What `authenticate` returns. */
+export type Authentication = Identity | null | { readonly refuse: string };
+
 /** What a client wants to do in a channel or a log: see `RouteOptions.authorize`. */
 export interface ChannelAccess {
   /**
@@ -123,17 +136,20 @@ export interface RouteOptions {
   /**
    * Returns the identity of the client that sent a handshake, or null to refuse the client. The client is
    * also refused if this function throws or takes more than 10 s, or if the URL has an `?id=` that differs
-   * from the returned connectionId. `remote` is the client's address. Behind a proxy, `remote` is the proxy's
+   * from the returned connectionId. `context` has the client's address. Behind a proxy, that is the proxy's
    * address unless you set `trustProxy`. A token that the client sends after the handshake is in the request, too: as
    * `?token=`, and as a bearer header.
+   *
+   * `{ refuse: "text" }` refuses with a reason of up to 114 bytes. The SDK then ends at once with that reason, and
+   * tries no other token. A refused `move` only fails, and the client stays where it is.
    *
    * Required, unless the cluster has the option `dev`. `() => ({})` admits everybody, and `() => null` suits a server
    * that has only documents or Socket.IO.
    */
   readonly authenticate?: (
     request: Request,
-    remote: RemoteAddress,
-  ) => Identity | null | Promise<Identity | null>;
+    context: AuthenticateContext,
+  ) => Authentication | Promise<Authentication>;
   /**
    * Decides whether a client may subscribe to a channel, publish in it, list its members, page through its
    * history, or use a log, an actor or a shared document. Returns true or
@@ -175,8 +191,11 @@ export interface RouteOptions {
    * for all. Pages served from this node's host or from the public URL of a running node need not be listed.
    * Pages from loopback hosts such as `localhost` must be listed, unless the cluster has the option `dev`, or
    * you have set this node's `publicUrl` to their origin.
+   *
+   * A function is asked about each other origin, such as `https://acme.example`, and admits it by returning true. The
+   * page is refused if the function throws or takes more than 10 s.
    */
-  readonly origins?: "*" | readonly string[];
+  readonly origins?: "*" | readonly string[] | ((origin: string) => boolean | Promise<boolean>);
   /**
    * Called for each message of a connection, in order. `identity` is what `authenticate` has returned for the
    * client. The next message waits until the returned promise has settled. If too many messages are waiting,

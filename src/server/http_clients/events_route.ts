@@ -50,7 +50,7 @@ export function eventsRoute(cluster: ClusterManager, options: RouteOptions): Pag
       messageBytesMax: 0,
       startedAt: node.bans.now(),
     };
-    const admission = await pacedAdmission(node, options, c.req.raw, remote);
+    const admission = await pacedAdmission(node, options, c.req.raw, { ...remote, reason: "connect" });
     if (!admission.admitted) {
       node.tally.countRejection(admission.kind);
       if (admission.code !== CLOSE.unauthorized) return later();

@@ -23,7 +23,7 @@ export function forPages(
 ): (c: HttpContext) => Promise<Response> {
   return async (c) => {
     const origin = c.req.header("origin");
-    const refusal = (origin === undefined ? refusalOfNamelessPage : refusalOfPage)(c, cluster, options);
+    const refusal = await (origin === undefined ? refusalOfNamelessPage : refusalOfPage)(c, cluster, options);
     if (refusal !== undefined) return refusal;
     const response = c.req.method === "OPTIONS"
       ? preflight(c)
@@ -55,17 +55,17 @@ async function answer(c: HttpContext, route: PageRoute): Promise<Response> {
  * A page sends no `Origin` when it loads a URL as an image or a frame, which would connect its visitor. Nor does it send
  * one to its own host, even if that name was made to point at this machine (DNS rebinding).
  */
-function refusalOfNamelessPage(
+async function refusalOfNamelessPage(
   c: HttpContext,
   cluster: ClusterManager,
   options: RouteOptions,
-): Response | undefined {
+): Promise<Response | undefined> {
   if (options.origins === "*") return undefined;
   const host = c.req.header("host") ?? "", site = c.req.header("sec-fetch-site");
-  const isOwn = (scheme: string): boolean =>
+  const isOwn = (scheme: string): boolean | Promise<boolean> =>
     isPageAllowed(c, cluster, options, new Headers({ host, origin: `${scheme}://${host}` }));
   const isForeign = site === "cross-site" || site === "same-site";
-  if (!isForeign && (isLoopbackHost(host) || isOwn("http") || isOwn("https"))) return undefined;
+  if (!isForeign && (isLoopbackHost(host) || await isOwn("http") || await isOwn("https"))) return undefined;
   cluster.node.tally.countRejection("origin");
   const why = isForeign
     ? "use EventSource or fetch, which name its origin"

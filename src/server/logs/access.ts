@@ -41,7 +41,7 @@ export class LogAccess {
   }
 
   /** Whether the request may come from a client, as far as its web page is concerned. */
-  admitsPage(c: HttpContext): boolean {
+  admitsPage(c: HttpContext): boolean | Promise<boolean> {
     const { logs, options: { dev } } = this.#cluster.node;
     // A page sends no `Origin` to its own host, even if its name was made to point at this machine (DNS rebinding).
     if (dev && !isLoopbackHost(c.req.header("host") ?? null)) return false;
@@ -56,7 +56,7 @@ export class LogAccess {
       node.tally.countRejection("unauthorized");
       return refusal;
     }
-    if (!this.admitsPage(c)) {
+    if (!await this.admitsPage(c)) {
       node.tally.countRejection("origin");
       const origin = c.req.header("origin") ?? `http://${c.req.header("host")}`;
       node.logger.warn(`refused a web page: to admit it, ${remedyForOrigin(origin)}`, {
@@ -70,7 +70,7 @@ export class LogAccess {
     const startedAt = bans.now();
     const admission = await identify(
       c.req.raw,
-      requestContext(c)?.remote ?? remoteAddress(null),
+      { ...requestContext(c)?.remote ?? remoteAddress(null), reason: "connect" },
       node,
       authenticate,
     );

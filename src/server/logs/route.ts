@@ -51,7 +51,7 @@ export class LogRoute {
     for (const [header, value] of Object.entries(SAFETY)) headers.set(header, value);
     if (!headers.has("cache-control")) headers.set("cache-control", "no-store");
     headers.set("vary", "origin");
-    if (origin !== undefined && this.#access.admitsPage(c)) {
+    if (origin !== undefined && await this.#access.admitsPage(c)) {
       headers.set("access-control-allow-origin", origin);
       headers.set("access-control-expose-headers", EXPOSED_HEADERS);
       // Otherwise, any page could use the cookies of its visitors.

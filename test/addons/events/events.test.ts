@@ -257,3 +257,25 @@ test("mistakes in the definition are named", () => {
   );
   expect(() => typed(Promise.resolve())).toThrow("takes a client");
 });
+
+test("messages(event) yields that event's data, and emit() takes messageId and userId", async () => {
+  await using all = await LogNodes.start(1, { channels: { "*": { history: { entries: 10 } } } }, {
+    onPublish: () => false,
+  });
+  const events = defineEvents({ serverEvents: { price: z.number(), note: z.string() } });
+  const room = typed(all.clusters[0], events).channel("room"), prices = room.messages("price");
+  const start = await prices.position, first = await room.emit("price", 1, { messageId: "a", userId: "ann" });
+  expect((await room.emit("price", 1, { messageId: "a", userId: "ann" })).offset).toBe(first.offset);
+  await room.emit("note", "another event");
+  await all.clusters[0].channel("room").publish('{"event":"price","data":"no number"}');
+  await room.emit("price", 2);
+  const read = async (reader) =>
+    (await Promise.all([reader.next(), reader.next()])).map(({ value }) => value);
+  const expected = [{ data: 1, userId: "ann", offset: first.offset }, { data: 2, userId: null }];
+  expect(await read(prices)).toMatchObject(expected);
+  expect(await read(room.messages("price", { after: start }))).toMatchObject(expected);
+  const pending = prices.next();
+  await prices.return();
+  expect((await pending).done).toBe(true);
+  expect(() => room.messages("prize")).toThrow(/"prize".*price, note/);
+});

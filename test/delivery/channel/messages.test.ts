@@ -3,6 +3,7 @@ import { createCluster, FlotillaError, silentLogger } from "../../../mod.ts";
 import { failureOf, LogNodes, numbers } from "../../support/log_nodes.ts";
 import { until } from "../../support/until.ts";
 import { dataOf, DONE, messagesSuite, publishAll, take } from "./messages_suite.ts";
+import { codeOf } from "../../support/code_of.ts";
 
 const OPTIONS = { channels: { "room:*": { history: { entries: 10_000 } } } };
 const OFFSET = "1000000000000000_0000000000000001";
@@ -21,7 +22,7 @@ function watchesOf(cluster) {
 describe("messages() with history in the embedded store", () => messagesSuite(() => "embedded"));
 
 describe.each(["room:1", "live"])("messages() of %s", (name) => {
-  test("ends on its signal, on return() and on shutdown, also while next() is pending", async () => {
+  test("ends on its signal and on return(), and rejects on shutdown, also while next() is pending", async () => {
     await using all = await LogNodes.start(1, OPTIONS);
     const [cluster] = all.clusters, room = cluster.channel(name), controller = new AbortController();
     const readers = [room.messages({ signal: controller.signal }), room.messages(), room.messages()];
@@ -31,17 +32,89 @@ describe.each(["room:1", "live"])("messages() of %s", (name) => {
     expect(await room.messages({ signal: controller.signal }).next()).toEqual(DONE);
     await room.publish("for the survivor");
     expect((await pending[2]).value.data).toBe("for the survivor");
-    const last = readers[2].next();
+    const last = codeOf(readers[2].next());
     await cluster.shutdown();
-    expect([await last, await room.messages().next()]).toEqual([DONE, DONE]);
+    const late = room.messages();
+    expect([await last, await codeOf(late.next()), await codeOf(late.position)])
+      .toEqual(Array(3).fill("not-running"));
+  });
+
+  test("gets what another node publishes once its position has resolved", async () => {
+    await using all = await LogNodes.start(2, OPTIONS);
+    for (const text of numbers(0, 20)) {
+      const reader = all.clusters[1].channel(name + text).messages();
+      await reader.position;
+      await all.clusters[0].channel(name + text).publish(text);
+      expect(dataOf(await take(reader, 1))).toEqual([text]);
+      await reader.return();
+    }
+  });
+
+  test("for a user ends when she is closed, before what is published then, and for nobody else", async () => {
+    await using all = await LogNodes.start(2, OPTIONS);
+    const [a, b] = all.clusters;
+    const [ann, bob] = ["ann", "bob"].map((userId) => b.channel(name).messages({ userId }));
+    await Promise.all([ann.position, bob.position]);
+    const refusal = failureOf(ann.next());
+    await Promise.all([a.user("ann").close(4001, "banned"), a.channel(name).publish("secret")]);
+    expect(await refusal).toMatchObject({ code: "unauthorized", message: expect.stringContaining("banned") });
+    expect(dataOf(await take(bob, 1))).toEqual(["secret"]);
+    const again = b.channel(name).messages({ userId: "ann" });
+    await again.position;
+    await a.channel(name).publish("welcome back");
+    for await (const { data } of again) if (data === "welcome back") break;
+  });
+
+  test("for a user waits for authorize after reauthorize(), and goes on only if that allows it", async () => {
+    const asked = [], answer = Promise.withResolvers();
+    async function authorize({ identity: { userId }, name, action }) {
+      asked.push([userId, name, action]);
+      await answer.promise;
+      if (userId === "eve") throw new Error("the database is down");
+      return userId === "ann";
+    }
+    await using all = await LogNodes.start(1, OPTIONS, { authorize });
+    const [cluster] = all.clusters, users = ["ann", "bob", "eve"], room = cluster.channel(name);
+    const readers = users.map((userId) => room.messages({ userId })), witness = room.messages();
+    const firsts = readers.map((reader) => reader.next().then(({ value }) => value.data, ({ code }) => code));
+    const asking = Promise.all(users.map((userId) => cluster.user(userId).reauthorize()));
+    await room.publish("meanwhile");
+    await witness.next();
+    answer.resolve();
+    await asking;
+    expect(await Promise.all(firsts)).toEqual(["meanwhile", "unauthorized", "handler-failed"]);
+    expect(asked).toEqual(users.map((userId) => [userId, name, "subscribe"]));
+  });
+
+  test("for a user ends after reauthorize() on a node that has no authorize", async () => {
+    const cluster = createCluster({ ...OPTIONS, allowInMemory: true, logger: silentLogger });
+    await cluster.start();
+    const first = codeOf(cluster.channel(name).messages({ userId: "ann" }).next());
+    await cluster.user("ann").reauthorize();
+    expect(await first).toBe("unauthorized");
+    await cluster.shutdown();
+  });
+
+  test("that is not read for a minute ends, and says so", async () => {
+    await using all = await LogNodes.start(1, OPTIONS);
+    const [cluster] = all.clusters, { clock } = cluster.node, { timer } = clock, minutes = [];
+    const watches = watchesOf(cluster);
+    clock.timer = (ms, fire) => timer.call(clock, ms === 60_000 ? (minutes.push(ms), 5) : ms, fire);
+    const forgotten = cluster.channel(name).messages(), read = cluster.channel(name).messages();
+    clock.timer = timer;
+    const first = read.next();
+    await new Promise((resolve) => setTimeout(resolve, 20));
+    await cluster.channel(name).publish("late");
+    expect([minutes.length, (await first).value.data]).toEqual([2, "late"]);
+    await read.return();
+    expect([watches.open, await codeOf(forgotten.next())]).toEqual([0, "timeout"]);
   });
 });
 
-test("readers share one feed, which exists from the first next() until the last reader ends", async () => {
+test("readers share one feed, which exists until the last reader ends", async () => {
   await using all = await LogNodes.start(1, OPTIONS);
   const [cluster] = all.clusters, watches = watchesOf(cluster), room = cluster.channel("room:1");
   const readers = numbers(0, 50).map(() => room.messages());
-  expect(watches.open).toBe(0);
   const firsts = readers.map((reader) => reader.next());
   await room.publish("x");
   expect([dataOf((await Promise.all(firsts)).map(({ value }) => value)), watches.open])
@@ -87,6 +160,16 @@ test("without history, readers get the publications of all nodes, and one that i
     .toEqual(["backpressure", numbers(0, 9), numbers(0, 12)]);
 });
 
+test("without history and with gaps, a slow reader gets a gap for what was dropped, and goes on", async () => {
+  await using all = await LogNodes.start(1);
+  const room = all.clusters[0].channel("live"), reader = room.messages({ gaps: true });
+  for (const text of numbers(0, 12)) await room.publish(text.padEnd(1_000_000));
+  const got = await take(reader, 10);
+  await room.publish("later");
+  expect([...got, ...await take(reader, 1)].map(({ gap, data }) => gap ?? data.trim()))
+    .toEqual([...numbers(0, 9), true, "later"]);
+});
+
 test("a user without an inbox is read live, and is not online for that", async () => {
   await using all = await LogNodes.start(1);
   const user = all.clusters[0].user("ann"), reader = user.messages(), taken = take(reader, 2);
@@ -102,11 +185,11 @@ test("messages() refuses a wrong offset, and any offset without history", async 
   expect(await cluster.channel("live").messages({ after: null }).return()).toEqual(DONE);
 });
 
-test("a reader ends if its node stops without having started", async () => {
+test("a reader rejects if its node stops without having started", async () => {
   const cluster = createCluster({ ...OPTIONS, dev: true, logger: silentLogger });
-  const next = cluster.channel("room:1").messages().next();
+  const next = codeOf(cluster.channel("room:1").messages().next());
   await cluster.shutdown();
-  expect(await next).toEqual(DONE);
+  expect(await next).toBe("not-running");
 });
 
 test("a reader that falls out of the history gets what it has read ahead, and then a CompactedError", async () => {

@@ -27,14 +27,13 @@ export function messagesSuite(storeOf) {
   });
   afterAll(() => all[Symbol.asyncDispose]());
 
-  test("begins with the first next(), and misses nothing that is published right after that call", async () => {
+  test("begins at the call, and misses nothing that is published before the first next()", async () => {
     const room = a.channel(`room:${++count}`);
     for (const text of numbers(0, 20)) {
-      const reader = room.messages();
       if (text !== "0") await room.publish("before");
       // A busy node finds its start by the store's time, which has whole milliseconds and is estimated.
       await new Promise((resolve) => setTimeout(resolve, 10));
-      const first = reader.next(), { offset } = await room.publish(text);
+      const reader = room.messages(), { offset } = await room.publish(text), first = reader.next();
       expect((await first).value).toEqual({
         data: text,
         offset,
@@ -84,6 +83,32 @@ export function messagesSuite(storeOf) {
     expect(dataOf(await take(rest, 3))).toEqual(numbers(7, 10));
     await rest.return();
   });
+
+  test("with gaps, a gap is an item, from whose offset a reader resumes without another", async () => {
+    const name = `short:${++count}`, [{ offset }] = await publishAll(a.channel(name), numbers(0, 10));
+    await b.channel(name).history();
+    const reader = b.channel(name).messages({ after: offset, gaps: true });
+    const [gap, ...kept] = await take(reader, 4);
+    expect([await reader.position, gap.gap, dataOf(kept)]).toEqual([offset, true, numbers(7, 10)]);
+    const resumed = a.channel(name).messages({ after: gap.offset, gaps: true });
+    expect(dataOf(await take(resumed, 3))).toEqual(numbers(7, 10));
+    await Promise.all([reader.return(), resumed.return()]);
+  });
+
+  test.each([0, 2])(
+    "resumes at the position of a reader that got nothing, after %d earlier",
+    async (earlier) => {
+      const name = `room:${++count}`;
+      await publishAll(a.channel(name), numbers(0, earlier));
+      await new Promise((resolve) => setTimeout(resolve, 10));
+      const quiet = a.channel(name).messages(), after = await quiet.position;
+      await quiet.return();
+      await publishAll(a.channel(name), ["x", "y"]);
+      const resumed = b.channel(name).messages({ after });
+      expect(dataOf(await take(resumed, 2))).toEqual(["x", "y"]);
+      await resumed.return();
+    },
+  );
 
   test("a cleared history is no gap", async () => {
     const room = a.channel(`room:${++count}`), [{ offset }] = await publishAll(room, numbers(0, 3));

@@ -1,5 +1,4 @@
 import { CompactedError } from "../../../lib/compacted.ts";
-import { hasCode } from "../../../lib/errors.ts";
 import type { Unsubscribe } from "../../../lib/events.ts";
 import { dataOf } from "../../../store/log/entry.ts";
 import type { Feed, Follower, Group } from "../history/feed.ts";
@@ -19,22 +18,26 @@ export class HistorySource implements Source, Follower {
   readonly #feed: Feed;
   readonly #release: Unsubscribe;
   readonly #sink: Sink;
+  readonly #wantsGaps: boolean;
   #behindAt: string | undefined;
   #isWanted = true;
 
-  constructor(feed: Feed, release: Unsubscribe, sink: Sink) {
+  constructor(feed: Feed, release: Unsubscribe, sink: Sink, wantsGaps: boolean) {
     this.#feed = feed;
     this.#release = release;
     this.#sink = sink;
+    this.#wantsGaps = wantsGaps;
   }
 
   /** Begins after an offset, or else at the end that the history has at the time `now`, by `Clock.now()`. */
   async begin(after: string | undefined, now: number): Promise<void> {
     let fault: unknown;
-    const from = after === undefined ? { since: now } : { after };
+    const from = after === undefined ? { since: now, wasPromised: true } : { after };
     const opened = await this.#feed.open(from, () => this.#isWanted, (thrown) => fault = thrown);
-    if (opened === undefined) return this.#sink.end(hasCode(fault, "not-running") ? fault : undefined);
-    if (after !== undefined) this.skipped(after, opened, false);
+    if (!this.#isWanted) return;
+    if (opened === undefined) return this.#sink.fail(fault);
+    this.#sink.began(after ?? opened.start);
+    this.skipped(after ?? opened.start, opened, false);
     if (this.#isWanted) this.#feed.begin(this, opened);
   }
 
@@ -50,7 +53,9 @@ export class HistorySource implements Source, Follower {
 
   skipped(from: string, step: Step, isLoss: boolean): void {
     if (!step.isGap && !isLoss) return;
-    this.#sink.end(new CompactedError(logNameOf(this.#feed.audience), from, restartOf(step)));
+    const offset = restartOf(step);
+    if (this.#wantsGaps) this.#sink.push({ gap: true, offset });
+    else this.#sink.fail(new CompactedError(logNameOf(this.#feed.audience), from, offset));
   }
 
   drained(): void {

@@ -72,10 +72,11 @@ export const WEBHOOKS: Fields = {
   events: post("eventsWebhook", "What has happened, at least once", { events: list(ref("Event")) }),
   ...call(
     "authenticate", "Who is this client?",
-    { token: orNull(text), query: map(text), headers: map(text), origin: orNull(text), address: orNull(text) },
+    { token: orNull(text), query: map(text), headers: map(text), origin: orNull(text), address: orNull(text), reason: words("connect", "move", "renew", "actor") },
     {
       allow: flag, "userId?": { type: ["string", "integer"] }, "expiresAt?": time, "claims?": anyObject,
       "connectionId?": text, "channels?": map(object({ "info?": anything })), "tags?": map(text),
+      "reason?": about(text, "The client sees it if it is refused, and does not try again."),
     },
   ),
   ...call(
