@@ -8,6 +8,7 @@ import type { Member } from "./values.ts";
 export interface StoredMember extends Member {
   readonly info: string;
   readonly state?: string;
+  readonly states?: readonly string[];
 }
 
 /** `listJson()` joins this many members at a time, because many short strings take more memory than one long string. */
@@ -30,9 +31,11 @@ export function listJson(members: readonly StoredMember[], lengthMax: number): s
 
 /** Returns `member` as JSON text, without parsing its `info`. */
 export function memberJson(
-  { connectionId, userId, info, nodeId, joinedAt, state, updatedAt }: StoredMember,
+  { connectionId, userId, info, nodeId, joinedAt, state, states, updatedAt }: StoredMember,
 ): string {
   // Inserts `info` and `state`, which are already JSON text, before the closing brace.
   const head = JSON.stringify({ connectionId, userId, nodeId, joinedAt, updatedAt }).slice(0, -1);
-  return `${head},"info":${info}${state === undefined ? "" : `,"state":${state}`}}`;
+  const own = state === undefined ? "" : `,"state":${state}`;
+  const all = states === undefined ? "" : `,"states":[${states.join(",")}]`;
+  return `${head},"info":${info}${own}${all}}`;
 }

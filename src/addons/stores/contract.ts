@@ -145,8 +145,16 @@ export interface UsedEvents<Of extends Events> extends Omit<ChannelState, "messa
 }
 
 export interface PresenceState<Info = unknown, State = unknown> extends Loaded {
-  /** Each user once, however many connections the user has, in the order in which they joined. The connection that was updated last stands for its user. */
-  readonly users: readonly (Member & { readonly key: string; readonly info: Info; readonly state?: State })[];
+  /**
+   * Each user once, however many connections the user has, in the order in which they joined. The connection that was updated last stands for its user.
+   * `states` has the state of each of her pages, in no order, and null for one without. It is `[null]` while none has a state.
+   */
+  readonly users: readonly (Omit<Member, "states"> & {
+    readonly key: string;
+    readonly info: Info;
+    readonly state?: State;
+    readonly states: readonly (State | null)[];
+  })[];
 }
 
 export interface UsedPresence<Info = unknown, State = unknown> extends PresenceState<Info, State> {

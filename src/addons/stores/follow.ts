@@ -256,7 +256,10 @@ export function followPresence(name: string): Follow<PresenceState> {
   return (client, changed) => {
     let users = new Map<string, PresenceState["users"][number]>(), state = NO_USERS, loads = 0;
     let retry: Timer | undefined;
-    const add = (member: Member): unknown => users.set(keyOf(member), { ...member, key: keyOf(member) });
+    /** The members that have come in an event, which is newer than a list that was loading. */
+    const told = new WeakSet<Member>();
+    const add = (member: Member, states = member.states ?? [member.state ?? null]): unknown =>
+      users.set(keyOf(member), { ...member, key: keyOf(member), states });
     const end = (): void => (loads++, retry?.cancel());
     const fail = (error: FlotillaError): void => {
       end();
@@ -270,10 +273,17 @@ export function followPresence(name: string): Follow<PresenceState> {
       subscription.channel.members().then((members) => {
         if (own !== loads) return;
         users = new Map();
-        members.sort((one, other) => one.joinedAt - other.joinedAt).forEach((each) => {
-          const other = users.get(keyOf(each));
-          if (other === undefined || outranks(each, other)) add(each);
-        });
+        const pagesByUser = new Map<string, Member[]>();
+        for (const page of members.sort((one, other) => one.joinedAt - other.joinedAt)) {
+          const pages = pagesByUser.get(keyOf(page));
+          if (pages === undefined) pagesByUser.set(keyOf(page), [page]);
+          else pages.push(page);
+        }
+        for (const pages of pagesByUser.values()) {
+          const shown = pages.reduce((one, other) => outranks(one, other) ? one : other);
+          const isListed = !told.has(shown) && pages.some(({ state }) => state !== undefined);
+          add(shown, isListed ? pages.map(({ state = null }) => state) : undefined);
+        }
         state = { ...state, status: "ready" };
         changed();
       }, (error: FlotillaError) => {
@@ -285,7 +295,7 @@ export function followPresence(name: string): Follow<PresenceState> {
     };
     const subscription: Subscription = client.subscribe(name, {
       onJoin: (member) => (add(member), changed()),
-      onUpdate: (member) => (add(member), changed()),
+      onUpdate: (member) => (told.add(member), add(member), changed()),
       onLeave: (member) => (users.delete(keyOf(member)), changed()),
       onSubscribed: load,
       onRemoved: fail,

@@ -33,6 +33,11 @@ export function decodeMember(connectionId: string, nodeId: string, value: string
 }
 
 export function withParsedInfo(member: StoredMember): Member {
-  const { info, state } = member;
-  return { ...member, info: JSON.parse(info), ...state !== undefined && { state: JSON.parse(state) } };
+  const { info, state, states } = member;
+  return {
+    ...member,
+    info: JSON.parse(info),
+    ...state !== undefined && { state: JSON.parse(state) },
+    ...states && { states: states.map((each) => JSON.parse(each)) },
+  };
 }

@@ -4,6 +4,9 @@ import { outranks, personOf, type PresenceEvent } from "../../../protocol/values
 /** Is called for each person, and with `isOfConnection` for each connection. */
 type Emit = (event: PresenceEvent, member: StoredMember, isOfConnection: boolean) => void;
 
+/** An event has the states of at most so many of a person's connections: those that have joined or changed last. */
+const STATES_MAX = 16;
+
 /** A connected person. */
 interface Person {
   readonly connections: StoredMember[];
@@ -73,14 +76,13 @@ export class Attendance {
 
   /** Returns the connection that stands for the person of `member`, or undefined if the person is not in the channel. */
   #shownFor(member: StoredMember): StoredMember | undefined {
-    return this.#people.get(personOf(member))?.shown ?? this.#awaited(member);
+    const person = this.#people.get(personOf(member));
+    return person === undefined ? this.#awaited(member) : withStates(person);
   }
 
   #tellChange(before: StoredMember): void {
     const shown = this.#shownFor(before);
-    if (shown !== undefined && (shown.info !== before.info || shown.state !== before.state)) {
-      this.#emit("update", shown, false);
-    }
+    if (shown !== undefined && !looksSame(shown, before)) this.#emit("update", shown, false);
   }
 
   #add(member: StoredMember): void {
@@ -102,4 +104,15 @@ export class Attendance {
       person.shown = connections.reduce((one, other) => outranks(one, other) ? one : other);
     }
   }
+}
+
+function withStates({ shown, connections }: Person): StoredMember {
+  if (connections.length === 1) return shown;
+  const latest = connections.slice(-STATES_MAX);
+  if (latest.every(({ state }) => state === undefined)) return shown;
+  return { ...shown, states: latest.map(({ state = "null" }) => state).sort() };
+}
+
+function looksSame(one: StoredMember, other: StoredMember): boolean {
+  return one.info === other.info && one.state === other.state && one.states?.join() === other.states?.join();
 }

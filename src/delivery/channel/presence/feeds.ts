@@ -312,8 +312,12 @@ function keyOf(channel: string, sink: ConnectionSink): string {
 }
 
 /** Estimates the size of an event, which is only encoded when a watcher takes it. */
-function bytesOf(channel: string, { connectionId, userId, nodeId, info, state = "" }: StoredMember): number {
-  const texts = sizeOf(channel + connectionId + (userId ?? "") + nodeId) + sizeOf(info) + sizeOf(state);
+function bytesOf(
+  channel: string,
+  { connectionId, userId, nodeId, info, state = "", states = [] }: StoredMember,
+): number {
+  const texts = sizeOf(channel + connectionId + (userId ?? "") + nodeId) + sizeOf(info) +
+    sizeOf(state + states.join());
   return texts + FRAME_OVERHEAD_BYTES + EVENT_OVERHEAD_BYTES;
 }
 
