@@ -34,12 +34,6 @@ export type {
   RefusalReason,
 } from "./src/peers/link/contract.ts";
 export type * from "./src/store/log/contract.ts";
-export type {
-  ChannelMessage,
-  MessageGap,
-  MessageReader,
-  MessagesOptions,
-} from "./src/delivery/channel/reading/contract.ts";
 export { CompactedError } from "./src/lib/compacted.ts";
 export { arrived, type Outcome } from "./src/lib/outcome.ts";
 export { chunker } from "./src/delivery/stream/cutter.ts";

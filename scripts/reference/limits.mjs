@@ -89,7 +89,7 @@ export const LIMITS = {
     ["a member list for a client", bytes(constant("LIST_BYTES_MAX")), "`too-large`"],
     ["members in waiting `members()` calls of a node", count(constant("WAITING_MEMBERS_MAX")), "`backpressure`"],
     ["presence events that a client lags behind", bytes(constant("LAG_BYTES_MAX")), "it skips them, and gets `subscribed`"],
-    ["unread messages of a `messages()` without history", bytes(constant("UNREAD_BYTES_MAX", "reading/readers.ts")), "`backpressure`"],
+    ["unread messages of a `messages()` without history", bytes(constant("UNREAD_BYTES_MAX", "reading/live_source.ts")), "`backpressure`"],
     ["cached permissions of a client", count(constant("RIGHTS_MAX")), "`authorize` is asked again"],
     ["`leaveDelayMs`", time(constant("LEAVE_DELAY_MS_DEFAULT")), "the disconnected member leaves"],
   ],

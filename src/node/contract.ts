@@ -33,6 +33,12 @@ import type { StreamSource } from "../delivery/stream/source.ts";
 import type { OutgoingStream } from "../delivery/stream/outgoing.ts";
 import type { FlotillaError } from "../lib/errors.ts";
 import type { Unsubscribe } from "../lib/events.ts";
+export type {
+  ChannelMessage,
+  MessageGap,
+  MessageReader,
+  MessagesOptions,
+} from "../delivery/channel/reading/contract.ts";
 
 export type {
   Channel,

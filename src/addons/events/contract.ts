@@ -1,15 +1,15 @@
 /** The types of `flotilla/events`. */
 import type { FlotillaClient, RequestOptions, Subscription, SubscriptionOptions } from "../../client/mod.ts";
 import type { MessageInfo, Published } from "../../protocol/values.ts";
-import type { Cluster } from "../../node/contract.ts";
-import type { Identity, RouteOptions } from "../../server/gateway/options.ts";
-import type { Unsubscribe } from "../../lib/events.ts";
-import type { ChannelPublishOptions } from "../../delivery/channel/contract.ts";
 import type {
   ChannelMessage,
+  ChannelPublishOptions,
+  Cluster,
   MessageReader,
   MessagesOptions,
-} from "../../delivery/channel/reading/contract.ts";
+} from "../../node/contract.ts";
+import type { Identity, RouteOptions } from "../../server/gateway/options.ts";
+import type { Unsubscribe } from "../../lib/events.ts";
 
 /** A [Standard Schema](https://standardschema.dev), such as one of zod, valibot or arktype. */
 export interface Schema<Input = unknown, Output = Input> {

@@ -1,4 +1,4 @@
-import type { ChannelMessage, MessageGap, MessageReader } from "../../delivery/channel/reading/contract.ts";
+import type { ChannelMessage, MessageGap, MessageReader } from "../../node/contract.ts";
 
 type Event = Omit<ChannelMessage, "data"> & { readonly data: unknown };
 type Next = IteratorResult<Event | MessageGap, undefined>;

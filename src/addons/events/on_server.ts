@@ -8,8 +8,7 @@ import type { EventCluster, Events, ReadEvents, ServerEmitOptions, TypedServer }
 import { type InOrder, ordered } from "./in_order.ts";
 import { checkArrival, textOf } from "./recheck.ts";
 import { decode, encode, encodeError, InvalidDataError } from "./wire.ts";
-import type { Channel } from "../../delivery/channel/contract.ts";
-import type { MessagesOptions } from "../../delivery/channel/reading/contract.ts";
+import type { Channel, MessagesOptions } from "../../node/contract.ts";
 import { eventReader } from "./event_reader.ts";
 
 type Handlers = Readonly<Record<string, (input: unknown, caller: Identity) => unknown>>;
