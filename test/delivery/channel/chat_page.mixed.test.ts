@@ -370,7 +370,7 @@ describe.skipIf(withoutBrowser)("the chat in examples/chat.ts", () => {
     async () => {
       const [pia, lou] = [await signIn("pia", urls[1]), await signIn("lou", urls[1])];
       await choose(pia, "lou");
-    await write(pia, "a secret");
+      await write(pia, "a secret");
       await shows(lou, "a secret");
       await using operator = await openConsole(browser, servers[1].output, "users/pia");
       await operator.page.getByRole("button", { name: "Erase this user" }).click();
