@@ -1,6 +1,11 @@
 /** The actors of the survey's nodes. */
 import { z } from "zod";
-import { Actor, type ActorCalls, type ActorServerCalls } from "../../src/addons/actors/mod.ts";
+import {
+  Actor,
+  type ActorCalls,
+  type ActorConnection,
+  type ActorServerCalls,
+} from "../../src/addons/actors/mod.ts";
 import { defineEvents } from "../../src/addons/events/mod.ts";
 import { Arrivals } from "./arrivals.ts";
 import { DAY_MS, textOf } from "./contract.ts";
@@ -10,6 +15,7 @@ export const events = defineEvents({
   calls: { write: { input: z.string() } },
   serverCalls: { fill: sized, show: sized, plan: sized, get: sized, set: sized, keys: sized, ring: sized },
 });
+const tableEvents = defineEvents({ calls: events.calls });
 const BOSSES = 10;
 
 export type GameCall = keyof typeof events.serverCalls;
@@ -60,6 +66,25 @@ export class Game extends Actor<typeof events> {
 
   override onAlarm(): void {
     this.#rings.add();
+  }
+}
+
+/** Each client has a view of its own, of which most is the same for all. A call moves one of 100 units. */
+export class Table extends Actor<typeof tableEvents> {
+  static events = tableEvents;
+  readonly #units = Array.from({ length: 100 }, (_, at) => ({ at, x: at, y: at, health: 9 }));
+  #moves = 0;
+
+  calls: ActorCalls<typeof tableEvents> = {
+    write: (text) => {
+      for (const unit of this.#units) if (unit.at === this.#moves % this.#units.length) unit.x++;
+      this.#moves++;
+      this.storage.set("latest", text);
+    },
+  };
+
+  view({ id }: ActorConnection): unknown {
+    return { me: id, latest: this.storage.get("latest"), units: this.#units };
   }
 }
 

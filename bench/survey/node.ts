@@ -9,7 +9,7 @@ import { typed } from "../../src/addons/events/mod.ts";
 import { documents } from "../../src/addons/hocuspocus/mod.ts";
 import { jwt } from "../../src/addons/jwt/mod.ts";
 import { serveCommands } from "../support/worker.ts";
-import { Game, Relay, Sleeper } from "./actors.ts";
+import { Game, Relay, Sleeper, Table } from "./actors.ts";
 import { callsOf, consumed } from "./calls.ts";
 import { CHAT, DAY_MS, type Door, HOST, type Repeat, repeat, SECRET, type ServerOrder } from "./contract.ts";
 import { documentCalls, EDITING } from "./editing.ts";
@@ -37,7 +37,7 @@ const cluster = createCluster({
   users: kept,
   logs: { clients: true },
 });
-const kinds = { game: Game, sleeper: Sleeper, relay: Relay };
+const kinds = { game: Game, sleeper: Sleeper, relay: Relay, table: Table };
 const all = actors(cluster, kinds, { idleMs: 50, rebalance: false, newActorsPerHour: false });
 const hocuspocus = new Hocuspocus(EDITING);
 const endpoint = { url: backendUrl, secret: SECRET };

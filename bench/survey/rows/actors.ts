@@ -40,6 +40,22 @@ export function actorRows({ small, few, many, crowd }: Sizes): Row[] {
       expectSame((reader.view as { latest: string }).latest, text);
     };
   };
+  const ownViews: SetUp = async (site) => {
+    const url = site.url(0, `/parties/table/${fresh("table")}`);
+    let latest = "", waiting = 0, done = (): void => {};
+    const [first] = await several(crowd, async () => {
+      const client = await site.client(url), reader = new ViewReader();
+      client.on("message", (data) => {
+        reader.read(data);
+        if ((reader.view as { latest?: string } | undefined)?.latest === latest && --waiting === 0) done();
+      });
+      return typed<typeof events>(client);
+    });
+    return async () => {
+      [latest, waiting] = [fresh("move").padEnd(small), crowd];
+      await Promise.all([new Promise<void>((resolve) => done = resolve), first?.call("write", latest)]);
+    };
+  };
   const wake = (keys: number, width: number): SetUp => async (site) => {
     const names = await several(width, () => fresh("sleeper"));
     await site.call("sleeperFill", names, keys);
@@ -53,6 +69,7 @@ export function actorRows({ small, few, many, crowd }: Sizes): Row[] {
     row("actor-message-crowd", room(crowd), relay("socket", "XADD+PUBLISH", small, crowd)),
     row("actor-call-view-small", typedCall(0), raw("socket", "SET", small), WIDTH),
     row("actor-call-view-large", typedCall(crowd), raw("socket", "SET", small), WIDTH),
+    row("actor-call-own-views", ownViews, relay("socket", "XADD+PUBLISH", small, crowd)),
     row("actor-get", byServer("actorGet", 0, game, WIDTH), read),
     row("actor-get-remote", byServer("actorGet", 0, game, WIDTH, 1), read),
     row("actor-keys", byServer("actorKeys", 0, game, WIDTH), read),

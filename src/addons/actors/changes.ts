@@ -22,7 +22,7 @@ export function changeBetween(base: unknown, next: unknown, mayMove: boolean): C
   if (!isContainer(base) || Array.isArray(base) !== Array.isArray(next)) return [next];
   return Array.isArray(base) && Array.isArray(next)
     ? changeOfList(base, next, mayMove)
-    : changeOfObject(base, next, mayMove);
+    : changeOfObject(base, next, (one, other) => changeBetween(one, other, mayMove));
 }
 
 function changeOfText(base: string, next: string): Change {
@@ -31,14 +31,18 @@ function changeOfText(base: string, next: string): Change {
   return head + tail < KEPT_LENGTH_MIN ? next : [head, next.slice(head, next.length - tail), tail];
 }
 
-function changeOfObject(base: Container, next: Container, mayMove: boolean): Change | undefined {
+export function changeOfObject(
+  base: Container,
+  next: Container,
+  changeOfField: (base: unknown, next: unknown) => Change | undefined,
+): Change | undefined {
   const earlierKeys = Object.keys(base);
   const keys = Object.keys(next);
   const hasSameKeys = areSame(earlierKeys, keys);
   let changes: Changes | undefined;
   for (const key of keys) {
     if (!hasSameKeys && !Object.hasOwn(base, key)) continue;
-    const change = changeBetween(base[key], next[key], mayMove);
+    const change = changeOfField(base[key], next[key]);
     if (change !== undefined) put(changes ??= {}, key, change);
   }
   if (hasSameKeys) return changes;

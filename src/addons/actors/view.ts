@@ -1,15 +1,20 @@
 /** One view of an actor, and the messages that bring it to a client. ../events/views.ts has the format. */
+import { FlotillaError } from "../../lib/errors.ts";
+import { isPlainObject } from "../../lib/plain_object.ts";
 import { sizeOf } from "../../protocol/contract.ts";
-import { type Container, isContainer, put } from "../events/changes.ts";
-import { changeBetween, isEqual } from "./changes.ts";
+import { type Change, type Container, put } from "../events/changes.ts";
+import { changeOfObject, isEqual } from "./changes.ts";
+import { Field, FieldChanges, lengthOf } from "./field.ts";
+import { jsonProblemOf } from "./json.ts";
 import { patchOf } from "./patches.ts";
 
 /** A shorter view is always sent whole, because a patch would save little. */
 const PATCHED_LENGTH_MIN = 256;
-/** About the length of a value in JSON. For a text, add its own. */
-const LENGTH = { text: 3, fraction: 16, other: 5 } as const;
-/** JSON has at most so many bytes for each character that `LENGTH` counts, as in `\u0000`. */
+/** JSON has at most so many bytes for each character that `lengthOf()` counts, as in `\u0000`. */
 const BYTES_PER_CHARACTER_MAX = 6;
+
+/** A view with more keys is a table, whose rows are too small to be worth sharing one by one. */
+const FIELDS_MAX = 32;
 
 /** `plain` is JSON Patch. */
 export type Format = "plain" | "compact";
@@ -19,34 +24,38 @@ export class View {
   /** The number of the round in which it was computed. */
   readonly at: number;
   /** About that of its text. */
-  length = 0;
+  readonly length: number;
   readonly #value: unknown;
+  /** By key, if the view is an object with few keys. */
+  readonly #fields: ReadonlyMap<string, Field> | undefined;
   #text: string | undefined;
 
-  /** `value` must have no `jsonProblemOf()`. The application may change it afterwards. */
-  constructor(value: unknown, at: number) {
+  /**
+   * Shares the fields that are equal in `similar`. The application may change `value` afterwards.
+   *
+   * @throws FlotillaError `invalid-option` if JSON would lose or change something
+   */
+  constructor(value: unknown, at: number, similar?: View) {
     this.at = at;
-    this.#value = this.#copyOf(value);
-  }
-
-  /** Also counts the length. */
-  #copyOf(value: unknown): unknown {
-    this.length += lengthOf(value);
-    if (!isContainer(value)) return value;
-    if (Array.isArray(value)) return value.map((row) => this.#copyOf(row));
-    const copy: Container = { ...value };
-    for (const key of Object.keys(copy)) {
-      const item = copy[key];
-      this.length += lengthOf(key);
-      if (item === undefined) delete copy[key];
-      else if (isContainer(item)) put(copy, key, this.#copyOf(item));
-      else this.length += lengthOf(item);
+    if (!isPlainObject(value) || Object.keys(value).length > FIELDS_MAX) {
+      checkJson(value);
+      ({ value: this.#value, length: this.length } = new Field(value));
+      return;
     }
-    return copy;
+    const copy: Container = {};
+    this.#value = copy;
+    this.#fields = fieldsOf(value, similar && similar.#fields);
+    this.length = lengthOf(copy);
+    for (const [key, field] of this.#fields) {
+      put(copy, key, field.value);
+      this.length += lengthOf(key) + field.length;
+    }
   }
 
   get text(): string {
-    return this.#text ??= JSON.stringify(this.#value);
+    return this.#text ??= this.#fields === undefined
+      ? JSON.stringify(this.#value)
+      : `{${Array.from(this.#fields, ([key, { text }]) => `${JSON.stringify(key)}:${text}`).join(",")}}`;
   }
 
   isLongerThan(bytes: number): boolean {
@@ -57,10 +66,15 @@ export class View {
     return isEqual(this.#value, other.#value);
   }
 
-  /** Returns the message for a client that has `base`. */
-  messageAfter(base: View | undefined, epoch: number, format: Format): string {
+  /** Returns the message for a client that has `base`. `changes` must be for the same format. */
+  messageAfter(
+    base: View | undefined,
+    epoch: number,
+    format: Format,
+    changes: FieldChanges = changesFor(format),
+  ): string {
     if (base !== undefined && this.length >= PATCHED_LENGTH_MIN) {
-      const patch: string | undefined = JSON.stringify(this.#patchAfter(base, format));
+      const patch: string | undefined = JSON.stringify(this.#patchAfter(base, format, changes));
       if (patch !== undefined && patch.length < Math.min(this.length, this.#text?.length ?? Infinity)) {
         return `{"patch":${patch},"from":${base.at},"at":${this.at}}`;
       }
@@ -68,15 +82,35 @@ export class View {
     return `{"view":${this.text},"at":${this.at},"epoch":${epoch}}`;
   }
 
-  #patchAfter(base: View, format: Format): object | undefined {
-    const change = changeBetween(base.#value, this.#value, format === "compact");
+  #patchAfter(base: View, format: Format, changes: FieldChanges): object | undefined {
+    const change = this.#changeAfter(base, changes);
     if (format === "compact") return { view: change };
     return change === undefined ? [] : patchOf(change, base.#value, this.#value);
   }
+
+  #changeAfter(base: View, changes: FieldChanges): Change | undefined {
+    return this.#fields === undefined || base.#fields === undefined
+      ? changes.between(base.#value, this.#value)
+      : changeOfObject(base.#value as Container, this.#value as Container, changes.between);
+  }
 }
 
-/** Without what a list or an object contains. */
-function lengthOf(value: unknown): number {
-  if (typeof value === "string") return LENGTH.text + value.length;
-  return typeof value === "number" && !Number.isInteger(value) ? LENGTH.fraction : LENGTH.other;
+export function changesFor(format: Format): FieldChanges {
+  return new FieldChanges(format === "compact");
+}
+
+function fieldsOf(view: object, similar: ReadonlyMap<string, Field> | undefined): Map<string, Field> {
+  const fields = new Map<string, Field>();
+  for (const [key, value] of Object.entries(view)) {
+    if (value === undefined) continue;
+    const known = similar?.get(key), isShared = known?.isCopyOf(value) === true;
+    if (!isShared) checkJson({ [key]: value });
+    fields.set(key, isShared ? known : new Field(value));
+  }
+  return fields;
+}
+
+function checkJson(value: unknown): void {
+  const problem = jsonProblemOf(value, "view");
+  if (problem !== undefined) throw new FlotillaError("invalid-option", `cannot send a view: ${problem}`);
 }

@@ -4,9 +4,8 @@ import { isPromise } from "../../lib/is_promise.ts";
 import { replyAfterView } from "../events/views.ts";
 import type { ActorConnection } from "./actor.ts";
 import type { Context } from "./context.ts";
-import { jsonProblemOf } from "./json.ts";
 import type { NumberedReply } from "./peers.ts";
-import { View } from "./view.ts";
+import { changesFor, View } from "./view.ts";
 import { MESSAGE_BYTES, type Owner, Viewer } from "./viewer.ts";
 
 /** A view is kept as objects, and may also be kept as text. */
@@ -75,9 +74,11 @@ export class Views<Member extends { readonly connection: ActorConnection }> {
       : viewers.map((viewer) => [viewer]);
     /** The new ones by their text, so that equal views are encoded once. An older one would let a client's `at` fall. */
     const fresh = groups.length > 1 ? new Map<string, View>() : undefined;
+    // The views of two clients mostly differ in a few fields. The first is compared with its own of the last round.
+    let previous = groups.length > 1 ? viewers[0]?.computed : undefined;
     for (const group of groups) {
       try {
-        this.#computeFor(group, fresh);
+        previous = this.#computeFor(group, previous, fresh);
       } catch (thrown) {
         failures.set(group.map(({ member }) => member), thrown);
       }
@@ -95,21 +96,24 @@ export class Views<Member extends { readonly connection: ActorConnection }> {
     };
   }
 
-  #computeFor(group: readonly Viewer<Member>[], fresh: Map<string, View> | undefined): void {
+  #computeFor(
+    group: readonly Viewer<Member>[],
+    similar: View | undefined,
+    fresh: Map<string, View> | undefined,
+  ): View {
     const [{ member, computed }] = group as [Viewer<Member>];
-    let view = this.#viewOf(this.#view.length === 0 ? this.#view() : this.#view(member.connection));
+    let view = this.#viewOf(this.#view.length === 0 ? this.#view() : this.#view(member.connection), similar);
     if (computed?.equals(view) === true) view = computed;
     else if (fresh?.has(view.text) === true) view = fresh.get(view.text) as View;
     else fresh?.set(view.text, view);
     for (const viewer of group) viewer.computed = view;
+    return view;
   }
 
   /** A view of `undefined`, as from a key that is not set yet, is null. */
-  #viewOf(value: unknown = null): View {
+  #viewOf(value: unknown, similar: View | undefined): View {
     if (isPromise(value)) throw new FlotillaError("invalid-option", "view() must not be asynchronous");
-    const problem = jsonProblemOf(value, "view");
-    if (problem !== undefined) throw new FlotillaError("invalid-option", `cannot send a view: ${problem}`);
-    const view = new View(value, this.#round);
+    const view = new View(value ?? null, this.#round, similar);
     const bytesMax = this.#context.cluster.node.options.messageBytesMax - MESSAGE_BYTES;
     if (!view.isLongerThan(bytesMax)) return view;
     throw new FlotillaError(
@@ -120,12 +124,13 @@ export class Views<Member extends { readonly connection: ActorConnection }> {
 
   /** Clients that go from the same view to the same view, in the same format, share one message. */
   #send(viewers: readonly Viewer<Member>[]): void {
+    const changes = { plain: changesFor("plain"), compact: changesFor("compact") };
     for (
       const [view, toView] of Map.groupBy(viewers.filter(({ isDue }) => isDue), ({ kept }) => kept as View)
     ) {
       for (const [base, fromBase] of Map.groupBy(toView, ({ sent }) => sent)) {
         for (const [format, group] of Map.groupBy(fromBase, ({ format }) => format)) {
-          const message = view.messageAfter(base, this.#owner.epoch, format);
+          const message = view.messageAfter(base, this.#owner.epoch, format, changes[format]);
           const members = group.filter((viewer) => viewer.take(message)).map(({ member }) => member);
           if (members.length > 0) void this.#audience.deliver(members, message, false);
         }

@@ -183,3 +183,16 @@ describe("today's page", () => {
     );
   });
 });
+
+test("views that share fields stay apart when view() changes one object for each client", () => {
+  const hands = [{ cards: null }, { cards: null }], state = { deck: [1, 2, 3], hands };
+  const viewFor = (seat, similar) => {
+    hands.forEach((hand, at) => hand.cards = at === seat ? [seat] : undefined);
+    return new View(state, 1, similar);
+  };
+  const first = viewFor(0), second = viewFor(1, first);
+  expect([first.text, second.text])
+    .toEqual(['{"deck":[1,2,3],"hands":[{"cards":[0]},{}]}', '{"deck":[1,2,3],"hands":[{},{"cards":[1]}]}']);
+  hands[0] = new Map([["lost", 1]]);
+  expect(() => new View(state, 2, second)).toThrow("view.hands[0] is a Map");
+});
