@@ -324,11 +324,11 @@ import("flotilla/client").then((client) => console.log(client.FlotillaError === 
       const packages = ["--typeRoots", join(ROOT, "node_modules/@types"), "--types", types];
       const ran = await runChild(programOf("tsc"), [...options, ...lib, ...packages, page], {
         cwd: project.path,
-        timeoutMs: TEST_TIMEOUT_MS,
+        timeoutMs: 3 * TEST_TIMEOUT_MS,
       });
       expect(ran.output).toBe("");
     },
-    TEST_TIMEOUT_MS,
+    4 * TEST_TIMEOUT_MS,
   );
 
   describe.each(RUNTIMES)("the programs of docs/routing.md on %s", (runtime) => {

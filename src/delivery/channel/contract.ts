@@ -132,8 +132,8 @@ export interface Channel {
   /** Resolves with earlier messages, oldest first. Rejects with `unsupported` unless the channel has `history`. */
   history(options?: HistoryOptions): Promise<HistoryMessage[]>;
   /**
-   * Yields the channel's messages from this call on, or from `after` on. Ends without an error when `signal` fires.
-   * Rejects with `not-running` when this node has stopped, and with `timeout` if the first read comes over a minute late.
+   * Yields the channel's messages from this call on, or from `after` on. Ends without an error when `signal` fires or
+   * this node stops, unless `runOn()` is ending the process. Rejects with `timeout` if the first read comes over a minute late.
    * Throws `invalid-option`, or `unsupported` for `after` without `history`.
    *
    * With `history`, it yields the kept messages in order and once, at the reader's pace, and waits while the store is

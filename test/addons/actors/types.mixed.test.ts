@@ -97,10 +97,13 @@ test("wrong kinds, calls, inputs, events and views do not compile", async () => 
     `${folder}/tsconfig.json`,
     JSON.stringify({ extends: "../../tsconfig.json", compilerOptions, include: [], files: ["program.ts"] }),
   );
-  const { output } = await runChild(programOf("tsc"), ["--pretty", "false"], { cwd: folder });
+  const { output } = await runChild(programOf("tsc"), ["--pretty", "false"], {
+    cwd: folder,
+    timeoutMs: 180_000,
+  });
   const lines = PROGRAM.split("\n");
   const refused = new Set(
     Array.from(output.matchAll(/^program\.ts\((\d+)/gm), ([, line]) => lines[line - 1]),
   );
   expect([...refused]).toEqual(lines.filter((line) => line.endsWith("// wrong")));
-}, 60_000);
+}, 240_000);

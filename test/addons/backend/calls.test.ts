@@ -63,6 +63,7 @@ test("the backend signs in by a cookie, gets only the listed headers, and is nev
     headers: { cookie },
     origin: "https://example.com",
     address: "127.0.0.1",
+    reason: "connect",
   })));
 });
 

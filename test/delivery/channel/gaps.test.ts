@@ -115,9 +115,7 @@ describe.skipIf(withoutBrokers)("with Redis", () => {
     let reads = 0;
     store.read = (...args) => (reads++, read(...args));
     void (async () => {
-      for await (const { data } of room.messages({ after: offset })) {
-        if (got.push(data) === texts.length) break;
-      }
+      for await (const { data } of room.messages({ after: offset })) got.push(data);
     })();
     await until("all messages", () => got.length === texts.length, WAIT_MS);
     expect([got.join() === texts.join(), reads < 15]).toEqual([true, true]);

@@ -22,7 +22,7 @@ function watchesOf(cluster) {
 describe("messages() with history in the embedded store", () => messagesSuite(() => "embedded"));
 
 describe.each(["room:1", "live"])("messages() of %s", (name) => {
-  test("ends on its signal and on return(), and rejects on shutdown, also while next() is pending", async () => {
+  test("ends on its signal, on return() and on shutdown, also while next() is pending", async () => {
     await using all = await LogNodes.start(1, OPTIONS);
     const [cluster] = all.clusters, room = cluster.channel(name), controller = new AbortController();
     const readers = [room.messages({ signal: controller.signal }), room.messages(), room.messages()];
@@ -32,10 +32,18 @@ describe.each(["room:1", "live"])("messages() of %s", (name) => {
     expect(await room.messages({ signal: controller.signal }).next()).toEqual(DONE);
     await room.publish("for the survivor");
     expect((await pending[2]).value.data).toBe("for the survivor");
-    const last = codeOf(readers[2].next());
+    const last = readers[2].next();
     await cluster.shutdown();
-    const late = room.messages();
-    expect([await last, await codeOf(late.next()), await codeOf(late.position)])
+    expect([await last, await room.messages().next()]).toEqual([DONE, DONE]);
+  });
+
+  test("with gaps does not end as if it were complete when its node stops", async () => {
+    await using all = await LogNodes.start(1, OPTIONS);
+    const [cluster] = all.clusters, room = cluster.channel(name);
+    const pending = codeOf(room.messages({ gaps: true }).next());
+    await cluster.shutdown();
+    const late = room.messages({ gaps: true });
+    expect([await pending, await codeOf(late.next()), await codeOf(late.position)])
       .toEqual(Array(3).fill("not-running"));
   });
 
@@ -185,11 +193,11 @@ test("messages() refuses a wrong offset, and any offset without history", async 
   expect(await cluster.channel("live").messages({ after: null }).return()).toEqual(DONE);
 });
 
-test("a reader rejects if its node stops without having started", async () => {
+test("a reader ends if its node stops without having started", async () => {
   const cluster = createCluster({ ...OPTIONS, dev: true, logger: silentLogger });
-  const next = codeOf(cluster.channel("room:1").messages().next());
+  const next = cluster.channel("room:1").messages().next();
   await cluster.shutdown();
-  expect(await next).toBe("not-running");
+  expect(await next).toEqual(DONE);
 });
 
 test("a reader that falls out of the history gets what it has read ahead, and then a CompactedError", async () => {

@@ -8,7 +8,10 @@ export interface MessagesOptions<Gaps extends boolean = false> {
   readonly after?: string | null | undefined;
   /** Ends the iteration, without an error. */
   readonly signal?: AbortSignal | undefined;
-  /** Yields a `MessageGap` where messages are missing, and goes on. Default false: the iteration rejects there. */
+  /**
+   * Yields a `MessageGap` where messages are missing, and goes on. Such a reader never ends as if it were complete: it
+   * rejects with `not-running` when its node has stopped. Default false: the iteration rejects at a gap.
+   */
   readonly gaps?: Gaps | undefined;
   /**
    * The user for whom the messages are read. Closing her, or removing her from the channel, rejects the iteration with

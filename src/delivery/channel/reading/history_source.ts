@@ -35,7 +35,7 @@ export class HistorySource implements Source, Follower {
     const from = after === undefined ? { since: now, wasPromised: true } : { after };
     const opened = await this.#feed.open(from, () => this.#isWanted, (thrown) => fault = thrown);
     if (!this.#isWanted) return;
-    if (opened === undefined) return this.#sink.fail(fault);
+    if (opened === undefined) return this.#sink.end(fault);
     this.#sink.began(after ?? opened.start);
     this.skipped(after ?? opened.start, opened, false);
     if (this.#isWanted) this.#feed.begin(this, opened);
@@ -55,7 +55,7 @@ export class HistorySource implements Source, Follower {
     if (!step.isGap && !isLoss) return;
     const offset = restartOf(step);
     if (this.#wantsGaps) this.#sink.push({ gap: true, offset });
-    else this.#sink.fail(new CompactedError(logNameOf(this.#feed.audience), from, offset));
+    else this.#sink.end(new CompactedError(logNameOf(this.#feed.audience), from, offset));
   }
 
   drained(): void {

@@ -38,6 +38,6 @@ export class LiveSource implements Source {
     this.#isDropping = true;
     if (this.#wantsGaps) return;
     const why = `the reader is ${UNREAD_BYTES_MAX} bytes behind; read faster, or set the option history`;
-    sink.fail(new FlotillaError("backpressure", `cannot read ${sink.subject}: ${why}`));
+    sink.end(new FlotillaError("backpressure", `cannot read ${sink.subject}: ${why}`));
   }
 }

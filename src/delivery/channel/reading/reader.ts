@@ -23,9 +23,9 @@ export interface Sink {
   /** The source listens on all nodes. */
   began(position: string | undefined): void;
   push(item: Item): void;
-  /** The application gets the waiting messages, and then `error`. */
-  fail(error: unknown): void;
-  /** Like `fail()`, but drops the waiting messages. */
+  /** The application gets the waiting messages, and then `error` or the end. */
+  end(error?: unknown): void;
+  /** Like `end()`, but drops the waiting messages. */
   revoke(error: unknown): void;
   /** The application gets no message until the returned function is called. */
   hold(): Unsubscribe;
@@ -96,7 +96,7 @@ export class Reader implements MessageReader<ChannelMessage, true> {
       },
       began: this.#position.resolve,
       push: (item) => this.#push(item),
-      fail: (error) => this.#end(error),
+      end: (error) => this.#end(error),
       revoke: (error) => this.#revoke(error),
       hold: () => this.#hold(),
     });
@@ -139,7 +139,7 @@ export class Reader implements MessageReader<ChannelMessage, true> {
     this.#hasEnded = true;
     this.#error = error;
     this.#position.reject(
-      error ?? new FlotillaError("aborted", `cannot read ${this.#subject}: it was cancelled`),
+      error ?? new FlotillaError("aborted", `cannot read ${this.#subject}: it has ended`),
     );
     this.#unread?.cancel();
     this.#stopListening?.();

@@ -30,6 +30,13 @@ export interface ReadingUser {
   readonly connectionId: string;
 }
 
+interface Reading {
+  readonly sink: Sink;
+  readonly wantsGaps: boolean;
+  /** Undefined once the node has stopped. */
+  source: Source | undefined;
+}
+
 interface Parts {
   readonly histories: Histories;
   readonly listeners: MessageListeners;
@@ -45,7 +52,7 @@ export class Readers {
   /** The `authorize` of each way in for clients. After `reauthorize()`, a reader needs the consent of all. */
   readonly authorizers: Map<string, (user: ReadingUser, channel: string) => Promise<boolean>> = new Map();
   readonly #parts: Parts;
-  readonly #reading = new Map<Sink, Source | undefined>();
+  readonly #reading = new Set<Reading>();
   readonly #joining = Promise.withResolvers<void>();
   #guarded = 0;
   #state: "running" | "stopped" | "ended" = "running";
@@ -78,12 +85,12 @@ export class Readers {
 
   /** Must be called when this node may have missed publications of another. */
   missed(): void {
-    for (const source of this.#reading.values()) if (source instanceof LiveSource) source.missed();
+    for (const { source } of this.#reading) if (source instanceof LiveSource) source.missed();
   }
 
   /**
-   * Keeps the readers from rejecting when the node stops, because the process exits then. That cuts the sockets of their
-   * subscribers, who reconnect. An error would end their subscriptions for good.
+   * Keeps the readers from ending when the node stops, because the process exits then. That cuts the sockets of their
+   * subscribers, who reconnect. An end or an error would end their subscriptions for good.
    */
   endWithProcess(): void {
     this.#endsWithProcess = true;
@@ -92,31 +99,32 @@ export class Readers {
   /** The readers get nothing more. */
   stop(): void {
     if (this.#state === "running") this.#state = "stopped";
-    for (const [sink, source] of this.#reading) {
-      source?.stop();
-      this.#reading.set(sink, undefined);
+    for (const reading of this.#reading) {
+      reading.source?.stop();
+      reading.source = undefined;
     }
   }
 
-  /** Rejects all readers, also later ones. Must be a shutdown's last step, because a rejection may end the process. */
+  /** Ends all readers, also later ones. Must be a shutdown's last step, because a rejection may end the process. */
   end(): void {
     if (this.#endsWithProcess) return;
     this.#state = "ended";
-    for (const sink of this.#reading.keys()) failAsStopped(sink);
+    for (const reading of this.#reading) endAsStopped(reading);
   }
 
   #open(audience: string, { after, gaps = false, userId }: Options, sink: Sink): Source {
     const source = this.#state === "running"
       ? this.#kept(audience, after ?? undefined, gaps, sink) ?? this.#live(audience, gaps, sink)
       : undefined;
-    if (this.#state === "ended") queueMicrotask(() => failAsStopped(sink));
+    const reading = { sink, wantsGaps: gaps, source };
+    if (this.#state === "ended") queueMicrotask(() => endAsStopped(reading));
     const unguard = typeof userId === "string" ? this.#guard(audience, userId, sink) : undefined;
-    this.#reading.set(sink, source);
+    this.#reading.add(reading);
     return {
-      drained: () => this.#reading.get(sink)?.drained?.(),
+      drained: () => reading.source?.drained?.(),
       stop: () => {
-        this.#reading.get(sink)?.stop();
-        this.#reading.delete(sink);
+        this.#reading.delete(reading);
+        reading.source?.stop();
         unguard?.();
       },
     };
@@ -152,9 +160,11 @@ export class Readers {
   }
 }
 
-function failAsStopped(sink: Sink): void {
+/** A reader with `gaps` must miss nothing untold. Any other may be a loop in the background, which nobody would catch. */
+function endAsStopped({ sink, wantsGaps }: Reading): void {
+  if (!wantsGaps) return sink.end();
   const why = "this node has stopped; go on at another node, or pass a signal and abort it before shutdown()";
-  sink.fail(new FlotillaError("not-running", `cannot read ${sink.subject}: ${why}`));
+  sink.end(new FlotillaError("not-running", `cannot read ${sink.subject}: ${why}`));
 }
 
 function describe(audience: string): string {
