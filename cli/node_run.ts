@@ -95,7 +95,7 @@ async function run(
   const leave = async (options: DrainOptions): Promise<void> => {
     const { moved, refused, timedOut, ms } = await cluster.shutdown({ noticeMs, ...options });
     await listener?.close();
-    const others = [[refused, "found no other node"], [timedOut, "did not arrive in time"]] as const;
+    const others = [[refused, "found no other node"], [timedOut, "did not move in time"]] as const;
     const rest = others.filter(([count]) => count > 0).map(([count, what]) => `, ${count} ${what}`).join(
       "",
     );

@@ -41,7 +41,7 @@ export async function drain(
     if (seen.report?.drained) {
       const { moved, refused, timedOut } = seen.report.drained;
       const line =
-        `${nodeId} is drained: ${moved} moved, ${refused} found no other node, ${timedOut} did not arrive in time.`;
+        `${nodeId} is drained: ${moved} moved, ${refused} found no other node, ${timedOut} did not move in time.`;
       await report(options, { nodeId, ...seen.report.drained }, line);
       return refused + timedOut === 0 ? EXIT.done : EXIT.failed;
     }

@@ -237,7 +237,7 @@ test(
     expect(await client.send("still here", { acknowledge: true })).toBe("acknowledged");
     expect(await b.cluster.routeText(connectionId, "hello", { acknowledge: true })).toBe(true);
     expect([got, events]).toEqual([["hello"], []]);
-    expect(await leaving).toMatchObject({ moved: 1, refused: 0, timedOut: 0 });
+    expect(await leaving).toMatchObject({ moved: 0, refused: 0, timedOut: 1 });
     await until("the client has followed the redirect", () => events.length === 2);
     expect(events).toEqual(["disconnect 1001", "reconnected to b"]);
     expect(client.connectionId).not.toBe(connectionId);

@@ -145,6 +145,7 @@ export class FakeCluster {
         }),
       },
       channels: {
+        readers: { authorizers: new Map() },
         memberships: { expect: () => undefined, paceClose: (_connectionId, unregister) => unregister() },
         audiences: { isFull: false },
         watchSteps: () => 0,
