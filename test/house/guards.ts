@@ -594,7 +594,7 @@ export const GUARDS: readonly Guard[] = [
   {
     harm: "a client that the backend has refused gets in",
     file: "src/addons/backend/answers.ts",
-    guard: "if (!allow) return null;",
+    guard: 'if (!allow) return typeof reason === "string" ? { refuse: reason } : null;',
     instead: "",
     testFile: "test/addons/backend/posting.test.ts",
     testName: "only an answer with allow: true lets a client in",

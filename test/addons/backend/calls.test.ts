@@ -67,6 +67,11 @@ test("the backend signs in by a cookie, gets only the listed headers, and is nev
   })));
 });
 
+test("the backend can refuse a client with a reason", async () => {
+  await using it = await start(() => ({ allow: false, reason: "Your plan is full." }));
+  expect((await failureOf(it.client())).message).toContain("Your plan is full.");
+});
+
 test("the backend can admit a client without a user", async () => {
   await using it = await start(() => ({ allow: true }));
   expect((await it.client()).userId).toBe(null);
