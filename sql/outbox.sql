@@ -34,3 +34,7 @@ LANGUAGE sql SET search_path FROM CURRENT AS 'SELECT flotilla_publish(channel, d
 
 CREATE OR REPLACE FUNCTION flotilla_publish(channel text, data jsonb) RETURNS void
 LANGUAGE sql SET search_path FROM CURRENT AS 'SELECT flotilla_publish(channel, data::text)';
+
+-- An id is published as text, and a row as JSON.
+CREATE OR REPLACE FUNCTION flotilla_publish(channel text, data anyelement) RETURNS void
+LANGUAGE sql SET search_path FROM CURRENT AS $$SELECT flotilla_publish(channel, to_jsonb(data) #>> '{}')$$;

@@ -23,6 +23,12 @@ import { probeOpener } from "./probe.ts";
 import { authorizeReaders } from "./gateway/reader_rights.ts";
 import { awaitedOpener } from "./gateway/awaited_socket.ts";
 
+const FAILED: Admission = {
+  admitted: false,
+  kind: "handler-failed",
+  code: CLOSE.internal,
+  reason: "authentication failed",
+};
 const CONNECTING = 0;
 const UNKNOWN_HOST = "http://unknown.invalid/";
 
@@ -95,12 +101,7 @@ export function acceptor(
       node.logger.error(
         "refused a client: pass its identity to accept() as the third argument; {} admits everybody",
       );
-      return {
-        admitted: false,
-        kind: "handler-failed",
-        code: CLOSE.internal,
-        reason: "authentication failed",
-      };
+      return FAILED;
     }
     // A default parameter would also admit `undefined`, which is what `users.get(token)` returns for a stranger.
     return identifyAccepted(url, given.length === 0 ? {} : given[0], node, limiter.pace);
@@ -128,7 +129,8 @@ export function acceptor(
       opener(cluster, options, admissionOf(handshake, given, isPageAllowed), arrival);
     const clientOpener = (): OpenSocket => {
       const isAllowed = originAllowed(headers, options.origins, ownPagesOf(cluster, true), node);
-      return typeof isAllowed === "boolean" ? openerFor(isAllowed) : awaitedOpener(isAllowed.then(openerFor));
+      if (typeof isAllowed === "boolean") return openerFor(isAllowed);
+      return awaitedOpener(isAllowed.then(openerFor, () => opener(cluster, options, FAILED, arrival)));
     };
     const wanted: WantedUpgrade = {
       open: probeOpener(node, url) ?? clientOpener(),

@@ -1,8 +1,9 @@
-import type { FlotillaClient } from "../../client/mod.ts";
+import type { ClientClose, FlotillaClient } from "../../client/mod.ts";
 import { shown } from "../../lib/errors.ts";
 import type { CacheEvent, Meta, Observer, Query, Update } from "./contract.ts";
 import { LiveQuery } from "./live_query.ts";
 import { SharedChannel } from "./shared_channel.ts";
+import { CLOSE } from "../../lib/net/close_codes.ts";
 
 interface Followed {
   readonly live: LiveQuery;
@@ -47,6 +48,18 @@ export class CacheFollower {
     for (const name of names) if (!followed.channels.has(name)) this.#join(followed, name);
     if (followed.channels.size === names.size) return;
     queueMicrotask(() => this.#keepOnly(query, this.#wantedBy(query).names));
+  }
+
+  /** Nothing tells of changes any more, so TanStack Query must fetch at the next focus or mount, whatever `staleTime` says. */
+  clientEnded(queries: readonly Query[], { code, reason }: ClientClose): void {
+    if (code !== CLOSE.normal) {
+      const what =
+        "the queries are no longer live, because the client has ended; call liveQueries() with a new one";
+      this.#client.logger.error(what, { code, reason });
+    }
+    for (const query of queries) {
+      if (this.#queries.has(query) || query.meta?.channels !== undefined) query.invalidate();
+    }
   }
 
   stop(): void {
@@ -96,8 +109,10 @@ export class CacheFollower {
 
   /** Logs a mistake, because an error thrown here would end up in the middle of TanStack Query's own work. */
   #isLive(query: Query, meta: Meta): boolean {
-    if (meta?.channels === undefined) return false;
-    const mistake = mistakeIn(meta.channels, meta.update);
+    if (meta?.channels === undefined && meta?.channel === undefined) return false;
+    const mistake = meta.channels === undefined
+      ? `it has meta.channel; write meta: { channels: [${shown(meta.channel)}] }`
+      : mistakeIn(meta.channels, meta.update);
     if (mistake !== undefined && !this.#reported.has(query)) {
       this.#reported.add(query);
       this.#client.logger.error(`a query is not live: ${mistake}`, {

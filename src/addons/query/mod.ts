@@ -31,7 +31,7 @@ export type { LiveMessage } from "./contract.ts";
  * With `meta.update(data, message)`, which returns the new data, the change shows at once, and the query is fetched when
  * its channels have been quiet for a second. A refused channel is an error in the client's log.
  *
- * Call it once for a `QueryClient`. It lasts until the returned function is called, or the client ends. Without a client
+ * Call it once for a `QueryClient`. It lasts until the returned function is called, or the client ends, which makes the queries stale. Without a client
  * it does nothing, so `useEffect(() => liveQueries(client, queryClient), [client])` works with that of `useConnection()`.
  * Throws `invalid-option` if an argument is of another kind.
  */
@@ -49,7 +49,10 @@ export function liveQueries(
   const cache = queryClient.getQueryCache() as QueryCache, follower = new CacheFollower(client);
   const stops = [
     cache.subscribe((event) => follower.noticed(event)),
-    client.on("close", stop),
+    client.on("close", (close) => {
+      follower.clientEnded(cache.getAll(), close);
+      stop();
+    }),
     () => follower.stop(),
   ];
   function stop(): void {

@@ -57,7 +57,7 @@ export interface OwnPages {
 /**
  * Whether a request's `Origin` header allows it to connect. Requests without the header always pass. Only
  * browsers send the header, so this check does no more than protect browser users from hostile pages.
- * Returns a promise only if it asks a function. Never rejects.
+ * Returns a promise only if it asks a function. That rejects with `handler-failed` if the function fails, which is no refusal.
  */
 export function originAllowed(
   headers: Pick<Headers, "get">,
@@ -70,8 +70,14 @@ export function originAllowed(
   const origin = headers.get("origin") ?? "";
   if (hasLongHost(origin) || !isOrigin(origin)) return false;
   return withDeadline(clock, () => origins(origin)).then((answer) => answer === true, (thrown) => {
-    logger.error("refused a web page: origins failed", { origin: shown(origin), ...describeThrown(thrown) });
-    return false;
+    logger.error("cannot check a web page: origins failed", {
+      origin: shown(origin),
+      ...describeThrown(thrown),
+    });
+    throw new FlotillaError(
+      "handler-failed",
+      `cannot check a page from ${shown(origin)}: origins failed; try again`,
+    );
   });
 }
 

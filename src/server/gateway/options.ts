@@ -192,8 +192,8 @@ export interface RouteOptions {
    * Pages from loopback hosts such as `localhost` must be listed, unless the cluster has the option `dev`, or
    * you have set this node's `publicUrl` to their origin.
    *
-   * A function is asked about each other origin, such as `https://acme.example`, and admits it by returning true. The
-   * page is refused if the function throws or takes more than 10 s.
+   * A function is asked about each other origin, such as `https://acme.example`, and admits it by returning true. If the
+   * function throws or takes more than 10 s, the attempt fails, and the SDK tries again.
    */
   readonly origins?: "*" | readonly string[] | ((origin: string) => boolean | Promise<boolean>);
   /**

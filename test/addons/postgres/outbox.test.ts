@@ -146,7 +146,7 @@ describe.skipIf(withoutBrokers)("the outbox", () => {
     await until("the warnings to end", async () => !(await warned()).includes(true));
   });
 
-  test("takes text, json and jsonb, also from a trigger with another search_path, and refuses NULL", async () => {
+  test("takes text, JSON, ids and rows, also from a trigger with another search_path, and refuses NULL", async () => {
     await using site = await Site.create(postgres.url);
     const heard = await site.listen(await site.reader(), "room");
     const { rows: [{ schema }] } = await site.pool.query("SELECT current_schema() AS schema");
@@ -156,10 +156,11 @@ describe.skipIf(withoutBrokers)("the outbox", () => {
         BEGIN PERFORM ${schema}.flotilla_publish('room', to_jsonb(NEW)); RETURN NULL; END $$;
       CREATE TRIGGER tell AFTER INSERT ON tickets FOR EACH ROW EXECUTE FUNCTION tell();
       INSERT INTO tickets VALUES (7);
-      SELECT flotilla_publish('room', to_json(8))`);
+      SELECT flotilla_publish('room', to_json(8));
+      SELECT flotilla_publish('room', id), flotilla_publish('room', tickets), flotilla_publish('room', 'a') FROM tickets`);
     for (const data of [{ id: 9 }, "it's 🚢", ""]) await site.pool.query(PUBLISH, ["room", data]);
-    await until("all rows", () => heard.length === 5);
-    expect(heard).toEqual(['{"id": 7}', "8", '{"id":9}', "it's 🚢", ""]);
+    await until("all rows", () => heard.length === 8);
+    expect(heard).toEqual(['{"id": 7}', "8", "7", '{"id": 7}', "a", '{"id":9}', "it's 🚢", ""]);
     const refusal = await site.pool.query(PUBLISH, [null, "hi"]).catch(String);
     expect(refusal).toContain("cannot publish: channel is NULL");
   });

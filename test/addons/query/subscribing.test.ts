@@ -132,6 +132,7 @@ test.each([
     { channels: "a" },
     'meta.channels must be an array of names, such as ["tickets"], not "a"',
   ],
+  ["one channel", { channel: "a" }, 'it has meta.channel; write meta: { channels: ["a"] }'],
   ["a name that is no text", { channels: ["a", 7] }, "meta.channels[1] must be a channel's name, not 7"],
   [
     "an update that is no function",
@@ -144,6 +145,21 @@ test.each([
   expect(page.errors).toEqual([
     { text: `a query is not live: ${mistake}`, query: '["a"]', code: "invalid-option" },
   ]);
+});
+
+test("when the server ends the client, that is reported, and the next mount fetches", async () => {
+  await using page = await start();
+  const query = page.mount("a");
+  await page.settled();
+  await page.cluster.user("ann").close(4001, "signed out");
+  await page.client.closed;
+  await page.db.write("a");
+  query.unmount();
+  await page.mount("a").shows(1);
+  expect(page.errors).toMatchObject([{
+    text: expect.stringContaining("no longer live"),
+    reason: "signed out",
+  }]);
 });
 
 test("arguments of another kind are refused", async () => {

@@ -21,7 +21,7 @@ const RULES: OptionRules<Options> = {
   after: [(value) => value === null || isOffset(value), "the offset of a message"],
   signal: [(value) => value instanceof AbortSignal, "an AbortSignal"],
   gaps: [oneOf(true, false), "true or false"],
-  userId: [(value) => value === null || isConnectionId(value), CONNECTION_ID_RULE],
+  userId: [(value) => value === null || isConnectionId(value), `a string of ${CONNECTION_ID_RULE}`],
 };
 
 /** For whom a reader reads. Its `connectionId` belongs to no connection. */
