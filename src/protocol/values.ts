@@ -118,8 +118,8 @@ export interface Member {
   /** What the member's client has passed to `setState()`. Anybody who may publish can choose it, so check it like input. */
   readonly state?: unknown;
   /**
-   * Only in events, for a user who has several pages and a state: that of each page, or null, for up to 16 pages. `members()`
-   * lists each page instead.
+   * Only in events, for a user whose pages differ in their state: each of these states once, with null for none. Up to 16
+   * pages count. `members()` lists each page instead.
    */
   readonly states?: readonly unknown[];
   /** When `state` was set or `info` was changed last, in milliseconds since the Unix epoch. Undefined if never. */

@@ -147,7 +147,7 @@ export interface UsedEvents<Of extends Events> extends Omit<ChannelState, "messa
 export interface PresenceState<Info = unknown, State = unknown> extends Loaded {
   /**
    * Each user once, however many connections the user has, in the order in which they joined. The connection that was updated last stands for its user.
-   * `states` has the state of each of her pages, in no order, and null for one without. It is `[null]` while none has a state.
+   * `states` has the states of all her pages, in no order. Equal ones count once, and null stands for none.
    */
   readonly users: readonly (Omit<Member, "states"> & {
     readonly key: string;

@@ -281,8 +281,7 @@ export function followPresence(name: string): Follow<PresenceState> {
         }
         for (const pages of pagesByUser.values()) {
           const shown = pages.reduce((one, other) => outranks(one, other) ? one : other);
-          const isListed = !told.has(shown) && pages.some(({ state }) => state !== undefined);
-          add(shown, isListed ? pages.map(({ state = null }) => state) : undefined);
+          add(shown, told.has(shown) ? undefined : statesOf(pages));
         }
         state = { ...state, status: "ready" };
         changed();
@@ -306,6 +305,10 @@ export function followPresence(name: string): Follow<PresenceState> {
       stop: () => (end(), subscription.close()),
     };
   };
+}
+
+function statesOf(pages: readonly Member[]): unknown[] {
+  return [...new Map(pages.map(({ state = null }) => [JSON.stringify(state), state])).values()];
 }
 
 function keyOf({ userId, connectionId }: Member): string {

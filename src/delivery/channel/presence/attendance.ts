@@ -106,11 +106,11 @@ export class Attendance {
   }
 }
 
+/** Equal states count once, because a page that reconnects or moves has two connections for a moment. */
 function withStates({ shown, connections }: Person): StoredMember {
   if (connections.length === 1) return shown;
-  const latest = connections.slice(-STATES_MAX);
-  if (latest.every(({ state }) => state === undefined)) return shown;
-  return { ...shown, states: latest.map(({ state = "null" }) => state).sort() };
+  const states = new Set(connections.slice(-STATES_MAX).map(({ state = "null" }) => state));
+  return states.size === 1 ? shown : { ...shown, states: [...states].sort() };
 }
 
 function looksSame(one: StoredMember, other: StoredMember): boolean {
