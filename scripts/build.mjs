@@ -123,7 +123,11 @@ await import("./cli/main.js");
 
 /** Makes the modules for pages import the client as applications do, so that a page does not get two copies of it. */
 function shareClient() {
-  for (const folder of ["events", "react", "stores", "vue"].map((name) => join(dist, "src/addons", name))) {
+  for (
+    const folder of ["events", "query", "react", "stores", "vue"].map((name) =>
+      join(dist, "src/addons", name)
+    )
+  ) {
     for (
       const file of readdirSync(folder).filter((name) => name.endsWith(".js")).map((name) =>
         join(folder, name)

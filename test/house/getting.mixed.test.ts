@@ -51,9 +51,11 @@ const PAGE = `<!doctype html>
 
 const APPLICATION_PACKAGES = [
   "@ai-sdk",
+  "@tanstack",
   "@trpc",
   "@types",
   "ai",
+  "graphql-ws",
   "graphql-yoga",
   "jose",
   "react",

@@ -9,6 +9,6 @@ export async function recipe(name) {
   );
   const file = `${ROOT}/.cache/recipe-${crypto.randomUUID()}.ts`;
   mkdirSync(`${ROOT}/.cache`, { recursive: true });
-  writeFileSync(file, code);
+  writeFileSync(file, code.replace('"flotilla"', '"../mod.ts"'));
   return (await import(file).finally(() => rmSync(file)))[name];
 }
