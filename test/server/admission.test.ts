@@ -2,9 +2,11 @@
 import { expect, test } from "bun:test";
 import { once } from "node:events";
 import { WebSocket as WsSocket, WebSocketServer } from "ws";
-import { acceptor, createClient, silentLogger } from "../../mod.ts";
+import { acceptor, connect, createClient, silentLogger } from "../../mod.ts";
 import { failureOf, LogNodes } from "../support/log_nodes.ts";
 import { until } from "../support/until.ts";
+import { Actor } from "../../src/addons/actors/mod.ts";
+import { Site } from "../addons/actors/site.ts";
 
 const ORIGINS = ["https://acme.example", "https://evil.example", "https://broken.example"];
 
@@ -78,4 +80,11 @@ test("a client whose move is refused, and which then reconnects, is not reported
   const client = await all.client(all.nodes[0]);
   expect(await all.clusters[0].drain({ deadlineMs: 1_500 })).toMatchObject({ moved: 0, timedOut: 1 });
   await until("the client to come back", () => client.nodeId === "b");
+});
+
+test("authenticate can tell a socket to an actor from a connection", async () => {
+  const reasons = [], authenticate = (_request, { reason }) => (reasons.push(reason), {});
+  await using site = await Site.start(1, { room: class extends Actor {} }, { serve: { authenticate } });
+  for (const path of ["/ws", "/parties/room/1"]) (await connect(site.nodes[0].url + path)).close();
+  expect(reasons).toEqual(["connect", "actor"]);
 });

@@ -3,7 +3,7 @@ import { PageSource } from "../../server/http_clients/page_source.ts";
 import { LogNodes } from "../../support/log_nodes.ts";
 import { until } from "../../support/until.ts";
 
-test("when a lost node returns, an EventSource hears of a gap only if it is in a channel that keeps nothing", async () => {
+test("when a lost node returns, a reader and an EventSource hear of a gap only in a channel that keeps nothing", async () => {
   const channels = { "room:*": { history: { entries: 10 } }, gauge: { latest: true } };
   await using site = await LogNodes.start(1, { channels }, { httpClients: true });
   const [a] = site.nodes, proxy = await site.proxy(a);
@@ -13,6 +13,7 @@ test("when a lost node returns, an EventSource hears of a gap only if it is in a
   using exposed = new PageSource(`${a.listener.url}/events?user=bob&channel=room:1&channel=news`);
   const subscriptions = () => safe.dataOf("subscribed").length + exposed.dataOf("subscribed").length;
   await until("all subscriptions", () => subscriptions() === 4);
+  const [kept, live] = ["room:1", "news"].map((name) => a.cluster.channel(name).messages({ gaps: true }));
   // Without the proxy, b cannot say that it leaves.
   await Promise.all([proxy[Symbol.asyncDispose](), b.listener.close()]);
   await b.cluster.shutdown({ force: true });
@@ -21,4 +22,6 @@ test("when a lost node returns, an EventSource hears of a gap only if it is in a
   await a.cluster.broadcast("later");
   await until("the later message", () => safe.dataOf("message").length > 0);
   expect(safe.dataOf("gap")).toEqual([]);
+  await a.cluster.channel("room:1").publish("kept");
+  expect([(await kept.next()).value.data, (await live.next()).value.gap]).toEqual(["kept", true]);
 });
