@@ -285,7 +285,6 @@ export class Alarms {
     if (state.wakeUp !== wakeUp) return true;
     if (this.isNear) return false;
     state.wakeUp = null;
-    state.changed();
     return true;
   }
 }

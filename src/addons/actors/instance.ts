@@ -350,6 +350,8 @@ export class Instance implements Backing {
     return this.#when(async () => {
       if (wakeUp !== this.state.wakeUp) this.commits.purge();
       const isOver = this.alarms.outlives(wakeUp);
+      // The store refuses this record if it has lost earlier ones, and then its alarm may still need the wake-up.
+      if (isOver) this.state.changed();
       await this.commits.sync();
       return isOver;
     });

@@ -1,6 +1,9 @@
 /** Who hears that Redis has lost an actor's writes. */
 import { describe, expect, test } from "bun:test";
+import { createCluster, silentLogger } from "../../../mod.ts";
 import { Actor } from "../../../src/addons/actors/mod.ts";
+import { ActorNode } from "../../../src/addons/actors/node.ts";
+import { PREFIX as WAKE_UPS } from "../../../src/addons/actors/wake_ups.ts";
 import { emptyFolder } from "../../raft/storage/folders.ts";
 import { askRedis, startRedis, withoutBrokers } from "../../support/redis.ts";
 import { until } from "../../support/until.ts";
@@ -50,6 +53,26 @@ describe.skipIf(withoutBrokers)("after a loss in Redis", () => {
     for (const told of [starts.played, starts.asleep]) {
       expect([told[0], told.filter((recovered) => !recovered).length, told.at(-1)]).toEqual([true, 1, true]);
     }
+  }, 60_000);
+
+  test("an instance with lost writes does not let the wake-up go that the store's alarm needs", async () => {
+    class Timer extends Actor {
+      onRequest(delayMs) {
+        this.setAlarm(this.now() + Number(delayMs));
+      }
+    }
+    await using redis = await startRedis(undefined, ["--dir", emptyFolder()]);
+    await using cluster = createCluster({ dev: true, engine: redis.url, logger: silentLogger });
+    const node = new ActorNode(cluster, new Map([["timer", Timer]]), 30_000, { userBytesPerHour: 1e9 });
+    await cluster.start();
+    await node.finder.get("timer", "1").request("15000");
+    const [log] = await cluster.node.logs.store.list({ prefix: WAKE_UPS, after: "", limit: 1 });
+    await askRedis(redis.url, "SAVE");
+    await node.finder.get("timer", "1").request("14000");
+    await redis.server.restart();
+
+    const wake = { key: "timer/1", wakeUp: log.slice(WAKE_UPS.length).split("/")[0] };
+    expect(await node.call("wake", wake, 10_000).catch(() => false)).toBe(false);
   }, 60_000);
 
   test("onStart is told if the whole actor is gone", async () => {

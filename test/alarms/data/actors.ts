@@ -28,6 +28,8 @@ function kindsFor(seen) {
   }
   class Timer extends Actor {
     onRequest(delayMs) {
+      // Without the write, an instance would answer from memory with an alarm that the store has lost.
+      this.storage.set("asked", true);
       if (delayMs === "") return String(this.storage.get("time") !== undefined);
       this.storage.set("time", this.now() + Number(delayMs));
       this.setAlarm(this.storage.get("time"));
@@ -179,7 +181,7 @@ export function actorsAndAlarms({ site, random, signal, counts }) {
         : play(seats[Math.floor(random() * seats.length)]);
     },
 
-    burst: () => Promise.all([...seats.map(play), setTimer(1_000)]),
+    burst: () => Promise.all([...seats.map(play), setTimer(1_000), setTimer(2_500)]),
 
     async whileCutOff() {
       await Promise.all(sleepers.map((name) =>
