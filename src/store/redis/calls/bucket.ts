@@ -203,16 +203,17 @@ export class Bucket {
 
   #appended(master: Master, call: readonly Waiting[], epoch: number, { writes, offsets }: Appended): void {
     this.lastSeen.note(epoch, writes);
-    for (const [index, offset] of offsets.entries()) {
-      const waiting = call[index] as Waiting;
-      const written: Written = { outcome: "done", offset, isClosed: false };
-      waiting.resolve(this.#replicated(master, waiting.step, written));
+    const left: Waiting[] = [];
+    for (const [index, waiting] of call.entries()) {
+      const offset = offsets[index];
+      if (offset === undefined) left.push(waiting);
+      else waiting.resolve(this.#replicated(master, waiting.step, { outcome: "done", offset, isClosed: false } satisfies Written));
     }
-    if (offsets.length > 0) this.#nextFullCalls = 1;
-    if (offsets.length === call.length) return;
+    if (left.length < call.length) this.#nextFullCalls = 1;
+    if (left.length === 0) return;
     this.#fullCalls = this.#nextFullCalls;
     this.#nextFullCalls = Math.min(2 * this.#nextFullCalls, FULL_CALLS_MAX);
-    this.#putBack(call.slice(offsets.length));
+    this.#putBack(left);
   }
 
   /** Settles the steps of `call` with the full script, or puts them back. Returns whether the script has run. */

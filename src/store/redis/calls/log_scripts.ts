@@ -30,6 +30,6 @@ export interface ShortTerms extends Settled {
 export interface Appended {
   /** The stamp's count of writes, or 0 if the script has left the bucket alone. */
   readonly writes: number;
-  /** Those of the first appends. The others were not made. */
-  readonly offsets: readonly string[];
+  /** By step. An append without one was not made, and neither was a later one to the same log. */
+  readonly offsets: readonly (string | undefined)[];
 }

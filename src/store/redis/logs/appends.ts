@@ -5,7 +5,7 @@
  * other four keys of each log, and the `once` keys. ARGV[1] has numbers as doubles, and the entries; the texts follow.
  */
 import { offsetOf } from "../../../lib/offset.ts";
-import { LINGER_BYTES_MAX, type LogSettings } from "../../log/store.ts";
+import { isHistory, isInternal, LINGER_BYTES_MAX, type LogSettings } from "../../log/store.ts";
 import { countChange, shareBytesOf } from "../calls/crowding.ts";
 import { noteAnswer } from "../calls/full_script.ts";
 import type { Part, Script } from "../calls/joined_calls.ts";
@@ -13,15 +13,15 @@ import { type BucketKeys, logKeys, onceKey } from "../calls/keys.ts";
 import type { Master } from "../calls/masters.ts";
 import type { Appended, ScriptOptions, ShortTerms } from "../calls/log_scripts.ts";
 import { LENGTH_BYTES, NOTICE_BYTES_MAX } from "./notice.ts";
-import { SHORT_SCRIPT } from "./script_short.ts";
+import { LOG_KINDS, NUMBERS, SHORT_SCRIPT } from "./script_short.ts";
 import type { PlainAppend, Step } from "../calls/step.ts";
 import { cachedFields } from "./steps.ts";
 
-/** How many numbers a call, a bucket and an append have. */
-const NUMBERS = { call: 7, bucket: 5, append: 11 };
-
 type ShortPart = Part<ShortTerms, Appended>;
 type PlainStep = Step & { readonly name: string; readonly plain: PlainAppend };
+
+/** The appends to one log, in order. */
+type Run = readonly [PlainStep, ...PlainStep[]];
 
 /** The short script puts all entries into notices, so they must fit into one. */
 export function isShort(steps: readonly Step[]): boolean {
@@ -31,6 +31,21 @@ export function isShort(steps: readonly Step[]): boolean {
     bytes += step.bytes + LENGTH_BYTES;
   }
   return bytes <= NOTICE_BYTES_MAX;
+}
+
+function kindOf(name: string): number {
+  if (isHistory(name)) return LOG_KINDS.history;
+  return isInternal(name) ? LOG_KINDS.internal : LOG_KINDS.application;
+}
+
+/** A run ends before an append with other settings, which is left to the full script. */
+function runsOf({ steps }: ShortPart): Run[] {
+  if (steps.length === 1) return [steps as Run];
+  return Array.from(Map.groupBy(steps as readonly PlainStep[], ({ name }) => name), ([name, ofLog]) => {
+    const jsons = ofLog.map(({ plain }) => cachedFields(plain.settings).json);
+    const end = kindOf(name) === LOG_KINDS.application ? -1 : jsons.findIndex((json) => json !== jsons[0]);
+    return (end < 0 ? ofLog : ofLog.slice(0, end)) as readonly PlainStep[] as Run;
+  });
 }
 
 export class Appends implements Script<ShortTerms, Appended> {
@@ -43,56 +58,61 @@ export class Appends implements Script<ShortTerms, Appended> {
   async call(master: Master, parts: readonly ShortPart[]): Promise<Appended[]> {
     const { clock, evaluate } = this.#options;
     const sentAt = clock.now();
-    let appends = 0;
-    let bytes = 0;
-    for (const { steps } of parts) {
-      appends += steps.length;
-      for (const step of steps) bytes += step.bytes;
-    }
-    const { keys, values } = this.#encode(master, parts, appends, bytes);
+    const runs = parts.map(runsOf);
+    const { keys, values, bytes } = this.#encode(master, parts, runs);
     const answer = await master.link.watch(evaluate<unknown[]>(master.client, SHORT_SCRIPT, keys, values));
     noteAnswer(master, Number(answer[0]), sentAt, clock.now());
     countChange(master, bytes);
     let at = 1 + parts.length;
+    const take = (): number => Number(answer[at++] ?? 0);
     return parts.map(({ steps }, index) => {
-      const offsets: string[] = [];
-      for (const end = at + 2 * steps.length; at < end; at += 2) {
-        const count = Number(answer[at + 1] ?? 0);
-        if (count > 0) offsets.push(offsetOf(Number(answer[at]), count));
+      const offsets = new Array<string | undefined>(steps.length);
+      for (const run of runs[index] as Run[]) {
+        const era = take();
+        const count = take();
+        const done = take();
+        for (let made = 0, place = -1; made < done; made++) {
+          place = steps.indexOf(run[made] as PlainStep, place + 1);
+          offsets[place] = offsetOf(era, count - done + made + 1);
+        }
       }
       return { writes: Number(answer[1 + index] ?? 0), offsets };
     });
   }
 
+  /** `runs` has those of each part. `bytes` is the size of all entries. */
   #encode(
     master: Master,
     parts: readonly ShortPart[],
-    appends: number,
-    bytes: number,
-  ): { keys: string[]; values: (string | Uint8Array)[] } {
+    runs: readonly (readonly Run[])[],
+  ): { keys: string[]; values: (string | Uint8Array)[]; bytes: number } {
     const { clock, storeId, bytesMax, database } = this.#options;
-    const packed = new Uint8Array(
-      8 * (NUMBERS.call + NUMBERS.bucket * parts.length + NUMBERS.append * appends) + bytes,
-    );
-    const view = new DataView(packed.buffer);
-    let at = 0;
-    const put = (...numbers: number[]): void => {
-      for (const number of numbers) view.setFloat64((at += 8) - 8, number);
-    };
-    /** Places are counted from 1, as in Lua, and 0 stands for none. */
-    const logs = new Map<string, number>(), heads: string[] = [], others: string[] = [];
-    for (const { bucket: { prefix }, steps } of parts) {
-      for (const { name } of steps as readonly PlainStep[]) {
-        if (logs.has(name)) continue;
-        const keys = logKeys(prefix, name);
-        logs.set(name, heads.push(keys.shift() as string));
+    const heads: string[] = [];
+    const others: string[] = [];
+    let appends = 0;
+    let bytes = 0;
+    for (const [index, { bucket: { prefix } }] of parts.entries()) {
+      for (const run of runs[index] as Run[]) {
+        const keys = logKeys(prefix, run[0].name);
+        heads.push(keys.shift() as string);
         others.push(...keys);
+        appends += run.length;
+        for (const step of run) bytes += step.bytes;
       }
     }
     const ofBuckets = (key: keyof BucketKeys): string[] => parts.map(({ bucket }) => bucket.keys[key]);
     const keys = ofBuckets("stamp")
       .concat(ofBuckets("restore"), heads, ofBuckets("backlogs"), ofBuckets("expiries"), others);
+
+    const numbers = NUMBERS.call + NUMBERS.bucket * parts.length + NUMBERS.log * heads.length +
+      NUMBERS.append * appends;
+    const packed = new Uint8Array(8 * numbers + LENGTH_BYTES * appends + bytes);
+    const view = new DataView(packed.buffer);
     const values = [packed, master.isCluster ? "SPUBLISH" : "PUBLISH", storeId];
+    let at = 0;
+    const put = (...some: number[]): void => {
+      for (const number of some) view.setFloat64((at += 8) - 8, number);
+    };
     put(
       database,
       bytesMax,
@@ -100,29 +120,34 @@ export class Appends implements Script<ShortTerms, Appended> {
       shareBytesOf(master, clock.now()) ?? Infinity,
       master.serverId ?? 0,
       parts.length,
-      logs.size,
+      heads.length,
     );
     for (const { terms } of parts) put(terms.epoch, terms.writes, terms.number);
-    // Nearly all histories have the settings of the one before.
-    let latest: LogSettings | undefined, jsonAt = 0;
-    for (const { bucket: { prefix }, terms, steps } of parts) {
-      put(terms.eraFloor, steps.length);
-      for (const { name, plain: { settings, producer, once, entries } } of steps as readonly PlainStep[]) {
-        const entry = entries[0] as Uint8Array;
+    // Nearly all histories have the settings of the one before. Places are counted from 1, and 0 stands for none.
+    let latest: LogSettings | undefined;
+    let jsonAt = 0;
+    for (const [index, { bucket: { prefix }, terms }] of parts.entries()) {
+      put(terms.eraFloor, (runs[index] as Run[]).length);
+      for (const run of runs[index] as Run[]) {
+        const { name, plain: { settings } } = run[0];
         if (settings !== latest) jsonAt = values.push(cachedFields(latest = settings).json);
-        put(logs.get(name) as number, jsonAt);
-        if (producer === undefined) put(0, 0, 0, 0, 0);
-        else {
-          const { id, epoch, sequence, previous = sequence - 1, checksum } = producer;
-          put(values.push(JSON.stringify(id)), epoch, sequence, previous, checksum);
+        put(kindOf(name), jsonAt, run.length, run.reduce((sum, step) => sum + LENGTH_BYTES + step.bytes, 0));
+        for (const step of run) {
+          view.setUint16(at, step.bytes);
+          packed.set(step.entries[0] as Uint8Array, at + LENGTH_BYTES);
+          at += LENGTH_BYTES + step.bytes;
         }
-        if (once === undefined) put(0, 0, 0);
-        else put(keys.push(prefix + onceKey(name)), values.push(once.key), once.checksum);
-        put(entry.byteLength);
-        packed.set(entry, at);
-        at += entry.byteLength;
+        for (const { plain: { producer, once } } of run) {
+          if (producer === undefined) put(0, 0, 0, 0, 0);
+          else {
+            const { id, epoch, sequence, previous = sequence - 1, checksum } = producer;
+            put(values.push(JSON.stringify(id)), epoch, sequence, previous, checksum);
+          }
+          if (once === undefined) put(0, 0, 0);
+          else put(keys.push(prefix + onceKey(name)), values.push(once.key), once.checksum);
+        }
       }
     }
-    return { keys, values };
+    return { keys, values, bytes };
   }
 }

@@ -5,7 +5,7 @@
  */
 import { fromUtf8 } from "../../../lib/bytes.ts";
 import { offsetOf } from "../../../lib/offset.ts";
-import type { LogInfo, LogSettings, StoredEntry } from "../../log/store.ts";
+import { INTERNAL_PREFIX, type LogInfo, type LogSettings, type StoredEntry } from "../../log/store.ts";
 
 /** The first byte of a notice with entries. Another format needs another letter. */
 const FORMAT = 0x41;
@@ -16,17 +16,24 @@ export const LENGTH_BYTES = 2;
 const TEXTS_AT = 49;
 const ZERO = 0x30;
 
-/** A Lua expression for what precedes the entries. `notice.start` is the id before them, and `json` has the settings. */
-export const NOTICE_HEAD: string = `struct.pack('>Bddddddsss', ${FORMAT}, call.database or 0,
-  call.generation + (head.evicted or 0), now, messagesOf(head), head.bytes, head.createdAt, notice.start, head.first, json)`;
+export const PACK_NOTICE: string = `
+-- start is the id before the entries, and json has the settings. Each of the entries is preceded by its length.
+local function packNotice(evicted, messages, bytes, createdAt, start, first, json, entries)
+  return struct.pack('>Bddddddsssc0', ${FORMAT}, call.database or 0, call.generation + evicted, now, messages, bytes,
+    createdAt, start, first, json, entries)
+end
+`;
 
-export const NOTICES: string = `
+export const NOTICES: string = `${PACK_NOTICE}
+-- Only histories and internal logs get notices with entries. A history has no log.name.
+local function isPublic(log) return log.name and log.name:sub(1, ${INTERNAL_PREFIX.length}) ~= '${INTERNAL_PREFIX}' end
+
 -- Adds the entries of an append to the log's next notice, before they are stored. Returns false if it cannot have them.
 local function carry(log, step)
   local head = log.head
   if isPublic(log) or log.isNews or log.isNew or isEraOver(head) or head.isStopRequested or
     step.closes or step.holdMs or #step.sizes == 0 then return false end
-  local notice, at = log.notice or { '', head = head, start = idOf(head.era, head.count), bytes = 0 }, step.at
+  local notice, at = log.notice or { head = head, start = idOf(head.era, head.count), bytes = 0 }, step.at
   notice.bytes = notice.bytes + step.bytes + ${LENGTH_BYTES} * #step.sizes
   if notice.bytes > ${NOTICE_BYTES_MAX} then return false end
   for _, size in ipairs(step.sizes) do
@@ -41,9 +48,8 @@ end
 local function announce(log)
   local head, notice = log.head, log.notice
   if notice and notice.head == head and not log.isNews then
-    local json = head.settings.json
-    notice[1] = ${NOTICE_HEAD}
-    redis.call(call.publish, log.key, table.concat(notice))
+    redis.call(call.publish, log.key, packNotice(head.evicted or 0, messagesOf(head), head.bytes, head.createdAt,
+      notice.start, head.first, head.settings.json, table.concat(notice)))
   elseif notice or log.isNews then
     redis.call(call.publish, log.key, whole(dueInMs(head)))
   end

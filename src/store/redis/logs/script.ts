@@ -162,9 +162,9 @@ local function refusalOf(log, step)
   local known = mark and head.producerWrites and redis.call('HGET', log.producers, mark.id) or nil
   local sequence = -1
   if known then
-    local latest = cjson.decode(known)
-    if latest[1] > mark.epoch then return 'fenced', known end
-    if latest[1] == mark.epoch then sequence = latest[2] end
+    local knownEpoch, knownSequence, first = unpackProducer(known)
+    if knownEpoch > mark.epoch then return 'fenced', known end
+    if knownEpoch == mark.epoch then sequence, mark.first = knownSequence, first end
     if sequence >= mark.sequence then return 'duplicate', known end
   end
   if head.isClosed then return 'closed', known end
@@ -172,11 +172,10 @@ local function refusalOf(log, step)
   if mark and sequence < mark.previous then return 'gap', known end
   if step.holdMs and mark and mark.claims and head.holdMs and not known then return 'held' end
   if step.order and head.order and not sortsAfter(step.order, head.order) then return 'out-of-order' end
-  if step.makesRoom then return nil, known end
+  if step.makesRoom then return end
   if step.replacesSettings then settings = step.settings or settings end
   if isOutOfMemory and (#step.sizes > 0 or not head.settings) then return 'full' end
   if #step.sizes > 0 and step.bytes + (settings.retain and 0 or head.bytes or 0) > call.bytesMax then return 'full' end
-  return nil, known
 end
 
 local function begin(log, step)
@@ -233,9 +232,11 @@ function steps.append(log, step)
     shed(log, math.max(head.bytes, ${HISTORY_SHARE_BYTES_MIN}))
   end
   if #step.sizes > 0 then addEntries(log, step) end
-  if step.producer then
-    redis.call('ZADD', log.recency, whole((head.producerWrites or 0) + 1), step.producer.id)
-    remember(log, step.producer, known and cjson.decode(known), idOf(head.era, head.count))
+  local mark = step.producer
+  if mark then
+    head.producerWrites = (head.producerWrites or 0) + 1
+    redis.call('ZADD', log.recency, whole(head.producerWrites), mark.id)
+    remember(log.producers, log.recency, mark.id, mark.epoch, mark.sequence, mark.checksum, idOf(head.era, head.count), mark.first)
   end
   if step.once then rememberOnce(KEYS[step.own], step.once, now, idOf(head.era, head.count)) end
   if step.holdMs then head.holdMs, head.heldAt = step.holdMs, now end

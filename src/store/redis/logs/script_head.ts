@@ -4,7 +4,6 @@
  * and then has a `digest1` of what else it needs. An older release reads such a head like any other. When it writes
  * the head, the counters are whole numbers in another order, so the short script leaves the next append to the full one.
  */
-import { INTERNAL_PREFIX } from "../../log/store.ts";
 
 /** The version of a head. A history gets the second with its first deletion, so that older nodes refuse to read it. */
 export const FORMAT = 1;
@@ -24,7 +23,7 @@ const DIGEST = {
   expiry: "head.expiry or math.huge",
   ttlMs: "settings.ttlMs or 0",
   entriesMax: "retain.entries or math.huge",
-  bytesMax: "retain.bytes or math.huge",
+  retainedBytesMax: "retain.bytes or math.huge",
   ageMs: "retain.ageMs or math.huge",
   retains: "settings.retain and 1 or 0",
 };
@@ -42,13 +41,10 @@ const DOUBLES = "d".repeat(Object.keys(DIGEST).length);
 const skipping = (name: string): string => "x".repeat(name.length + 2);
 
 export const HEADS: string = `
--- Only histories and internal logs get notices with entries. A history has no log.name.
-local function isPublic(log) return log.name and log.name:sub(1, ${INTERNAL_PREFIX.length}) ~= '${INTERNAL_PREFIX}' end
-
-local function packCounters(head)
+local function packCounters(${COUNTERS.join(", ")})
   return struct.pack('>${"c0d".repeat(COUNTERS.length)}',
-    ${[FIRST, ...FURTHER].map((name) => `${keyOf(name, DOUBLE)}, head.${name} or 0`).join(", ")},
-    head.${LAST} and ${keyOf(LAST, DOUBLE)} or ${keyOf(NO_PRODUCER, DOUBLE)}, head.${LAST} or 0)
+    ${[FIRST, ...FURTHER].map((name) => `${keyOf(name, DOUBLE)}, ${name} or 0`).join(", ")},
+    ${LAST} and ${keyOf(LAST, DOUBLE)} or ${keyOf(NO_PRODUCER, DOUBLE)}, ${LAST} or 0)
 end
 
 -- Keeps the expiry of the key.
@@ -63,25 +59,25 @@ local function saveHead(log)
   local retain, packed, count = settings.retain or {}, cmsgpack.pack(rest), ${COUNTERS.length + 1}
   for _ in pairs(rest) do count = count + 1 end
   local digest = struct.pack('>${DOUBLES}s', ${Object.values(DIGEST).join(", ")}, head.first)
-  redis.call('SET', log.key, struct.pack('>BI2c0c0Bc0', ${MAP_16}, count, packCounters(head), ${
-  keyOf(DIGEST_KEY, TEXT_8)
-},
+  local counters = packCounters(${COUNTERS.map((name) => `head.${name}`).join(", ")})
+  redis.call('SET', log.key, struct.pack('>BI2c0c0Bc0', ${MAP_16}, count, counters, ${keyOf(DIGEST_KEY, TEXT_8)},
     #digest, digest) .. packed:sub(packed:byte() == ${MAP_16} and ${MAP_BYTES + 1} or 2), 'KEEPTTL')
 end
 `;
 
-/** For the short script, after `HEADS`. */
-export const DIGESTS: string = `
--- Returns the counters and the digest as one table, or nothing if the head does not begin with them.
-local function unpackDigest(packed)
-  if packed:sub(${MAP_BYTES + 1}, ${MAP_BYTES + FIRST.length + 2}) ~= ${keyOf(FIRST, DOUBLE)} then return end
+/**
+ * For the short script, after `HEADS`. Makes locals of the counters and the digest of the head `packed`, or returns if that
+ * does not begin with them. A table with these fields would cost as much as a command.
+ */
+export const UNPACK_DIGEST: string = `
+  if not packed or packed:sub(${MAP_BYTES + 1}, ${MAP_BYTES + FIRST.length + 2}) ~= ${keyOf(FIRST, DOUBLE)} then return end
   local ${NAMES.join(", ")} = struct.unpack(
     '>${COUNTERS.map((name) => `${skipping(name)}d`).join("")}${skipping(DIGEST_KEY)}x${DOUBLES}s', packed, ${
   MAP_BYTES + 1
 })
-  ${LAST} = ${LAST} > 0 and ${LAST}
-  return { ${NAMES.map((name) => `${name} = ${name}`).join(", ")} }
-end
+  ${LAST} = ${LAST} > 0 and ${LAST}`;
 
-local function saveCounters(log) redis.call('SETRANGE', log.key, '${MAP_BYTES}', packCounters(log.head)) end
-`;
+/** Writes those counters back to the head at `key`. */
+export const SAVE_COUNTERS: string = `redis.call('SETRANGE', key, '${MAP_BYTES}', packCounters(${
+  COUNTERS.join(", ")
+}))`;

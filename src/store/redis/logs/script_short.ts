@@ -1,14 +1,22 @@
 /**
  * The _short script_ runs the plain appends of several buckets in one call. It handles only the ordinary case. At anything
- * else it stops for that bucket, and the full script (script.ts) gets the rest. appends.ts describes KEYS and ARGV.
+ * else it stops for that log, and the full script (script.ts) gets the rest. appends.ts describes KEYS and ARGV.
+ *
+ * It makes no table for an ordinary append, because Lua would spend more time on that than Redis on the commands.
  */
 import { KINDS } from "../../log/events.ts";
+import { LINGER_MS } from "../../log/store.ts";
 import { TIME_BYTES } from "../calls/keys.ts";
-import { LENGTH_BYTES, NOTICE_HEAD } from "./notice.ts";
+import { LENGTH_BYTES, PACK_NOTICE } from "./notice.ts";
 import { RECORDING } from "./script_backlogs.ts";
-import { DIGESTS } from "./script_head.ts";
+import { SAVE_COUNTERS, UNPACK_DIGEST } from "./script_head.ts";
 import { PRELUDE, STAMP_FORMAT } from "../calls/script_start.ts";
 import { UPKEEP } from "./script_upkeep.ts";
+
+/** How many numbers a call, a bucket, a log and an append have. */
+export const NUMBERS = { call: 7, bucket: 5, log: 4, append: 8 } as const;
+/** The kinds of logs. Only an application's log keeps its own settings, and has no entries in its notices. */
+export const LOG_KINDS = { history: 0, internal: 1, application: 2 } as const;
 
 /**
  * Dropping one entry costs nearly as much as dropping many, so a history is trimmed only with every so many entries, or
@@ -27,7 +35,7 @@ local call = {
   shareBytes = shareBytes,
 }
 local EXPIRIES, isOutOfMemory
-${PRELUDE}${UPKEEP}${DIGESTS}${RECORDING}
+${PRELUDE}${UPKEEP}${PACK_NOTICE}${RECORDING}
 local found = redis.call('MGET', unpack(KEYS, 1, 2 * bucketCount + logCount))
 local answer, generations, stamps = { now }, {}, {}
 
@@ -56,101 +64,112 @@ local expiriesAt = backlogsAt + bucketCount
 local logsAt = expiriesAt + bucketCount
 local hasBacklogs = redis.call('EXISTS', unpack(KEYS, backlogsAt + 1, expiriesAt)) > 0
 
--- Returns nothing unless the log goes on in its era with these settings.
-local function open(index, eraFloor, json)
-  local packed = found[headsAt + index]
-  local head = packed and unpackDigest(packed)
-  if not head or head.generation ~= call.generation or head.era < eraFloor or head.expiry <= now or
-    head.bytes > shareBytes then return end
+local time = struct.pack('>I${TIME_BYTES}', now)
+
+local function tableOf(index, kind)
   local keysAt = logsAt + 4 * index - 3
   local log = {
     key = KEYS[headsAt + index], entries = KEYS[keysAt], producers = KEYS[keysAt + 1], recency = KEYS[keysAt + 2],
-    dropped = KEYS[keysAt + 3], head = head, json = json, notice = { '', start = idOf(head.era, head.count) },
+    dropped = KEYS[keysAt + 3],
   }
-  local name = nameOf(log)
-  if name:sub(1, 1) ~= '/' then log.name = name end
-  -- An append to an application's log brings settings only for creating it.
-  return (isPublic(log) or packed:find(json, 1, true)) and log
+  if kind ~= ${LOG_KINDS.history} then log.name = nameOf(log) end
+  return log
 end
 
-local time = struct.pack('>I${TIME_BYTES}', now)
-
--- Returns whether the entry was appended. If not, no reader or writer can tell that it was tried.
-local function append(log, json, mark, onceKey, once, entry)
-  local head, latest = log.head
-  if json ~= log.json and not isPublic(log) or once and recall(onceKey, once) or
-    #entry + (head.retains == 1 and 0 or head.bytes) > bytesMax then return false end
-  if mark then
-    if not head.producerWrites then return false end
-    latest = redis.call('HGET', log.producers, mark.id)
-    latest = latest and cjson.decode(latest)
-    local sequence = latest and latest[1] == mark.epoch and latest[2] or -1
-    if latest and latest[1] > mark.epoch or sequence >= mark.sequence or sequence < mark.previous then return false end
-  end
-  -- Redis may have evicted any of the log's keys.
-  if latest then
-    if redis.call('ZADD', log.recency, 'XX', 'CH', whole(head.producerWrites + 1), mark.id) == 0 then return false end
-  elseif head.producerWrites and redis.call('EXISTS', log.producers, log.recency) < 2 then
-    return false
-  end
-  local id = idOf(head.era, head.count + 1)
-  if redis.pcall('XADD', log.entries, 'NOMKSTREAM', id, 'e', time .. entry) ~= id then return false end
-  if head.kept == 0 then head.oldestTime = now end
-  head.count, head.kept, head.bytes, head.lastTime = head.count + 1, head.kept + 1, head.bytes + #entry, now
-  if #entry > head.longest then head.longest = #entry end
-  local channel = registry and reportedChannel(log)
-  if channel then report('${KINDS.kept}', channel, string.format('%016d_%016d', head.era, head.count), entry) end
-  if mark then
-    if not latest then redis.call('ZADD', log.recency, whole(head.producerWrites + 1), mark.id) end
-    remember(log, mark, latest, id)
-  end
-  if once then rememberOnce(onceKey, once, now, id) end
-  local notice = log.notice
-  notice[#notice + 1] = struct.pack('>I${LENGTH_BYTES}', #entry)
-  notice[#notice + 1] = entry
-  return true
+-- A live reader that still lacks an older entry is too far behind, so that is not copied for it.
+local function tidy(log, expiry)
+  log.head = cmsgpack.unpack(redis.call('GET', log.key))
+  trim(log, now - ${LINGER_MS})
+  log.head.expiry = expiry or log.head.expiry
+  saveHead(log)
+  if expiry then saveExpiry(log) end
 end
 
-local function save(log)
-  local head, notice, json = log.head, log.notice, log.json
-  local ttlMs, fullness = head.ttlMs, head.retains * math.max((head.kept - head.notices) / head.entriesMax,
-    head.bytes / math.min(head.bytesMax, bytesMax), (now - head.oldestTime) / head.ageMs)
-  local isTrimmed = fullness > ${TRIM_FACTOR} or fullness > 1 and head.count % ${TRIM_ENTRIES} < (#notice - 1) / 2
-  local isRenewed = ttlMs > 0 and head.expiry < now + ttlMs
-  saveCounters(log)
-  if isTrimmed or isRenewed then
-    head = cmsgpack.unpack(redis.call('GET', log.key))
-    log.head = head
-    trim(log)
-    if isRenewed then head.expiry = math.ceil(now + ttlMs * ${1 + EXPIRY_SLACK}) end
-    saveHead(log)
-    if isRenewed then saveExpiry(log) end
+-- Returns the era, the count, and how many of the appends were made. Of the others, no reader or writer can tell that they
+-- were tried. Their marks begin at marksAt of numbers, and their entries are laid out as in a notice.
+local function append(index, kind, json, eraFloor, appendCount, marksAt, newEntries)
+  local key, packed = KEYS[headsAt + index], found[headsAt + index]${UNPACK_DIGEST}
+  if generation ~= call.generation or era < eraFloor or expiry <= now or bytes > shareBytes or
+    kind ~= ${LOG_KINDS.application} and not packed:find(json, 1, true) then return end
+  local keysAt = logsAt + 4 * index - 3
+  local entries, producers, recency = KEYS[keysAt], KEYS[keysAt + 1], KEYS[keysAt + 2]
+  local channel = registry and reportedChannel(tableOf(index, kind))
+  local done, entriesAt = 0, 1
+  while done < appendCount do
+    local producerAt, epoch, sequence, previous, checksum, onceKeyAt, onceAt, onceChecksum, nextMarkAt =
+      struct.unpack('>dddddddd', numbers, marksAt)
+    local entry, nextEntryAt = struct.unpack('>I${LENGTH_BYTES}c0', newEntries, entriesAt)
+    local producer, once = ARGV[producerAt], onceAt > 0 and { key = ARGV[onceAt], checksum = onceChecksum }
+    if once and recall(KEYS[onceKeyAt], once) or #entry + (retains == 1 and 0 or bytes) > bytesMax then break end
+    local known, firstChecksum
+    if producer then
+      if not producerWrites then break end
+      known = redis.call('HGET', producers, producer)
+      local knownEpoch, knownSequence
+      if known then knownEpoch, knownSequence, firstChecksum = unpackProducer(known) end
+      if knownEpoch ~= epoch then knownSequence, firstChecksum = -1, nil end
+      if known and knownEpoch > epoch or knownSequence >= sequence or knownSequence < previous then break end
+    end
+    -- Redis may have evicted any of the log's keys.
+    if known then
+      if redis.call('ZADD', recency, 'XX', 'CH', whole(producerWrites + 1), producer) == 0 then break end
+    elseif producerWrites and redis.call('EXISTS', producers, recency) < 2 then
+      break
+    end
+    local id = idOf(era, count + 1)
+    if redis.pcall('XADD', entries, 'NOMKSTREAM', id, 'e', time .. entry) ~= id then break end
+    if kept == 0 then oldestTime = now end
+    if #entry > longest then longest = #entry end
+    count, kept, bytes, lastTime = count + 1, kept + 1, bytes + #entry, now
+    if channel then report('${KINDS.kept}', channel, string.format('%016d_%016d', era, count), entry) end
+    if producer then
+      producerWrites = producerWrites + 1
+      if not known then redis.call('ZADD', recency, whole(producerWrites), producer) end
+      remember(producers, recency, producer, epoch, sequence, checksum, id, firstChecksum)
+    end
+    if once then rememberOnce(KEYS[onceKeyAt], once, now, id) end
+    done, marksAt, entriesAt = done + 1, nextMarkAt, nextEntryAt
   end
-  if isPublic(log) then return redis.call(call.publish, log.key, whole(ttlMs > 0 and math.min(head.expiry - now, 1e9) or -1)) end
-  notice[1] = ${NOTICE_HEAD}
-  redis.call(call.publish, log.key, table.concat(notice))
+  if done == 0 then return end
+  ${SAVE_COUNTERS}
+
+  local messages = kept - tombstones - notices
+  local fullness = retains * math.max((kept - notices) / entriesMax, bytes / retainedBytesMax, bytes / bytesMax,
+    (now - oldestTime) / ageMs)
+  local renewed = ttlMs > 0 and expiry < now + ttlMs and math.ceil(now + ttlMs * ${1 + EXPIRY_SLACK})
+  if renewed or fullness > ${TRIM_FACTOR} or fullness > 1 and count % ${TRIM_ENTRIES} < done then
+    local log = tableOf(index, kind)
+    tidy(log, renewed)
+    messages, bytes, first, expiry = messagesOf(log.head), log.head.bytes, log.head.first, log.head.expiry
+  end
+
+  if kind == ${LOG_KINDS.application} then
+    redis.call(call.publish, key, whole(ttlMs > 0 and math.min(expiry - now, 1e9) or -1))
+  else
+    if done < appendCount then newEntries = newEntries:sub(1, entriesAt - 1) end
+    redis.call(call.publish, key,
+      packNotice(evicted, messages, bytes, createdAt, idOf(era, count - done), first, json, newEntries))
+  end
+  return era, count, done
 end
 
+local index, answerAt = 0, 1 + bucketCount
 for bucket = 1, bucketCount do
-  local eraFloor, appendCount
-  eraFloor, appendCount, at = struct.unpack('>dd', numbers, at)
-  call.generation, latestEra, EXPIRIES = generations[bucket], math.max(latestEra, eraFloor), KEYS[expiriesAt + bucket]
+  local eraFloor, ownLogCount
+  eraFloor, ownLogCount, at = struct.unpack('>dd', numbers, at)
+  if eraFloor > latestEra then latestEra = eraFloor end
+  call.generation, EXPIRIES = generations[bucket], KEYS[expiriesAt + bucket]
   BACKLOGS, registry, isRegistryChanged, hasFirstEvent = KEYS[backlogsAt + bucket], nil, false, false
   if not hasBacklogs then registry = false end
-  local logs, isOrdinary = {}, call.generation and backlogs() ~= nil
-  for _ = 1, appendCount do
-    local index, json, producer, epoch, sequence, previous, checksum, onceKey, once, onceChecksum, entry
-    index, json, producer, epoch, sequence, previous, checksum, onceKey, once, onceChecksum, entry, at =
-      struct.unpack('>dddddddddddc0', numbers, at)
-    local log = isOrdinary and (logs[index] or open(index, eraFloor, ARGV[json]))
-    isOrdinary = log and append(log, ARGV[json],
-      producer > 0 and { id = ARGV[producer], epoch = epoch, sequence = sequence, previous = previous, checksum = checksum },
-      KEYS[onceKey], once > 0 and { key = ARGV[once], checksum = onceChecksum }, entry)
-    if isOrdinary then logs[index] = log end
-    answer[#answer + 1] = isOrdinary and log.head.era or 0
-    answer[#answer + 1] = isOrdinary and log.head.count or 0
+  local isOrdinary = call.generation and backlogs() ~= nil
+  for _ = 1, ownLogCount do
+    local kind, jsonAt, appendCount, newEntries, marksAt = struct.unpack('>ddddc0', numbers, at)
+    local era, count, done
+    index, at = index + 1, marksAt + ${8 * NUMBERS.append} * appendCount
+    if isOrdinary then era, count, done = append(index, kind, ARGV[jsonAt], eraFloor, appendCount, marksAt, newEntries) end
+    answer[answerAt + 1], answer[answerAt + 2], answer[answerAt + 3] = era or 0, count or 0, done or 0
+    answerAt = answerAt + 3
   end
-  for _, log in pairs(logs) do save(log) end
   saveBacklogs()
 end
 return answer

@@ -76,33 +76,38 @@ local function forgetProducers(log)
   end
 end
 
-local function trim(log)
+-- Entries from before lingersFrom do not linger. By default, all do.
+local function trim(log, lingersFrom)
   local head = log.head
   if head.producerWrites and not log.name then forgetProducers(log) end
   local retain = head.settings.retain
   if not retain then return end
-  local function isSurplus(time)
-    return head.kept - (head.notices or 0) > (retain.entries or math.huge) or now - time > (retain.ageMs or math.huge) or
-      head.bytes > math.min(retain.bytes or math.huge, call.bytesMax, log.bytesMax or math.huge) and
-        messagesOf(head) > (log.mayEmpty and 0 or 1)
+  if log.name or isOutOfMemory or log.isUrgent then lingersFrom = math.huge end
+  local entriesMax, keptFrom = retain.entries or math.huge, now - (retain.ageMs or math.huge)
+  local bytesMax = math.min(retain.bytes or math.huge, call.bytesMax, log.bytesMax or math.huge)
+  local function isSurplus()
+    return head.kept - (head.notices or 0) > entriesMax or head.oldestTime < keptFrom or
+      head.bytes > bytesMax and messagesOf(head) > (log.mayEmpty and 0 or 1)
   end
   local before, pageSize = head.kept, math.max(2, head.kept - (head.notices or 0) + 1 - (retain.entries or head.kept))
-  while head.kept > 0 and isSurplus(head.oldestTime) do
-    local kept, bytes, run = head.kept, head.bytes, { head.first }
+  while head.kept > 0 and isSurplus() do
+    local kept, run, runBytes = head.kept, {}, 0
     walk(log, 'XRANGE', '(' .. head.first, pageSize, function(id, value)
       head.oldestTime = struct.unpack('>I${TIME_BYTES}', value)
-      if not isSurplus(head.oldestTime) then return true end
+      if not isSurplus() then return true end
+      if run[1] or head.oldestTime >= (lingersFrom or 0) then
+        run[1] = run[1] or head.first
+        run[#run + 1] = id
+        run[#run + 1] = value
+        runBytes = runBytes + #value + ${LINGERING_BYTES - TIME_BYTES}
+      end
       head.first, head.kept = id, head.kept - 1
       local counter = head.notices and deletionIn(value)
       if counter then head[counter] = head[counter] - 1 else head.bytes = head.bytes - #value + ${TIME_BYTES} end
-      table.insert(run, id)
-      table.insert(run, value)
-      return #run > ${2 * PAGE_ENTRIES_MAX} or bytes - head.bytes > ${PAGE_BYTES_MAX}
+      return #run > ${2 * PAGE_ENTRIES_MAX} or runBytes > ${PAGE_BYTES_MAX}
     end)
     if head.kept == kept then break end
-    if not log.name and not isOutOfMemory and not log.isUrgent then
-      linger(log, run, bytes - head.bytes + ${LINGERING_BYTES} * (kept - head.kept))
-    end
+    if run[1] then linger(log, run, runBytes) end
     pageSize = math.min(2 * pageSize, ${PAGE_ENTRIES_MAX})
   end
   if head.kept == before then return end
@@ -110,14 +115,18 @@ local function trim(log)
   log.isChanged = true
 end
 
--- The caller has put the producer last in the log's recency. latest is its append before this one, if any.
-local function remember(log, mark, latest, id)
-  local first = mark.sequence == 0 and mark.checksum or latest and latest[1] == mark.epoch and latest[5]
-  local record = string.format(first and '[%d,%d,%d,"%s",%d]' or '[%d,%d,%d,"%s"]', mark.epoch, mark.sequence,
-    mark.checksum, id, first)
-  log.head.producerWrites = (log.head.producerWrites or 0) + 1
-  if redis.call('HSET', log.producers, mark.id, record) == 1 and redis.call('HLEN', log.producers) > ${PRODUCERS_MAX} then
-    redis.call('HDEL', log.producers, redis.call('ZPOPMIN', log.recency)[1])
+-- Returns the epoch, the sequence and the first checksum of a producer's record. That checksum is a text, with its comma.
+local function unpackProducer(record)
+  local epoch, sequence, first = record:match('^%[(%-?%d+),(%-?%d+),[^,]*,"[^"]*"(.*)%]')
+  return tonumber(epoch), tonumber(sequence), first
+end
+
+-- The caller has put the producer last in the log's recency. first is from its earlier record in this epoch, if any.
+local function remember(producers, recency, producer, epoch, sequence, checksum, id, first)
+  if sequence == 0 then first = ',' .. whole(checksum) end
+  local record = string.format('[%d,%d,%d,"%s"%s]', epoch, sequence, checksum, id, first or '')
+  if redis.call('HSET', producers, producer, record) == 1 and redis.call('HLEN', producers) > ${PRODUCERS_MAX} then
+    redis.call('HDEL', producers, redis.call('ZPOPMIN', recency)[1])
   end
 end
 
