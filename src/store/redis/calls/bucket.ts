@@ -2,7 +2,6 @@
  * Sends the steps of one bucket to its master. Only one call is on its way at a time, and it takes all steps that
  * wait. So a busy bucket sends long calls, and a call that Redis has refused can be repeated without reordering writes.
  */
-import { sleep } from "../../../lib/clock.ts";
 import { Deque } from "../../../lib/collections/deque.ts";
 import {
   type ErrorCode,
@@ -128,61 +127,72 @@ export class Bucket {
     }
     const waiting = new Waiting(step, clock.now() + REDIS_WAIT_MS_MAX, all);
     this.#queue.pushBack(waiting);
-    if (!this.#isSending) void this.#sendAll();
+    if (!this.#isSending) this.#next();
     return waiting.promise as Promise<Result>;
   }
 
-  async #sendAll(): Promise<void> {
-    const { clock, masters, tenants, signal, trouble } = this.#options;
-    this.#isSending = true;
-    while (this.#queue.size > 0 && !signal.aborted) {
-      const master = masters.ready(this.prefix);
-      if (master?.objection !== undefined) {
-        this.#rejectUntil(Infinity, "unsupported", master.objection);
-      } else if (master !== undefined && tenants !== undefined && tenants.isOwner !== true) {
-        await tenants.admit().catch(({ code, why, reason }: StoreError) =>
-          this.#rejectUntil(Infinity, code, why, reason)
-        );
-      } else if ((master === undefined || !await this.#sendInTurn(master)) && !signal.aborted) {
-        this.#rejectUntil(clock.now(), "unavailable", trouble());
-        await sleep(clock, master === undefined ? POLL_MS : RETRY_MS);
-      }
-    }
-    this.#rejectUntil(Infinity, "not-running", "this node has stopped");
-    this.#isSending = false;
+  /** Arranges the next call, if steps wait. A space does not queue behind the logs, because it has the leases. */
+  readonly #next = (): void => {
+    const { clock, masters, tenants, signal } = this.#options;
+    if (signal.aborted) this.#rejectUntil(Infinity, "not-running", "this node has stopped");
+    this.#isSending = this.#queue.size > 0;
+    if (!this.#isSending) return;
+    const master = masters.ready(this.prefix);
+    if (master === undefined) return this.#retryAfter(POLL_MS);
+    if (master.objection !== undefined) {
+      this.#rejectUntil(Infinity, "unsupported", master.objection);
+      this.#next();
+    } else if (tenants !== undefined && tenants.isOwner !== true) {
+      const refuse = ({ code, why, reason }: StoreError): void =>
+        this.#rejectUntil(Infinity, code, why, reason);
+      void tenants.admit().catch(refuse).then(this.#next);
+    } else if (this.#isSpace) clock.timer(0, () => this.#send(master));
+    else master.pipeline.enter(() => this.#send(master));
+  };
+
+  #retryAfter(ms: number): void {
+    const { clock, signal, trouble } = this.#options;
+    if (signal.aborted) return this.#next();
+    this.#rejectUntil(clock.now(), "unavailable", trouble());
+    clock.timer(ms, this.#next);
   }
 
-  /** Returns whether the script has run. A space does not queue behind the logs, because it has the leases. */
-  async #sendInTurn(master: Master): Promise<boolean> {
+  /** Ends what `#send()` has begun. */
+  #ended(master: Master, hasRun: boolean): void {
+    if (!this.#isSpace) master.pipeline.leave();
+    if (hasRun) this.#next();
+    else this.#retryAfter(RETRY_MS);
+  }
+
+  #send(master: Master): void {
     const { clock, topology, short } = this.#options;
-    const pipeline = this.#isSpace ? undefined : master.pipeline;
-    await (pipeline?.enter() ?? sleep(clock, 0));
-    try {
-      if (!master.client.isReady || topology.isHeld) return false;
-      const call = this.#nextCall();
-      const steps = call.map(({ step }) => step);
-      const now = clock.now();
-      const appended = steps.reduce((sum, step) => sum + (step.isFromClient === true ? step.bytes : 0), 0);
-      const floodShare = this.#inflow.add(appended, now, master);
-      const shareBytes = shareBytesOf(master, now, floodShare);
-      // The short script has one share for all buckets.
-      const isFlooding = floodShare > 0 && shareBytes !== undefined;
-      const settled = isFlooding ? undefined : this.#settledForShort(master, steps);
-      if (this.#fullCalls > 0) this.#fullCalls--;
-      if (settled === undefined) return await this.#send(master, call, steps, shareBytes);
+    if (!master.client.isReady || topology.isHeld) return this.#ended(master, false);
+    const call = this.#nextCall();
+    const steps = call.map(({ step }) => step);
+    const now = clock.now();
+    const appended = steps.reduce((sum, step) => sum + (step.isFromClient === true ? step.bytes : 0), 0);
+    const floodShare = this.#inflow.add(appended, now, master);
+    const shareBytes = shareBytesOf(master, now, floodShare);
+    // The short script has one share for all buckets.
+    const isFlooding = floodShare > 0 && shareBytes !== undefined;
+    const settled = isFlooding ? undefined : this.#settledForShort(master, steps);
+    if (this.#fullCalls > 0) this.#fullCalls--;
+    const failed = (thrown: unknown): void => this.#failed(master, call, whyFailed(thrown), true);
+    if (settled !== undefined) {
       const { epoch, writes, eraFloor } = settled;
       const terms = { epoch, writes, eraFloor, number: ++this.#calls };
-      let result: Appended;
-      try {
-        result = await short.run(master, new Part(this, terms, steps));
-      } catch (thrown) {
-        return this.#failed(master, call, whyFailed(thrown), true);
-      }
-      this.#appended(master, call, epoch, result);
-      return true;
-    } finally {
-      pipeline?.leave();
+      const answered = (result: Appended): void => this.#appended(master, call, epoch, result);
+      return short.run(master, new Part(this, terms, steps, answered, failed));
     }
+    const sendInFull = (expected: Expectation): void => {
+      const terms = { number: ++this.#calls, fences: this.#mustFence, expected, shareBytes };
+      const answered = (result: FullResult): void => this.#answered(master, call, expected, result);
+      this.#full.run(master, new Part(this, terms, steps, answered, failed));
+    };
+    const expected = this.lastSeen.expectation(master);
+    if (expected !== undefined) return sendInFull(expected);
+    master.link.watch(this.lastSeen.inquire(master))
+      .then(sendInFull, (thrown: unknown) => this.#failed(master, call, whyFailed(thrown), false));
   }
 
   #nextCall(): Waiting[] {
@@ -207,31 +217,25 @@ export class Bucket {
     for (const [index, waiting] of call.entries()) {
       const offset = offsets[index];
       if (offset === undefined) left.push(waiting);
-      else waiting.resolve(this.#replicated(master, waiting.step, { outcome: "done", offset, isClosed: false } satisfies Written));
+      else {waiting.resolve(
+          this.#replicated(
+            master,
+            waiting.step,
+            { outcome: "done", offset, isClosed: false } satisfies Written,
+          ),
+        );}
     }
     if (left.length < call.length) this.#nextFullCalls = 1;
-    if (left.length === 0) return;
-    this.#fullCalls = this.#nextFullCalls;
-    this.#nextFullCalls = Math.min(2 * this.#nextFullCalls, FULL_CALLS_MAX);
-    this.#putBack(left);
+    if (left.length > 0) {
+      this.#fullCalls = this.#nextFullCalls;
+      this.#nextFullCalls = Math.min(2 * this.#nextFullCalls, FULL_CALLS_MAX);
+      this.#putBack(left);
+    }
+    this.#ended(master, true);
   }
 
-  /** Settles the steps of `call` with the full script, or puts them back. Returns whether the script has run. */
-  async #send(
-    master: Master,
-    call: readonly Waiting[],
-    steps: readonly Step[],
-    shareBytes: number | undefined,
-  ): Promise<boolean> {
-    let expected: Expectation | undefined = this.lastSeen.expectation(master);
-    let result: FullResult;
-    try {
-      expected ??= await master.link.watch(this.lastSeen.inquire(master));
-      const terms = { number: ++this.#calls, fences: this.#mustFence, expected, shareBytes };
-      result = await this.#full.run(master, new Part(this, terms, steps));
-    } catch (thrown) {
-      return this.#failed(master, call, whyFailed(thrown), expected !== undefined);
-    }
+  /** Settles the steps of `call` with the result of the full script, or puts them back. */
+  #answered(master: Master, call: readonly Waiting[], expected: Expectation, result: FullResult): void {
     if (typeof result === "string") return this.#failed(master, call, result, true);
     const { answers, bytes, generation, isOutOfMemory, checkResult } = result;
     this.lastSeen.answered(master, expected, result);
@@ -255,7 +259,7 @@ export class Bucket {
       else waiting.reject(failure(step, "unsupported", "a newer release has stored it; upgrade this node"));
     }
     this.#putBack(call.slice(answers.length));
-    return true;
+    this.#ended(master, true);
   }
 
   /** Returns `result`, or a promise for it if the step must wait for replicas. Later calls do not wait for that. */
@@ -268,13 +272,13 @@ export class Bucket {
     }) ?? result;
   }
 
-  #failed(master: Master, call: readonly Waiting[], reason: string, wasSent: boolean): false {
+  #failed(master: Master, call: readonly Waiting[], reason: string, wasSent: boolean): void {
     const { clock, topology, signal, complain, trouble } = this.#options;
     // If the connection has ended, that was reported with a better reason.
     if (!master.link.signal.aborted) complain(reason, reason.startsWith("NEWER"));
     if (/^(NOPERM|NEWER|ERR unknown command)/.test(reason)) {
       for (const waiting of call) waiting.reject(failure(waiting.step, "unsupported", trouble()));
-      return false;
+      return this.#ended(master, false);
     }
     topology.recheck();
     master.steadySince = clock.now();
@@ -286,7 +290,7 @@ export class Bucket {
       this.#mustFence = true;
       waiting.reject(failure(waiting.step, "timeout", why));
     }
-    return false;
+    this.#ended(master, false);
   }
 
   #putBack(call: readonly Waiting[]): void {

@@ -19,12 +19,22 @@ export class Part<Terms, Result> {
   /** What the script needs to know about the bucket. */
   readonly terms: Terms;
   readonly steps: readonly Step[];
-  readonly result: PromiseWithResolvers<Result> = Promise.withResolvers();
+  readonly answered: (result: Result) => void;
+  /** Gets what a command would reject with. */
+  readonly failed: (thrown: unknown) => void;
 
-  constructor(bucket: Place, terms: Terms, steps: readonly Step[]) {
+  constructor(
+    bucket: Place,
+    terms: Terms,
+    steps: readonly Step[],
+    answered: (result: Result) => void,
+    failed: (thrown: unknown) => void,
+  ) {
     this.bucket = bucket;
     this.terms = terms;
     this.steps = steps;
+    this.answered = answered;
+    this.failed = failed;
   }
 }
 
@@ -49,15 +59,14 @@ export class JoinedCalls<Terms, Result> {
     this.#script = script;
   }
 
-  /** Shares a call with the parts that `Pipeline` has let go together with this one. Rejects like a command. */
-  run(master: Master, part: Part<Terms, Result>): Promise<Result> {
+  /** Shares a call with the parts that `Pipeline` has let go together with this one. Only the call has a promise. */
+  run(master: Master, part: Part<Terms, Result>): void {
     const call = this.#open?.master === master ? this.#open : this.#begin(master);
     call.parts.push(part);
     call.steps += part.steps.length;
     for (const { bytes } of part.steps) call.bytes += bytes;
     const isFull = master.isSharded || call.steps >= CALL_STEPS_MAX || call.bytes >= CALL_BYTES_MAX;
     this.#open = isFull ? undefined : call;
-    return part.result.promise;
   }
 
   #begin(master: Master): Call<Terms, Result> {
@@ -74,11 +83,11 @@ export class JoinedCalls<Terms, Result> {
     } catch (thrown) {
       // A proxy may spread the keys over several servers without being a Redis Cluster.
       if (parts.length > 1 && whyFailed(thrown).includes("CROSSSLOT")) master.isSharded = true;
-      else return parts.forEach(({ result }) => result.reject(thrown));
+      else return parts.forEach((part) => part.failed(thrown));
     }
     for (const [index, part] of parts.entries()) {
-      if (index < results.length) part.result.resolve(results[index] as Result);
-      else void this.run(master, part);
+      if (index < results.length) part.answered(results[index] as Result);
+      else this.run(master, part);
     }
   }
 }

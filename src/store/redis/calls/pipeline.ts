@@ -3,12 +3,10 @@ import type { Clock } from "../../../lib/clock.ts";
 /** With so many unanswered calls, further ones would only wait in Redis. Here they take more steps meanwhile. */
 const BUSY_CALLS = 16;
 
-/** Lets the calls of all buckets leave for one master together, once a turn. */
+/** The queue of one master. It lets the calls of all buckets leave together, once a turn. */
 export class Pipeline {
   readonly #clock: Pick<Clock, "timer">;
-  /** Resolves for the next `#waiting` calls. */
-  #turn: PromiseWithResolvers<void> = Promise.withResolvers();
-  #waiting = 0;
+  #waiting: (() => void)[] = [];
   #inFlight = 0;
   #isPlanned = false;
 
@@ -16,11 +14,10 @@ export class Pipeline {
     this.#clock = clock;
   }
 
-  /** Resolves when a call may be sent. `leave()` must follow. */
-  enter(): Promise<void> {
-    this.#waiting++;
+  /** Calls `send` when a call may be sent. `leave()` must follow. */
+  enter(send: () => void): void {
+    this.#waiting.push(send);
     this.#plan();
-    return this.#turn.promise;
   }
 
   leave(): void {
@@ -29,14 +26,14 @@ export class Pipeline {
   }
 
   #plan(): void {
-    if (this.#isPlanned || this.#waiting === 0 || this.#inFlight >= BUSY_CALLS) return;
+    if (this.#isPlanned || this.#waiting.length === 0 || this.#inFlight >= BUSY_CALLS) return;
     this.#isPlanned = true;
     this.#clock.timer(0, () => {
+      const leaving = this.#waiting;
       this.#isPlanned = false;
-      this.#inFlight += this.#waiting;
-      this.#waiting = 0;
-      this.#turn.resolve();
-      this.#turn = Promise.withResolvers();
+      this.#waiting = [];
+      this.#inFlight += leaving.length;
+      for (const send of leaving) send();
     });
   }
 }

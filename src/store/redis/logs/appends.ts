@@ -17,6 +17,9 @@ import { LOG_KINDS, NUMBERS, SHORT_SCRIPT } from "./script_short.ts";
 import type { PlainAppend, Step } from "../calls/step.ts";
 import { cachedFields } from "./steps.ts";
 
+/** What an append takes besides its entry. */
+const APPEND_BYTES = 8 * NUMBERS.append + LENGTH_BYTES;
+
 type ShortPart = Part<ShortTerms, Appended>;
 type PlainStep = Step & { readonly name: string; readonly plain: PlainAppend };
 
@@ -104,9 +107,8 @@ export class Appends implements Script<ShortTerms, Appended> {
     const keys = ofBuckets("stamp")
       .concat(ofBuckets("restore"), heads, ofBuckets("backlogs"), ofBuckets("expiries"), others);
 
-    const numbers = NUMBERS.call + NUMBERS.bucket * parts.length + NUMBERS.log * heads.length +
-      NUMBERS.append * appends;
-    const packed = new Uint8Array(8 * numbers + LENGTH_BYTES * appends + bytes);
+    const numbers = NUMBERS.call + NUMBERS.bucket * parts.length + NUMBERS.log * heads.length;
+    const packed = new Uint8Array(8 * numbers + APPEND_BYTES * appends + bytes);
     const view = new DataView(packed.buffer);
     const values = [packed, master.isCluster ? "SPUBLISH" : "PUBLISH", storeId];
     let at = 0;
@@ -131,12 +133,8 @@ export class Appends implements Script<ShortTerms, Appended> {
       for (const run of runs[index] as Run[]) {
         const { name, plain: { settings } } = run[0];
         if (settings !== latest) jsonAt = values.push(cachedFields(latest = settings).json);
-        put(kindOf(name), jsonAt, run.length, run.reduce((sum, step) => sum + LENGTH_BYTES + step.bytes, 0));
-        for (const step of run) {
-          view.setUint16(at, step.bytes);
-          packed.set(step.entries[0] as Uint8Array, at + LENGTH_BYTES);
-          at += LENGTH_BYTES + step.bytes;
-        }
+        const runBytes = run.reduce((sum, step) => sum + APPEND_BYTES + step.bytes, 0);
+        put(kindOf(name), jsonAt, run.length, runBytes);
         for (const { plain: { producer, once } } of run) {
           if (producer === undefined) put(0, 0, 0, 0, 0);
           else {
@@ -145,6 +143,11 @@ export class Appends implements Script<ShortTerms, Appended> {
           }
           if (once === undefined) put(0, 0, 0);
           else put(keys.push(prefix + onceKey(name)), values.push(once.key), once.checksum);
+        }
+        for (const step of run) {
+          view.setUint16(at, step.bytes);
+          packed.set(step.entries[0] as Uint8Array, at + LENGTH_BYTES);
+          at += LENGTH_BYTES + step.bytes;
         }
       }
     }

@@ -16,15 +16,15 @@ export const LENGTH_BYTES = 2;
 const TEXTS_AT = 49;
 const ZERO = 0x30;
 
-export const PACK_NOTICE: string = `
--- start is the id before the entries, and json has the settings. Each of the entries is preceded by its length.
-local function packNotice(evicted, messages, bytes, createdAt, start, first, json, entries)
-  return struct.pack('>Bddddddsssc0', ${FORMAT}, call.database or 0, call.generation + evicted, now, messages, bytes,
-    createdAt, start, first, json, entries)
+export const NOTICE_HEAD: string = `
+-- Returns what precedes the entries. start is the id before them, and json has the settings.
+local function noticeHead(evicted, messages, bytes, createdAt, start, first, json)
+  return struct.pack('>Bddddddsss', ${FORMAT}, call.database or 0, call.generation + evicted, now, messages, bytes,
+    createdAt, start, first, json)
 end
 `;
 
-export const NOTICES: string = `${PACK_NOTICE}
+export const NOTICES: string = `${NOTICE_HEAD}
 -- Only histories and internal logs get notices with entries. A history has no log.name.
 local function isPublic(log) return log.name and log.name:sub(1, ${INTERNAL_PREFIX.length}) ~= '${INTERNAL_PREFIX}' end
 
@@ -33,7 +33,7 @@ local function carry(log, step)
   local head = log.head
   if isPublic(log) or log.isNews or log.isNew or isEraOver(head) or head.isStopRequested or
     step.closes or step.holdMs or #step.sizes == 0 then return false end
-  local notice, at = log.notice or { head = head, start = idOf(head.era, head.count), bytes = 0 }, step.at
+  local notice, at = log.notice or { '', head = head, start = idOf(head.era, head.count), bytes = 0 }, step.at
   notice.bytes = notice.bytes + step.bytes + ${LENGTH_BYTES} * #step.sizes
   if notice.bytes > ${NOTICE_BYTES_MAX} then return false end
   for _, size in ipairs(step.sizes) do
@@ -48,8 +48,9 @@ end
 local function announce(log)
   local head, notice = log.head, log.notice
   if notice and notice.head == head and not log.isNews then
-    redis.call(call.publish, log.key, packNotice(head.evicted or 0, messagesOf(head), head.bytes, head.createdAt,
-      notice.start, head.first, head.settings.json, table.concat(notice)))
+    notice[1] = noticeHead(head.evicted or 0, messagesOf(head), head.bytes, head.createdAt, notice.start, head.first,
+      head.settings.json)
+    redis.call(call.publish, log.key, table.concat(notice))
   elseif notice or log.isNews then
     redis.call(call.publish, log.key, whole(dueInMs(head)))
   end

@@ -60,7 +60,9 @@ local function saveHead(log)
   for _ in pairs(rest) do count = count + 1 end
   local digest = struct.pack('>${DOUBLES}s', ${Object.values(DIGEST).join(", ")}, head.first)
   local counters = packCounters(${COUNTERS.map((name) => `head.${name}`).join(", ")})
-  redis.call('SET', log.key, struct.pack('>BI2c0c0Bc0', ${MAP_16}, count, counters, ${keyOf(DIGEST_KEY, TEXT_8)},
+  redis.call('SET', log.key, struct.pack('>BI2c0c0Bc0', ${MAP_16}, count, counters, ${
+  keyOf(DIGEST_KEY, TEXT_8)
+},
     #digest, digest) .. packed:sub(packed:byte() == ${MAP_16} and ${MAP_BYTES + 1} or 2), 'KEEPTTL')
 end
 `;
@@ -70,7 +72,9 @@ end
  * does not begin with them. A table with these fields would cost as much as a command.
  */
 export const UNPACK_DIGEST: string = `
-  if not packed or packed:sub(${MAP_BYTES + 1}, ${MAP_BYTES + FIRST.length + 2}) ~= ${keyOf(FIRST, DOUBLE)} then return end
+  if not packed or packed:sub(${MAP_BYTES + 1}, ${MAP_BYTES + FIRST.length + 2}) ~= ${
+  keyOf(FIRST, DOUBLE)
+} then return end
   local ${NAMES.join(", ")} = struct.unpack(
     '>${COUNTERS.map((name) => `${skipping(name)}d`).join("")}${skipping(DIGEST_KEY)}x${DOUBLES}s', packed, ${
   MAP_BYTES + 1

@@ -2,12 +2,12 @@
  * The _short script_ runs the plain appends of several buckets in one call. It handles only the ordinary case. At anything
  * else it stops for that log, and the full script (script.ts) gets the rest. appends.ts describes KEYS and ARGV.
  *
- * It makes no table for an ordinary append, because Lua would spend more time on that than Redis on the commands.
+ * An ordinary append makes no table, and few copies of its entry, because Redis's Lua hashes each byte of a new string.
  */
 import { KINDS } from "../../log/events.ts";
 import { LINGER_MS } from "../../log/store.ts";
 import { TIME_BYTES } from "../calls/keys.ts";
-import { LENGTH_BYTES, PACK_NOTICE } from "./notice.ts";
+import { LENGTH_BYTES, NOTICE_HEAD } from "./notice.ts";
 import { RECORDING } from "./script_backlogs.ts";
 import { SAVE_COUNTERS, UNPACK_DIGEST } from "./script_head.ts";
 import { PRELUDE, STAMP_FORMAT } from "../calls/script_start.ts";
@@ -35,7 +35,7 @@ local call = {
   shareBytes = shareBytes,
 }
 local EXPIRIES, isOutOfMemory
-${PRELUDE}${UPKEEP}${PACK_NOTICE}${RECORDING}
+${PRELUDE}${UPKEEP}${NOTICE_HEAD}${RECORDING}
 local found = redis.call('MGET', unpack(KEYS, 1, 2 * bucketCount + logCount))
 local answer, generations, stamps = { now }, {}, {}
 
@@ -86,19 +86,20 @@ local function tidy(log, expiry)
 end
 
 -- Returns the era, the count, and how many of the appends were made. Of the others, no reader or writer can tell that they
--- were tried. Their marks begin at marksAt of numbers, and their entries are laid out as in a notice.
-local function append(index, kind, json, eraFloor, appendCount, marksAt, newEntries)
+-- were tried. In numbers, their marks begin at marksAt. Their entries follow, laid out as in a notice.
+local function append(index, kind, json, eraFloor, appendCount, marksAt)
   local key, packed = KEYS[headsAt + index], found[headsAt + index]${UNPACK_DIGEST}
   if generation ~= call.generation or era < eraFloor or expiry <= now or bytes > shareBytes or
     kind ~= ${LOG_KINDS.application} and not packed:find(json, 1, true) then return end
   local keysAt = logsAt + 4 * index - 3
   local entries, producers, recency = KEYS[keysAt], KEYS[keysAt + 1], KEYS[keysAt + 2]
   local channel = registry and reportedChannel(tableOf(index, kind))
-  local done, entriesAt = 0, 1
+  local entriesAt = marksAt + ${8 * NUMBERS.append} * appendCount
+  local done, entryAt, latest = 0, entriesAt, nil
   while done < appendCount do
     local producerAt, epoch, sequence, previous, checksum, onceKeyAt, onceAt, onceChecksum, nextMarkAt =
       struct.unpack('>dddddddd', numbers, marksAt)
-    local entry, nextEntryAt = struct.unpack('>I${LENGTH_BYTES}c0', newEntries, entriesAt)
+    local entry, nextEntryAt = struct.unpack('>I${LENGTH_BYTES}c0', numbers, entryAt)
     local producer, once = ARGV[producerAt], onceAt > 0 and { key = ARGV[onceAt], checksum = onceChecksum }
     if once and recall(KEYS[onceKeyAt], once) or #entry + (retains == 1 and 0 or bytes) > bytesMax then break end
     local known, firstChecksum
@@ -128,7 +129,7 @@ local function append(index, kind, json, eraFloor, appendCount, marksAt, newEntr
       remember(producers, recency, producer, epoch, sequence, checksum, id, firstChecksum)
     end
     if once then rememberOnce(KEYS[onceKeyAt], once, now, id) end
-    done, marksAt, entriesAt = done + 1, nextMarkAt, nextEntryAt
+    done, marksAt, entryAt, latest = done + 1, nextMarkAt, nextEntryAt, entry
   end
   if done == 0 then return end
   ${SAVE_COUNTERS}
@@ -146,9 +147,9 @@ local function append(index, kind, json, eraFloor, appendCount, marksAt, newEntr
   if kind == ${LOG_KINDS.application} then
     redis.call(call.publish, key, whole(ttlMs > 0 and math.min(expiry - now, 1e9) or -1))
   else
-    if done < appendCount then newEntries = newEntries:sub(1, entriesAt - 1) end
-    redis.call(call.publish, key,
-      packNotice(evicted, messages, bytes, createdAt, idOf(era, count - done), first, json, newEntries))
+    local head = noticeHead(evicted, messages, bytes, createdAt, idOf(era, count - done), first, json)
+    redis.call(call.publish, key, done == 1 and head .. struct.pack('>I${LENGTH_BYTES}', #latest) .. latest or
+      head .. numbers:sub(entriesAt, entryAt - 1))
   end
   return era, count, done
 end
@@ -163,10 +164,10 @@ for bucket = 1, bucketCount do
   if not hasBacklogs then registry = false end
   local isOrdinary = call.generation and backlogs() ~= nil
   for _ = 1, ownLogCount do
-    local kind, jsonAt, appendCount, newEntries, marksAt = struct.unpack('>ddddc0', numbers, at)
+    local kind, jsonAt, appendCount, runBytes, marksAt = struct.unpack('>dddd', numbers, at)
     local era, count, done
-    index, at = index + 1, marksAt + ${8 * NUMBERS.append} * appendCount
-    if isOrdinary then era, count, done = append(index, kind, ARGV[jsonAt], eraFloor, appendCount, marksAt, newEntries) end
+    index, at = index + 1, marksAt + runBytes
+    if isOrdinary then era, count, done = append(index, kind, ARGV[jsonAt], eraFloor, appendCount, marksAt) end
     answer[answerAt + 1], answer[answerAt + 2], answer[answerAt + 3] = era or 0, count or 0, done or 0
     answerAt = answerAt + 3
   end
