@@ -166,7 +166,7 @@ export const PIECE: Codec<Piece> = record<Piece>({
   isLast: FLAG,
 });
 
-export const SUMMARY: Codec<LogSummary> = record<LogSummary>({
+export const SUMMARY: Codec<LogSummary> = record<Omit<LogSummary, "offsets">>({
   name: TEXT,
   entries: NUMBER,
   bytes: NUMBER,

@@ -96,7 +96,9 @@ export function surveyOf(table: LogTable, query: ListQuery): readonly LogSummary
 
 function summaryOf(head: Head): LogSummary {
   const { name, bytes, appendedAt, settings: { retain } } = head;
-  return { name, entries: messagesOf(head), bytes, appendedAt, retain };
+  const firstOffset = offsetAt(head, head.dropped);
+  const offsets = { firstOffset, lastOffset: offsetAt(head, head.count), wipedOffset: firstOffset };
+  return { name, entries: messagesOf(head), bytes, appendedAt, retain, offsets };
 }
 
 /** See `LogArchive.export`. The entries follow `offset`, if that is given. Throws `storage-failed`. */

@@ -33,6 +33,16 @@ export interface LogSummary extends Pick<LogInfo, "entries" | "bytes"> {
   /** The time of the latest entry, or else of the log's creation. */
   readonly appendedAt: number;
   readonly retain: Retention | undefined;
+  /** A peer's copy does not tell them. */
+  readonly offsets?: SummaryOffsets | undefined;
+}
+
+export interface SummaryOffsets extends Pick<LogInfo, "firstOffset" | "lastOffset"> {
+  /**
+   * While this is the `firstOffset`, the log needs no `Erase` without offsets. Either it has no traces of what it has
+   * dropped, or the store removes the traces of all logs after an `Erase` of any.
+   */
+  readonly wipedOffset: string;
 }
 
 /** All of a log besides its entries. */

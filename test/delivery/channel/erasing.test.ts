@@ -3,6 +3,7 @@ import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { Page } from "../../../src/delivery/channel/history/page.ts";
 import { decodeFeedFrame } from "../../../src/protocol/sdk/logs.ts";
 import { offsetOf } from "../../../src/lib/offset.ts";
+import { seededRandom } from "../../../src/lib/random.ts";
 import { noticeOf, TOMBSTONE } from "../../../src/store/log/deletions.ts";
 import { encodeEntry } from "../../../src/store/log/entry.ts";
 import { sdkProtocol } from "../../../src/protocol/sdk/protocol.ts";
@@ -149,6 +150,27 @@ function suite(openRedis) {
     expect(await Promise.all([user, a.channel("room:4"), a.channel("room:5")].map((each) => kept(each))))
       .toEqual([[], ["of bob"], []]);
     expect(progress.at(-1)).toMatchObject({ histories: progress[0].totalHistories, messages: 1_102 });
+  });
+
+  test("one erasure after the other finds all of its user, in quiet histories and in busy ones", async () => {
+    const random = seededRandom(1), below = (count) => Math.floor(random.float() * count);
+    const rooms = numbers(0, 8).map((each) => `room:many:${each}`);
+    let published = [];
+    for (let step = 0; step < 110; step++) {
+      const userId = `author ${below(12)}`, room = rooms[below(1 + below(rooms.length))];
+      if (step < 40 || below(3) > 0) {
+        await b.channel(room).publish(`${step}`, { userId });
+        published.push({ room, userId, text: `${step}` });
+        continue;
+      }
+      const hers = published.filter((each) => each.userId === userId);
+      expect((await a.user(userId).erase()).messages).toBe(hers.length);
+      published = published.filter((each) => !hers.includes(each));
+    }
+    for (const room of rooms) {
+      const texts = published.filter((each) => each.room === room).map(({ text }) => text);
+      expect(await kept(a.channel(room))).toEqual(texts);
+    }
   });
 
   test("histories are listed in pages or by size, without the empty ones", async () => {

@@ -4,12 +4,19 @@ import { FlotillaError, shown } from "../../../lib/errors.ts";
 import { countOf, isOffset } from "../../../lib/offset.ts";
 import { checkOptions, type OptionRules } from "../../../lib/option_rules.ts";
 import { Scheduler } from "../../../lib/load/scheduler.ts";
-import { HISTORY_PREFIXES, type LogArchive, surveyAll, type Unreached } from "../../../store/log/archive.ts";
+import {
+  HISTORY_PREFIXES,
+  type LogArchive,
+  type LogSummary,
+  surveyAll,
+  type Unreached,
+} from "../../../store/log/archive.ts";
 import { decodeEntry } from "../../../store/log/entry.ts";
 import { patiently } from "../../../store/log/patience.ts";
 import { endOf } from "../../../store/log/reading.ts";
-import type { Edit, LogStore, Query } from "../../../store/log/store.ts";
+import type { Edit, LogInfo, LogStore, Query } from "../../../store/log/store.ts";
 import { isChannel, userAudience } from "../audiences.ts";
+import { Authors, bitsOf } from "./authors.ts";
 import type { Erased, EraseOptions } from "./contract.ts";
 import { type HistoryRules, logNameOf } from "./rules.ts";
 
@@ -55,12 +62,19 @@ interface Context {
   demand(audience: string): unknown;
 }
 
+/** Whether what a history has dropped may have left traces. Nobody knows any more who wrote that. */
+function hasTraces(firstOffset: string, offsets: LogSummary["offsets"]): boolean {
+  return countOf(firstOffset) > 0 && firstOffset !== offsets?.wipedOffset;
+}
+
 /** Deletes messages in histories and inboxes, on either store. */
 export class Eraser {
   readonly #context: Context;
+  readonly #authors: Authors;
 
   constructor(context: Context) {
     this.#context = context;
+    this.#authors = new Authors(context.clock);
   }
 
   async deleteMessage(audience: string, offset: unknown): Promise<Erased> {
@@ -87,24 +101,49 @@ export class Eraser {
     checkSignal();
     if (rules.hasLatest) await this.#context.unsaved?.().beforeErase(userId);
     await this.#context.redact?.({ userId });
-    const inbox = await logs.store.write(logNameOf(userAudience(userId)), { kind: "clear" });
-    let messages = inbox.deleted ?? 0, histories = 0, totalHistories = 0;
-    if (options.onProgress !== undefined) {
-      for await (const page of surveyAll(logs.archive, clock, HISTORY_PREFIXES)) {
-        totalHistories += page.length;
-      }
+    const inbox = logNameOf(userAudience(userId));
+    const { deleted = 0 } = await logs.store.write(inbox, { kind: "clear" });
+    const messages = await this.#searchAll(userId, deleted, options.onProgress, checkSignal)
+      .finally(() => this.#authors.keep());
+    // This is for the traces that `wipedOffset` leaves to an erasure of any log.
+    await patiently(clock, () => logs.store.write(inbox, { kind: "erase", offsets: [] }));
+    return await this.#finish(messages, (former) => former.eraseUser(userId, { signal: options.signal }));
+  }
+
+  /** Resolves with the number of erased messages, beginning at `messages`. */
+  async #searchAll(
+    userId: string,
+    messages: number,
+    onProgress: EraseOptions["onProgress"],
+    checkSignal: () => void,
+  ): Promise<number> {
+    const { logs: { archive }, clock } = this.#context;
+    const bits = bitsOf(userId);
+    const mayHaveAny = ({ name, offsets }: LogSummary): boolean =>
+      offsets === undefined || hasTraces(offsets.firstOffset, offsets) ||
+      !this.#authors.lacks(name, offsets, bits);
+    let histories = 0;
+    let totalHistories = 0;
+    if (onProgress !== undefined) {
+      for await (const page of surveyAll(archive, clock, HISTORY_PREFIXES)) totalHistories += page.length;
     }
-    for await (const page of surveyAll(logs.archive, clock, HISTORY_PREFIXES)) {
-      for (let at = 0; at < page.length; at += SEARCHES) {
-        const searches = page.slice(at, at + SEARCHES).map(({ name }) =>
-          this.#search(name, userId, checkSignal)
+    const advance = (count: number): void => {
+      histories += count;
+      onProgress?.({ histories, totalHistories: Math.max(totalHistories, histories), messages });
+    };
+    for await (const page of surveyAll(archive, clock, HISTORY_PREFIXES)) {
+      checkSignal();
+      const suspects = page.filter(mayHaveAny);
+      if (suspects.length < page.length) advance(page.length - suspects.length);
+      for (let at = 0; at < suspects.length; at += SEARCHES) {
+        const searches = suspects.slice(at, at + SEARCHES).map((log) =>
+          this.#search(log, userId, checkSignal)
         );
         for (const deleted of await Promise.all(searches)) messages += deleted;
-        histories += searches.length;
-        options.onProgress?.({ histories, totalHistories: Math.max(totalHistories, histories), messages });
+        advance(searches.length);
       }
     }
-    return await this.#finish(messages, (former) => former.eraseUser(userId, { signal: options.signal }));
+    return messages;
   }
 
   async #edit(audience: string, edit: Edit, action: string): Promise<Erased> {
@@ -140,25 +179,28 @@ export class Eraser {
   }
 
   /** Erases what a user has published in one history until now. Resolves with the number of messages. */
-  async #search(name: string, userId: string, checkSignal: () => void): Promise<number> {
+  async #search(summary: LogSummary, userId: string, checkSignal: () => void): Promise<number> {
+    const { name } = summary;
     const { logs: { store }, clock } = this.#context, scheduler = Scheduler.of(clock);
-    let offsets: string[] = [], bytes = 0, deleted = 0, offset: string | undefined, goal: string | undefined;
+    let offsets: string[] = [], bytes = 0, deleted = 0, offset: string | undefined, goal: LogInfo | undefined;
+    const authors = new Set<string>();
     for (;;) {
       checkSignal();
       const slice = await patiently(clock, () => store.read(name, { ...SEARCH, offset })),
         { info, entries } = slice;
       if (info === undefined) return deleted;
       for (const entry of entries) {
-        if (decodeEntry(entry.bytes).userId !== userId) continue;
+        const author = decodeEntry(entry.bytes).userId;
+        authors.add(author);
+        if (author !== userId) continue;
         offsets.push(entry.offset);
         bytes += entry.bytes.byteLength;
       }
-      goal ??= info.lastOffset;
+      goal ??= info;
       offset = endOf(slice);
-      const isDone = offset >= goal || entries.length === 0;
-      // What the history has dropped may have left traces, and nobody knows any more who wrote it.
+      const isDone = offset >= goal.lastOffset || entries.length === 0;
       const isDue = isDone
-        ? offsets.length > 0 || countOf(info.firstOffset) > 0
+        ? offsets.length > 0 || hasTraces(info.firstOffset, summary.offsets)
         : offsets.length >= BATCH_MESSAGES || bytes >= BATCH_BYTES;
       if (isDue) {
         deleted += (await patiently(clock, () => store.write(name, { kind: "erase", offsets }))).deleted ?? 0;
@@ -166,7 +208,11 @@ export class Eraser {
       }
       scheduler.spend(entries.length);
       await scheduler.pause();
-      if (isDone) return deleted;
+      if (!isDone) continue;
+      const { firstOffset, lastOffset } = goal;
+      const filter = authors.values().reduce((bits, author) => bits | bitsOf(author), 0);
+      this.#authors.note(name, { firstOffset, lastOffset, authors: filter });
+      return deleted;
     }
   }
 }

@@ -10,6 +10,17 @@ interface ExportAnswer extends Pick<LogImage, "appendedAt" | "writtenAt" | "isHe
   readonly producers?: readonly (readonly [idJson: string, latestJson: string])[];
 }
 
+type SummaryAnswer = [
+  settingsJson: string,
+  entries: number,
+  bytes: number,
+  appendedAt: number,
+  wipeGoal: number,
+  firstId: string,
+  lastId: string,
+  wipedId: string,
+];
+
 interface Scanned {
   readonly cursor: string;
   readonly keys?: readonly string[];
@@ -42,19 +53,19 @@ export function summaryStep(
 ): Step<LogSummary & { readonly wipeGoal: number } | undefined> {
   return plainStep(name, { kind: "summarize", passesHold: true, bytesMax }, (answer) => {
     if (answer === 0) return undefined;
-    const [settings, entries, bytes, appendedAt, wipeGoal] = answer as [
-      string,
-      number,
-      number,
-      number,
-      number,
-    ];
+    const [settings, entries, bytes, appendedAt, wipeGoal, firstId, lastId, wipedId] =
+      answer as SummaryAnswer;
     return {
       name,
       entries,
       bytes,
       appendedAt,
       retain: (JSON.parse(settings) as LogSettings).retain,
+      offsets: {
+        firstOffset: offsetOfId(firstId),
+        lastOffset: offsetOfId(lastId),
+        wipedOffset: offsetOfId(wipedId),
+      },
       wipeGoal,
     };
   });

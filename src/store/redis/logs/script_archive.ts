@@ -33,7 +33,10 @@ function steps.summarize(log, step)
     log.isUrgent, log.mayEmpty = true, true
   end
   trim(log)
-  return { head.settings.json, messagesOf(head), head.bytes, head.lastTime, head.wipeGoal or 0 }
+  return {
+    head.settings.json, messagesOf(head), head.bytes, head.lastTime, head.wipeGoal or 0, head.first,
+    idOf(head.era, head.count), head.cleanFrom1 or '',
+  }
 end
 
 function steps.export(log, step)
