@@ -478,8 +478,9 @@ describe("a change of user", () => {
     void all.chat.sendMessage({ text: "Secret" });
     await all.goOffline();
     all.token = () => jwtOf("eve");
-    all.relay.isDown = false;
+    // An attempt that has the first user's token may be under way, and would rightly ask as that user.
     await all.shows("ready");
+    all.relay.isDown = false;
     await all.ask("Me");
     expect(all.answers.map(({ asked }) => asked)).toEqual(["eve: Me"]);
   });
