@@ -95,7 +95,7 @@ describe.skipIf(withoutBrokers)("a Redis that is nearly full", () => {
     await fill((text) => cluster.channel("small").publish(text), 8);
     const before = await bytesOf("large");
     expect([before > 20 * MIB, cluster.warnings]).toEqual([true, []]);
-    await fill((text) => cluster.log("log").append(text), 110);
+    await fill((text) => cluster.log("log").append(text), 120);
     await until("room", async () => await used() < 0.8 * 80 * MIB, WAIT_MS);
     const after = await bytesOf("large");
     expect([after < before, after > before / 2, await bytesOf("small") > 2 * MIB]).toEqual([
@@ -103,7 +103,7 @@ describe.skipIf(withoutBrokers)("a Redis that is nearly full", () => {
       true,
       true,
     ]);
-    expect((await cluster.log("log").info()).entries).toBe(110);
+    expect((await cluster.log("log").info()).entries).toBe(120);
   }, 60_000);
 
   test.each([[60, 250_000], [400, 40_000], [40, 900_000]])(
