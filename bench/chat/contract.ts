@@ -29,8 +29,8 @@ export const SCENARIOS: Readonly<Record<ScenarioName, Scenario>> = {
   app: { clients: 2_000, rooms: 200, window: 512, isApp: true },
   /** The same with private conversations. */
   "app-pairs": { clients: 2_000, rooms: 1_000, window: 512, isApp: true },
-  /** `app` on an ordinary day, at about a third of its top load. The window is so wide that nobody waits for it. */
-  "app-steady": { clients: 2_000, rooms: 200, window: 100_000, perSecond: 900, isApp: true },
+  /** `app` on an ordinary day, below half of two cores. The window is so wide that nobody waits for it. */
+  "app-steady": { clients: 2_000, rooms: 200, window: 100_000, perSecond: 300, isApp: true },
   /** A live event: everybody is in one room. */
   big: { clients: 1_000, rooms: 1, window: 64 },
   /** A messenger: rooms of ten. */

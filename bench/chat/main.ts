@@ -1,12 +1,13 @@
 /**
  * `npm run bench -- chat`: measures a chat on two servers from the outside, and compares this library with
- * Socket.IO, Centrifugo's core, Bun's own `publish` and NATS. The contenders take turns. Fails if a delivery is missing.
+ * Socket.IO, Centrifugo's core, Bun's own `publish` and NATS. Fails if a delivery is missing.
  * Runs on Node. Options:
  *   --scenarios LIST    app, app-pairs, app-steady, big, small, calm, pairs or sdk (default: all)
  *   --contenders LIST   flotilla-bun, flotilla-deno, flotilla-node, socket.io, bun+redis or nats; in an app, also
  *                       flotilla-bun+redis and so on, and centrifugo (default: all; a partial run saves no results)
  *   --rounds N          rounds of each contender (default: 5)
  *   --seconds N         measured seconds of each round (default: 2)
+ *   --steady N          measured seconds of app-steady, which has one round (default: 60)
  *   --warm-up N         seconds before the first round, or as long as the histories need to fill (default: 10)
  *   --profile FOLDER    writes CPU profiles of Flotilla's nodes, prints their summaries, and saves no results
  */
@@ -20,7 +21,7 @@ import { printProfiles } from "../support/start.ts";
 import { APP_CONTENDERS, type Contender, type ContenderName, CONTENDERS } from "./contenders.ts";
 import { APP_HISTORY, MESSAGE_BYTES, type ScenarioName, SCENARIOS } from "./contract.ts";
 import { type ScenarioResult, tables } from "./summary.ts";
-import { type Plan, race } from "./trial.ts";
+import { oneByOne, type Plan, race } from "./trial.ts";
 
 const NAME = "chat";
 const ALL_SCENARIOS = Object.keys(SCENARIOS) as ScenarioName[];
@@ -32,18 +33,20 @@ const { values } = parseArgs({
     contenders: { type: "string", default: ALL_CONTENDERS.join() },
     rounds: { type: "string", default: "5" },
     seconds: { type: "string", default: "2" },
+    steady: { type: "string", default: "60" },
     "warm-up": { type: "string", default: "10" },
     profile: { type: "string" },
   },
 });
 const scenarios = namesAmong("--scenarios", values.scenarios, ALL_SCENARIOS);
 const wanted = namesAmong("--contenders", values.contenders, ALL_CONTENDERS);
-const plan: Plan = {
+const inTurns: Plan = {
   warmUpMs: wholeNumber("--warm-up", values["warm-up"]) * 1_000,
   rounds: wholeNumber("--rounds", values.rounds),
   ms: wholeNumber("--seconds", values.seconds) * 1_000,
   profiles: values.profile,
 };
+const steady: Plan = { ...inTurns, rounds: 1, ms: wholeNumber("--steady", values.steady) * 1_000 };
 
 const isWhole = wanted.length === ALL_CONTENDERS.length && values.profile === undefined;
 const earlier = (readResults(NAME) ?? []) as ScenarioResult[];
@@ -53,7 +56,8 @@ for (const scenario of scenarios) {
   const [loadBefore = 0] = loadavg();
   say(`\n${scenario}`);
   const programs: Record<string, string> = {};
-  const rounds = await race(contendersOf(scenario, programs), SCENARIOS[scenario], plan);
+  const [measure, plan] = SCENARIOS[scenario].perSecond === undefined ? [race, inTurns] : [oneByOne, steady];
+  const rounds = await measure(contendersOf(scenario, programs), SCENARIOS[scenario], plan);
   const result = { scenario, ...provenance(), plan, programs, loadBefore, rounds };
   results.push(result);
   if (!isWhole) continue;
@@ -96,7 +100,7 @@ function paper(all: readonly ScenarioResult[]): string {
     const others = Object.entries(result.programs).map(([program, version]) => `${program} ${version}, `);
     const load = `load before ${result.loadBefore.toFixed(1)}`;
     const { warmUpMs, rounds, ms } = result.plan;
-    const times = `${warmUpMs / 1_000} s of warm-up, ${rounds} rounds of ${ms / 1_000} s; `;
+    const times = `${warmUpMs / 1_000} s of warm-up, ${rounds} × ${ms / 1_000} s; `;
     return `- ${result.scenario}: ${times}${others.join("")}${ranOn(result, RUNTIMES)}; ${load}`;
   });
   return `## Chat
@@ -118,11 +122,13 @@ ${shapes.join("\n")}
   and connection state recovery, and replies without waiting for Redis. Its rooms share one stream of the same total size,
   whose messages cannot expire. *centrifugo* is the Go library at the core of
   Centrifugo, with JSON, and with history and presence in Redis. It is Debian's version **of 2021**; today's may be faster.
-- *servers µs* is the processor time per delivery of both servers and Redis. *Redis %* is the share of Redis.
+- *servers µs* is the processor time per delivery of both servers and Redis. *cores* is how many they keep busy.
+  *Redis %* is the share of Redis.
 - *p50* and *p99* are the times from a publication to its arrivals. Only *calm* and *app-steady* show them without queues.
 
 The contenders warm up, and then take turns. The tables show the median of all rounds; ratios compare rounds that ran one after
-the other. The second table compares costs, so less is better. *× Node's time* compares with the same store on Node.
+the other. In *app-steady*, each contender runs alone, for one round without a pause, and the percentiles are those of all
+its deliveries. The second table compares costs, so less is better. *× Node's time* compares with the same store on Node.
 
 ${tables(all)}
 

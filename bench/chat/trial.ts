@@ -1,4 +1,4 @@
-/** Lets contenders take turns. Each keeps its servers and clients for all rounds, and is idle in those of the others. */
+/** Measures the contenders of one scenario. */
 import { ROOT } from "../../test/support/runtimes.ts";
 import { startOn, startTogether } from "../support/start.ts";
 import type { Worker } from "../support/worker.ts";
@@ -9,6 +9,7 @@ const FILE = `${ROOT}/bench/chat/clients.ts`;
 /** How long the clients chat before each measurement, since an idle runtime shrinks its heap. */
 const RUN_UP_MS = 1_500;
 const FILLING_MS_MAX = 180_000;
+const ANSWER_MS_MAX = 60_000;
 /** More clients than this would need more descriptors than a process usually gets. */
 const PROCESS_CLIENTS_MAX = 10_000;
 
@@ -35,7 +36,10 @@ export interface Round {
   readonly latencyMs: Received["latencyMs"];
 }
 
-/** Returns the rounds of each contender. Those with the same index are comparable. Rejects if a delivery is missing. */
+/**
+ * Lets contenders take turns. Each keeps its servers and clients for all rounds, and is idle in those of the others. Returns
+ * the rounds of each. Those with the same index are comparable. Rejects if a delivery is missing.
+ */
 export async function race(
   contenders: readonly (readonly [name: string, Contender])[],
   scenario: Scenario,
@@ -57,6 +61,17 @@ export async function race(
       console.log(`${name}: ${Math.round(round.deliveriesPerSecond)} deliveries/s`);
     }
   }
+  return rounds;
+}
+
+/** Like `race()`, but each contender has the machine to itself. A pause would let its heap shrink, and so cause stalls. */
+export async function oneByOne(
+  contenders: readonly (readonly [name: string, Contender])[],
+  scenario: Scenario,
+  plan: Plan,
+): Promise<Record<string, Round[]>> {
+  const rounds: Record<string, Round[]> = {};
+  for (const contender of contenders) Object.assign(rounds, await race([contender], scenario, plan));
   return rounds;
 }
 
@@ -119,7 +134,7 @@ export class Chat {
   async round(ms: number): Promise<Round> {
     await this.#ask("begin", RUN_UP_MS);
     const before = await sample(this.servers);
-    const received = await this.#ask("measure", ms) as [Received, ...Received[]];
+    const received = await this.#ask("measure", ms, ms + ANSWER_MS_MAX) as [Received, ...Received[]];
     const after = await sample(this.servers);
     await this.#ask("finish");
     const deliveriesPerSecond = received.reduce((sum, each) => sum + each.deliveries * 1_000 / each.ms, 0);

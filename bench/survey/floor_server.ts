@@ -10,6 +10,7 @@ import { createClient } from "redis";
 import { WebSocketServer } from "ws";
 import { applyUpdate, encodeStateAsUpdate } from "yjs";
 import { serveCommands } from "../support/worker.ts";
+import { Arrivals } from "./arrivals.ts";
 import { type Call, HOST, type Repeat, repeat, type ServerOrder, textOf } from "./contract.ts";
 import { documentCalls, EDITING } from "./editing.ts";
 
@@ -19,6 +20,22 @@ const redis = await createClient({ url: redisUrl, commandOptions: { timeout: 0 }
 const subscriber = await redis.duplicate().connect();
 const ask = (...words: string[]): Promise<unknown> => redis.sendCommand(words);
 
+const QUEUE = `queue:${port}`;
+const consumed = new Arrivals();
+await ask("XGROUP", "CREATE", QUEUE, "group", "$", "MKSTREAM");
+void consume();
+
+/** Reads and acknowledges the queue in batches, as a consumer does. */
+async function consume(): Promise<void> {
+  const reader = await redis.duplicate().connect();
+  for (;;) {
+    const read = await reader.xReadGroup("group", "only", { key: QUEUE, id: ">" }, { BLOCK: 0, COUNT: 100 });
+    const ids = (read as [{ messages: { id: string }[] }])[0].messages.map(({ id }) => id);
+    consumed.add(ids.length);
+    await ask("XACK", QUEUE, "group", ...ids);
+  }
+}
+
 /** A job that resolves with undefined sends no reply. */
 const jobs = {
   echo: async (_name: string, data: string) => data,
@@ -26,6 +43,11 @@ const jobs = {
   async "XADD+PUBLISH"(name: string, data: string) {
     await ask("XADD", name, "MAXLEN", "~", "100", "*", "data", data);
     await ask("PUBLISH", name, data);
+  },
+  async "XADD+XREADGROUP"(name: string, data: string) {
+    const added = [name, QUEUE].map((key) => ask("XADD", key, "MAXLEN", "~", "100", "*", "data", data));
+    await consumed.after(Promise.all(added));
+    return "";
   },
   async SUBSCRIBE(name: string) {
     await subscriber.subscribe(name, () => {});

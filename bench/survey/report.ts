@@ -2,7 +2,7 @@
 import type { Runtime } from "../../test/support/runtimes.ts";
 import { markdownTable, median, medianRatio } from "../support/numbers.ts";
 import { describeSizes } from "./sizes.ts";
-import { type Costs, GROWTH, type Plan } from "./trial.ts";
+import { type Costs, GROWTH, type Plan, WARM_UP } from "./trial.ts";
 
 /** By runtime, and by the name of the row. */
 export type Results = Partial<Record<Runtime, Record<string, Costs>>>;
@@ -35,7 +35,8 @@ export function reportOf(results: Results, plan: Plan): string {
   return `## Survey
 
 The processor time of two nodes and Redis for one operation, without the threads that compile. For \`page-\` rows, it is
-that of the page. The tables have the medians of ${rounds} rounds of ${roundMs} ms; ratios compare rounds that ran one after the other.
+that of the page. A row warms up for ${WARM_UP.operations} operations, or at most ${WARM_UP.msMax} ms.
+The tables have the medians of ${rounds} rounds of ${roundMs} ms; ratios compare rounds that ran one after the other.
 The seed ${seed} has drawn ${describeSizes(sizes)}.
 
 ### Beside the floor

@@ -12,7 +12,8 @@ import type { Sizes } from "./sizes.ts";
 export const STORES = ["embedded", "engine"] as const;
 export type Store = typeof STORES[number];
 export const GROWTH = 10;
-const WARM_UP_ROUNDS = 2;
+/** A row warms up on each site for so many operations, or so long. The compilers wait for calls, and not for time. */
+export const WARM_UP = { operations: 1_000, msMax: 1_500 };
 const STEP_MS_MAX = 60_000;
 
 export interface Plan {
@@ -28,23 +29,23 @@ export interface Plan {
 /** The µs of processor time for one operation in each round, by site: `floor`, `engine`, `engine×10` and so on. */
 export type Costs = Record<string, number[]>;
 
-async function round(steps: readonly Step[], busyUs: () => number, ms: number): Promise<number> {
-  const before = busyUs();
+/** Runs each step at least once, and until `ms` have passed or `operationsMax` are done. Resolves with their number. */
+async function repeatFor(steps: readonly Step[], ms: number, operationsMax = Infinity): Promise<number> {
   const end = performance.now() + ms;
   let operations = 0;
   await Promise.all(steps.map(async (step) => {
     do {
       const count = await step();
       operations += count ?? 1;
-    } while (performance.now() < end);
+    } while (performance.now() < end && operations < operationsMax);
   }));
-  return Math.round(10 * (busyUs() - before) / operations) / 10;
+  return operations;
 }
 
 async function measure(row: Row, sites: readonly Site[], { rounds, roundMs }: Plan): Promise<Costs> {
   await using held = new AsyncDisposableStack();
   const costs: Costs = {};
-  const turns: ((isWarm: boolean) => Promise<void>)[] = [];
+  const turns: ((counts: boolean) => Promise<void>)[] = [];
   for (const site of sites) {
     const { kind, scale, page } = site.order;
     const name = scale === 1 ? kind : `${kind}×${scale}`;
@@ -53,13 +54,17 @@ async function measure(row: Row, sites: readonly Site[], { rounds, roundMs }: Pl
     const inTime = <Result>(work: Promise<Result>) => within(`${row.name} on ${name}`, work, STEP_MS_MAX);
     const steps = await inTime(several(row.lanes, () => setUp(site)));
     const busyUs = busyClockOf(row.name.startsWith("page-") ? [page.pid] : site.pids);
-    turns.push(async (isWarm) => {
-      const us = await inTime(round(steps, busyUs, roundMs));
-      if (isWarm) costs[name] = [...costs[name] ?? [], us];
+    await inTime(repeatFor(steps, WARM_UP.msMax, WARM_UP.operations));
+    turns.push(async (counts) => {
+      const before = busyUs();
+      const operations = await inTime(repeatFor(steps, roundMs));
+      const us = Math.round(10 * (busyUs() - before) / operations) / 10;
+      if (counts) costs[name] = [...costs[name] ?? [], us];
     });
   }
-  for (let number = -WARM_UP_ROUNDS; number < rounds; number++) {
-    for (const turn of turns) await turn(number >= 0);
+  // The first round follows a long pause.
+  for (let number = 0; number <= rounds; number++) {
+    for (const turn of turns) await turn(number > 0);
   }
   return costs;
 }

@@ -38,7 +38,7 @@ export function publicationRows({ small, large, crowd }: Sizes): Row[] {
     ["history-large", "kept:", "XADD+PUBLISH", large, 4],
   ] as const;
   const room = (join: Join, members = 2, prefix = "room:") => ({ join, prefix, bytes: small, members });
-  const append = raw("server", "XADD", small);
+  const queue = raw("server", "XADD+XREADGROUP", small);
   const compressed = { ...room(sdk("compress"), crowd), bytes: 10 * small };
   const toPair = relay("socket", "PUBLISH", small);
   const toCrowd = (bytes: number) => relay("server", "PUBLISH", bytes, crowd, 1);
@@ -62,7 +62,7 @@ export function publicationRows({ small, large, crowd }: Sizes): Row[] {
     row("crowd-compressed", toRooms(compressed, "publish", 1), toCrowd(10 * small)),
     row("crowd-fallback", toRooms(room(fallback, crowd), "publish", 1), toCrowd(small)),
     row("crowd-eventsource", toRooms(room(eventSource, crowd), "publish", 1), toCrowd(small)),
-    row("consumer", byServer("consume", small, filled("kept:counted", "consume", small)), append),
-    row("webhook", webhook(small), append),
+    row("consumer", byServer("consume", small, filled("kept:counted", "consume", small)), queue),
+    row("webhook", webhook(small), queue),
   ];
 }
