@@ -53,8 +53,9 @@ function charactersIn(value: unknown): string {
   return value.runs.map((run) => "text" in run ? run.text : charactersIn(run.value)).join("");
 }
 
-async function sha256(bytes: Bytes): Promise<string> {
-  return hex(new Uint8Array(await crypto.subtle.digest("SHA-256", bytes)));
+/** Returns the hash in hex. */
+export async function sha256(bytes: Uint8Array): Promise<string> {
+  return hex(new Uint8Array(await crypto.subtle.digest("SHA-256", bytes as Bytes)));
 }
 
 function describe(type: SharedType): Description {

@@ -18,6 +18,7 @@ import {
   type Hooks,
   isFromClient,
   type Keeper,
+  LOAD_AGAIN,
   LOAD_WITHOUT_HOOK,
   type LoadPayload,
   type Payloads,
@@ -161,7 +162,7 @@ export class Copies implements Keeper {
     const flaw = flawOf(document);
     if (flaw !== undefined) throw this.#explained(flaw, name);
     // The application's own errors reach the client as they are.
-    const passing = new Set<unknown>([LOAD_WITHOUT_HOOK]);
+    const passing = new Set<unknown>([LOAD_AGAIN, LOAD_WITHOUT_HOOK]);
     const pass = (thrown: unknown): never => {
       passing.add(thrown);
       throw thrown;

@@ -9,16 +9,16 @@ import { patiently, RETRY_MS } from "../../store/log/patience.ts";
 import { type Context, inTime } from "./context.ts";
 import { type Reason, refusal } from "./reasons.ts";
 import { Additions } from "./additions.ts";
-import { textDigestOf } from "./content.ts";
+import { sha256 } from "./content.ts";
 import type { Database, Probe } from "./database.ts";
 import { Encoding } from "./encoding.ts";
 import { erasedAuthors } from "./erased_copies.ts";
 import { Footprint } from "./footprint.ts";
-import { contextOf, LOAD_WITHOUT_HOOK, localOrigin, REMOTE } from "./hocuspocus_adapter.ts";
+import { contextOf, LOAD_AGAIN, LOAD_WITHOUT_HOOK, localOrigin, REMOTE } from "./hocuspocus_adapter.ts";
 import { LastEditor } from "./last_editor.ts";
 import { underLease } from "./lease.ts";
 import { optionsOf } from "./probe.ts";
-import { type EarlyTail, Reader } from "./reader.ts";
+import { type EarlyTail, Reader, type Tail } from "./reader.ts";
 import {
   bodyOf,
   CONTENT_TYPE,
@@ -58,6 +58,8 @@ export class Copy {
   readonly encoding: Encoding;
   readonly lastEditor: LastEditor;
   readonly signal: AbortSignal;
+  /** See `Witness`. */
+  readonly hasOtherRow: boolean;
   /** Set if the copy has ended before Hocuspocus has unloaded it. */
   fate: Reason | undefined;
   /** Whether this node has got an edit since it last ran `onStoreDocument`. */
@@ -96,6 +98,7 @@ export class Copy {
     this.document = document;
     this.name = document.name;
     this.signal = ending.signal;
+    this.hasOtherRow = context.hocuspocus.isRepeatingLoad(this.name);
     this.footprint = new Footprint(context, document, holder, () => this.end("memory-limit"));
     this.encoding = new Encoding(context, document, this.footprint);
     this.lastEditor = new LastEditor(context.stamps, this.name, hookContext, () => this.#reader.stamp);
@@ -127,40 +130,78 @@ export class Copy {
 
   // --- Loading and saving ---
 
-  /** Applies the log, runs the application's `onLoadDocument`, and appends what that has added. May reject with `LOAD_WITHOUT_HOOK`. */
+  /** `runHooks` runs the application's `onLoadDocument`. May reject with `LOAD_AGAIN` or `LOAD_WITHOUT_HOOK`. */
   async load(runHooks: () => Promise<unknown>, early: EarlyTail | undefined): Promise<void> {
     const { clock } = this.#context.cluster.node;
+    const hashed = await patiently(clock, async () => {
+      const tail = await this.#database.tailToCompare(this.name, early);
+      if (tail?.stateHash !== undefined && !this.hasOtherRow) return tail;
+      this.writer.contentType = tail && await this.#database.yieldToChange(this.name, tail, this.probe);
+    });
+    await (hashed === undefined ? this.#loadFromLog(runHooks) : this.#loadFromRow(runHooks, hashed));
+    void this.#follow();
+  }
+
+  /** Runs the hook on the empty document, and applies only the records after `tail`, which has a `stateHash`. */
+  async #loadFromRow(runHooks: () => Promise<unknown>, tail: Tail): Promise<void> {
+    const { document, signal } = this;
+    const reader = this.#newReader();
+    this.writer.contentType = tail.contentType;
+    const [later] = await Promise.all([
+      this.#recordsAfter(tail, reader),
+      this.#runLoadHooks(runHooks),
+      this.#findErasedAuthors(),
+    ]);
+    signal.throwIfAborted();
+    if (later === undefined) throw LOAD_AGAIN;
+    const state = Y.encodeStateAsUpdate(document);
+    this.footprint.admitLoaded([state]);
+    this.encoding.keep(state);
+    let hasLateWrite = false;
+    document.once("update", () => hasLateWrite = true);
+    if (await sha256(state) !== tail.stateHash || hasLateWrite) throw LOAD_AGAIN;
+    this.#reader = reader;
+    this.lastEditor.stamp = reader.stamp;
+    this.#take(later);
+    signal.throwIfAborted();
+    this.#appendEdits();
+  }
+
+  /** Reads the whole log. Resolves with undefined if it no longer has `tail`. */
+  async #recordsAfter({ offset }: Tail, reader: Reader): Promise<LogRecord[] | undefined> {
+    let later: LogRecord[] | undefined;
+    const take = (records: readonly LogRecord[]): void => {
+      for (const record of records) {
+        if (record.offset === offset) later = [];
+        else later?.push(record);
+      }
+    };
+    const isWhole = await patiently(this.#context.cluster.node.clock, () => reader.read(true, take));
+    return isWhole ? later : undefined;
+  }
+
+  /** Applies the log, runs the hook, and appends what that has added. */
+  async #loadFromLog(runHooks: () => Promise<unknown>): Promise<void> {
+    const { clock } = this.#context.cluster.node;
     const read = (): Promise<unknown> => patiently(clock, () => this.catchUp());
-    this.writer.contentType = await patiently(
-      clock,
-      () => this.#database.yieldToChange(this.name, this.probe, early),
-    );
     await read();
-    if (wasErasedBetween(CONTENT_TYPE, this.writer.contentType as string)) {
-      this.erasedAuthors = await erasedAuthors(this.#context, this.name);
-    }
+    await this.#findErasedAuthors();
     const complete = (): Promise<void> => this.#complete(runHooks);
     await (this.#isEmpty ? underLease(this.#context, this.name, () => read().then(complete)) : complete());
-    void this.#follow();
+  }
+
+  async #findErasedAuthors(): Promise<void> {
+    if (!wasErasedBetween(CONTENT_TYPE, this.writer.contentType as string)) return;
+    this.erasedAuthors = await erasedAuthors(this.#context, this.name);
   }
 
   async #complete(runHooks: () => Promise<unknown>): Promise<void> {
     const { cluster: { node: { clock } }, hookTimeoutMs } = this.#context;
-    const { document, writer } = this;
+    const { writer } = this;
     const { offset = "" } = this.#reader;
     const wasEmpty = this.#isEmpty;
     const added = await this.#additionsOf(runHooks);
-    // A visit to an empty document writes nothing.
-    let isUnmarked = this.#isEmpty;
-    document.on("update", (update, origin) => {
-      if (origin === REMOTE) return;
-      if (isUnmarked) this.#markFilled();
-      isUnmarked = false;
-      this.isEdited = true;
-      this.footprint.add(update);
-      this.lastEditor.edited(contextOf(origin));
-      writer.add(update);
-    });
+    this.#appendEdits();
     if (added.length === 0) return;
     this.footprint.admitLoaded(added);
     const body = bodyOf(added, await this.lastEditor.stampIfNew());
@@ -177,20 +218,39 @@ export class Copy {
     void this.#note(false);
   }
 
-  async #additionsOf(runHooks: () => Promise<unknown>): Promise<Uint8Array[]> {
+  /** From now on, appends each update that has not come from the log. */
+  #appendEdits(): void {
+    // A visit to an empty document writes nothing.
+    let isUnmarked = this.#isEmpty;
+    this.document.on("update", (update, origin) => {
+      if (origin === REMOTE) return;
+      if (isUnmarked) this.#markFilled();
+      isUnmarked = false;
+      this.isEdited = true;
+      this.footprint.add(update);
+      this.lastEditor.edited(contextOf(origin));
+      this.writer.add(update);
+    });
+  }
+
+  #runLoadHooks(runHooks: () => Promise<unknown>): Promise<void> {
     const { cluster: { node: { clock } }, hookTimeoutMs } = this.#context;
+    return inTime(
+      clock,
+      hookTimeoutMs,
+      `run onLoadDocument for ${this.#title}`,
+      this.footprint.guard(runHooks),
+    );
+  }
+
+  async #additionsOf(runHooks: () => Promise<unknown>): Promise<Uint8Array[]> {
     const { document } = this;
     const wasFilled = this.#isFilled;
     const additions = new Additions(document);
     const added: Uint8Array[] = [];
     const collect = (update: Uint8Array): void => void added.push(update);
     document.on("update", collect);
-    await inTime(
-      clock,
-      hookTimeoutMs,
-      `run onLoadDocument for ${this.#title}`,
-      this.footprint.guard(runHooks),
-    );
+    await this.#runLoadHooks(runHooks);
     document.off("update", collect);
     const mayRepeat = wasFilled && added.length > 0 && additions.collide;
     // The hook has written its row over the document, which Yjs cannot take back.
@@ -307,10 +367,9 @@ export class Copy {
 
   async #writeNote(isClosed: boolean): Promise<void> {
     const { hocuspocus, cluster: { node: { logger } } } = this.#context;
-    const textDigestOfLog = (): Promise<string> => this.catchUp().then(() => textDigestOf(this.document));
     try {
       await this.writer.kept;
-      await this.#database.note(this.name, isClosed, this.probe, textDigestOfLog);
+      await this.#database.note(this, isClosed);
       await this.catchUp();
     } catch (thrown) {
       this.#notes--;

@@ -1,24 +1,23 @@
 /** Lets a change in the application's database win over a closed document: see "The database" in README.md. */
-import { hex } from "../../lib/bytes.ts";
+import { equalBytes, hex } from "../../lib/bytes.ts";
 import { shown } from "../../lib/errors.ts";
 import { countOf } from "../../lib/offset.ts";
 import { offsetOfAppend } from "../../store/log/refusals.ts";
 import type { LogSettings, LogStore } from "../../store/log/store.ts";
 import { type Doc, Y } from "../../lib/runtime/packages/yjs.ts";
 import { isOpenElsewhere } from "./audience.ts";
-import { digestOf, textDigestOf } from "./content.ts";
+import { digestOf, sha256, textDigestOf } from "./content.ts";
 import type { Context } from "./context.ts";
 import { underLease } from "./lease.ts";
 import { type EarlyTail, inspectLog, type Tail, tailOf } from "./reader.ts";
 import {
   bodyOf,
   CONTENT_TYPE,
+  entriesOfNote,
   KINDS,
   piecesOf,
   PREFIX,
   REPLACED_PREFIX,
-  type Saved,
-  savedUpTo,
   typeAfterReplacement,
 } from "./records.ts";
 import { authorsOf, sharesAuthor } from "./yjs_adapter.ts";
@@ -30,6 +29,23 @@ const TAIL_AGE_MS = 5;
 
 /** Runs the application's `onLoadDocument` on a new, empty document. `inspect` must read that before its first `await`. */
 export type Probe = <Result>(inspect: (loaded: Doc) => Result | Promise<Result>) => Promise<Result>;
+
+/** The copy that writes a note. */
+export interface Witness {
+  readonly name: string;
+  readonly document: Doc;
+  readonly probe: Probe;
+  readonly writer: { readonly isUpToDate: boolean };
+  /** Whether its load has found that the hook no longer gives the bytes of the log's `stateHash`. */
+  readonly hasOtherRow: boolean;
+  catchUp(): Promise<unknown>;
+}
+
+/** What a log knows of the application's row. */
+interface Row {
+  readonly digest: string | undefined;
+  readonly stateHash: string | undefined;
+}
 
 export class Database {
   readonly #context: Context;
@@ -48,36 +64,35 @@ export class Database {
   }
 
   /**
-   * Notes in a saved log whether the document is closed, and whether the database has its text. `textDigestOfLog` is
-   * only called if that is not known yet. Rejects if the hook or the store fails.
+   * Notes in a saved log whether the document is closed, and whether the database has its text. Probes only if that is
+   * not known yet. Rejects if the hook or the store fails.
    */
-  async note(
-    name: string,
-    isClosed: boolean,
-    probe: Probe,
-    textDigestOfLog: () => Promise<string>,
-  ): Promise<void> {
+  async note(copy: Witness, isClosed: boolean): Promise<void> {
     if (!this.isComparable) return;
+    const { name } = copy;
     await underLease(this.#context, name, async () => {
       const tail = await tailOf(this.#store, PREFIX + name);
       if (tail?.saved === undefined) return;
-      const digest = tail.saved.digest ?? await digestOfRow(probe, textDigestOfLog);
+      const known: Row = {
+        digest: tail.saved.digest,
+        stateHash: copy.hasOtherRow ? undefined : tail.stateHash,
+      };
+      const { digest, stateHash } = known.digest === undefined ? await compareRow(copy) : known;
       const isNews = isClosed !== tail.saved.isClosed || digest !== tail.saved.digest;
-      if (isNews) await this.#append(name, tail, { isClosed, digest });
+      if (isNews) await this.#append(name, tail, entriesOfNote(tail.offset, { isClosed, digest }, stateHash));
     });
   }
 
-  /** Empties a log if the database has changed behind its back. Resolves with the log's content type afterwards. */
-  async yieldToChange(
-    name: string,
-    probe: Probe,
-    early: EarlyTail | undefined,
-  ): Promise<string | undefined> {
+  /** Resolves with the tail that a load must compare with the database, if there is one. */
+  async tailToCompare(name: string, early: EarlyTail | undefined): Promise<Tail | undefined> {
     if (!this.isComparable) return undefined;
     const { clock } = this.#context.cluster.node;
     const isRecent = early !== undefined && clock.now() - early.readAt <= TAIL_AGE_MS;
-    const seen = isRecent ? early.tail : await tailOf(this.#store, PREFIX + name);
-    if (seen === undefined) return undefined;
+    return isRecent ? early.tail : await tailOf(this.#store, PREFIX + name);
+  }
+
+  /** Empties a log if the database has changed behind its back. Resolves with the log's content type afterwards. */
+  async yieldToChange(name: string, seen: Tail, probe: Probe): Promise<string | undefined> {
     const digest = await this.#outdatedDigest(name, seen, probe);
     if (digest === undefined) return seen.contentType;
     let contentType: string | undefined;
@@ -139,7 +154,8 @@ export class Database {
     await this.#setAside(name);
     // From here on, the store refuses the appends of a copy that a frozen node may still have.
     const contentType = typeAfterReplacement(tail.contentType, hex(random.bytes(8)));
-    const offset = await this.#append(name, tail, { isClosed: true, digest }, { contentType, ttlMs: keepMs });
+    const seal = entriesOfNote(tail.offset, { isClosed: true, digest });
+    const offset = await this.#append(name, tail, seal, { contentType, ttlMs: keepMs });
     const hasNewEdit = countOf(offset) !== countOf(tail.offset) + 1;
     if (hasNewEdit) return contentType;
     await this.#store.write(PREFIX + name, { kind: "trim", offset });
@@ -167,10 +183,10 @@ export class Database {
     }
   }
 
-  async #append(name: string, tail: Tail, saved: Saved, settings?: LogSettings): Promise<string> {
+  async #append(name: string, tail: Tail, entries: Uint8Array[], settings?: LogSettings): Promise<string> {
     const written = await this.#store.write(PREFIX + name, {
       kind: "append",
-      entries: piecesOf(KINDS.saved, 0, savedUpTo(tail.offset, saved), Infinity),
+      entries,
       mediaType: tail.contentType,
       settings,
       replacesSettings: settings !== undefined,
@@ -179,13 +195,20 @@ export class Database {
   }
 }
 
-/** Resolves with the digest of what the hook gives, if that has the same text as the log. */
-async function digestOfRow(
-  probe: Probe,
-  textDigestOfLog: () => Promise<string>,
-): Promise<string | undefined> {
-  const [digest, text] = await probe(digestsOf);
-  return text === await textDigestOfLog() ? digest : undefined;
+/** The result has a digest if the hook gives the text of the log, and also a hash if it gives the same bytes of Yjs. */
+async function compareRow(copy: Witness): Promise<Row> {
+  const { document, writer } = copy;
+  await copy.catchUp();
+  return await copy.probe(async (loaded) => {
+    const mayBeEqual = writer.isUpToDate && sharesAuthor(loaded, authorsOf(document));
+    const state = mayBeEqual ? Y.encodeStateAsUpdate(loaded) : undefined;
+    if (state !== undefined && equalBytes(state, Y.encodeStateAsUpdate(document))) {
+      const [digest, stateHash] = await Promise.all([digestOf(loaded), sha256(state)]);
+      return { digest, stateHash };
+    }
+    const [[digest, text], textOfLog] = await Promise.all([digestsOf(loaded), textDigestOf(document)]);
+    return { digest: text === textOfLog ? digest : undefined, stateHash: undefined };
+  });
 }
 
 function digestsOf(doc: Doc): Promise<[digest: string, text: string]> {

@@ -27,7 +27,9 @@ export class Encoding {
   readonly #context: Context;
   readonly #document: Document;
   readonly #footprint: Footprint;
-  #kept: (Head & { readonly address: string; readonly update: Uint8Array }) | undefined;
+  /** The whole document, unless it has been edited since. */
+  #update: Uint8Array | undefined;
+  #head: (Head & { readonly address: string }) | undefined;
   #expiry: Timer | undefined;
 
   constructor(context: Context, document: Document, footprint: Footprint) {
@@ -40,23 +42,28 @@ export class Encoding {
 
   /** Resolves with undefined for a small document, and for one that has ended meanwhile. */
   async headFor(address: string, holder: string | undefined): Promise<Head | undefined> {
-    const { budget, cluster: { node: { clock } } } = this.#context;
+    const { budget } = this.#context;
     const { bytes } = this.#footprint;
     if (bytes < SHARED_BYTES_MIN) return undefined;
     await budget.turn(holder, stepsFor(0, bytes) + TURN_STEPS);
     if (this.#document.isDestroyed) return undefined;
-    if (this.#kept === undefined) budget.spend(holder, this.#footprint.steps);
-    const update = this.#kept?.update ?? Y.encodeStateAsUpdate(this.#document);
-    const stateVector = this.#kept?.stateVector ?? Y.encodeStateVector(this.#document);
-    if (this.#kept?.address !== address) {
-      const head = frameOf(address, TYPES.sync, SYNC.update, update.length);
-      const frame = concatBytes(head, update);
-      this.#kept = { address, frame, stateVector, update: frame.subarray(head.length) };
+    if (this.#update === undefined) budget.spend(holder, this.#footprint.steps);
+    const update = this.#update ?? Y.encodeStateAsUpdate(this.#document);
+    if (this.#head?.address !== address) {
+      const frame = concatBytes(frameOf(address, TYPES.sync, SYNC.update, update.length), update);
+      const stateVector = this.#head?.stateVector ?? Y.encodeStateVector(this.#document);
+      this.#head = { address, frame, stateVector };
     }
+    this.keep(this.#head.frame.subarray(-update.length));
+    return this.#head;
+  }
+
+  /** Keeps the encoding of the document, as it is now, for the next newcomer. */
+  keep(update: Uint8Array): void {
+    this.#update = update;
     this.#expiry?.cancel();
-    this.#expiry = clock.timer(KEPT_MS, () => this.#forget());
+    this.#expiry = this.#context.cluster.node.clock.timer(KEPT_MS, () => this.#forget());
     this.#expiry.unref?.();
-    return this.#kept;
   }
 
   /** Resolves when Hocuspocus may encode what a client with `stateVector` lacks. Throws if that is malformed. */
@@ -79,6 +86,7 @@ export class Encoding {
   #forget(): void {
     this.#expiry?.cancel();
     this.#expiry = undefined;
-    this.#kept = undefined;
+    this.#update = undefined;
+    this.#head = undefined;
   }
 }

@@ -77,6 +77,8 @@ const CONNECTION_MEMBERS: Members = {
 export const REMOTE = { source: "redis" } as const;
 /** If `onLoadDocument` throws this, the document is loaded again without the application's hook (assumption 5). */
 export const LOAD_WITHOUT_HOOK: FlotillaError = new FlotillaError("conflict", "");
+/** If `onLoadDocument` throws this, the load is repeated on a new document (assumption 5). */
+export const LOAD_AGAIN: FlotillaError = new FlotillaError("conflict", "");
 /** Keeps Hocuspocus from unloading a document (assumptions 5 and 8). */
 const KEEP = new FlotillaError("conflict", "");
 
@@ -128,8 +130,8 @@ export class HocuspocusAdapter {
   readonly #instance: Hocuspocus;
   readonly #clock: Clock;
   readonly #logger: Logger;
-  /** The names whose load is being repeated without the application's hook. */
-  readonly #loadsWithoutHook = new Set<string>();
+  /** The loads that are being repeated, by name, each with the error that has asked for that. */
+  readonly #repeatedLoads = new Map<string, FlotillaError>();
   /** The names whose load has just failed. */
   readonly #failedLoads = new Set<string>();
   /** The `connectionConfig` of each load by `modelLoad()`. */
@@ -164,12 +166,13 @@ export class HocuspocusAdapter {
     const load = instance.loadDocument.bind(instance);
     const open = instance.openDirectConnection.bind(instance);
     const closeHere = instance.closeConnections.bind(instance);
-    instance.loadDocument = (name, ...rest) =>
+    const loadOrRepeat: typeof load = (name, ...rest) =>
       load(name, ...rest).catch((thrown: unknown) => {
-        if (thrown !== LOAD_WITHOUT_HOOK) throw thrown;
-        this.#loadsWithoutHook.add(name);
-        return load(name, ...rest).finally(() => this.#loadsWithoutHook.delete(name));
+        if (thrown !== LOAD_AGAIN && thrown !== LOAD_WITHOUT_HOOK) throw thrown;
+        this.#repeatedLoads.set(name, thrown as FlotillaError);
+        return loadOrRepeat(name, ...rest).finally(() => this.#repeatedLoads.delete(name));
       });
+    instance.loadDocument = loadOrRepeat;
     instance.openDirectConnection = async (name, context) => {
       await keeper.catchUp(name);
       return await open(name, context);
@@ -195,7 +198,8 @@ export class HocuspocusAdapter {
       const give = (result: unknown): unknown => callback?.(result);
       const runOwn: RunHooks = () => {
         if (name !== "onLoadDocument") return this.ownHooks(name, payload, callback);
-        if (this.#loadsWithoutHook.has((payload as LoadPayload).documentName)) return Promise.resolve();
+        const { documentName } = payload as LoadPayload;
+        if (this.#repeatedLoads.get(documentName) === LOAD_WITHOUT_HOOK) return Promise.resolve();
         return this.ownHooks(
           name,
           payload,
@@ -287,6 +291,11 @@ export class HocuspocusAdapter {
 
   isLoading(name: string): boolean {
     return this.#instance.loadingDocuments.has(name);
+  }
+
+  /** Whether the current load follows `LOAD_AGAIN` or `LOAD_WITHOUT_HOOK`. */
+  isRepeatingLoad(name: string): boolean {
+    return this.#repeatedLoads.has(name);
   }
 
   /** Resolves with the loaded document, and loads it if necessary. Nothing keeps it open. */

@@ -12,13 +12,15 @@ import {
   type Saved,
   savedIn,
   stampIn,
+  stateHashIn,
   updatesIn,
 } from "./records.ts";
 
 const SLICE = { limit: 1_000, bytesMax: 262_144 } as const;
-const LAST_ENTRY: Query = { direction: "backward", limit: 1, bytesMax: 1, isFresh: true };
+/** Enough for the two entries of a note. */
+const LAST_ENTRIES: Query = { direction: "backward", limit: 2, bytesMax: 256, isFresh: true };
 
-/** What the last entry of a log says. */
+/** What the end of a log says. */
 export interface Tail {
   readonly offset: string;
   readonly contentType: string;
@@ -30,6 +32,8 @@ export interface Tail {
   /** Whether later entries may be lost, as after a restore. */
   readonly mayBeCut: boolean;
   readonly saved: Saved | undefined;
+  /** The SHA-256 of the log's document as one update, if `onLoadDocument` has given exactly that. */
+  readonly stateHash: string | undefined;
 }
 
 /** A tail that was read before a load has had its turn. */
@@ -45,19 +49,21 @@ export function isUnsaved(tail: Tail | undefined): tail is Tail {
 
 /** Resolves with undefined if there is no log. */
 export async function tailOf(store: Pick<LogStore, "read">, name: string): Promise<Tail | undefined> {
-  const { info, entries: [entry], eraFloor = 0 } = await store.read(name, LAST_ENTRY);
+  const { info, entries, eraFloor = 0 } = await store.read(name, LAST_ENTRIES);
   if (info === undefined) return undefined;
   demandKnownFormat(name, info);
-  const record = entry && new Assembler().take(entry, "");
+  const [record, previous] = entries.map((entry) => new Assembler().take(entry, "")).reverse();
+  const saved = record && savedIn(record);
   const isErased = record?.kind === KINDS.erased;
   return {
     offset: info.lastOffset,
     contentType: info.contentType,
     bytes: info.bytes,
-    isEmpty: entry === undefined || isErased,
+    isEmpty: entries.length === 0 || isErased,
     isErased,
     mayBeCut: eraOf(info.lastOffset) < eraFloor,
-    saved: record && savedIn(record),
+    saved,
+    stateHash: saved && previous && stateHashIn(previous),
   };
 }
 

@@ -7,7 +7,7 @@
 import type { Bytes } from "../../lib/bytes.ts";
 import { concatBytes, hex, unhex } from "../../lib/bytes.ts";
 import { ByteReader, ByteWriter } from "../../lib/codec/varint.ts";
-import { countOf } from "../../lib/offset.ts";
+import { countOf, nextOffset } from "../../lib/offset.ts";
 import { cutRecord, entryOfPiece, isLastPiece, Joiner, readPiece } from "../../store/log/records.ts";
 import type { StoredEntry } from "../../store/log/store.ts";
 
@@ -27,7 +27,9 @@ export const KINDS = {
   snapshot: 2,
   /**
    * The count of the offset up to which the application has stored the log. `SAVED_VERSION` may follow, with a byte that
-   * is 1 for a closed document, and perhaps a digest. Release 0.5 reads only the count.
+   * is 1 for a closed document, and perhaps a digest. Or else `HASH_VERSION` may follow, with a `Tail.stateHash`. That
+   * is a record of its own before the one with the digest, which has no room for more. A release reads only the count
+   * of a version that it does not know.
    */
   saved: 3,
   /** Nothing. The only entry of an erased document. */
@@ -40,6 +42,7 @@ const HEAD_BYTES_MAX = 24;
 /** No authors, and no deletions. Yjs reads no further, so release 0.6 ignores a stamp. */
 const EMPTY_UPDATE = Uint8Array.of(0, 0);
 const SAVED_VERSION = 2;
+const HASH_VERSION = 3;
 const REPLACEMENT = /\.r\w+$/;
 const WHAT = "an entry of a document";
 
@@ -112,24 +115,39 @@ function partsOf({ kind, body }: LogRecord): Uint8Array[] {
   return updates;
 }
 
-export function savedUpTo(offset: string, saved?: Saved): Bytes {
+export function savedUpTo(offset: string, details: Uint8Array = new Uint8Array()): Bytes {
   const body = new ByteWriter();
   body.varint(countOf(offset));
-  if (saved !== undefined) {
-    body.byte(SAVED_VERSION);
-    body.byte(saved.isClosed ? 1 : 0);
-    body.rest(unhex(saved.digest ?? ""));
-  }
+  body.rest(details);
   return body.take();
 }
 
+/** Returns the entries of one append that notes the state of a log which ends at `offset`. */
+export function entriesOfNote(offset: string, { isClosed, digest }: Saved, stateHash?: string): Bytes[] {
+  const entriesOf = (after: string, head: number[], hash = ""): Bytes[] =>
+    piecesOf(KINDS.saved, 0, savedUpTo(after, Uint8Array.of(...head, ...unhex(hash))), Infinity);
+  const head = [SAVED_VERSION, isClosed ? 1 : 0];
+  if (stateHash === undefined) return entriesOf(offset, head, digest);
+  return [...entriesOf(offset, [HASH_VERSION], stateHash), ...entriesOf(nextOffset(offset), head, digest)];
+}
+
 /** Returns undefined unless the application has stored all entries before this record. */
-export function savedIn({ kind, body, offset }: LogRecord): Saved | undefined {
+export function savedIn(record: LogRecord): Saved | undefined {
+  const details = detailsIn(record);
+  if (details === undefined) return undefined;
+  if (details[0] !== SAVED_VERSION) return { isClosed: false, digest: undefined };
+  return { isClosed: details[1] === 1, digest: details.length > 2 ? hex(details.subarray(2)) : undefined };
+}
+
+export function stateHashIn(record: LogRecord): string | undefined {
+  const details = detailsIn(record);
+  return details?.[0] === HASH_VERSION ? hex(details.subarray(1)) : undefined;
+}
+
+/** Returns what follows the count of a `saved` record, unless another entry has come before it. */
+function detailsIn({ kind, body, offset }: LogRecord): Uint8Array | undefined {
   const reader = new ByteReader(body, WHAT);
-  if (kind !== KINDS.saved || reader.varint() !== countOf(offset) - 1) return undefined;
-  if (reader.done || reader.byte() !== SAVED_VERSION) return { isClosed: false, digest: undefined };
-  const isClosed = reader.byte() === 1;
-  return { isClosed, digest: reader.done ? undefined : hex(reader.rest()) };
+  return kind === KINDS.saved && reader.varint() === countOf(offset) - 1 ? reader.rest() : undefined;
 }
 
 /** Joins the pieces of one log. */

@@ -35,6 +35,7 @@ export class Writer {
   /** One object, which the stores encode once. */
   #settings: LogSettings | undefined;
   #last: Promise<unknown> = Promise.resolve();
+  #unwrittenRecords = 0;
 
   constructor(context: Context, author: Author) {
     this.#context = context;
@@ -48,12 +49,19 @@ export class Writer {
     return signal.aborted ? Promise.reject(signal.reason) : this.#last;
   }
 
+  /** Whether the store has all updates that were added. */
+  get isUpToDate(): boolean {
+    return this.#unwrittenRecords === 0;
+  }
+
   add(update: Uint8Array): void {
     if (this.#updates.push(update) > 1) return;
+    this.#unwrittenRecords++;
     void this.#inTurn(async () => {
       if (!this.#mayGrow) await this.#insist(() => this.#demandRoom());
       const body = bodyOf(this.#updates.splice(0), await this.#author.lastEditor.stampIfNew());
       while (await this.#write(KINDS.updates, body) === undefined);
+      this.#unwrittenRecords--;
     });
   }
 

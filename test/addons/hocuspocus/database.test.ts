@@ -211,6 +211,127 @@ describe("a change in the database", () => {
   });
 });
 
+describe("a closed document whose row has Yjs's bytes", () => {
+  /** Resolves with what the page showed, and how often `onLoadDocument` ran. */
+  async function countedVisit(site, node) {
+    let loads = 0;
+    site.before.load = () => void loads++;
+    return [await visit(site, "", node), loads];
+  }
+
+  /** Makes the next read of the log from its start wait for `first`. */
+  function beforeNextRead({ cluster: { node: { logs: { store } } } }, first) {
+    const read = store.read.bind(store);
+    store.read = async (name, query) => {
+      if (name === "./documents/plan" && query.direction === "forward") {
+        store.read = read;
+        await first();
+      }
+      return await read(name, query);
+    };
+  }
+
+  test("opens with one call of the hook on any node, also after edits and deletions", async () => {
+    await using site = await startVirtual(2, { template: "milk;" });
+    const [a, b] = site.nodes;
+    await visit(site, "eggs;");
+    expect([await countedVisit(site, b), await countedVisit(site, a)]).toEqual([
+      ["milk;eggs;", 1],
+      ["milk;eggs;", 1],
+    ]);
+    await b.all.edit("plan", (doc) => doc.getText("text").delete(0, 5));
+    await site.unloaded();
+    expect(await countedVisit(site, a)).toEqual(["eggs;", 1]);
+    expect((await a.all.read("plan")).getText("text").toString()).toBe("eggs;");
+  });
+
+  test("gives way to a row with other text of the same author and length", async () => {
+    await using site = await startVirtual(1);
+    const rowOf = (text) => {
+      const doc = Object.assign(new Y.Doc(), { clientID: 1 });
+      doc.getText("text").insert(0, text);
+      return Y.encodeStateAsUpdate(doc);
+    };
+    site.database.set("plan", rowOf("100"));
+    await visit(site);
+    site.database.set("plan", rowOf("900"));
+    expect([await visit(site), textOf(await site.nodes[0].all.replaced("plan"))]).toEqual(["900", "100"]);
+  });
+
+  test("keeps its history if the row gets the same text from another author", async () => {
+    await using site = await startVirtual(1);
+    const ann = site.page(site.nodes[0], "plan");
+    ann.type("one");
+    await ann.saved();
+    ann.provider.destroy();
+    await site.unloaded();
+    site.database.set("plan", Y.encodeStateAsUpdate(built("one")));
+    const [[, firstLoads], [, laterLoads]] = [await countedVisit(site), await countedVisit(site)];
+    expect(laterLoads).toBeLessThan(firstLoads);
+    site.page(site.nodes[0], "plan", { doc: ann.doc }).type(" two");
+    await site.stored("plan", "one two");
+  });
+
+  test("gets an edit that another node makes during the load", async () => {
+    await using site = await startVirtual(2);
+    const [a, b] = site.nodes;
+    await visit(site, "one");
+    site.before.store = () => sleep(500);
+    beforeNextRead(a, () => b.all.edit("plan", (doc) => doc.getText("text").insert(3, " two")));
+    expect(await visit(site)).toBe("one two");
+  });
+
+  test("fills its log again if that expires during the load", async () => {
+    await using site = await startVirtual(1, { hooks: { debounce: 60_000, maxDebounce: 60_000 } });
+    const [a] = site.nodes;
+    await visit(site, "one");
+    beforeNextRead(a, () => site.store.write("./documents/plan", { kind: "delete" }));
+    const ann = site.page(a, "plan");
+    await ann.shows("one");
+    ann.type(" two");
+    await ann.saved();
+    expect((await a.all.read("plan")).getText("text").toString()).toBe("one two");
+  });
+
+  test("keeps what a hook writes after it has returned", async () => {
+    await using site = await startVirtual(1);
+    const [{ all, hocuspocus }] = site.nodes;
+    await visit(site, "one");
+    const writeLater = async (document) => {
+      for (let turns = 0; turns < 100; turns++) await undefined;
+      if (!document.isDestroyed) document.getMap("meta").set("isSeen", true);
+    };
+    hocuspocus.configuration.extensions.push({ onLoadDocument: ({ document }) => void writeLater(document) });
+    await site.page(site.nodes[0], "plan").shows("one");
+    expect((await all.read("plan")).getMap("meta").toJSON()).toEqual({ isSeen: true });
+  });
+
+  test("still knows its last editor", async () => {
+    await using site = await startVirtual(1);
+    const [a] = site.nodes;
+    await visit(site, "one");
+    await site.page(a, "plan", { token: "read" }).shows("one");
+    await a.all.edit("plan", (doc) => doc.getText("text").insert(3, " two"));
+    await site.stored("plan", "one two");
+    expect(site.saves.at(-1)).toEqual({ token: "write" });
+  });
+
+  test("refuses content that was erased before, if a page brings that after its sync", async () => {
+    await using site = await startVirtual(1);
+    const [a] = site.nodes;
+    await visit(site, "secret");
+    const erased = site.database.get("plan");
+    site.database.clear();
+    await a.all.erase("plan");
+    await visit(site, "new");
+    const ann = site.page(a, "plan");
+    await ann.shows("new");
+    Y.applyUpdate(ann.doc, erased);
+    await until("the refusal", () => ann.ends.length > 0);
+    expect(ann.ends[0]).toBe("document-erased");
+  });
+});
+
 describe("the log wins", () => {
   test("over a template that has changed", async () => {
     let template = "Hi";

@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
 import { readFileSync } from "node:fs";
 import * as Y from "yjs";
-import { DATABASES, textOf } from "./hooks.ts";
+import { built, DATABASES, textOf } from "./hooks.ts";
 import { startVirtual } from "./virtual_site.ts";
 import { enterVirtualTime, until } from "./virtual_time.ts";
 
@@ -64,6 +64,22 @@ test("a stored stamp still gives its context, and stored authors still refuse th
   copy.type("secret");
   await until("the refusal", () => copy.ends.length > 0);
   expect(copy.ends).toEqual(["document-erased"]);
+});
+
+/** "same" and "changed" were closed with the hash of `ROW`, which has "Hi ü" by the author 7. */
+const WITH_HASHES = new URL("./fixtures/documents-4.backup", import.meta.url);
+const ROW = Uint8Array.of(1, 1, 7, 0, 4, 1, 4, 116, 101, 120, 116, 5, 72, 105, 32, 195, 188, 0);
+
+test("a stored hash still matches its row, and still gives way to another", async () => {
+  await using site = await startVirtual(1);
+  const [a] = site.nodes, loads = [];
+  site.before.load = (name) => void loads.push(name);
+  site.database.set("same", ROW).set("changed", Y.encodeStateAsUpdate(built("new")));
+  await a.cluster.restore(new Blob([readFileSync(WITH_HASHES)]).stream());
+  await site.page(a, "same").shows("Hi ü");
+  expect(loads).toEqual(["same"]);
+  await site.page(a, "changed").shows("new");
+  expect(textOf(await a.all.replaced("changed"))).toBe("Hi ü");
 });
 
 test("a document of a later format stays as it is, and the log names the remedy", async () => {
