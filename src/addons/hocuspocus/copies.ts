@@ -61,6 +61,8 @@ export class Copies implements Keeper {
   /** Those that have not ended. */
   readonly #open = new Set<Copy>();
   readonly #relays = new WeakMap<Document, Relay>();
+  /** By the `connectionConfig` of a sign-in. */
+  readonly #earlyTails = new WeakMap<object, Promise<EarlyTail | undefined>>();
 
   constructor(context: Context) {
     const { cluster } = context;
@@ -155,8 +157,22 @@ export class Copies implements Keeper {
     });
   }
 
+  /** Begins the first read of the load that a sign-in will cause, so that it shares a round trip with the gate's. */
+  readAhead(name: string, connectionConfig: object): void {
+    checkName(name);
+    const { hocuspocus } = this.#context;
+    if (hocuspocus.documents.has(name) || hocuspocus.isLoading(name)) return;
+    this.#earlyTails.set(connectionConfig, this.#readTail(name));
+  }
+
+  /** Resolves with undefined if the store fails. */
+  #readTail(name: string): Promise<EarlyTail | undefined> {
+    const { clock, logs } = this.#context.cluster.node;
+    return tailOf(logs.store, PREFIX + name).then((tail) => ({ tail, readAt: clock.now() }), () => undefined);
+  }
+
   async #load(payload: LoadPayload, run: RunHooks): Promise<void> {
-    const { clock, consumers, logs, tally } = this.#context.cluster.node;
+    const { clock, consumers, tally } = this.#context.cluster.node;
     const { document, documentName: name } = payload;
     checkName(name);
     const flaw = flawOf(document);
@@ -174,10 +190,8 @@ export class Copies implements Keeper {
     const copy = new Copy(this.#context, this.database, document, probe, holder, payload.context);
     const relaying = relay(this.#context, copy);
     this.#copies.set(document, copy);
-    const early = await tailOf(logs.store, PREFIX + name).then(
-      (tail): EarlyTail => ({ tail, readAt: clock.now() }),
-      () => undefined,
-    );
+    const early = await (this.#earlyTails.get(payload.connectionConfig) ?? this.#readTail(name));
+    this.#earlyTails.delete(payload.connectionConfig);
     const load = async (): Promise<void> => {
       try {
         await copy.load(() => run().catch(pass), early);

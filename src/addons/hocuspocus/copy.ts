@@ -18,7 +18,7 @@ import { contextOf, LOAD_AGAIN, LOAD_WITHOUT_HOOK, localOrigin, REMOTE } from ".
 import { LastEditor } from "./last_editor.ts";
 import { underLease } from "./lease.ts";
 import { optionsOf } from "./probe.ts";
-import { type EarlyTail, Reader, type Tail } from "./reader.ts";
+import { type EarlyTail, Reader, type Tail, tailOf } from "./reader.ts";
 import {
   bodyOf,
   CONTENT_TYPE,
@@ -40,6 +40,8 @@ export const SLACK_BYTES = 65_536;
 const APPEND_MS = 5_000;
 /** After this much silence, in ms, a copy makes sure that it has missed nothing. */
 const SILENCE_MS = 15_000;
+/** A load whose tail is older, in ms, reads it again: the document may have been closed or erased. */
+const TAIL_AGE_MS = 50;
 
 /** After a save, a document must rest so many times as long as it takes to load, before it is compared. */
 const COMPARE_PAUSE_FACTOR = 30;
@@ -132,21 +134,30 @@ export class Copy {
 
   /** `runHooks` runs the application's `onLoadDocument`. May reject with `LOAD_AGAIN` or `LOAD_WITHOUT_HOOK`. */
   async load(runHooks: () => Promise<unknown>, early: EarlyTail | undefined): Promise<void> {
-    const { clock } = this.#context.cluster.node;
-    const hashed = await patiently(clock, async () => {
-      const tail = await this.#database.tailToCompare(this.name, early);
-      if (tail?.stateHash !== undefined && !this.hasOtherRow) return tail;
-      this.writer.contentType = tail && await this.#database.yieldToChange(this.name, tail, this.probe);
+    const { clock, logs } = this.#context.cluster.node;
+    const tail = await patiently(clock, async () => {
+      const isRecent = early !== undefined && clock.now() - early.readAt <= TAIL_AGE_MS;
+      const tail = isRecent ? early.tail : await tailOf(logs.store, PREFIX + this.name);
+      this.writer.contentType = tail === undefined || this.#expectsRow(tail)
+        ? tail?.contentType ?? CONTENT_TYPE
+        : await this.#database.yieldToChange(this.name, tail, this.probe);
+      return tail;
     });
-    await (hashed === undefined ? this.#loadFromLog(runHooks) : this.#loadFromRow(runHooks, hashed));
+    if (tail === undefined) await this.#fill(runHooks);
+    else if (this.#expectsRow(tail)) await this.#loadFromRow(runHooks, tail);
+    else await this.#loadFromLog(runHooks);
     void this.#follow();
+  }
+
+  /** Whether the hook probably gives all of the log. */
+  #expectsRow({ stateHash }: Tail): boolean {
+    return stateHash !== undefined && this.#database.isComparable && !this.hasOtherRow;
   }
 
   /** Runs the hook on the empty document, and applies only the records after `tail`, which has a `stateHash`. */
   async #loadFromRow(runHooks: () => Promise<unknown>, tail: Tail): Promise<void> {
     const { document, signal } = this;
     const reader = this.#newReader();
-    this.writer.contentType = tail.contentType;
     const [later] = await Promise.all([
       this.#recordsAfter(tail, reader),
       this.#runLoadHooks(runHooks),
@@ -182,12 +193,21 @@ export class Copy {
 
   /** Applies the log, runs the hook, and appends what that has added. */
   async #loadFromLog(runHooks: () => Promise<unknown>): Promise<void> {
-    const { clock } = this.#context.cluster.node;
-    const read = (): Promise<unknown> => patiently(clock, () => this.catchUp());
-    await read();
+    await this.#readLog();
     await this.#findErasedAuthors();
-    const complete = (): Promise<void> => this.#complete(runHooks);
-    await (this.#isEmpty ? underLease(this.#context, this.name, () => read().then(complete)) : complete());
+    await (this.#isEmpty ? this.#fill(runHooks) : this.#complete(runHooks));
+  }
+
+  /** Loads a log that was empty or missing, one node at a time. Does not wait for the release of the lease. */
+  #fill(runHooks: () => Promise<unknown>): Promise<void> {
+    return new Promise((resolve, reject) => {
+      const fill = (): Promise<void> => this.#readLog().then(() => this.#complete(runHooks)).then(resolve);
+      underLease(this.#context, this.name, fill).catch(reject);
+    });
+  }
+
+  #readLog(): Promise<unknown> {
+    return patiently(this.#context.cluster.node.clock, () => this.catchUp());
   }
 
   async #findErasedAuthors(): Promise<void> {

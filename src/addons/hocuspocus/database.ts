@@ -9,7 +9,7 @@ import { isOpenElsewhere } from "./audience.ts";
 import { digestOf, sha256, textDigestOf } from "./content.ts";
 import type { Context } from "./context.ts";
 import { underLease } from "./lease.ts";
-import { type EarlyTail, inspectLog, type Tail, tailOf } from "./reader.ts";
+import { inspectLog, type Tail, tailOf } from "./reader.ts";
 import {
   bodyOf,
   CONTENT_TYPE,
@@ -24,8 +24,6 @@ import { authorsOf, sharesAuthor } from "./yjs_adapter.ts";
 
 /** How long the content of a replaced document is kept, in ms: a day. */
 export const REPLACED_MS = 86_400_000;
-/** A load that has waited longer for its turn, in ms, reads the tail again: the document may have been closed or erased. */
-const TAIL_AGE_MS = 5;
 
 /** Runs the application's `onLoadDocument` on a new, empty document. `inspect` must read that before its first `await`. */
 export type Probe = <Result>(inspect: (loaded: Doc) => Result | Promise<Result>) => Promise<Result>;
@@ -83,17 +81,9 @@ export class Database {
     });
   }
 
-  /** Resolves with the tail that a load must compare with the database, if there is one. */
-  async tailToCompare(name: string, early: EarlyTail | undefined): Promise<Tail | undefined> {
-    if (!this.isComparable) return undefined;
-    const { clock } = this.#context.cluster.node;
-    const isRecent = early !== undefined && clock.now() - early.readAt <= TAIL_AGE_MS;
-    return isRecent ? early.tail : await tailOf(this.#store, PREFIX + name);
-  }
-
   /** Empties a log if the database has changed behind its back. Resolves with the log's content type afterwards. */
   async yieldToChange(name: string, seen: Tail, probe: Probe): Promise<string | undefined> {
-    const digest = await this.#outdatedDigest(name, seen, probe);
+    const digest = this.isComparable ? await this.#outdatedDigest(name, seen, probe) : undefined;
     if (digest === undefined) return seen.contentType;
     let contentType: string | undefined;
     await underLease(this.#context, name, async () => {

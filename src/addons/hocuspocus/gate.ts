@@ -47,6 +47,7 @@ export class Gate implements Guard {
     const startedAt = this.#context.cluster.node.bans.now();
     const asked = { ...payload, connectionConfig: { ...connectionConfig } };
     return this.#signIn.ask(visitor, asked).then(async (access) => {
+      this.#copies.readAhead(name, connectionConfig);
       await this.#copies.refuseErasedCopy(name, () => visitor.stateVectorFor(name));
       connectionConfig.readOnly = access.isReadOnly;
       addToContext(access.context);
