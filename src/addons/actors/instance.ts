@@ -113,7 +113,7 @@ export class Instance implements Backing {
     this.alarms = new Alarms(context, this);
     this.#intake = new Intake(context, this);
     this.#requests = new Requests(this);
-    this.acquired = this.journal.acquire().catch((thrown: unknown) => {
+    this.acquired = this.journal.acquire(latest?.bytes ?? 0).catch((thrown: unknown) => {
       this.end(thrown);
       return false;
     });

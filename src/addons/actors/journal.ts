@@ -44,6 +44,8 @@ const AFTER_LOSS_MS = 3_600_000;
 const HEAD_BYTES_MAX = 64;
 const NO_BODY: RecordPiece = { index: 0, count: 1, bytes: new Uint8Array() };
 const LAST_ENTRY: Query = { direction: "backward", limit: 1, bytesMax: 1, isFresh: true };
+/** A journal up to this size is read together with its acquisition. A store may answer that read too early. */
+const EARLY_READ_BYTES_MAX = 65_536;
 const SLICE = {
   direction: "forward",
   limit: 2_000,
@@ -145,12 +147,13 @@ export async function latestTenure(context: Context, key: string): Promise<Lates
   return { epoch, run, bytes, version, isReleased: isRelease(run), isEmpty, isErased: run === ERASED };
 }
 
-/** Applies the records up to the acquisition of `own`. */
+/** Applies the records up to the acquisition of `own`. `first` is the first slice, if that was read already. */
 async function replay(
   context: Context,
   key: string,
   own: Tenure | undefined,
   contents: Contents,
+  first?: Slice,
 ): Promise<Replayed> {
   const joiner = new Joiner();
   let tenure: Tenure | undefined;
@@ -158,7 +161,8 @@ async function replay(
   // The store takes a host's append only right behind its previous one. So nothing is missing before this offset.
   let wholeTo: string | undefined;
   for (let offset: string | undefined;;) {
-    const slice = await read(context, key, { ...SLICE, offset });
+    const slice = (offset === undefined ? first : undefined) ??
+      await read(context, key, { ...SLICE, offset });
     const { entries, isCompacted } = slice;
     if (isCompacted && offset !== undefined) return { stop: "compacted", bytes: size };
     if (entries.length === 0) return { stop: "end", bytes: size };
@@ -215,6 +219,9 @@ export class Journal implements Tenure {
   readonly #checksum: number;
   readonly #keepLog: KeepAlive;
   #sequence = 0;
+  /** The end of the log after this instance's latest append. */
+  #lastOffset = "";
+  #earlyRead: Promise<Slice | undefined> | undefined;
   /** That of the latest record. */
   #version: number;
 
@@ -229,15 +236,20 @@ export class Journal implements Tenure {
     this.#keepLog = keepAlive(cluster.node.logs.store, PREFIX + key, clock, { touchedAt: clock.now() });
   }
 
-  /** Resolves with false if another node was first. */
-  acquire(): Promise<boolean> {
+  /** Resolves with false if another node was first. `bytes` is the size of the journal. */
+  acquire(bytes: number): Promise<boolean> {
     // A later acquisition cannot know whether the earlier host has just stored something.
     this.expires = this.epoch === 0;
-    return this.#append(
+    const acquired = this.#append(
       this.#acquisitionFor(this.run),
       settingsFor(this.#version, this.expires),
       this.epoch > 0,
     );
+    // Redis runs both in one call, and in this order.
+    if (bytes <= EARLY_READ_BYTES_MAX) {
+      this.#earlyRead = read(this.#context, this.#key, SLICE).catch(() => undefined);
+    }
+    return acquired;
   }
 
   /** Says that this instance has ended. It must commit nothing afterwards. */
@@ -252,7 +264,10 @@ export class Journal implements Tenure {
 
   /** Applies the records before this instance's acquisition. Resolves with false if the store may have lost some. */
   async load(contents: Contents): Promise<boolean> {
-    const { stop, bytes, mayLack } = await replay(this.#context, this.#key, this, contents);
+    const early = await this.#earlyRead;
+    this.#earlyRead = undefined;
+    const first = early?.info?.lastOffset === this.#lastOffset ? early : undefined;
+    const { stop, bytes, mayLack } = await replay(this.#context, this.#key, this, contents, first);
     if (stop !== "acquisition") throw this.#fenced();
     this.bytes += bytes;
     this.#version = contents.version;
@@ -302,6 +317,7 @@ export class Journal implements Tenure {
     };
     const written = await patiently(clock, write, whenRefused);
     const { outcome, producer: latest } = written;
+    this.#lastOffset = written.offset;
     if (outcome === "full") offsetOfAppend(written, `store the actor ${shown(this.#key)}`);
     if (kind !== KINDS.acquisition) this.bytes += entry.length;
     return outcome === "done" ||
