@@ -50,11 +50,12 @@ export class BaseSite {
     return site;
   }
 
-  async add(more = {}) {
+  /** `release` may have the exports of another release. */
+  async add(more = {}, release = { createCluster, documents }) {
     const { cluster: options, serve: serving, hooks, template, ...rest } = this.#settings,
       { database } = this;
     const warn = (message, fields) => this.warnings.push(`${message} ${JSON.stringify(fields)}`);
-    const cluster = createCluster({
+    const cluster = release.createCluster({
       dev: true,
       logger: { debug() {}, info() {}, warn, error: warn },
       ...this.optionsOfNode(options),
@@ -83,8 +84,8 @@ export class BaseSite {
       },
       ...typeof hooks === "function" ? hooks() : hooks,
     });
-    const all = documents(cluster, hocuspocus, rest);
-    const listener = await this.serve(cluster, {
+    const all = release.documents(cluster, hocuspocus, rest);
+    const listener = await (release.serve ?? this.serve)(cluster, {
       port: 0,
       protocols: [all],
       authenticate: () => ({}),
