@@ -297,6 +297,7 @@ describe("a closed document whose row has Yjs's bytes", () => {
     await using site = await startVirtual(1);
     const [{ all, hocuspocus }] = site.nodes;
     await visit(site, "one");
+    site.before.load = () => sleep(100);
     const writeLater = async (document) => {
       for (let turns = 0; turns < 100; turns++) await undefined;
       if (!document.isDestroyed) document.getMap("meta").set("isSeen", true);
