@@ -34,6 +34,7 @@ export const LONG_TESTS = {
   // --- Installing and starting ---
   "test/house/getting.mixed.test.ts": [],
   "test/house/without_npm.mixed.test.ts": [],
+  "test/house/worker.mixed.test.ts": [],
   "test/processes/start.mixed.test.ts": ["npm start exits with code 0 when all checks"],
   "test/processes/by_hand.mixed.test.ts": [],
   "test/server/node.mixed.test.ts": [

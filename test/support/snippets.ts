@@ -34,6 +34,13 @@ export function readmeSnippet(wanted: string, index: number, page = "README.md")
   return snippet.code;
 }
 
+/** Returns the first code block of `page` that contains `text`. */
+export function snippetWith(page: string, text: string): string {
+  const found = userSnippets().find(({ file, code }) => file === page && code.includes(text));
+  if (found === undefined) throw new Error(`${page} has no code block with ${text}`);
+  return found.code;
+}
+
 /** The functions of the package that the snippets use without importing them. */
 const FUNCTIONS = [
   "acceptor",

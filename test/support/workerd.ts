@@ -5,15 +5,21 @@ import { join } from "node:path";
 import { runChild, startChild } from "./child.ts";
 import { programOf } from "./runtimes.ts";
 
+export interface WorkerOptions {
+  /** Keeps the storage of Durable Objects as SQLite in files. */
+  readonly isOnDisk?: boolean;
+  /** Texts that the worker gets in `env`. */
+  readonly env?: Readonly<Record<string, string>>;
+  /** What esbuild leaves out. The default is Node's modules, which only the package hides from a bundler. */
+  readonly external?: readonly string[];
+}
+
 export interface RunningWorker extends AsyncDisposable {
   readonly url: string;
   readonly pid: number;
   /** The output of workerd so far. */
   readonly output: string;
 }
-
-/** Packages that applications install only when they use a broker. */
-const OPTIONAL_PACKAGES = ["redis", "@redis/client", "@upstash/redis", "@cloudamqp/*"];
 
 /**
  * Pins workerd's behaviour. This date is recent enough for workers to import some Node modules without the
@@ -23,9 +29,9 @@ const COMPATIBILITY_DATE = "2026-11-01";
 
 /**
  * Returns the configuration of workerd for one worker. If the worker exports a class `Room`, it can use that
- * class as a Durable Object through `env.ROOM`. With `isOnDisk`, its storage is SQLite in files.
+ * class as a Durable Object through `env.ROOM`.
  */
-const configOf = (compatibilityDate: string, isOnDisk: boolean): string =>
+const configOf = (compatibilityDate: string, { isOnDisk = false, env = {} }: WorkerOptions): string =>
   `using Workerd = import "/workerd/workerd.capnp";
 const config :Workerd.Config = (
   services = [
@@ -43,7 +49,10 @@ const main :Workerd.Worker = (
   globalOutbound = "network",
   durableObjectNamespaces = [(className = "Room", uniqueKey = "room", enableSql = ${isOnDisk})],
   durableObjectStorage = (${isOnDisk ? 'localDisk = "disk"' : "inMemory = void"}),
-  bindings = [(name = "ROOM", durableObjectNamespace = "Room")],
+  bindings = [
+    (name = "ROOM", durableObjectNamespace = "Room"),
+    ${Object.entries(env).map(([name, text]) => `(name = "${name}", text = "${text}"),`).join(" ")}
+  ],
 );
 `;
 
@@ -51,7 +60,7 @@ const main :Workerd.Worker = (
 export async function startWorker(
   file: string,
   compatibilityDate: string = COMPATIBILITY_DATE,
-  { isOnDisk = false } = {},
+  options: WorkerOptions = {},
 ): Promise<RunningWorker> {
   const folder = mkdtempSync(join(tmpdir(), "flotilla-worker-"));
   const bundled = await runChild(programOf("esbuild"), [
@@ -60,11 +69,11 @@ export async function startWorker(
     "--format=esm",
     "--platform=browser",
     "--conditions=workerd,worker,browser",
-    ...["node:*", ...OPTIONAL_PACKAGES].map((name) => `--external:${name}`),
+    ...(options.external ?? ["node:*"]).map((name) => `--external:${name}`),
     `--outfile=${join(folder, "worker.js")}`,
   ]);
   if (bundled.code !== 0) throw new Error(`esbuild cannot bundle ${file}:\n${bundled.output}`);
-  writeFileSync(join(folder, "config.capnp"), configOf(compatibilityDate, isOnDisk));
+  writeFileSync(join(folder, "config.capnp"), configOf(compatibilityDate, options));
   mkdirSync(join(folder, "objects"));
   const child = startChild(programOf("workerd"), ["serve", "config.capnp", "--control-fd=1"], {
     cwd: folder,

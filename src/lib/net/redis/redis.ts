@@ -59,6 +59,13 @@ export async function loadRedis(): Promise<RedisModule> {
     return await orFromNpm<RedisModule>("redis@^6.0.0")(thrown);
   }
   if (isRecent(redis)) return redis;
+  // The field `browser` of package.json gives such a bundle an empty module, because node-redis needs Node's modules.
+  if ((redis as Partial<RedisModule>).createClient === undefined) {
+    throw new FlotillaError(
+      "unsupported",
+      "cannot connect to Redis over TCP in a bundle for a worker or a browser: use the option nodes, or the HTTP API",
+    );
+  }
   throw new FlotillaError(
     "unsupported",
     'cannot use the installed package redis, because it is older than version 5: run npm install "redis@^6.0.0"',
