@@ -48,7 +48,12 @@ spec:
     spec:
       terminationGracePeriodSeconds: 50 # 8 s of notice, 30 s to move the clients, and 4 s to hand over leadership
       enableServiceLinks: false
-      securityContext: { runAsNonRoot: true, runAsUser: 1000, fsGroup: 1000 }
+      automountServiceAccountToken: false
+      securityContext: # with that of the container, for the Pod Security Standard "restricted"
+        runAsNonRoot: true
+        runAsUser: 1000
+        fsGroup: 1000
+        seccompProfile: { type: RuntimeDefault }
       topologySpreadConstraints:
         - maxSkew: 1
           topologyKey: kubernetes.io/hostname
@@ -58,6 +63,7 @@ spec:
       containers:
         - name: flotilla
           image: registry.example.com/flotilla # built from the Dockerfile
+          securityContext: { allowPrivilegeEscalation: false, capabilities: { drop: [ALL] } }
           ports: [{ name: http, containerPort: 8080 }]
           envFrom: [{ secretRef: { name: flotilla } }]
           env:
