@@ -56,10 +56,17 @@ export function onlyTls(folder: string): { readonly args: readonly string[]; rea
   return { args, caFile: join(folder, "ca-cert") };
 }
 
-/** Returns the arguments that give a server the user of the guide. Log in with `asGuideUser()`. */
-export function guideUser(): string[] {
+/**
+ * Returns the arguments that give a server the user of the guide. By default, that user may not call `INFO`, as with
+ * some providers. Log in with `asGuideUser()`.
+ */
+export function guideUser({ hasInfo = false } = {}): string[] {
   const guide = readFileSync(new URL("../../docs/redis.md", import.meta.url), "utf8");
-  return ["--user", ...(/ACL SETUSER (app .+)/.exec(guide)?.[1] as string).split(" ")];
+  return [
+    "--user",
+    ...(/ACL SETUSER (app .+)/.exec(guide)?.[1] as string).split(" "),
+    ...hasInfo ? [] : ["-info"],
+  ];
 }
 
 export const asGuideUser = (url: string): string => url.replace("//", "//app:password@");

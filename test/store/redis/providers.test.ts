@@ -90,6 +90,13 @@ describe.skipIf(withoutBrokers)("a rented Redis", () => {
   describe.each<[string, (held: AsyncDisposableStack) => Promise<string>]>([
     [
       "with the guide's user",
+      async (held) =>
+        asGuideUser(
+          held.use(await startRedis(undefined, [...guideUser({ hasInfo: true }), ...VOLATILE])).url,
+        ),
+    ],
+    [
+      "with the guide's user, but without INFO",
       async (held) => asGuideUser(held.use(await startRedis(undefined, [...guideUser(), ...VOLATILE])).url),
     ],
     [
