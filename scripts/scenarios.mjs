@@ -62,9 +62,13 @@ export const scenarios = {
     claim:
       "Chromium drives the examples for Next.js, SvelteKit and Nuxt with the packed package: in development through a hot reload " +
       "and a restart, and built, on two replicas with Redis, through a SIGTERM. No message is missed or doubled. " +
-      "The guide's programs for Hono, Elysia and Bun.serve run as they are.",
+      "The guide's programs for Hono, Elysia and Bun.serve run as they are, and under PM2 its clients move in a reload.",
     usage: "It installs the last commit's package and the frameworks, so it needs the npm registry.",
-    files: ["test/frameworks/guide.verify.ts", "test/frameworks/examples.verify.ts"],
+    files: [
+      "test/frameworks/guide.verify.ts",
+      "test/frameworks/examples.verify.ts",
+      "test/frameworks/cores.verify.ts",
+    ],
   },
   clients: {
     claim:
