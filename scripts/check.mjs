@@ -36,7 +36,7 @@ const DOCUMENTS = [
   "tsconfig.json",
 ];
 
-const RULES = ["./test/house/imports.test.ts", "./test/house/source.test.ts"];
+const RULES = ["./test/house/imports.test.ts", "./test/house/source.test.ts", "./test/house/manual.test.ts"];
 
 const CONSOLE = "scripts/console_page.mjs";
 const REFERENCE = "scripts/reference/main.mjs";

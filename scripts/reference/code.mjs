@@ -41,8 +41,18 @@ export function bytes(value) {
   return `${count(value / size)} ${unit}`;
 }
 
+/** Writes a duration as people say it, such as "a day", "10 minutes" or "1.5 s". */
 export function time(ms) {
-  return ms % 1_000 === 0 ? `${count(ms / 1_000)} s` : `${count(ms)} ms`;
+  for (
+    const [one, many, unit] of [["a day", "days", 86_400_000], ["an hour", "hours", 3_600_000], [
+      "a minute",
+      "minutes",
+      60_000,
+    ]]
+  ) {
+    if (ms >= unit && ms % unit === 0) return ms === unit ? one : `${count(ms / unit)} ${many}`;
+  }
+  return ms >= 1_000 && ms % 100 === 0 ? `${count(ms / 1_000)} s` : `${count(ms)} ms`;
 }
 
 export function percent(share) {

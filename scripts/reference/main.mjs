@@ -18,6 +18,7 @@ import { metricsPage } from "./metrics.mjs";
 import { optionsPage } from "./options.mjs";
 import { linksOutOfPackage } from "./packed.mjs";
 import { wrongQuotes } from "./quotes.mjs";
+import { routesPage } from "./routes.mjs";
 
 const HEADER =
   "<!-- deno-fmt-ignore-file -->\n<!-- `npm run format` writes this page: see scripts/reference. -->\n\n";
@@ -33,6 +34,7 @@ const pages = {
   })),
   "docs/limits.md": limitsPage(),
   "docs/metrics.md": metricsPage(),
+  "docs/api/http.md": routesPage(),
   "llms.txt": llmsText(problems),
   "docs/openapi.json": `${JSON.stringify(openApiDocument("http://127.0.0.1:8080"), null, 2)}\n`,
 };

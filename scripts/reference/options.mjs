@@ -172,7 +172,8 @@ export function optionsPage(surface, problems) {
           `the doc comment of ${name} has the default "${byDefault}", but the code has ${expected}`,
         );
       }
-      return [`\`${name}\``, withLinks(meaning, ""), byDefault];
+      // Of "86,400,000 (a day)", a reader needs only the words.
+      return [`\`${name}\``, withLinks(meaning, ""), byDefault.replace(/^\d+(?:,\d{3}){2,} \((.+)\)$/, "$1")];
     });
     return `## ${heading}\n\n${
       groups === undefined ? table(COLUMNS, rows) : grouped(rows, groups, problems)

@@ -4,7 +4,10 @@ import { filesUnder, textOf } from "../../test/support/source.ts";
 import { beginsWith, bytes, constant, percent, time } from "./code.mjs";
 import { LEDGER_SHARE, LIMITS } from "./limits.mjs";
 
-const codesIn = (file) => [...textOf(file).matchAll(/^ +\| "([\w-]+)"/gm)].map(([, code]) => code);
+/** The API reference has the reasons of errors, with their comments. */
+const withoutReasons = (source) => source.replace(/^export type ErrorReason =[^]*?";$/m, "");
+const codesIn = (file) =>
+  [...withoutReasons(textOf(file)).matchAll(/^ +\| "([\w-]+)"/gm)].map(([, code]) => code);
 const OUTCOMES = codesIn("src/lib/outcome.ts");
 
 /** Texts that a page must contain. A default in the form "`peerTimeoutMs` (5 s)" is checked without a row here. */

@@ -82,9 +82,12 @@ export function knownErrorCode(code: string): ErrorCode {
 
 /** Tells some errors with the same code apart. Most errors have none, and a later release may add more. */
 export type ErrorReason =
-  /** `unauthorized`: the credentials have expired, and new ones may be accepted. */
+  /** `unauthorized`: the credentials have expired. If `authenticate` throws this, the SDK fetches a new token. */
   | "expired"
-  /** The SDK's client has ended, and sends nothing more. The message has the code and the reason of its close. */
+  /**
+   * The SDK's client has ended, and sends nothing more. The message has the code and the reason of its close. The
+   * error's code is `unauthorized` after 4001, `closed` for a request that was not sent, and otherwise `node-lost`.
+   */
   | "client-ended"
   /** `not-found`: the node's HTTP API has no such route. */
   | "unknown-route"

@@ -197,7 +197,7 @@ export interface Lease extends AsyncDisposable {
 }
 
 export interface LeaseOptions extends WaitOptions {
-  /** How long the lease lasts after its grant or latest renewal, in ms: 100 to 86,400,000 (one day). */
+  /** How long the lease lasts after its grant or latest renewal, in milliseconds: from 100 ms to a day. */
   readonly ttlMs: number;
   /**
    * Identifies the holder. If the holder already has the lease, `acquireLease()` renews the lease and returns

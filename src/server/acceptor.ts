@@ -61,6 +61,16 @@ export interface Handshake {
  * `{ url: request.url, headers: new Headers(request.headers) }` before that call, and pass this object instead
  * of the request.
  *
+ * It has these limitations:
+ *
+ * - With `dev`, it does not check that the client is on this machine.
+ * - It cannot renew credentials. At `expiresAt`, the connection closes, and the SDK reconnects.
+ * - It cannot see unfinished messages. Limit clients and messages in your own server, for example with
+ *   `maxPayload` of `ws`. With `Deno.serve`, use `idleTimeout` instead of `heartbeatTimeoutMs`.
+ * - It sends messages uncompressed, and to a socket of `ws` one write each. If you also call `send` of such a
+ *   socket, pass `{ compress: false }`, or a client that has lost its network can stay connected.
+ * - If you close a socket yourself, its waiting messages are lost. Use `cluster.closeConnection`.
+ *
  * @example
  * ```ts
  * const accept = acceptor(cluster, { onMessage });

@@ -353,7 +353,7 @@ import("flotilla/client").then((client) => console.log(client.FlotillaError === 
     }, TEST_TIMEOUT_MS);
 
     test("nodes that are wired by hand reach a registered socket, and elect one leader", async () => {
-      expect(await outputOf(readmeSnippet("js", 1, "docs/routing.md"))).toBe(
+      expect(await outputOf(readmeSnippet("js", 0, "examples/recipes/by_hand.md"))).toBe(
         "alice got: hello\nleaders: 1\n",
       );
     }, TEST_TIMEOUT_MS);

@@ -128,10 +128,10 @@ describe("packages", () => {
   });
 });
 
-test("the `browser` field of package.json names only existing modules", () => {
-  const sources = Object.keys(manifest.browser).map((file) =>
-    file.replace("./dist/", "").replace(/\.js$/, ".ts")
-  );
+test("the `browser` field of package.json names only existing modules, and peer dependencies", () => {
+  const sources = Object.keys(manifest.browser).filter((name) => !(name in manifest.peerDependencies)).map((
+    file,
+  ) => file.replace("./dist/", "").replace(/\.js$/, ".ts"));
   expect(sources.filter((file) => !exists(file))).toEqual([]);
 });
 

@@ -95,7 +95,9 @@ test("the documentation only links to files and headings that exist", () => {
   const places = ["README", "SECURITY", "ARCHITECTURE", "CONTRIBUTING", "CHANGELOG"].map((name) =>
     `${name}.md`
   );
-  const links = filesUnder([...places, "docs", "src", "transports", "test", "bench"], [".md"]).flatMap((
+  const links = filesUnder([...places, "docs", "src", "transports", "test", "bench", "examples/recipes"], [
+    ".md",
+  ]).flatMap((
     from,
   ) => [...textOf(from).matchAll(/\]\(([^)\s]+)\)/g)].map(([, link = ""]) => ({ from, link })));
   expect(links.length).toBeGreaterThan(50);

@@ -22,10 +22,10 @@ describe("a cluster without createCluster (examples/by_hand.ts)", () => {
   );
 });
 
-describe.skipIf(withoutBrokers)("the wiring by hand of docs/routing.md, with engine", () => {
+describe.skipIf(withoutBrokers)("the wiring by hand of examples/recipes, with engine", () => {
   test.each([...RUNTIMES])("reaches a registered socket and elects one leader on %s", async (runtime) => {
     await using redis = await startRedis();
-    const program = readmeSnippet("js", 1, "docs/routing.md")
+    const program = readmeSnippet("js", 0, "examples/recipes/by_hand.md")
       .replace("...settings,", `nodeId: settings.nodeId, engine: "${redis.url}",`)
       .replace('"flotilla"', '"../mod.ts"')
       .replace('"flotilla/parts"', '"../src/parts.ts"')

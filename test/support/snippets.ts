@@ -13,17 +13,18 @@ export interface Snippet {
 
 /** Returns all code blocks in the user documentation. */
 export function userSnippets(): Snippet[] {
-  return filesUnder(["README.md", "SECURITY.md", "docs"], [".md"]).flatMap((file) => {
-    const text = textOf(file);
-    return [...text.matchAll(/^```(\w+)\n(.*?)^```$/gms)].map((
-      { index, 1: language = "", 2: code = "" },
-    ) => ({
-      file,
-      language,
-      line: text.slice(0, index).split("\n").length + 1,
-      code,
-    }));
-  });
+  return filesUnder(["README.md", "SECURITY.md", "docs", "examples/recipes", "src/addons/query"], [".md"])
+    .flatMap((file) => {
+      const text = textOf(file);
+      return [...text.matchAll(/^```(\w+)\n(.*?)^```$/gms)].map((
+        { index, 1: language = "", 2: code = "" },
+      ) => ({
+        file,
+        language,
+        line: text.slice(0, index).split("\n").length + 1,
+        code,
+      }));
+    });
 }
 
 /** Returns the code block of `page` at zero-based `index`, counting only blocks in the language `wanted`. */

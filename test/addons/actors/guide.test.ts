@@ -1,4 +1,4 @@
-/** Runs the two programs of docs/actors.md. */
+/** Runs the two actors of examples/recipes, to which docs/actors.md leads. */
 import { describe, expect, test } from "bun:test";
 import { mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { silentLogger } from "../../../mod.ts";
@@ -11,7 +11,7 @@ import { until } from "../../support/until.ts";
 /** Imports the program that exports the class `name`. `given` has what it does not define, or imports from tldraw. */
 async function programWith(name, given) {
   const { code } = userSnippets().find(({ file, code }) =>
-    file === "docs/actors.md" && code.includes(`export class ${name} `)
+    file.startsWith("examples/recipes/") && code.includes(`export class ${name} `)
   );
   const program = code.replace(/^import .*"@tldraw.*$/m, "").replace(
     /"flotilla\/(\w+)"/g,

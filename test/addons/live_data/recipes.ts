@@ -2,10 +2,12 @@ import { mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { ROOT } from "../../support/runtimes.ts";
 import { userSnippets } from "../../support/snippets.ts";
 
-/** Imports the program of docs/live-data.md that exports the function `name`, and returns that. */
+const PAGES = ["examples/recipes/trpc.md", "examples/recipes/graphql.md"];
+
+/** Imports the program of these pages that exports the function `name`, and returns that. */
 export async function recipe(name) {
   const { code } = userSnippets().find((each) =>
-    each.file === "docs/live-data.md" && each.code.includes(`export function ${name}(`)
+    PAGES.includes(each.file) && each.code.includes(`export function ${name}(`)
   );
   const file = `${ROOT}/.cache/recipe-${crypto.randomUUID()}.ts`;
   mkdirSync(`${ROOT}/.cache`, { recursive: true });

@@ -1,5 +1,5 @@
 /**
- * The whole way from a commit to a page, with the programs of docs/live-data.md, while replicas and the database come and
+ * The whole way from a commit to a page, with the programs of examples/recipes, while replicas and the database come and
  * go. FLOTILLA_SEEDS=FIRST-LAST runs other seeds.
  */
 import { expect, test } from "bun:test";
