@@ -9,6 +9,7 @@ import { join } from "node:path";
 import process from "node:process";
 import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
+import { runtimes } from "../scripts/install.mjs";
 
 export interface Nodes {
   /** The port of the load balancer. */
@@ -65,7 +66,7 @@ export async function createNodes(
 
   const start = (port: number): Promise<void> =>
     new Promise((resolve, reject) => {
-      const child = spawn(pathOf("../node_modules/.bin/bun"), ["--no-orphans", server], {
+      const child = spawn(runtimes.bun.command, ["--no-orphans", server], {
         env: { ...process.env, PORT: `${port}`, PORTS: ports.join(" "), PAGE, DATA_DIR, ...secrets },
         stdio: ["ignore", "pipe", "inherit"],
       });

@@ -9,6 +9,7 @@ import process from "node:process";
 import { Readable } from "node:stream";
 import { fileURLToPath } from "node:url";
 import type { ClusterView, Member, Outcome, Published } from "../mod.ts";
+import { runtimes } from "../scripts/install.mjs";
 
 export type Runtime = "deno" | "bun" | "node";
 export const RUNTIMES: readonly Runtime[] = ["bun", "deno", "node"];
@@ -74,7 +75,7 @@ export class DemoNode {
     ];
     // With the user's settings, the node could demand an API token, or join the user's real cluster.
     const env = Object.entries(process.env).filter(([variable]) => !variable.startsWith("FLOTILLA_"));
-    const child = spawn(here(`../node_modules/.bin/${name}`), [...before, here(program), ...flags], {
+    const child = spawn(runtimes[name].command, [...before, here(program), ...flags], {
       stdio: ["ignore", "pipe", "pipe"],
       env: { ...Object.fromEntries(env), ...(blocked === undefined ? {} : { BLOCKED_NODE: blocked }) },
     });
@@ -125,14 +126,14 @@ export class DemoNode {
   }
 
   /**
-   * Shuts the node down with a signal, as a deployment does. Resolves with the output of the node during the
-   * shutdown.
+   * Shuts the node down, as a deployment does. It uses the HTTP API, because on Windows each signal kills at once.
+   * Resolves with the output of the node during the shutdown.
    */
   async leave(): Promise<string> {
     const ended = new Promise((resolve) => this.#process.once("exit", resolve));
     let output = "";
     this.#process.stdout?.on("data", (text) => output += String(text));
-    this.#process.kill("SIGTERM");
+    await this.#request("/api/shutdown", { method: "POST" });
     await ended;
     return output.trim();
   }

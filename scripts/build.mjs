@@ -9,19 +9,19 @@
  *   exported file loads prelude.js and then its module. Most of the code is in dist/chunks/: see bundle.mjs.
  * - dist/client.js: the client for browsers, in one minified file without imports. Node, Deno and Bun load the
  *   client from the chunks instead, so that stack traces are readable.
- * - dist/cjs/: the separate modules as CommonJS, for tools that cannot `require` an ES module, such as Jest.
+ * - dist/cjs/: the same files as CommonJS, for tools that cannot `require` an ES module, such as Jest.
  * - dist/bin.js: the command `flotilla`.
  * - entry/*.js: see entry/README.md.
  */
 import { execFileSync } from "node:child_process";
 import { cpSync, existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { dirname, join } from "node:path";
+import { dirname, join, relative } from "node:path";
 import process from "node:process";
 import { bundle } from "./bundle.mjs";
 import { install, root, run } from "./install.mjs";
 import { withStaticImport } from "./static_import.mjs";
 
-const { browser, engines } = JSON.parse(readFileSync(join(root, "package.json"), "utf8"));
+const { browser, engines, exports } = JSON.parse(readFileSync(join(root, "package.json"), "utf8"));
 const dist = join(root, "dist");
 const tsc = join(root, "node_modules/typescript/bin/tsc");
 
@@ -141,6 +141,33 @@ function shareClient() {
   }
 }
 
+/** Deletes the declarations that no entry point leads to, which are two of three. */
+function dropUnusedTypes() {
+  const used = new Set(Object.values(exports).map(({ types }) => join(root, types.default)));
+  for (const file of used) {
+    for (const [, path] of readFileSync(file, "utf8").matchAll(/(?:from |import[ (])"(\.[^"]+)"/g)) {
+      const imported = join(dirname(file), path.replace(/\.(m?)[jt]s$/, ".d.$1ts"));
+      // An example in a comment may import a file that does not exist.
+      if (existsSync(imported)) used.add(imported);
+    }
+  }
+  for (const name of readdirSync(dist, { recursive: true })) {
+    if (/\.d\.m?ts$/.test(name) && !used.has(join(dist, name))) rmSync(join(dist, name));
+  }
+}
+
+/** Hono 5 is only an ES module. So the CommonJS files get a copy of these packages, under these names. */
+const COPIED = { "hono": "hono", "@hono/node-server": "hono_node_server" };
+
+/** Makes the CommonJS module `file` load the copies of `COPIED`. */
+function withCopies(code, file) {
+  const folder = relative(dirname(file), join(dist, "cjs/packages")).replaceAll("\\", "/");
+  return code.replace(
+    /\brequire\("([^"]+)"\)/g,
+    (call, name) => name in COPIED ? `require("./${folder}/${COPIED[name]}.js")` : call,
+  );
+}
+
 async function copyAsCommonJs() {
   const { build, transform } = await import("esbuild");
   const settings = {
@@ -157,17 +184,19 @@ async function copyAsCommonJs() {
     const source = readFileSync(join(dist, name), "utf8").replace(/(vendor\/\w+)\.mjs"/g, '$1.cjs"');
     const file = join(dist, "cjs", name.replace(/\.m([jt]s)$/, ".c$1"));
     mkdirSync(dirname(file), { recursive: true });
-    writeFileSync(file, name.endsWith("ts") ? source : (await transform(source, settings)).code);
+    writeFileSync(
+      file,
+      name.endsWith("ts") ? source : withCopies((await transform(source, settings)).code, file),
+    );
   }));
-  // Hono 5 is only an ES module. So the two files that load Hono get a copy of the packages.
   await build({
     ...settings,
-    entryPoints: ["hono.js", "node_server.js"].map((name) => join(dist, "src/lib/runtime/packages", name)),
-    outdir: join(dist, "cjs/src/lib/runtime/packages"),
+    absWorkingDir: root,
+    entryPoints: Object.entries(COPIED).map(([name, out]) => ({ in: name, out })),
+    outdir: join(dist, "cjs/packages"),
     bundle: true,
-    external: ["ws", "./npm_package.js"],
   });
-  const licences = ["hono", "@hono/node-server"].map((name) =>
+  const licences = Object.keys(COPIED).map((name) =>
     `${name}\n\n${readFileSync(join(root, "node_modules", name, "LICENSE"), "utf8")}`
   );
   writeFileSync(join(dist, "cjs/BUNDLED_LICENSES.txt"), licences.join("\n"));
@@ -194,9 +223,10 @@ await run(async () => {
   rmSync(dist, { recursive: true, force: true });
   compile();
   writeEntryPoints();
-  await copyAsCommonJs();
+  dropUnusedTypes();
   shareClient();
   await bundleModules();
+  await copyAsCommonJs();
   runScript(join(root, "scripts/client_bundle.mjs"), join(dist, "client.js"));
   return 0;
 });

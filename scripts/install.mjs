@@ -8,9 +8,13 @@ import { join } from "node:path";
 import process from "node:process";
 import { fileURLToPath } from "node:url";
 
-export const root = fileURLToPath(new URL("..", import.meta.url)).replace(/\/$/, "");
+export const root = fileURLToPath(new URL("..", import.meta.url)).replace(/[\\/]$/, "");
 
-const bin = (name) => join(root, "node_modules", ".bin", name);
+const IS_WINDOWS = process.platform === "win32";
+/** On Windows, node_modules/.bin has only scripts for a shell. A signal would end that shell, and not the runtime. */
+const ON_WINDOWS = { bun: "bun/bin/bun.exe", deno: "deno/deno.exe", node: "node/bin/node.exe" };
+
+const bin = (name) => join(root, "node_modules", (IS_WINDOWS && ON_WINDOWS[name]) || `.bin/${name}`);
 
 /**
  * The three runtimes, in the order in which reports list them. Each has its command, and the arguments that
@@ -46,7 +50,9 @@ function outdated() {
 
 function npm(args) {
   // With NODE_ENV=production, npm would omit the runtimes, which are development packages.
-  const done = spawnSync("npm", [...args, "--include=dev", "--no-audit", "--no-fund"], {
+  const line = ["npm", ...args, "--include=dev", "--no-audit", "--no-fund"].join(" ");
+  const done = spawnSync(line, {
+    shell: true, // on Windows, npm is a script
     cwd: root,
     encoding: "utf8",
     timeout: 600_000,

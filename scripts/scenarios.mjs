@@ -33,8 +33,9 @@ export const scenarios = {
   },
   installing: {
     claim:
-      "The package works when it is installed from a git URL, and with Jest and TypeScript 5 in CommonJS.",
-    files: ["test/house/installing.verify.ts"],
+      "The package works when it is installed from a git URL, and with Jest and TypeScript 5 in CommonJS. " +
+      "npm, pnpm, Yarn and Bun install the tarball, and publint and attw find no problem in it.",
+    files: ["test/house/installing.verify.ts", "test/house/managers.verify.ts"],
   },
   applications: {
     claim: "From the packed package, the modules for applications work on all runtimes and in Vite. " +

@@ -12,6 +12,7 @@ import { install, root, run, runtimes } from "./install.mjs";
  * from the terminal and once from npm.
  */
 const SAME_SIGNAL_MS = 500;
+const PARENT_CHECK_MS = 250;
 
 const FOLDERS = new Map([["--chat", "react_chat"], ["--editor", "editor"], ["--game", "game"], [
   "--tickets",
@@ -37,6 +38,14 @@ await run(() => {
     child.kill(signal);
   };
   for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"]) process.on(signal, () => passOn(signal));
+  // npm passes a signal only to its shell, which may end without passing it on. The script cannot `exec` this
+  // program instead, because the shell of Windows lacks that command.
+  const shell = process.ppid;
+  const watch = setInterval(() => {
+    if (process.ppid === shell) return;
+    clearInterval(watch);
+    if (passedOnAt === -Infinity) passOn("SIGTERM");
+  }, PARENT_CHECK_MS).unref();
   return new Promise((resolve, reject) => {
     child.on("error", reject);
     child.on("exit", (code, signal) => resolve(code ?? (signal === "SIGINT" ? 130 : 1)));

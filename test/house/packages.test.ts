@@ -11,6 +11,7 @@ import { exists, filesUnder, textOf } from "../support/source.ts";
 interface Manifest {
   readonly version: string;
   readonly exports: Readonly<Record<string, { readonly types: { readonly default: string } }>>;
+  readonly scripts: Readonly<Record<string, string>>;
   readonly browser: Readonly<Record<string, false>>;
   readonly dependencies: Readonly<Record<string, string>>;
   readonly peerDependencies: Readonly<Record<string, string>>;
@@ -28,7 +29,7 @@ const manifest = JSON.parse(textOf("package.json")) as Manifest;
 const deno = JSON.parse(textOf("deno.json")) as DenoManifest;
 const { imports } = deno;
 /** The package versions that this repository installs. */
-const versions = new Map(Object.entries({ ...manifest.devDependencies, ...manifest.dependencies }));
+const versions = new Map(Object.entries({ ...manifest.dependencies, ...manifest.devDependencies }));
 
 const OF_THE_COMMAND = ["commander", "fastest-levenshtein", "jsonc-parser"];
 
@@ -51,6 +52,18 @@ describe("packages", () => {
 
   test("package.json names the versions of each peer dependency", () => {
     expect(Object.values(manifest.peerDependencies).filter((range) => !range.startsWith("^"))).toEqual([]);
+  });
+
+  test("the scripts of npm start and npm pack are plain calls of node, which each shell can run", () => {
+    for (const name of ["start", "prepack", "preprepare"]) {
+      expect(manifest.scripts[name]).toMatch(/^node \S+$/);
+    }
+  });
+
+  test("each peer dependency is optional or also a dependency, because Yarn installs no peers", () => {
+    const { peerDependencies, peerDependenciesMeta, dependencies } = manifest;
+    const needed = Object.entries(peerDependencies).filter(([name]) => !peerDependenciesMeta[name]?.optional);
+    expect(needed.filter(([name, range]) => dependencies[name] !== range)).toEqual([]);
   });
 
   test("package-lock.json names no registry", () => {

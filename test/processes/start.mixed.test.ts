@@ -93,6 +93,17 @@ describe("npm start", () => {
     expect((await demo.ended()).code).toBe(0);
   }, LIMIT_MS);
 
+  test("npm start stops its nodes if only npm gets SIGTERM", async () => {
+    await using npm = startChild("npm", ["start", "--no-update-notifier"], { cwd: ROOT });
+    await npm.waitFor(/one cluster after/);
+    process.kill(npm.pid, "SIGTERM");
+    const urls = [...(await npm.ended()).output.matchAll(/http:\S+/g)];
+    expect(urls.length).toBeGreaterThan(0);
+    for (const [url] of urls) {
+      await until(`${url} has stopped`, () => fetch(url).then(() => false, () => true));
+    }
+  }, LIMIT_MS);
+
   test("npm start never chooses the same port for two nodes", async () => {
     const ports: number[] = [];
     while (ports.length < 500) ports.push(await demoPort(ports));
