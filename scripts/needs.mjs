@@ -74,11 +74,18 @@ export const brokersFor = (files, without) =>
     kind === "brokers" && !without.includes(kind) && files.some((file) => imports(file, supports))
   ).map(({ program }) => program);
 
+const installLine = (programs) =>
+  `apt-get update && apt-get install -y --no-install-recommends ${programs.join(" ")}`;
+
 /**
- * Installs the programs that `files` need, except the kinds in `without`. Throws an Error when that fails.
+ * Installs the programs that `files` need, except the kinds in `without`. If one cannot be installed, throws an Error,
+ * unless `mayLack` is set.
+ * @returns The rows of `NEEDS` whose programs are missing.
  */
-export function installNeeded(files, without = []) {
-  for (const { supports, program, at, named, kind } of NEEDS) {
+export function installNeeded(files, without = [], { mayLack = false } = {}) {
+  const lacking = [];
+  for (const need of NEEDS) {
+    const { supports, program, at, named, kind } = need;
     const isThere = () => at === undefined ? runs(program) : exists(at);
     if (without.includes(kind) || !files.some((file) => imports(file, supports))) continue;
     const skip = `skip the tests that need it: npm test -- --without-${kind}`;
@@ -88,15 +95,51 @@ export function installNeeded(files, without = []) {
       throw new Error(`${named} is set to ${other}, which does not start; unset ${named}, or ${skip}`);
     }
     if (isThere()) continue;
-    const install = `apt-get update && apt-get install -y --no-install-recommends ${program}`;
+    const install = installLine([program]);
     if (process.getuid?.() === 0) {
       process.stderr.write(`installing ${program} ...\n`);
       spawnSync("sh", ["-c", install], { stdio: ["ignore", "ignore", "inherit"], timeout: 600_000 });
       if (isThere()) continue;
+    }
+    if (mayLack) {
+      lacking.push(need);
+      continue;
     }
     const name = named === undefined ? "" : ` set ${named} to the path of an installed one;`;
     throw new Error(
       `the tests need ${program}, which could not be installed. Run as root: ${install};${name} or ${skip}`,
     );
   }
+  return lacking;
+}
+
+/**
+ * Groups `files` by the kinds of tests that each must skip. A missing program concerns only the files that need it, so
+ * the tests of Redis run without RabbitMQ.
+ * @returns A list of `{ files, without }`.
+ */
+export function groupedByNeeds(files, without, lacking) {
+  const groups = new Map();
+  for (const file of files) {
+    const kinds = lacking.filter(({ supports }) => imports(file, supports)).map(({ kind }) => kind);
+    const all = [...new Set([...without, ...kinds])].sort();
+    if (!groups.has(`${all}`)) groups.set(`${all}`, { files: [], without: all });
+    groups.get(`${all}`).files.push(file);
+  }
+  return [...groups.values()];
+}
+
+/** Returns lines that name the files in which tests were skipped for each missing program, and how to get it. */
+export function lackingReport(files, lacking) {
+  const lines = lacking.map(({ program, supports, named }) => {
+    const needing = files.filter((file) => imports(file, supports));
+    const shown = needing.slice(0, 3).join(", ") +
+      (needing.length > 3 ? `, and ${needing.length - 3} more` : "");
+    const other = named === undefined ? "" : ` (or set ${named} to the path of one)`;
+    return `${program} is missing${other}, so tests were skipped in ${shown}\n`;
+  });
+  if (lines.length === 0) return "";
+  return `${lines.join("")}To run them on Debian, first run as root: ${
+    installLine(lacking.map(({ program }) => program))
+  }\n`;
 }

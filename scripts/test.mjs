@@ -7,12 +7,23 @@
  *   --runtime NAME       bun, deno or node only (may be repeated)
  *   --without-brokers    skip what needs Redis or RabbitMQ; skips are counted
  *   --without-browser    skip what needs a browser; skips are counted
+ *
+ * If a program is missing and cannot be installed, its tests are skipped, and named at the end. With `CI` set, the
+ * run fails instead.
  */
 import process from "node:process";
 import { parseArgs } from "node:util";
 import { install, run, runtimes } from "./install.mjs";
 import { LONG_TESTS } from "./long_tests.mjs";
-import { brokersFor, installNeeded, leftOut, withoutEnv, withoutOptions } from "./needs.mjs";
+import {
+  brokersFor,
+  groupedByNeeds,
+  installNeeded,
+  lackingReport,
+  leftOut,
+  withoutEnv,
+  withoutOptions,
+} from "./needs.mjs";
 import { sayFile, sumUp } from "./report.mjs";
 import { hasLongTests, isMixed, runFiles, runtimesFor, stopOnSignals, testFiles } from "./runner.mjs";
 import { startSharedBrokers } from "./shared_brokers.mjs";
@@ -43,24 +54,25 @@ await run(async () => {
   }
   const versions = install();
   const without = leftOut(values);
-  installNeeded(files, without);
+  const lacking = installNeeded(files, without, { mayLack: !process.env.CI });
+  const groups = groupedByNeeds(files, without, lacking);
   process.stdout.write(
     values.runtime.map((name) => `${name} ${versions[name]}`).join(", ") + `: ${files.length} test files\n`,
   );
-  const brokers = startSharedBrokers(brokersFor(files, without));
-  // Returns the environment variables for the files in `some`. Waits for the brokers only if these files
-  // need them, so that all other files can run while the brokers start.
-  const envFor = async (some) => {
-    const found = brokersFor(some, without).length > 0 ? (await brokers).env : {};
-    return { ...withoutEnv(without), ...found };
-  };
-  const results = await runFiles(files, values.runtime, {
-    long,
-    everywhere: ignoresExamples,
-    examples,
-    envFor,
-    onFile: sayFile,
-  });
+  const brokers = startSharedBrokers([
+    ...new Set(groups.flatMap(({ files, without }) => brokersFor(files, without))),
+  ]);
+  const results = [];
+  for (const { files, without } of groups) {
+    // Returns the environment variables for the files in `some`. Waits for the brokers only if these files
+    // need them, so that all other files can run while the brokers start.
+    const envFor = async (some) => {
+      const found = brokersFor(some, without).length > 0 ? (await brokers).env : {};
+      return { ...withoutEnv(without), ...found };
+    };
+    const options = { long, everywhere: ignoresExamples, examples, envFor, onFile: sayFile };
+    results.push(...await runFiles(files, values.runtime, options));
+  }
   await (await brokers).stop();
   const expected = [
     ...new Set(
@@ -68,6 +80,7 @@ await run(async () => {
     ),
   ];
   const { passed, failed, skipped } = sumUp(results, values.runtime, expected);
+  process.stdout.write(lackingReport(files, lacking));
   if (skipped > 0) process.stdout.write(`${skipped} skipped\n`);
   process.stdout.write(`${passed} passed, ${failed} failed\n`);
   return failed === 0 ? 0 : 1;
