@@ -8,7 +8,6 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import process from "node:process";
 import { createInterface } from "node:readline";
-import { fileURLToPath } from "node:url";
 import { runtimes } from "../scripts/install.mjs";
 
 export interface Nodes {
@@ -27,8 +26,6 @@ export interface Nodes {
   revive(port: number): Promise<void>;
   stop(): void;
 }
-
-const pathOf = (name: string): string => fileURLToPath(new URL(name, import.meta.url));
 
 async function listen(server: Server): Promise<number> {
   await once(server.listen(0, "127.0.0.1"), "listening");

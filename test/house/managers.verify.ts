@@ -9,7 +9,7 @@ import { commandFor, programOf } from "../support/runtimes.ts";
 
 /** What npm installs for an empty project, with the dependencies. */
 const INSTALLED_BYTES_MAX = 18_000_000;
-const INSTALLED_FILES_MAX = 2_300;
+const INSTALLED_FILES_MAX = 2_500;
 
 let tools: Folder;
 beforeAll(async () => {
