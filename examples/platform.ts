@@ -8,7 +8,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import process from "node:process";
 import { createInterface } from "node:readline";
-import { fileURLToPath } from "node:url";
+import { runtimes } from "../scripts/install.mjs";
 
 export interface Nodes {
   /** The port of the load balancer. */
@@ -26,8 +26,6 @@ export interface Nodes {
   revive(port: number): Promise<void>;
   stop(): void;
 }
-
-const pathOf = (name: string): string => fileURLToPath(new URL(name, import.meta.url));
 
 async function listen(server: Server): Promise<number> {
   await once(server.listen(0, "127.0.0.1"), "listening");
@@ -65,7 +63,7 @@ export async function createNodes(
 
   const start = (port: number): Promise<void> =>
     new Promise((resolve, reject) => {
-      const child = spawn(pathOf("../node_modules/.bin/bun"), ["--no-orphans", server], {
+      const child = spawn(runtimes.bun.command, ["--no-orphans", server], {
         env: { ...process.env, PORT: `${port}`, PORTS: ports.join(" "), PAGE, DATA_DIR, ...secrets },
         stdio: ["ignore", "pipe", "inherit"],
       });

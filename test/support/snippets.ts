@@ -13,17 +13,18 @@ export interface Snippet {
 
 /** Returns all code blocks in the user documentation. */
 export function userSnippets(): Snippet[] {
-  return filesUnder(["README.md", "SECURITY.md", "docs"], [".md"]).flatMap((file) => {
-    const text = textOf(file);
-    return [...text.matchAll(/^```(\w+)\n(.*?)^```$/gms)].map((
-      { index, 1: language = "", 2: code = "" },
-    ) => ({
-      file,
-      language,
-      line: text.slice(0, index).split("\n").length + 1,
-      code,
-    }));
-  });
+  return filesUnder(["README.md", "SECURITY.md", "docs", "examples/recipes", "src/addons/query"], [".md"])
+    .flatMap((file) => {
+      const text = textOf(file);
+      return [...text.matchAll(/^```(\w+)\n(.*?)^```$/gms)].map((
+        { index, 1: language = "", 2: code = "" },
+      ) => ({
+        file,
+        language,
+        line: text.slice(0, index).split("\n").length + 1,
+        code,
+      }));
+    });
 }
 
 /** Returns the code block of `page` at zero-based `index`, counting only blocks in the language `wanted`. */
@@ -32,6 +33,13 @@ export function readmeSnippet(wanted: string, index: number, page = "README.md")
   const snippet = found[index];
   if (snippet === undefined) throw new Error(`${page} has only ${found.length} code blocks in ${wanted}`);
   return snippet.code;
+}
+
+/** Returns the first code block of `page` that contains `text`. */
+export function snippetWith(page: string, text: string): string {
+  const found = userSnippets().find(({ file, code }) => file === page && code.includes(text));
+  if (found === undefined) throw new Error(`${page} has no code block with ${text}`);
+  return found.code;
 }
 
 /** The functions of the package that the snippets use without importing them. */
