@@ -173,9 +173,10 @@ export class Copy {
     if (await sha256(state) !== tail.stateHash || hasLateWrite) throw LOAD_AGAIN;
     this.#reader = reader;
     this.lastEditor.stamp = reader.stamp;
+    // An observer that the hook has added may write in answer to these records.
+    this.#appendEdits();
     this.#take(later);
     signal.throwIfAborted();
-    this.#appendEdits();
   }
 
   /** Reads the whole log. Resolves with undefined if it no longer has `tail`. */

@@ -281,6 +281,22 @@ describe("a closed document whose row has Yjs's bytes", () => {
     expect(await visit(site)).toBe("one two");
   });
 
+  test("keeps what an observer writes for such an edit, and the server's later edits", async () => {
+    await using site = await startVirtual(2);
+    const [a, b] = site.nodes;
+    await visit(site, "one");
+    const countLetters = ({ document }) => {
+      const text = document.getText("text");
+      text.observe(() => document.getMap("meta").set("length", text.length));
+    };
+    a.hocuspocus.configuration.extensions.push({ onLoadDocument: async (payload) => countLetters(payload) });
+    site.before.store = () => sleep(500);
+    beforeNextRead(a, () => b.all.edit("plan", (doc) => doc.getText("text").insert(3, " two")));
+    await a.all.edit("plan", (doc) => doc.getText("text").insert(0, "zero "));
+    const kept = await b.all.read("plan");
+    expect([textOf(kept), kept.getMap("meta").get("length")]).toEqual(["zero one two", 12]);
+  });
+
   test("fills its log again if that expires during the load", async () => {
     await using site = await startVirtual(1, { hooks: { debounce: 60_000, maxDebounce: 60_000 } });
     const [a] = site.nodes;
