@@ -21,7 +21,7 @@ export const EARLY_STOP_MS = 600_000;
 export const EARLY_STOPS_MAX = 4_096;
 /**
  * What a history drops _lingers_ for its live readers: for about this many milliseconds, and up to about this many bytes.
- * A store may share the bytes among its histories, and need not keep an entry that is older than this time.
+ * A store may share the bytes among its histories.
  */
 export const LINGER_MS = 5_000;
 export const LINGER_BYTES_MAX = 16_777_216;

@@ -1,12 +1,15 @@
 /** Plain appends, which take the short script. */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import net from "node:net";
+import { setTimeout as sleep } from "node:timers/promises";
 import { fromUtf8 } from "../../../src/lib/bytes.ts";
 import { countOf, eraOf } from "../../../src/lib/offset.ts";
 import { seededRandom } from "../../../src/lib/random.ts";
+import { LINGER_MS } from "../../../src/store/log/store.ts";
 import { bucketOf, bucketPrefix } from "../../../src/store/redis/calls/keys.ts";
 import { codeOf } from "../../support/code_of.ts";
 import { numbers } from "../../support/log_nodes.ts";
+import { longTest } from "../../support/long_test.ts";
 import { firstSeed } from "../../support/measure.ts";
 import { askRedis, type Redis, startRedis, withoutBrokers } from "../../support/redis.ts";
 import { scale } from "../../support/scale.ts";
@@ -166,6 +169,17 @@ describe.skipIf(withoutBrokers)("the short script", () => {
       }
     }
     expect(texts).toEqual(numbers(0, 100));
+  });
+
+  longTest("a live reader that is catching up gets old entries that a burst has just dropped", async () => {
+    await using stores = await openRedisStores(redis.url);
+    const { a, b } = stores, name = ROOMS[0], settings = RULES[0];
+    const { offset } = await append(a, name, ["first"], { settings });
+    await append(a, name, numbers(0, 39), { settings });
+    await sleep(LINGER_MS + 100);
+    await Promise.all(numbers(39, 100).map((text) => append(a, name, [text], { settings })));
+    const slice = await read(b, name, { offset, isLive: true, limit: 10 });
+    expect([slice.isCompacted, textsOf(slice)]).toEqual([false, numbers(0, 10)]);
   });
 
   test("a history never expires earlier than its ttlMs after the latest append", async () => {

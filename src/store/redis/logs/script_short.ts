@@ -5,7 +5,6 @@
  * An ordinary append makes no table, and few copies of its entry, because Redis's Lua hashes each byte of a new string.
  */
 import { KINDS } from "../../log/events.ts";
-import { LINGER_MS } from "../../log/store.ts";
 import { TIME_BYTES } from "../calls/keys.ts";
 import { LENGTH_BYTES, NOTICE_HEAD } from "./notice.ts";
 import { RECORDING } from "./script_backlogs.ts";
@@ -76,10 +75,9 @@ local function tableOf(index, kind)
   return log
 end
 
--- A live reader that still lacks an older entry is too far behind, so that is not copied for it.
 local function tidy(log, expiry)
   log.head = cmsgpack.unpack(redis.call('GET', log.key))
-  trim(log, now - ${LINGER_MS})
+  trim(log)
   log.head.expiry = expiry or log.head.expiry
   saveHead(log)
   if expiry then saveExpiry(log) end

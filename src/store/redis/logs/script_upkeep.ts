@@ -76,13 +76,12 @@ local function forgetProducers(log)
   end
 end
 
--- Entries from before lingersFrom do not linger. By default, all do.
-local function trim(log, lingersFrom)
+local function trim(log)
   local head = log.head
   if head.producerWrites and not log.name then forgetProducers(log) end
   local retain = head.settings.retain
   if not retain then return end
-  if log.name or isOutOfMemory or log.isUrgent then lingersFrom = math.huge end
+  local lingers = not (log.name or isOutOfMemory or log.isUrgent)
   local entriesMax, keptFrom = retain.entries or math.huge, now - (retain.ageMs or math.huge)
   local bytesMax = math.min(retain.bytes or math.huge, call.bytesMax, log.bytesMax or math.huge)
   local function isSurplus()
@@ -91,12 +90,11 @@ local function trim(log, lingersFrom)
   end
   local before, pageSize = head.kept, math.max(2, head.kept - (head.notices or 0) + 1 - (retain.entries or head.kept))
   while head.kept > 0 and isSurplus() do
-    local kept, run, runBytes = head.kept, {}, 0
+    local kept, run, runBytes = head.kept, { head.first }, 0
     walk(log, 'XRANGE', '(' .. head.first, pageSize, function(id, value)
       head.oldestTime = struct.unpack('>I${TIME_BYTES}', value)
       if not isSurplus() then return true end
-      if run[1] or head.oldestTime >= (lingersFrom or 0) then
-        run[1] = run[1] or head.first
+      if lingers then
         run[#run + 1] = id
         run[#run + 1] = value
         runBytes = runBytes + #value + ${LINGERING_BYTES - TIME_BYTES}
@@ -107,7 +105,7 @@ local function trim(log, lingersFrom)
       return #run > ${2 * PAGE_ENTRIES_MAX} or runBytes > ${PAGE_BYTES_MAX}
     end)
     if head.kept == kept then break end
-    if run[1] then linger(log, run, runBytes) end
+    if lingers then linger(log, run, runBytes) end
     pageSize = math.min(2 * pageSize, ${PAGE_ENTRIES_MAX})
   end
   if head.kept == before then return end
