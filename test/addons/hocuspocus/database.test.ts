@@ -292,9 +292,13 @@ describe("a closed document whose row has Yjs's bytes", () => {
     a.hocuspocus.configuration.extensions.push({ onLoadDocument: async (payload) => countLetters(payload) });
     site.before.store = () => sleep(500);
     beforeNextRead(a, () => b.all.edit("plan", (doc) => doc.getText("text").insert(3, " two")));
+    await site.page(a, "plan").shows("one two");
     await a.all.edit("plan", (doc) => doc.getText("text").insert(0, "zero "));
     const kept = await b.all.read("plan");
-    expect([textOf(kept), kept.getMap("meta").get("length")]).toEqual(["zero one two", 12]);
+    expect([kept.getText("text").toString(), kept.getMap("meta").get("length")]).toEqual([
+      "zero one two",
+      12,
+    ]);
   });
 
   test("fills its log again if that expires during the load", async () => {
