@@ -26,6 +26,7 @@ const NEEDS = [
   {
     supports: ["support/redis.ts", "support/broker_ways.ts"],
     program: "redis-server",
+    named: "REDIS_SERVER",
     kind: "brokers",
   },
   { supports: ["support/prometheus.ts"], program: "prometheus", kind: "brokers" },
@@ -38,6 +39,12 @@ const NEEDS = [
   },
   { supports: ["support/pgbouncer.ts"], program: "pgbouncer", at: "/usr/sbin/pgbouncer", kind: "brokers" },
   { supports: ["support/browser.ts"], program: "chromium", named: "CHROMIUM_PATH", kind: "browser" },
+  ...[
+    ["firefox-esr", "/usr/bin/firefox-esr"],
+    ["libwebkit2gtk-4.1-0", "/usr/lib/*/webkit2gtk-4.1/MiniBrowser"],
+    ["xvfb", "/usr/bin/xvfb-run"],
+    ["xauth", "/usr/bin/xauth"],
+  ].map(([program, at]) => ({ supports: ["support/other_browsers.ts"], program, at, kind: "browser" })),
   { supports: ["support/nginx.ts"], program: "nginx", at: "/usr/sbin/nginx", kind: "browser" },
 ];
 

@@ -414,6 +414,12 @@ export const scenarios = {
     onOneRuntime: true,
     short: { "test/night/night.verify.ts": { env: { NIGHT_SECONDS: "60" } } },
   },
+  browsers: {
+    claim:
+      "In Debian's Firefox and WebKitGTK, the SDK gets and sends each message once, and a stream whole, through a " +
+      "deploy and a cut, on a WebSocket and over HTTP.",
+    files: ["test/browsers/browsers.verify.ts"],
+  },
   hosts: {
     claim:
       "Three nodes, their store and a balancer run on hosts in network namespaces. Through power losses, cuts, a zone " +

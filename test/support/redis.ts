@@ -23,6 +23,9 @@ export interface Redis extends AsyncDisposable {
   readonly server: ServerProcess;
 }
 
+/** `REDIS_SERVER` names another build of Redis, or Valkey. */
+const SERVER = process.env["REDIS_SERVER"] ?? "redis-server";
+
 /** Starts a server on `port`, by default a free port, with `more` arguments. Rejects if `redis-server` is not installed. */
 export async function startRedis(port?: number, more: readonly string[] = []): Promise<Redis> {
   const usedPort = port ?? await freePort();
@@ -32,7 +35,7 @@ export async function startRedis(port?: number, more: readonly string[] = []): P
   // Without this option, a replica would write the master's snapshot to disk.
   args.push("--repl-diskless-load", "swapdb", ...more);
   const server = await ServerProcess.start({
-    program: "redis-server",
+    program: SERVER,
     args,
     readyText: "Ready to accept connections",
     startMsMax: START_MS_MAX,
@@ -272,7 +275,7 @@ export function startRedisSentinels(
         ].join("\n"),
       );
       const program = {
-        program: "redis-server",
+        program: SERVER,
         args: [file, ...tls, "--sentinel"],
         startMsMax: START_MS_MAX,
       };
