@@ -17,7 +17,7 @@ async function testWithoutRedis(ci: string | undefined): Promise<Ended> {
   const args = [notRoot, "scripts/test.mjs", "--runtime=bun", "--only", WITH_REDIS, "--only", PLAIN];
   return await runChild(programOf("node"), args, {
     cwd: ROOT,
-    env: { PATH: path.path, CI: ci, REDIS_URL: undefined },
+    env: { PATH: path.path, CI: ci, REDIS_URL: undefined, REDIS_SERVER: undefined },
     timeoutMs: TIMEOUT_MS,
   });
 }
@@ -25,7 +25,7 @@ async function testWithoutRedis(ci: string | undefined): Promise<Ended> {
 test("npm test runs what it can, and ends by naming what it has skipped and how to get it", async () => {
   const { code, output } = await testWithoutRedis(undefined);
   expect(output.trim().split("\n").slice(-4)).toEqual([
-    `redis-server is missing, so tests were skipped in ${WITH_REDIS}`,
+    `redis-server is missing (or set REDIS_SERVER to the path of one), so tests were skipped in ${WITH_REDIS}`,
     expect.stringMatching(/apt-get install .* redis-server$/),
     expect.stringMatching(/^[1-9]\d* skipped$/),
     expect.stringMatching(/^[1-9]\d* passed, 0 failed$/),
