@@ -182,6 +182,24 @@ describe.skipIf(withoutBrokers)("the short script", () => {
     expect([slice.isCompacted, textsOf(slice)]).toEqual([false, numbers(0, 10)]);
   });
 
+  longTest(
+    "after a pause, a trim copies nothing, and a live reader gets what the latest append has displaced",
+    async () => {
+      await using stores = await openRedisStores(redis.url, { clusterName: "pausing" });
+      const { a, b } = stores, name = ROOMS[0], settings = { ...TEXT, retain: { entries: 80 } };
+      const offsets = [];
+      for (const text of numbers(0, 95)) offsets.push((await append(a, name, [text], { settings })).offset);
+      await sleep(LINGER_MS + 100);
+      await append(a, name, ["95"], { settings });
+      const prefix = bucketPrefix("pausing", bucketOf(name));
+      expect(await askRedis(redis.url, "XLEN", `${prefix}entries:${name}`)).toBe(81);
+      expect(await askRedis(redis.url, "EXISTS", `${prefix}dropped:${name}`)).toBe(0);
+      const live = await read(b, name, { offset: offsets[14], isLive: true, limit: 1 });
+      expect([live.isCompacted, textsOf(live)]).toEqual([false, ["15"]]);
+      expect(textsOf(await read(b, name, { limit: 100 }))).toEqual(numbers(16, 96));
+    },
+  );
+
   test("a history never expires earlier than its ttlMs after the latest append", async () => {
     await using stores = await openRedisStores(redis.url, { clusterName: "expiring" });
     const name = ROOMS[0], settings = { ...TEXT, ttlMs: 640, retain: { entries: 5 } };

@@ -5,6 +5,7 @@
  * An ordinary append makes no table, and few copies of its entry, because Redis's Lua hashes each byte of a new string.
  */
 import { KINDS } from "../../log/events.ts";
+import { LINGER_MS } from "../../log/store.ts";
 import { TIME_BYTES } from "../calls/keys.ts";
 import { LENGTH_BYTES, NOTICE_HEAD } from "./notice.ts";
 import { RECORDING } from "./script_backlogs.ts";
@@ -75,9 +76,9 @@ local function tableOf(index, kind)
   return log
 end
 
-local function tidy(log, expiry)
+local function tidy(log, expiry, afterPause)
   log.head = cmsgpack.unpack(redis.call('GET', log.key))
-  trim(log)
+  trim(log, afterPause)
   log.head.expiry = expiry or log.head.expiry
   saveHead(log)
   if expiry then saveExpiry(log) end
@@ -94,6 +95,7 @@ local function append(index, kind, json, eraFloor, appendCount, marksAt)
   local channel = registry and reportedChannel(tableOf(index, kind))
   local entriesAt = marksAt + ${8 * NUMBERS.append} * appendCount
   local done, entryAt, latest = 0, entriesAt, nil
+  local hasPaused, bytesBefore = now - lastTime >= ${LINGER_MS}, bytes
   while done < appendCount do
     local producerAt, epoch, sequence, previous, checksum, onceKeyAt, onceAt, onceChecksum, nextMarkAt =
       struct.unpack('>dddddddd', numbers, marksAt)
@@ -138,7 +140,7 @@ local function append(index, kind, json, eraFloor, appendCount, marksAt)
   local renewed = ttlMs > 0 and expiry < now + ttlMs and math.ceil(now + ttlMs * ${1 + EXPIRY_SLACK})
   if renewed or fullness > ${TRIM_FACTOR} or fullness > 1 and count % ${TRIM_ENTRIES} < done then
     local log = tableOf(index, kind)
-    tidy(log, renewed)
+    tidy(log, renewed, hasPaused and fullness <= ${TRIM_FACTOR} and { count = done, bytes = bytes - bytesBefore })
     messages, bytes, first, expiry = messagesOf(log.head), log.head.bytes, log.head.first, log.head.expiry
   end
 

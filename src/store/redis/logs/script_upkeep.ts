@@ -76,17 +76,24 @@ local function forgetProducers(log)
   end
 end
 
-local function trim(log)
+-- afterPause has the count and the bytes of entries that have just come after a pause. With it, only what was surplus
+-- before the pause goes. That has stayed as long as it would have lingered, so it is not copied.
+local function trim(log, afterPause)
   local head = log.head
   if head.producerWrites and not log.name then forgetProducers(log) end
   local retain = head.settings.retain
   if not retain then return end
-  local lingers = not (log.name or isOutOfMemory or log.isUrgent)
+  local lingers = not (log.name or isOutOfMemory or log.isUrgent or afterPause)
   local entriesMax, keptFrom = retain.entries or math.huge, now - (retain.ageMs or math.huge)
   local bytesMax = math.min(retain.bytes or math.huge, call.bytesMax, log.bytesMax or math.huge)
+  local messagesMin = log.mayEmpty and 0 or 1
+  if afterPause then
+    entriesMax, messagesMin = entriesMax + afterPause.count, messagesMin + afterPause.count
+    bytesMax, keptFrom = bytesMax + afterPause.bytes, keptFrom - ${LINGER_MS}
+  end
   local function isSurplus()
     return head.kept - (head.notices or 0) > entriesMax or head.oldestTime < keptFrom or
-      head.bytes > bytesMax and messagesOf(head) > (log.mayEmpty and 0 or 1)
+      head.bytes > bytesMax and messagesOf(head) > messagesMin
   end
   local before, pageSize = head.kept, math.max(2, head.kept - (head.notices or 0) + 1 - (retain.entries or head.kept))
   while head.kept > 0 and isSurplus() do
