@@ -1,2 +1,2 @@
 /** The version of this release. A test compares it with package.json. */
-export const VERSION: string = "0.6.0";
+export const VERSION: string = "0.7.0";
