@@ -57,7 +57,9 @@ export function backupCommands(cluster: ServableCluster): Commands {
     async digest(rooms: number) {
       const hash = createHash("sha1");
       for await (const page of inRooms(rooms, (name) => cluster.channel(name).history({ last: 1_000 }))) {
-        for (const message of page.slice(0, MESSAGES)) hash.update(Object.values(message).join());
+        for (const { data, offset, time, connectionId, userId } of page.slice(0, MESSAGES)) {
+          hash.update([data, offset, time, connectionId, userId].join());
+        }
       }
       return hash.digest("hex");
     },
