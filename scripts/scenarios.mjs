@@ -405,8 +405,8 @@ export const scenarios = {
     claim:
       "On each store, 50,000 clients of all kinds come and go in twenty minutes, beside deploys, kills, tunnels and " +
       "a failover of Redis. No reader has an untold gap or a false alarm. Actors' calls, views, alarms and versions hold, " +
-      "and so do reauthorize() and erasing. Afterwards, the node that was never stopped and Redis hold about " +
-      "as much as after warming up.",
+      "and so do reauthorize(), erasing, the outbox, a rollout of an actor's class and a contended lease. Afterwards, " +
+      "the node that was never stopped and Redis hold about as much as after warming up.",
     usage: "NIGHT_SECONDS shortens the twenty minutes, NIGHT_STORE (embedded or engine) chooses one store, " +
       "and NIGHT_TRACE=1 prints the steps. NIGHT_RUNTIME chooses the node that is never stopped, and " +
       "NIGHT_SNAPSHOTS names a folder for its heap snapshots.",

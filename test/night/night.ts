@@ -2,19 +2,22 @@
 import { readFileSync } from "node:fs";
 import process from "node:process";
 import { setTimeout as sleep } from "node:timers/promises";
+import pg from "pg";
 import { seededRandom } from "../../src/lib/random.ts";
 import { PASSING_PRODUCER_MS } from "../../src/store/log/store.ts";
 import { Fleet } from "../addons/hocuspocus/fleet.ts";
+import { Postgres } from "../support/postgres.ts";
 import { askRedis } from "../support/redis.ts";
+import { ROOT } from "../support/runtimes.ts";
 import { until } from "../support/until.ts";
 import { WAIT_MS } from "./judge.ts";
 import { trace, VISITS_PER_SECOND, World } from "./world.ts";
 
 /** The node on `steadyRuntime` keeps the older version of an actor. */
-const applicationFor = (steadyRuntime) => ({
+const applicationFor = (steadyRuntime, postgresUrl) => ({
   file: "test/night/node.ts",
   env: { NODE_OPTIONS: "--expose-gc", DENO_V8_FLAGS: "--expose-gc" },
-  settingsOf: (_, { runtime }) => ({ version: runtime === steadyRuntime ? 1 : 2 }),
+  settingsOf: (_, { runtime }) => ({ version: runtime === steadyRuntime ? 1 : 2, postgresUrl }),
 });
 /** Warming up takes a share of the visits, and enough of them to create each room and actor. */
 const WARM_UP_SHARE = 0.15, WARM_UP_VISITS_MIN = 2_000;
@@ -46,8 +49,8 @@ const LIST_KEYS = `
   return list`;
 
 /**
- * Three things are only cleared by later use, so they stay after a rest: the replies of the last minute, the names of
- * the logs that expired last in each bucket, and the producers of the last minutes.
+ * Four things are only cleared by later use, so they stay after a rest: the replies of the last minute, the names of
+ * the logs that expired last in each bucket, and the producers and the outbox's ids of the last minutes.
  */
 async function measure({ fleet, steady }) {
   const { error, ledger, ...held } = await fleet.ask(steady, "held"), kinds = {};
@@ -63,7 +66,7 @@ async function measure({ fleet, steady }) {
     ...held,
     ledgerBytes: sum(Object.values({ ...ledger, replies: 0 })),
     keys: list.filter(([key]) => !/\}:(names|expiries)$/.test(key)).length,
-    fields: fieldsOf(/./) - fieldsOf(/:(producers|recency):\/channels/),
+    fields: fieldsOf(/./) - fieldsOf(/:(producers|recency|once:1):\/channels/),
     producers: fieldsOf(/:producers:\/channels/),
   };
 }
@@ -114,9 +117,13 @@ async function faultsInDatabase({ fleet, steady, rooms, said, edits, counters })
 /** The node on `runtime` is never stopped. Resolves with the figures, and with all that was wrong. */
 export async function runNight(store, runtime, seed, seconds) {
   await using held = new AsyncDisposableStack();
-  const fleet = await Fleet.start(store, held, 0, applicationFor(runtime)), source = seededRandom(seed);
+  const postgres = held.use(await Postgres.create());
+  const pool = held.adopt(new pg.Pool({ connectionString: postgres.url }), (pool) => pool.end());
+  await pool.query(readFileSync(`${ROOT}/sql/outbox.sql`, "utf8"));
+  const fleet = await Fleet.start(store, held, 0, applicationFor(runtime, postgres.url));
+  const source = seededRandom(seed);
   const steady = fleet.nodes.find((node) => node.runtime === runtime);
-  const world = await World.open(fleet, steady, () => source.float(), held);
+  const world = await World.open(fleet, steady, pool, () => source.float(), held);
   const visits = seconds * VISITS_PER_SECOND;
 
   await world.run(Math.max(visits * WARM_UP_SHARE, WARM_UP_VISITS_MIN));

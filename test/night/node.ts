@@ -1,4 +1,4 @@
-/** One node of the night: an application with every feature. Its database is a folder. */
+/** One node of the night: an application with every feature. Its database is a folder, and its outbox is in PostgreSQL. */
 import { CountedSignal, heldNow } from "../processes/held.ts";
 import {
   appendFileSync,
@@ -15,6 +15,7 @@ import process from "node:process";
 import { setTimeout as sleep } from "node:timers/promises";
 import { getHeapSpaceStatistics, writeHeapSnapshot } from "node:v8";
 import { Hocuspocus } from "@hocuspocus/server";
+import pg from "pg";
 import { Server } from "socket.io";
 import * as Y from "yjs";
 import { z } from "zod";
@@ -23,11 +24,13 @@ import { Actor, actors } from "../../src/addons/actors/mod.ts";
 import { centrifuge } from "../../src/addons/centrifuge/mod.ts";
 import { defineEvents } from "../../src/addons/events/mod.ts";
 import { documents } from "../../src/addons/hocuspocus/mod.ts";
+import { outbox } from "../../src/addons/postgres/mod.ts";
 import { createAdapter } from "../../src/addons/socket_io/mod.ts";
 
-const { port, controlPort, database, token, engine, nodeId, nodes, dataDir, version } = JSON.parse(
-  process.argv[2],
-);
+const { port, controlPort, database, postgresUrl, token, engine, nodeId, nodes, dataDir, version } = JSON
+  .parse(
+    process.argv[2],
+  );
 /** How long the store keeps what belongs to a few visits only: an answer, or a document. */
 const KEEP_MS = 15_000, HOUR_MS = 3_600_000;
 const WORDS = ["The ", "sky ", "is ", "blue."];
@@ -51,6 +54,8 @@ cluster.consume("archive", { events: ["message", "online", "offline"], channels:
   );
   appendFileSync(join(database, "events"), lines.join(""));
 });
+
+outbox(cluster, new pg.Pool({ connectionString: postgresUrl }));
 
 const hocuspocus = new Hocuspocus({
   debounce: 300,
@@ -178,7 +183,28 @@ async function heldAfterSnapshot() {
   return measures.reduce((lowest, each) => each.heapBytes < lowest.heapBytes ? each : lowest);
 }
 
+/** Reads the till, waits, and writes it. So two holders at once would answer with the same balance. */
+async function deposit() {
+  const till = join(database, "till");
+  let lease;
+  while ((lease = await cluster.state.acquireLease("till", { ttlMs: 4_000, renew: true })) === undefined) {
+    await sleep(50);
+  }
+  try {
+    const before = existsSync(till) ? JSON.parse(readFileSync(till, "utf8")) : { balance: 0, token: 0 };
+    await sleep(20);
+    lease.signal.throwIfAborted();
+    const after = { balance: before.balance + 1, token: lease.token };
+    writeFileSync(`${till}.${port}`, JSON.stringify(after));
+    renameSync(`${till}.${port}`, till);
+    return { ...after, formerToken: before.token };
+  } finally {
+    await lease.release();
+  }
+}
+
 const commands = {
+  deposit,
   view: () => ({
     isReady: cluster.ready,
     up: cluster.view().nodes.filter(({ status }) => status === "up").length,

@@ -319,6 +319,19 @@ async function accountant(visit) {
   });
 }
 
+/** A backend with three requests at once, which all need one lease. */
+async function cashier(visit) {
+  const { world } = visit;
+  const deposit = async () => {
+    const { balance, token, formerToken } = await world.ask("deposit");
+    if (world.balances.has(balance)) throw new Violation(`shared the lease at the balance ${balance}`);
+    if (token <= formerToken) throw new Violation(`got the token ${token} after ${formerToken}`);
+    world.balances.add(balance);
+    world.successes.deposits++;
+  };
+  await Promise.all([1, 2, 3].map(() => world.excusing(visit, deposit)));
+}
+
 /** A user who loses her gauge and her auction through `reauthorize()`, and no message of her room. */
 async function suspended(visit) {
   const { world, stay, held } = visit;
@@ -395,6 +408,7 @@ export const KINDS = {
   player,
   bidder,
   accountant,
+  cashier,
   suspended,
   leaver,
 };

@@ -36,6 +36,8 @@ export class World {
   successes = {
     auctions: 0,
     upgrades: 0,
+    deposits: 0,
+    commits: 0,
     suspensions: 0,
     erasedUsers: 0,
     erasedActors: 0,
@@ -43,6 +45,8 @@ export class World {
   };
   faults = [];
   rooms = several(12, (at) => new Topic(`room:${at}`));
+  /** The rooms whose speakers commit rows to the outbox. */
+  outboxRooms = this.rooms.slice(0, 2);
   /** A reader in a tunnel misses messages of the last one. */
   histories = [...this.rooms, new Topic("short")];
   gauges = several(3, (at) => new Topic(`gauge:${at}`));
@@ -59,6 +63,8 @@ export class World {
   counters = several(30, (at) => ({ name: `${at}`, sent: 0, acknowledged: 0 }));
   /** The versions that are known to have run each account. */
   accounts = several(12, (at) => ({ name: `${at}`, versions: [] }));
+  /** The balances with which deposits were acknowledged. */
+  balances = new Set();
   /** The users that lose their rights again and again, and are not here now. The store keeps each one's ban for 30 days. */
   suspects = several(3, (at) => `suspect-${at}`);
   /** When the next visitor may have her data erased, which reads the whole store. */
@@ -73,9 +79,9 @@ export class World {
   #calmSince = 0;
   #steps = 0;
 
-  /** `steady` is the node that is never stopped. */
-  static async open(fleet, steady, random, held) {
-    const world = Object.assign(new World(), { fleet, steady, random });
+  /** `steady` is the node that is never stopped. `pool` leads to the outbox. */
+  static async open(fleet, steady, pool, random, held) {
+    const world = Object.assign(new World(), { fleet, steady, pool, random });
     world.#held = held;
     for (const _ of [1, 2, 3]) world.#lines.push(held.use(await Line.open(() => world.anyNode().port)));
     return world;
@@ -149,11 +155,28 @@ export class World {
 
   async #speak(topic, signal) {
     const pauseMs = this.inboxes.includes(topic) ? 1_000 : 500;
-    const publish = (text) => this.ask("publish", { topic: topic.name, text });
+    const publish = this.outboxRooms.includes(topic)
+      ? (text) => this.#commit(topic.name, text)
+      : (text) => this.ask("publish", { topic: topic.name, text });
     while (!signal.aborted) {
       await this.excusing({ startedAt: performance.now() }, () => topic.speak(publish))
         .catch(({ message }) => this.faults.push(`the speaker of ${topic.name}: ${message}`));
       await sleep((0.5 + this.random()) * pauseMs);
+    }
+  }
+
+  /** The first transaction is rolled back. If its row were published, readers would get the text twice. */
+  async #commit(channel, text) {
+    const connection = await this.pool.connect();
+    try {
+      for (const end of ["ROLLBACK", "COMMIT"]) {
+        await connection.query("BEGIN");
+        await connection.query("SELECT flotilla_publish($1, $2::text)", [channel, text]);
+        await connection.query(end);
+      }
+      this.successes.commits++;
+    } finally {
+      connection.release();
     }
   }
 
