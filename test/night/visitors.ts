@@ -101,7 +101,7 @@ const sdk = (options) => async (visit) => {
     channel.subscribe(),
     client.subscribe(gauge.topic.name, { onMessage: gauge.got }).ready,
     // A few visitors share a table, and nobody comes back to it.
-    client.channel(`table:${world.counts.visits >> 3}`).subscribe({ presence: true }),
+    client.channel(`table:${world.counts.visits >> 3}`).subscribe(),
   ]);
   await world.excusing(visit, async () => {
     if (room.topic.name !== "short") await channel.publish(name), world.said.set(name, performance.now());
