@@ -182,7 +182,7 @@ describe.each(EXAMPLES.map((each) => [each.name, each] as const))("%s", (name, e
     "built, on two replicas, pages stay connected and show each message once through a SIGTERM",
     async () => {
       await npm(cwd, "run", "build");
-      await using redis = await startRedis();
+      await using redis = await startRedis(undefined, ["--appendonly", "yes", "--dir", cwd]);
       const [port, first, second] = [await freePort(), await freePort(), await freePort()];
       const url = `http://127.0.0.1:${port}`;
       const env = {
