@@ -63,6 +63,8 @@ test("in pm2 reload, each SDK client moves, and gets each message once and in or
     const ask = (): Promise<boolean> =>
       fetch(`http://127.0.0.1:${port}/flotilla/readyz`, { headers: { connection: "close" } })
         .then(async (response) => (await response.text()).includes('"ready"'), () => false);
+    // Until PM2 runs, `jlist` would start a daemon of its own.
+    if (!await ask()) return false;
     const { output } = await runChild(programOf("node"), [start[0], "jlist"], options);
     return output.match(/"status":"online"/g)?.length === 2 && await ask() && await ask();
   }, PATIENCE_MS);

@@ -23,7 +23,8 @@ test.each([
 ])("the tests of documents pass with the %s versions that the package allows", async (age, choose) => {
   await using folder = emptyFolder();
   const project = join(folder.path, "project");
-  const options = { cwd: project, timeoutMs: TIMEOUT_MS, env: { FLOTILLA_FULL: "short" } };
+  const env = { FLOTILLA_FULL: "short", GIT_DIR: join(ROOT, ".git") };
+  const options = { cwd: project, timeoutMs: TIMEOUT_MS, env };
   folder.write("project/package.json", "{}");
   const packages = [
     ...PEERS.map((name) => `${name}@${choose(peerDependencies[name])}`),
