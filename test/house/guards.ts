@@ -74,9 +74,8 @@ export const GUARDS: readonly Guard[] = [
     file: "src/addons/actors/intake.ts",
     guard: "if (number > (state.senders.get(id)?.handled ?? 0)) return false;",
     instead: "if (number > 0) return false;",
-    testFile: "test/addons/actors/simulation.test.ts",
-    testName:
-      "each actor has one history, with each acknowledged message once, and nothing seen is taken back",
+    testFile: "test/addons/actors/receipts.test.ts",
+    testName: "a message counts once although its host has died before the receipt",
   },
   // --- The index ---
   {
