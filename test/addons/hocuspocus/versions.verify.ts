@@ -23,7 +23,8 @@ test.each([
 ])("the tests of documents pass with the %s versions that the package allows", async (age, choose) => {
   await using folder = emptyFolder();
   const project = join(folder.path, "project");
-  const env = { FLOTILLA_FULL: "short", GIT_DIR: join(ROOT, ".git") };
+  // The last release is unpacked into TMPDIR, where it finds the same packages as the project.
+  const env = { FLOTILLA_FULL: "short", GIT_DIR: join(ROOT, ".git"), TMPDIR: folder.path };
   const options = { cwd: project, timeoutMs: TIMEOUT_MS, env };
   folder.write("project/package.json", "{}");
   const packages = [
