@@ -55,6 +55,8 @@ export interface RaftPart {
   readonly isOpening?: boolean;
   /** Whether this node is still getting the data of a running cluster. */
   readonly isCatchingUp?: boolean;
+  /** Whether this node has found no cluster to join, and its folder has the data of one. */
+  readonly isStray?: boolean;
   view(): RaftView;
   /** Makes Raft replicate `stateMachine`, too. Must be called before `start()`. A witness has none. */
   attach?(stateMachine: StateMachine): StateMachineHost;

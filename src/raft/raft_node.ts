@@ -368,6 +368,10 @@ export class RaftNode implements LinkService, RaftPart {
     return this.#membership.awaitsIdentity;
   }
 
+  get isStray(): boolean {
+    return this.#membership.isStray;
+  }
+
   get isCatchingUp(): boolean {
     return this.#catchingUp.check();
   }

@@ -111,7 +111,9 @@ export function openStore(
     time,
     state,
     engine,
-    isReady: () => state?.isCatchingUp !== true && placement?.check() !== false && redis?.isReady !== false,
+    isReady: () =>
+      state?.isCatchingUp !== true && state?.isStray !== true && placement?.check() !== false &&
+      redis?.isReady !== false,
     kind,
     isServed: () => (kind() === "raft" || redis?.isServed !== false) && raft?.leaderId !== null,
     warnings: () => [

@@ -5,6 +5,12 @@ import { createCluster } from "../../mod.ts";
 import { codeOf, errorOf } from "../support/code_of.ts";
 import { Site } from "./site.ts";
 
+async function isReadyBeforeItFails(site, { cluster }, timeoutMs) {
+  let wasReady = false;
+  await site.until("the node fails", () => (wasReady ||= cluster.ready, !cluster.running), timeoutMs);
+  return wasReady;
+}
+
 describe("a node without a nodeId", () => {
   test("continues its folder after a stop and after a crash", async () => {
     await using site = new Site();
@@ -149,7 +155,7 @@ describe("a folder has one cluster", () => {
     const stray = await site.machine(undefined, old.folder).start();
     stray.cluster.on("fatal", () => {});
     expect(await codeOf(site.publish(stray, "stray"))).not.toBe("resolved");
-    await site.until("the stray node fails", () => !stray.cluster.running);
+    expect(await isReadyBeforeItFails(site, stray)).toBe(false);
     expect(stray.complaints.join()).toMatch(/must stop.*another node runs.*engine.*nodes/);
     await stray.kill();
     await old.kill();
@@ -162,7 +168,7 @@ describe("a folder has one cluster", () => {
     await site.stop(old);
     const fresh = await site.machine("new", old.folder).start();
     fresh.cluster.on("fatal", () => {});
-    await site.until("the new node fails", () => !fresh.cluster.running, 5_000);
+    expect(await isReadyBeforeItFails(site, fresh, 5_000)).toBe(false);
     expect(fresh.complaints.join()).toMatch(/must stop.*raft-old\.db.*without an id/);
   });
 

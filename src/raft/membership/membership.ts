@@ -118,6 +118,7 @@ export class Membership implements MemberHolder {
   #hasNews = true;
   /** Until when this node may re-form its cluster without a majority. */
   #recoverUntil = -Infinity;
+  #wouldFoundBesideData = false;
 
   constructor(context: MembershipContext) {
     this.#context = context;
@@ -157,6 +158,11 @@ export class Membership implements MemberHolder {
     return [...this.#context.peers.values()].some(({ session, identity }) =>
       identity === undefined && this.sharesMarks(session)
     );
+  }
+
+  /** Whether this node has found no cluster to join, and its folder has the data of one. It fails unless that changes. */
+  get isStray(): boolean {
+    return this.#member === undefined && this.#wouldFoundBesideData;
   }
 
   sharesMarks({ capabilities }: Session): boolean {
@@ -286,13 +292,15 @@ export class Membership implements MemberHolder {
     const verdict = "voters" in scene
       ? judgeMember(scene)
       : judgeNewcomer(scene, this.#context.hasWitnessProcess);
+    const wouldFound = verdict.kind === "form" && !("voters" in scene);
+    this.#wouldFoundBesideData = wouldFound && this.#storage.occupant?.() !== undefined;
     const isCounting = !("voters" in scene) && scene.own.expects.kind === "count";
     const mayOverlookCluster = verdict.kind === "form" && (isCounting || verdict.members.length === 1);
     if (mayOverlookCluster && this.#context.isDiscovering?.() === true) {
       this.#reason = "this node is still looking for running nodes";
       return;
     }
-    if (verdict.kind === "form" && !("voters" in scene) && this.#isKeptFromFounding()) return;
+    if (wouldFound && this.#isKeptFromFounding()) return;
     if (verdict.kind === "wait" && verdict.reason !== this.#reason) {
       this.#reason = verdict.reason;
       this.#context.logger[verdict.refused ? "error" : "info"]("this node has no cluster", {
