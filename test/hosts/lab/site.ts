@@ -1,8 +1,9 @@
 /** Deploys the application as docs/deploying.md says: three nodes, their store and a balancer, and a host of users. */
+import { execFileSync } from "node:child_process";
 import { readFileSync } from "node:fs";
 import process from "node:process";
 import { emptyFolder } from "../../support/getting.ts";
-import { ROOT, RUNTIMES } from "../../support/runtimes.ts";
+import { programOf, ROOT, RUNTIMES } from "../../support/runtimes.ts";
 import { readLines, startProgram } from "./control.ts";
 import { Network } from "./network.ts";
 import { RedisHosts } from "./redis_hosts.ts";
@@ -23,6 +24,10 @@ export class Site {
   events = [];
 
   static async open(setup, held) {
+    // Deno downloads its packages when it first needs them, and a host has no way out.
+    execFileSync(programOf("deno"), ["cache", "--quiet", "--no-check", "test/hosts/lab/node.ts"], {
+      cwd: ROOT,
+    });
     const site = Object.assign(new Site(), setup), folder = site.folder = held.use(emptyFolder());
     const stores = setup.hasRedis ? ["redis1", "redis2", "redis3"] : [];
     // The host of each node has the name of its runtime.
