@@ -1,8 +1,8 @@
 /**
- * `npm run bench -- sizing`: what a cluster of real processes costs at ten times the clients and ten times the nodes.
+ * `npm run bench -- sizing`: what a cluster of real processes costs with more clients, and with more nodes.
  * Fails if a delivery is missing. Runs on Node. Options:
  *   --runtimes LIST     bun, deno or node (default: all)
- *   --nodes LIST        3, 20 or 30 (default: all; 20 nodes are only measured without clients)
+ *   --nodes LIST        3 or 20 (default: both)
  *   --profile FOLDER    writes CPU profiles of the nodes
  * A run with any option saves no results.
  */
@@ -18,9 +18,10 @@ import { markdownTable } from "../support/numbers.ts";
 import { provenance, ranOn, writeResults, writeSection } from "../support/results.ts";
 
 const NAME = "sizing";
-const NODES = ["3", "20", "30"];
-/** By the number of nodes. On two cores, 20,000 clients need more than a minute to connect to 30 nodes. */
-const CLIENTS: Readonly<Record<number, readonly number[]>> = { 3: [2_000, 20_000], 30: [2_000] };
+/** Thirty nodes that start at once can keep two slow cores busy for minutes. */
+const NODES = ["3", "20"];
+/** By the number of nodes. On two cores, 20,000 clients need more than a minute to connect to 20 nodes. */
+const CLIENTS: Readonly<Record<number, readonly number[]>> = { 3: [2_000, 20_000], 20: [2_000] };
 const ROOM_SIZE = 10;
 const PUBLICATIONS_PER_SECOND = 40;
 /** In their first minute, nodes often dial each listed address again, to find further nodes behind it. */
