@@ -220,9 +220,9 @@ export class Alarms {
     const reached = firstLater < 0 ? alarmsByTime : alarmsByTime.slice(0, firstLater);
     for (const [name, alarm] of reached.filter(([name]) => this.#dueTime(name) <= now)) {
       void turn.next(() => {
-        // An earlier handler may have changed this alarm, or ended the instance.
-        const isDue = life.isRunning && state.alarms.get(name) === alarm && this.#dueTime(name) <= now;
-        if (isDue) this.#ring(name, alarm);
+        // An earlier handler may have changed this alarm, or ended the instance. The clock may have been set back.
+        const isPending = life.isRunning && state.alarms.get(name) === alarm;
+        if (isPending && this.#dueTime(name) <= this.#context.time.wallTime()) this.#ring(name, alarm);
       });
     }
     this.arm();

@@ -12,6 +12,8 @@ const TIME_WAIT_MS = 1_000;
 const POLL_MS = 5;
 /** A clock that is within so many ms of the store's is as good. Applications compare their times with `Date.now()`. */
 export const SAME_MS = 100;
+/** If the estimate falls by up to so many ms, `wallTime()` stands still instead of going back. */
+const STANDSTILL_MS_MAX = 1_000;
 /** Two clocks agree if they are at most so many ms apart. */
 export const AGREEING_MS = 5_000;
 /** A clock that is off for so many ms is warned of. After a pause or a step, the estimate needs a moment. */
@@ -27,6 +29,8 @@ export class StoreTime {
   readonly #clock: Clock;
   readonly #logOf: (subject: string) => string;
   #offSince = Infinity;
+  /** The latest result of `wallTime()` for which the store's time was known. */
+  #told = -Infinity;
   #known: Promise<void> | "done" | undefined;
 
   /** Each master of a Redis Cluster has its own time. `logOf` names the log whose time counts for a subject. */
@@ -42,7 +46,7 @@ export class StoreTime {
 
   /** Compares the node's own clock. Must be called about every second for `warning` to work. */
   look(): void {
-    const isOff = Math.abs(this.#aheadMs()) > AGREEING_MS;
+    const isOff = Math.abs(aheadOf(this.#bounds(""), this.#clock.wallTime())) > AGREEING_MS;
     this.#offSince = isOff ? Math.min(this.#offSince, this.#clock.now()) : Infinity;
   }
 
@@ -52,10 +56,14 @@ export class StoreTime {
     return this.#known === "done" ? undefined : this.#known;
   }
 
-  /** Like `Clock.wallTime()`. */
+  /** Like `Clock.wallTime()`. A better estimate does not set it back, so an alarm that was due stays due. */
   wallTime(): number {
-    const aheadMs = this.#aheadMs();
-    return this.#clock.wallTime() - (Math.abs(aheadMs) > SAME_MS ? aheadMs : 0);
+    const bounds = this.#bounds(""), own = this.#clock.wallTime();
+    if (bounds === undefined) return own;
+    const aheadMs = aheadOf(bounds, own);
+    const estimate = Math.abs(aheadMs) > SAME_MS ? own - aheadMs : own;
+    if (estimate > this.#told || estimate < this.#told - STANDSTILL_MS_MAX) this.#told = estimate;
+    return this.#told;
   }
 
   /** Returns the time for a version, in whole milliseconds since the Unix epoch. */
@@ -73,14 +81,6 @@ export class StoreTime {
     }
   }
 
-  /** By how many ms the node's own clock is outside the bounds. Negative if it is behind. */
-  #aheadMs(): number {
-    const bounds = this.#bounds("");
-    if (bounds === undefined) return 0;
-    const own = this.#clock.wallTime() + (bounds.aheadMs ?? 0);
-    return own - Math.min(Math.max(own, bounds.earliest), bounds.latest);
-  }
-
   #bounds(subject: string): TimeBounds | undefined {
     this.isUsed = true;
     return this.#store.timeOf?.(this.#logOf(subject));
@@ -91,4 +91,11 @@ export class StoreTime {
     do await sleep(this.#clock, POLL_MS); while (!this.#bounds(subject) && this.#clock.now() < deadline);
     this.#known = "done";
   }
+}
+
+/** By how many ms `wallTime` is outside the bounds. Negative if it is behind. */
+function aheadOf(bounds: TimeBounds | undefined, wallTime: number): number {
+  if (bounds === undefined) return 0;
+  const own = wallTime + (bounds.aheadMs ?? 0);
+  return own - Math.min(Math.max(own, bounds.earliest), bounds.latest);
 }

@@ -35,7 +35,8 @@ function kindsFor(seen) {
       this.setAlarm(this.storage.get("time"));
     }
     onAlarm() {
-      if (this.now() < this.storage.get("time")) seen.faults.push(`timer ${this.name} has rung early`);
+      const earlyMs = this.storage.get("time") - this.now();
+      if (earlyMs > 0) seen.faults.push(`timer ${this.name} has rung ${earlyMs} ms early`);
       seen.rung.add(this.name);
     }
   }
