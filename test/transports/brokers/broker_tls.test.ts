@@ -82,7 +82,13 @@ describe.skipIf(withoutBrokers)("TLS to a broker with a private CA", () => {
 
   test("the transport and the witness present a client certificate to a Redis that demands one", async () => {
     await askRedis(redis.url, "CONFIG", "SET", "tls-auth-clients", "yes");
-    expect(await refusalOf({ redisConnectionString: redisUrl, redisTls: { caFile } })).toContain("certFile");
+    // Redis resets the connection just after it has said why, which races with the client's first command.
+    for (let start = 0; start < 12; start++) {
+      const warnings = [];
+      const refusal = await refusalOf({ redisConnectionString: redisUrl, redisTls: { caFile } }, warnings);
+      expect(refusal).toContain("certFile");
+      expect(warnings[0]).toMatchObject({ remedy: expect.stringContaining("certFile") });
+    }
     await using cluster = new BrokerCluster();
     const options = {
       redisConnectionString: redisUrl,
@@ -92,8 +98,8 @@ describe.skipIf(withoutBrokers)("TLS to a broker with a private CA", () => {
     for (const nodeId of ["a", "b"]) {
       await cluster.add(nodeId, { transportType: "redis", raft: true, bootstrapExpect: 2, ...options });
     }
-    await until("a witness", () => cluster.nodes[0].cluster.view().raft.members.length === 3, PATIENCE_MS);
-  }, 2 * PATIENCE_MS);
+    await until("a witness", () => cluster.nodes[0].cluster.view().raft.members.length === 3);
+  });
 });
 
 test.each([

@@ -4,9 +4,14 @@ import { systemRandom } from "../../../src/lib/random.ts";
 import { createTransport, type TransportSettings } from "../../../transports/create.ts";
 import { until } from "../../support/until.ts";
 
-/** Starts a broker transport. Resolves with its `refusal`, or with undefined once the broker works. */
-export async function refusalOf(settings: Partial<TransportSettings>): Promise<string | undefined> {
-  const logged: unknown[] = [];
+/**
+ * Starts a broker transport. Resolves with its `refusal`, or with undefined once the broker works. `logged` gets the
+ * fields of its warnings.
+ */
+export async function refusalOf(
+  settings: Partial<TransportSettings>,
+  logged: unknown[] = [],
+): Promise<string | undefined> {
   const logger = { ...silentLogger, warn: (_: string, fields: unknown) => void logged.push(fields) };
   await using transport = createTransport(
     {

@@ -111,7 +111,10 @@ export class RedisConnector {
     if (sentinels !== undefined) this.#repeat(askSentinels, opening.signal, OPENING_CHECK_MS);
     const { server, clients, facts, ended } = await firstSuccess(
       addresses,
-      (address, ownSignal) => openServer(this.#serverAt(address), count, ownSignal),
+      (address, ownSignal) => {
+        const server = this.#serverAt(address);
+        return openServer(server, count, ownSignal).catch((thrown) => throwCause(thrown, server, ownSignal));
+      },
       this.#clock,
       signal,
     ).finally(() => opening.abort());
@@ -186,6 +189,19 @@ async function openServer(server: RedisServer, count: number, signal: AbortSigna
   signal.throwIfAborted();
   if (!clients.every(({ isReady }) => isReady)) throw new FlotillaError("node-lost", await ended);
   return { server, clients, facts, ended };
+}
+
+/** If a new connection with TLS was only reset, asks the server why. */
+async function throwCause(
+  thrown: unknown,
+  { address, tls }: RedisServer,
+  signal: AbortSignal,
+): Promise<never> {
+  if (tls === undefined || !/ECONNRESET|EPIPE|Socket closed/.test(reasonOf(thrown))) throw thrown;
+  const { host, port } = hostAndPort(address);
+  const { alertOf } = await import("../broker_tls_node.ts");
+  const alert = await alertOf(host, port, tls, signal).catch(() => undefined);
+  throw alert === undefined ? thrown : new FlotillaError("node-lost", alert);
 }
 
 interface ServerFacts {
